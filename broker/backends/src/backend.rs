@@ -1,4 +1,4 @@
-//! One backend: its threads, what waits for them, and what is remembered of its answers.
+//! A backend: its worker threads, request queue, response cache and circuit breaker.
 
 use core::fmt;
 use core::num::NonZeroUsize;
@@ -16,295 +16,301 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::{info, warn};
 use wire_message::Seed;
 
+use crate::client::BackendClient;
 use crate::failure::Failure;
-use crate::figures::Tally;
 use crate::jwks::Jwks;
-use crate::line::Line;
+use crate::metrics::Counters;
 use crate::service::Service;
 
-pub use crate::figures::BackendFigures;
+pub use crate::metrics::BackendMetrics;
 
-/// Questions that wait for a thread. Full: the next has no answer.
-const WAITING_MAX: usize = 4096;
+/// Capacity of the request queue. Full: further requests complete without an answer.
+const QUEUED_MAX: usize = 4096;
 
-/// Questions of those who can wait, and wait before they ask if there are as many: fewer than [`WAITING_MAX`], so that
-/// nothing is refused because many come at once.
-const PLACES_MAX: usize = 1024;
+/// Permits for callers that can wait before they submit a request. Less than [`QUEUED_MAX`], so that a burst of such
+/// callers does not overflow the queue.
+const PERMITS_MAX: usize = 1024;
 
-/// Time between two complaints about answers that can't be used: clients may be able to cause them.
-const COMPLAINT_INTERVAL: Duration = Duration::from_mins(1);
+/// Minimum time between warnings about unusable responses, which clients may be able to trigger.
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// How a backend is asked.
+/// The settings of one backend.
 #[derive(Clone, Debug)]
 pub struct BackendSettings {
-    /// What it is called in the log and in figures.
+    /// Name in logs and metrics.
     pub name: Box<str>,
-    /// Questions that may be out at once.
-    pub questions_max: NonZeroUsize,
-    /// Time in which it has to answer.
+    /// Maximum number of concurrent requests, which is also the number of worker threads.
+    pub pool_size: NonZeroUsize,
+    /// Request timeout.
     pub timeout: Duration,
-    /// Answers that are remembered at the most.
+    /// Maximum number of cached answers.
     pub cache_max: usize,
-    /// For how long; zero: not at all. Those that allow something until a certain time never are.
+    /// Lifetime of a cached answer; zero disables the cache. Grants with an expiry time are never cached.
     pub cache_ttl: Duration,
-    /// Whether those are remembered that allow nothing.
-    pub remembers_denials: bool,
-    /// Where it is, and what it speaks.
+    /// Whether `Deny` and `Ignore` answers are cached too.
+    pub caches_denials: bool,
+    /// The protocol and address of a backend.
     pub service: Service,
 }
 
-/// What happens with an answer; `None`: there is none. Called once, maybe before [`Backend::ask`] returns; it
-/// must not wait.
-pub type Then = Box<dyn FnOnce(Option<Answer>) + Send>;
+/// Receives the answer to a request, or `None` if there is none.
+///
+/// It is called exactly once, possibly before [`Backend::submit`] returns, and must not block.
+pub type Callback = Box<dyn FnOnce(Option<Answer>) + Send>;
 
-/// Something to ask.
-pub struct Question {
-    /// What.
+/// A request with its deadline and completion callback.
+pub struct BackendRequest {
+    /// The request to send.
     pub request: Request,
-    /// After that nobody wants to know.
+    /// The time after which the caller has no use for the answer.
     pub deadline: Instant,
-    /// And then.
-    pub then: Then,
+    /// Receives the result.
+    pub callback: Callback,
 }
 
-/// The right to ask, see [`Backend::place`].
+/// A permit to submit one request; see [`Backend::acquire_permit`].
 #[derive(Debug, Default)]
-pub struct Place {
+pub struct Permit {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// One backend.
+/// A client for one external authentication or authorization server.
 pub struct Backend {
-    waiting: SyncSender<Asked>,
-    /// One for each backend, so that a slow one keeps nobody from asking others.
-    places: Arc<Semaphore>,
-    desk: Arc<Desk>,
+    queue: SyncSender<Queued>,
+    /// Per backend, so that a slow one does not hold up requests to the others.
+    permits: Arc<Semaphore>,
+    shared: Arc<Shared>,
 }
 
-/// A question, and under what its answer is remembered.
-type Asked = (Question, [u8; 32]);
+/// A queued request and its cache key.
+type Queued = (BackendRequest, [u8; 32]);
 
-/// What the threads have in common.
-struct Desk {
+/// State shared by the worker threads.
+struct Shared {
     settings: BackendSettings,
-    questions: Mutex<Receiver<Asked>>,
-    /// Answers and when they came.
-    answers: Mutex<Recent<[u8; 32], (Instant, Answer)>>,
-    /// How often they were forgotten: an answer that was on its way then is not remembered.
-    clearances: AtomicU64,
-    /// The keys that it publishes, if it is a JWKS endpoint.
+    receiver: Mutex<Receiver<Queued>>,
+    /// Answers with their arrival times, by request digest.
+    cache: Mutex<Recent<[u8; 32], (Instant, Answer)>>,
+    /// Incremented when the cache is cleared, so that answers then in flight are not cached.
+    cache_generation: AtomicU64,
+    /// The last key set, if the backend is a JWKS endpoint.
     keys: Mutex<Jwks>,
     breaker: Mutex<Breaker>,
-    /// Held by the thread that looks whether somebody is there.
-    checking: Mutex<()>,
-    /// When somebody last complained of an answer.
-    complained: Mutex<Option<Instant>>,
+    /// Held by the thread that runs a health check.
+    health_check_lock: Mutex<()>,
+    /// When an unusable response was last logged.
+    warned_at: Mutex<Option<Instant>>,
     /// The start of the breaker's clock.
     opened: Instant,
-    tally: Tally,
+    counters: Counters,
 }
 
 impl Backend {
-    /// Starts the threads. Nothing is sent yet.
+    /// Starts the worker threads, without connecting yet.
     ///
     /// # Errors
     ///
-    /// If there are too many threads, or no randomness.
+    /// If a thread cannot be started or the system's random number generator fails.
     pub fn open(settings: BackendSettings) -> io::Result<Self> {
-        let (waiting, questions) = sync_channel(WAITING_MAX);
+        let (queue, receiver) = sync_channel(QUEUED_MAX);
         let secret = rand::generate::<[u8; 8]>(&SystemRandom::new());
         let secret =
             secret.map_err(|_| io::Error::other("the system's random number generator failed"))?;
         let seed = Seed(u64::from_ne_bytes(secret.expose()));
-        let threads = settings.questions_max.get();
-        let lines = Line::all(&settings.service, threads, settings.timeout)?;
-        let desk = Arc::new(Desk {
-            questions: Mutex::new(questions),
-            complained: Mutex::default(),
+        let threads = settings.pool_size.get();
+        let clients = BackendClient::pool(&settings.service, threads, settings.timeout)?;
+        let shared = Arc::new(Shared {
+            receiver: Mutex::new(receiver),
+            warned_at: Mutex::default(),
             keys: Mutex::default(),
-            answers: Mutex::new(Recent::new(settings.cache_max, seed)),
+            cache: Mutex::new(Recent::new(settings.cache_max, seed)),
             breaker: Mutex::default(),
-            clearances: AtomicU64::default(),
-            checking: Mutex::default(),
+            cache_generation: AtomicU64::default(),
+            health_check_lock: Mutex::default(),
             opened: Instant::now(),
-            tally: Tally::default(),
+            counters: Counters::default(),
             settings,
         });
-        for (number, line) in lines.into_iter().enumerate() {
-            let desk = Arc::clone(&desk);
+        for (number, client) in clients.into_iter().enumerate() {
+            let shared = Arc::clone(&shared);
             std::thread::Builder::new()
                 .name(format!("backend-{number}"))
-                .spawn(move || desk.serve(line))?;
+                .spawn(move || shared.run_worker(client))?;
         }
-        let places = Arc::new(Semaphore::new(PLACES_MAX));
+        let permits = Arc::new(Semaphore::new(PERMITS_MAX));
         Ok(Self {
-            waiting,
-            places,
-            desk,
+            queue,
+            permits,
+            shared,
         })
     }
 
-    /// Asks, and has the answer told. Never waits.
-    pub fn ask(&self, question: Question) {
-        let key = question.request.digest();
-        if let Some(answer) = self.desk.remembered(&question.request, key) {
-            self.desk.tally.remembered();
-            return (question.then)(Some(answer));
+    /// Completes a request from the cache or queues it. Never blocks.
+    pub fn submit(&self, job: BackendRequest) {
+        let key = job.request.digest();
+        if let Some(answer) = self.shared.cached(&job.request, key) {
+            self.shared.counters.record_cache_hit();
+            return (job.callback)(Some(answer));
         }
-        if self.desk.breaker().rests(self.desk.now()) {
-            return self.desk.leave(question, key);
+        if self.shared.breaker().rests(self.shared.now()) {
+            return self.shared.skip(job, key);
         }
-        match self.waiting.try_send((question, key)) {
+        match self.queue.try_send((job, key)) {
             Ok(()) => {}
-            Err(
-                TrySendError::Full((question, key)) | TrySendError::Disconnected((question, key)),
-            ) => self.desk.leave(question, key),
+            Err(TrySendError::Full((job, key)) | TrySendError::Disconnected((job, key))) => {
+                self.shared.skip(job, key);
+            }
         }
     }
 
-    /// Takes over the published keys that another one knows, for as long as nobody answers. Nothing happens if that one
-    /// believes other certificates.
-    pub fn inherit_keys(&self, former: &Self) {
-        let services = (&self.desk.settings.service, &former.desk.settings.service);
-        if let (Service::Http(site), Service::Http(before)) = services
-            && site.trust == before.trust
+    /// Copies the JWKS keys of `previous`, as a fallback while the endpoint is down. Does nothing if the TLS settings
+    /// differ.
+    pub fn inherit_keys(&self, previous: &Self) {
+        let services = (
+            &self.shared.settings.service,
+            &previous.shared.settings.service,
+        );
+        if let (Service::Http(server), Service::Http(before)) = services
+            && server.trust == before.trust
         {
-            let known = locked(&former.desk.keys).clone();
-            *locked(&self.desk.keys) = known;
+            let known = locked(&previous.shared.keys).clone();
+            *locked(&self.shared.keys) = known;
         }
     }
 
-    /// Forgets what it has said about rights.
-    pub fn forget_rights(&self) {
-        // Others remember yes only, and are asked for something else.
-        if self.desk.settings.remembers_denials {
-            let mut answers = locked(&self.desk.answers);
-            self.desk.clearances.fetch_add(1, Ordering::Relaxed);
-            answers.clear();
+    /// Clears the cache if this is an authorization backend.
+    pub fn clear_acl_cache(&self) {
+        // Only authorization backends cache denials.
+        if self.shared.settings.caches_denials {
+            let mut cache = locked(&self.shared.cache);
+            self.shared.cache_generation.fetch_add(1, Ordering::Relaxed);
+            cache.clear();
         }
     }
 
-    /// Waits until few enough are asking who can wait. Whoever has a place keeps it until he is answered.
-    pub async fn place(&self) -> Place {
-        // Nobody closes it.
-        let permit = Arc::clone(&self.places).acquire_owned().await.ok();
-        Place { _permit: permit }
+    /// Waits for a permit. The caller holds it until its request completes.
+    pub async fn acquire_permit(&self) -> Permit {
+        // The semaphore is never closed.
+        let permit = Arc::clone(&self.permits).acquire_owned().await.ok();
+        Permit { _permit: permit }
     }
 
-    /// What it is called.
+    /// The name in logs and metrics.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.desk.settings.name
+        &self.shared.settings.name
     }
 
-    /// What has come of all questions.
+    /// A snapshot of the request counters and the health state.
     #[must_use]
-    pub fn figures(&self) -> BackendFigures {
-        self.desk.tally.figures(!self.desk.breaker().is_open())
+    pub fn metrics(&self) -> BackendMetrics {
+        self.shared
+            .counters
+            .metrics(!self.shared.breaker().is_open())
     }
 }
 
-impl Desk {
-    /// The work of one thread.
-    fn serve(&self, mut line: Line) {
+impl Shared {
+    /// Serves the queue until the backend is dropped, and runs health checks while idle.
+    fn run_worker(&self, mut client: BackendClient) {
         loop {
-            // Held while nothing comes: who gets it next is the next to work.
-            let asked = {
-                let questions = locked(&self.questions);
-                let patience = self.breaker().check_after(self.now());
-                questions.recv_timeout(patience)
+            // One idle worker waits on the queue; the others wait for its lock.
+            let next = {
+                let receiver = locked(&self.receiver);
+                let idle_timeout = self.breaker().check_after(self.now());
+                receiver.recv_timeout(idle_timeout)
             };
-            let (question, key) = match asked {
-                Ok(asked) => asked,
+            let (job, key) = match next {
+                Ok(next) => next,
                 Err(RecvTimeoutError::Timeout) => {
-                    self.check(&mut line);
+                    self.check_health(&mut client);
                     continue;
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             };
-            // Somebody may have asked the same meanwhile.
-            if let Some(answer) = self.remembered(&question.request, key) {
-                self.tally.remembered();
-                (question.then)(Some(answer));
+            // An identical request may have completed while this one was queued.
+            if let Some(answer) = self.cached(&job.request, key) {
+                self.counters.record_cache_hit();
+                (job.callback)(Some(answer));
                 continue;
             }
-            let clearances = self.clearances.load(Ordering::Relaxed);
-            let mut answer = self.answer(&question, &mut line);
+            let cache_generation = self.cache_generation.load(Ordering::Relaxed);
+            let mut answer = self.execute(&job, &mut client);
             if let (Request::Keys(_, is_refetch), Some(Answer::Keys(keys))) =
-                (&question.request, &mut answer)
+                (&job.request, &mut answer)
             {
                 let (name, fetched) = (&self.settings.name, Arc::clone(keys));
                 *keys = locked(&self.keys).update(name, key, fetched, *is_refetch);
             }
             if let Some(answer) = &answer {
-                self.remember(key, answer, clearances);
+                self.cache_answer(key, answer, cache_generation);
             }
-            (question.then)(answer.or_else(|| self.outdated(&question.request, key)));
+            (job.callback)(answer.or_else(|| self.stale_keys(&job.request, key)));
         }
     }
 
-    /// Looks whether somebody is there, so that it need not be a client that finds out.
-    fn check(&self, line: &mut Line) {
-        // One that hangs keeps one thread busy with that, and no more.
-        let Ok(_alone) = self.checking.try_lock() else {
+    /// Probes the server, so that an outage is detected before a client runs into it.
+    fn check_health(&self, client: &mut BackendClient) {
+        // One check at a time, so that a hanging server ties up only one thread.
+        let Ok(_guard) = self.health_check_lock.try_lock() else {
             return;
         };
-        // The first question after a pause is a client's: its answer counts for more.
+        // Leave the first attempt after a back-off to a client's request, which is the better test.
         if !self.breaker().rests(self.now()) {
-            let failure = line.check(self.settings.timeout).err();
-            let failure = failure.filter(|failure| !failure.is_answer());
-            self.note_by(failure.as_ref(), Breaker::note_check);
+            let failure = client.check(self.settings.timeout).err();
+            let failure = failure.filter(|failure| !failure.is_request_error());
+            self.update_breaker(failure.as_ref(), Breaker::note_check);
         }
     }
 
-    /// Does not ask. What was known before may do.
-    fn leave(&self, question: Question, key: [u8; 32]) {
-        self.tally.unasked();
-        (question.then)(self.outdated(&question.request, key));
+    /// Completes a request without sending it. A JWKS request gets the last known keys.
+    fn skip(&self, job: BackendRequest, key: [u8; 32]) {
+        self.counters.record_skipped();
+        (job.callback)(self.stale_keys(&job.request, key));
     }
 
-    fn answer(&self, question: &Question, line: &mut Line) -> Option<Answer> {
-        let left = question.deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() || !self.breaker().permits(self.now()) {
-            self.tally.unasked();
+    fn execute(&self, job: &BackendRequest, client: &mut BackendClient) -> Option<Answer> {
+        let remaining = job.deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() || !self.breaker().permits(self.now()) {
+            self.counters.record_skipped();
             return None;
         }
-        let begun = Instant::now();
-        let answer = line.ask(&question.request, left.min(self.settings.timeout));
-        self.tally.asked(begun.elapsed(), answer.is_ok());
+        let started = Instant::now();
+        let answer = client.execute(&job.request, remaining.min(self.settings.timeout));
+        self.counters.record_sent(started.elapsed(), answer.is_ok());
         match answer {
             Ok(answer) => {
-                self.note(None);
+                self.record_outcome(None);
                 Some(answer)
             }
-            Err(failure) if failure.is_answer() => {
-                self.note(None);
-                self.complain(&failure);
+            Err(failure) if failure.is_request_error() => {
+                self.record_outcome(None);
+                self.warn_unusable(&failure);
                 Some(Answer::Unusable)
             }
-            // It had less time than it may take.
-            Err(Failure::Timeout) if left < self.settings.timeout => None,
+            // The caller's deadline cut the timeout short, so this does not count against the server.
+            Err(Failure::Timeout) if remaining < self.settings.timeout => None,
             Err(failure) => {
-                self.note(Some(&failure));
+                self.record_outcome(Some(&failure));
                 None
             }
         }
     }
 
-    /// Keeps in mind whether there was an answer, and tells when that changes.
-    fn note(&self, failure: Option<&Failure>) {
-        self.note_by(failure, Breaker::note);
+    /// Reports an outcome to the circuit breaker, and logs when it opens or closes.
+    fn record_outcome(&self, failure: Option<&Failure>) {
+        self.update_breaker(failure, Breaker::note);
     }
 
-    fn note_by(
+    fn update_breaker(
         &self,
         failure: Option<&Failure>,
-        note: fn(&mut Breaker, bool, wire_message::Instant),
+        update: fn(&mut Breaker, bool, wire_message::Instant),
     ) {
         let (before, after) = {
             let mut breaker = self.breaker();
             let before = breaker.is_open();
-            note(&mut breaker, failure.is_none(), self.now());
+            update(&mut breaker, failure.is_none(), self.now());
             (before, breaker.is_open())
         };
         let backend = &*self.settings.name;
@@ -319,45 +325,45 @@ impl Desk {
         }
     }
 
-    /// Tells that answers can't be used, now and then.
-    fn complain(&self, reason: &Failure) {
-        let mut complained = locked(&self.complained);
-        if complained.is_none_or(|last| last.elapsed() >= COMPLAINT_INTERVAL) {
-            *complained = Some(Instant::now());
+    /// Logs an unusable response, at most once per [`WARNING_INTERVAL`].
+    fn warn_unusable(&self, reason: &Failure) {
+        let mut warned_at = locked(&self.warned_at);
+        if warned_at.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
             let backend = &*self.settings.name;
             warn!(code = "backend_unusable", backend, %reason, "A backend's response is unusable, so a client is refused");
         }
     }
 
-    fn remembered(&self, request: &Request, key: [u8; 32]) -> Option<Answer> {
+    fn cached(&self, request: &Request, key: [u8; 32]) -> Option<Answer> {
         if matches!(request, Request::Keys(_, true)) && locked(&self.keys).may_refetch() {
             return None;
         }
-        let mut answers = locked(&self.answers);
-        let (since, answer) = answers.find(key)?;
-        (since.elapsed() < self.settings.cache_ttl).then(|| answer.clone())
+        let mut cache = locked(&self.cache);
+        let (cached_at, answer) = cache.find(key)?;
+        (cached_at.elapsed() < self.settings.cache_ttl).then(|| answer.clone())
     }
 
-    /// Keys that were good before are better than none.
-    fn outdated(&self, request: &Request, key: [u8; 32]) -> Option<Answer> {
+    /// The fallback for a JWKS request: stale keys are better than none.
+    fn stale_keys(&self, request: &Request, key: [u8; 32]) -> Option<Answer> {
         if !matches!(request, Request::Keys(..)) {
             return None;
         }
         locked(&self.keys).known(key).map(Answer::Keys)
     }
 
-    /// `clearances`: as many as there were when it was asked.
-    fn remember(&self, key: [u8; 32], answer: &Answer, clearances: u64) {
-        let lasts = match answer {
+    /// Caches an answer if it is cacheable. `cache_generation` is the value from before the request was sent.
+    fn cache_answer(&self, key: [u8; 32], answer: &Answer, cache_generation: u64) {
+        let is_cacheable = match answer {
             Answer::Allow(grant) | Answer::Kept(_, grant) => grant.expires_at.is_none(),
             Answer::Keys(_) | Answer::Rules(_) | Answer::User(_) => true,
-            Answer::Deny | Answer::Ignore => self.settings.remembers_denials,
+            Answer::Deny | Answer::Ignore => self.settings.caches_denials,
             Answer::Unusable => false,
         };
-        if lasts && !self.settings.cache_ttl.is_zero() {
-            let mut answers = locked(&self.answers);
-            if self.clearances.load(Ordering::Relaxed) == clearances {
-                answers.insert(key, (Instant::now(), answer.clone()));
+        if is_cacheable && !self.settings.cache_ttl.is_zero() {
+            let mut cache = locked(&self.cache);
+            if self.cache_generation.load(Ordering::Relaxed) == cache_generation {
+                cache.insert(key, (Instant::now(), answer.clone()));
             }
         }
     }
@@ -371,7 +377,7 @@ impl Desk {
     }
 }
 
-/// What a lock guards is whole at all times.
+/// Locks `mutex` and ignores poisoning: the guarded values are always consistent.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -379,7 +385,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl fmt::Debug for Backend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut backend = f.debug_struct("Backend");
-        backend.field("settings", &self.desk.settings);
+        backend.field("settings", &self.shared.settings);
         backend.finish_non_exhaustive()
     }
 }

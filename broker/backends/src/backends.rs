@@ -1,46 +1,46 @@
-//! All backends.
+//! The set of configured backends.
 
 use broker_access::BackendId;
 
-use crate::backend::{Backend, BackendFigures, Place, Question};
+use crate::backend::{Backend, BackendMetrics, BackendRequest, Permit};
 
-/// All backends, in the order of their numbers. Their threads end with it, once everybody has been answered.
+/// All backends, indexed by [`BackendId`]. When it is dropped, their threads complete the queued requests and exit.
 #[derive(Debug, Default)]
 pub struct Backends(pub Vec<Backend>);
 
 impl Backends {
-    /// Asks one of them, see [`Backend::ask`]. One that there is not has no answer.
-    pub fn ask(&self, backend: BackendId, question: Question) {
+    /// Calls [`Backend::submit`]. A request to an unknown backend completes without an answer.
+    pub fn submit(&self, backend: BackendId, job: BackendRequest) {
         match self.0.get(backend.0) {
-            Some(backend) => backend.ask(question),
-            None => (question.then)(None),
+            Some(backend) => backend.submit(job),
+            None => (job.callback)(None),
         }
     }
 
-    /// A place among those who ask one of them, see [`Backend::place`].
-    pub async fn place(&self, backend: BackendId) -> Place {
+    /// Calls [`Backend::acquire_permit`]. Returns at once for an unknown backend.
+    pub async fn acquire_permit(&self, backend: BackendId) -> Permit {
         match self.0.get(backend.0) {
-            Some(backend) => backend.place().await,
-            None => Place::default(),
+            Some(backend) => backend.acquire_permit().await,
+            None => Permit::default(),
         }
     }
 
-    /// Has one of them know the published keys that another knows, see [`Backend::inherit_keys`].
-    pub fn inherit_keys(&self, backend: BackendId, former: &Self, other: BackendId) {
-        if let (Some(backend), Some(other)) = (self.0.get(backend.0), former.0.get(other.0)) {
+    /// Copies JWKS keys from backend `other` of `previous`; see [`Backend::inherit_keys`].
+    pub fn inherit_keys(&self, backend: BackendId, previous: &Self, other: BackendId) {
+        if let (Some(backend), Some(other)) = (self.0.get(backend.0), previous.0.get(other.0)) {
             backend.inherit_keys(other);
         }
     }
 
-    /// What operators call one of them.
+    /// A backend's name in logs and metrics.
     #[must_use]
     pub fn name(&self, backend: BackendId) -> Option<&str> {
         self.0.get(backend.0).map(Backend::name)
     }
 
-    /// Names, and what each has counted.
-    pub fn figures(&self) -> impl Iterator<Item = (&str, BackendFigures)> {
+    /// The name and metrics of each backend.
+    pub fn metrics(&self) -> impl Iterator<Item = (&str, BackendMetrics)> {
         let backends = self.0.iter();
-        backends.map(|backend| (backend.name(), backend.figures()))
+        backends.map(|backend| (backend.name(), backend.metrics()))
     }
 }

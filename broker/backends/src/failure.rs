@@ -1,48 +1,49 @@
-//! Why there is no answer.
+//! Classification of failed requests.
 
 use broker_access::ReplyError;
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// The server answered, and what it says of this client can't be used.
+    /// The server's data for this client is invalid.
     #[error("unusable response: {0}")]
     Reply(#[from] ReplyError),
-    /// The server refuses the question.
+    /// The request was rejected, or its result is unusable.
     #[error("request refused: {0}")]
     Refused(String),
-    /// It has no time, or is not there: others say so for it.
+    /// An HTTP status that means overload or an outage, possibly from a proxy.
     #[error("a response with status {0}")]
-    Away(u16),
-    /// The response is none that could be understood.
+    Unavailable(u16),
+    /// An HTTP response that cannot be interpreted.
     #[error("an invalid response with status {0}")]
     Response(u16),
-    /// It took too long.
+    /// The request timed out.
     #[error("the request timed out")]
     Timeout,
-    /// The server can't be reached, or speaks something else.
+    /// The server is unreachable, is temporarily failing, or violates the protocol.
     #[error("{0}")]
     Transport(String),
 }
 
 impl Failure {
-    /// Whether it says nothing against the server: clients choose what it is asked, and may choose what it can't bear.
-    pub(crate) const fn is_answer(&self) -> bool {
+    /// Whether only this request is affected. Such failures must not open the circuit breaker, because a client can
+    /// provoke them through the values that it sends.
+    pub(crate) const fn is_request_error(&self) -> bool {
         matches!(self, Self::Reply(_) | Self::Refused(_) | Self::Response(_))
     }
 
-    /// What went wrong on the way there.
-    pub(crate) fn on_the_way(error: &dyn core::error::Error) -> Self {
+    /// A transport failure whose message includes the source chain of `error`.
+    pub(crate) fn transport(error: &dyn core::error::Error) -> Self {
         let mut text = error.to_string();
         let mut cause = error.source();
-        // Most say what they are, and leave to their causes why.
-        while let Some(deeper) = cause {
-            let more = deeper.to_string();
-            if !text.contains(&more) {
+        // Most errors give the actual reason only in their source.
+        while let Some(inner) = cause {
+            let detail = inner.to_string();
+            if !text.contains(&detail) {
                 text.push_str(": ");
-                text.push_str(&more);
+                text.push_str(&detail);
             }
-            cause = deeper.source();
+            cause = inner.source();
         }
         Self::Transport(text)
     }

@@ -1,4 +1,4 @@
-//! A question over HTTP.
+//! The HTTP client.
 
 use core::time::Duration;
 use std::io::ErrorKind;
@@ -10,14 +10,14 @@ use ureq::http::Response;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 use ureq::{Agent, Body, Error};
 
+use crate::client::wrong_protocol;
 use crate::failure::Failure;
-use crate::line::unfit;
 use crate::trust::{Identity, Trust};
 
-/// Longest body that is read, bytes. More: it is no answer.
+/// Maximum size of a response body, in bytes. A larger response is unusable.
 const BODY_BYTES_MAX: u64 = 64 << 10;
 
-/// How a connection fails that the server has closed.
+/// Errors that indicate a connection closed by the server.
 const CLOSED: [ErrorKind; 4] = [
     ErrorKind::BrokenPipe,
     ErrorKind::ConnectionAborted,
@@ -25,12 +25,13 @@ const CLOSED: [ErrorKind; 4] = [
     ErrorKind::UnexpectedEof,
 ];
 
-/// An HTTP client that believes servers whom `trust` certifies, and keeps so many connections. It follows nobody elsewhere
-/// and takes errors for answers.
+/// Builds an HTTP client that verifies servers against `trust` and keeps up to `connections` idle connections.
+///
+/// It does not follow redirects, and returns error statuses as ordinary responses.
 #[must_use]
 #[expect(
     deprecated,
-    reason = "ring lacks key exchange against quantum computers, which decision 17 weighs"
+    reason = "ring has no post-quantum key exchange; see ADR 17"
 )]
 pub fn agent(trust: &Trust, connections: usize) -> Agent {
     let provider = rustls::crypto::ring::default_provider();
@@ -38,13 +39,13 @@ pub fn agent(trust: &Trust, connections: usize) -> Agent {
     let certificates = certificates.map(|it| Certificate::from_der(it).to_owned());
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::from(certificates))
-        .client_cert(trust.identity.as_ref().and_then(shown))
+        .client_cert(trust.identity.as_ref().and_then(client_certificate))
         .unversioned_rustls_crypto_provider(Arc::new(provider))
         .build();
     let config = Agent::config_builder()
         .tls_config(tls)
         .http_status_as_error(false)
-        // Whoever answers sends nobody elsewhere, and neither does the environment.
+        // Neither a redirect nor a proxy environment variable may divert a request.
         .max_redirects(0)
         .max_redirects_will_error(false)
         .proxy(None)
@@ -54,54 +55,54 @@ pub fn agent(trust: &Trust, connections: usize) -> Agent {
     config.build().new_agent()
 }
 
-/// What a server sees of who we are.
-fn shown(identity: &Identity) -> Option<ClientCert> {
+/// Converts the client certificate and key for `ureq`.
+fn client_certificate(identity: &Identity) -> Option<ClientCert> {
     let (chain, _) = identity.read()?;
     let chain = chain.iter().map(|it| Certificate::from_der(it).to_owned());
     let key = PrivateKey::from_pem(identity.key.as_bytes()).ok()?;
     Some(ClientCert::new_with_certs(&chain.collect::<Vec<_>>(), key))
 }
 
-/// Sends questions, over connections that are kept.
+/// An HTTP client with a connection pool, which its clones share.
 #[derive(Clone)]
 pub(crate) struct Client(Agent);
 
 impl Client {
-    /// Keeps as many connections as there are threads to use them.
+    /// Creates a pool with one connection per worker thread.
     pub(crate) fn new(trust: &Trust, threads: usize) -> Self {
         Self(agent(trust, threads))
     }
 
-    /// Whether it answers at all: there may be nothing for anybody at this place.
+    /// Health check. Any status counts as healthy, because the server need not serve `root`.
     pub(crate) fn check(&self, root: &str, timeout: Duration) -> Result<(), Failure> {
         let head = self.0.head(root).config();
         head.timeout_global(Some(timeout)).build().call()?;
         Ok(())
     }
 
-    pub(crate) fn ask(&self, request: &Request, timeout: Duration) -> Result<Answer, Failure> {
+    pub(crate) fn execute(&self, request: &Request, timeout: Duration) -> Result<Answer, Failure> {
         let (request, is_for_keys, form) = match request {
             Request::Http(request) => (request, false, None),
             Request::Keys(request, _) => (request, true, None),
             Request::Kept(request, form) => (request, false, Some(form)),
             Request::Ldap(_) | Request::Mongo(_) | Request::Redis(_) | Request::Sql(_) => {
-                return Err(unfit());
+                return Err(wrong_protocol());
             }
         };
         let response = self.send(request, timeout);
         if is_for_keys {
-            // No client has a part in what is said to that, so it is a silence if it can't be used.
+            // Clients cannot influence a JWKS response, so an unusable one counts as an outage.
             let (status, body) = response.map_err(|error| Failure::Transport(error.to_string()))?;
             let keys = KeySet::parse(&body).filter(|_| status == 200);
             let keys = keys.map(|keys| Answer::Keys(Arc::new(keys)));
-            return keys.ok_or(Failure::Away(status));
+            return keys.ok_or(Failure::Unavailable(status));
         }
         let (status, body) = response?;
         if let Some(form) = form.filter(|_| status == 200) {
             return Ok(form.read(&body)?);
         }
         read_answer(status, &body)?.ok_or(match status {
-            408 | 429 | 502..=504 => Failure::Away(status),
+            408 | 429 | 502..=504 => Failure::Unavailable(status),
             _ => Failure::Response(status),
         })
     }
@@ -109,11 +110,11 @@ impl Client {
     /// The status and body of the response. A server may close an idle connection just as it is reused (RFC 9112 section 9.3.1),
     /// so a request that finds its connection closed is sent once more, on a new one.
     fn send(&self, request: &HttpRequest, timeout: Duration) -> Result<(u16, Vec<u8>), Failure> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut response = match self.call(request, timeout, self.0.config().max_idle_age()) {
             Err(Error::Io(error)) if CLOSED.contains(&error.kind()) => {
-                let left = timeout.saturating_sub(begun.elapsed());
-                self.call(request, left, Duration::ZERO)
+                let remaining = timeout.saturating_sub(started.elapsed());
+                self.call(request, remaining, Duration::ZERO)
             }
             other => other,
         }?;
@@ -157,7 +158,7 @@ impl From<Error> for Failure {
         } else if matches!(error, Error::BodyExceedsLimit(_)) {
             Self::Refused("the response is too large".to_owned())
         } else if matches!(error, Error::BadUri(_) | Error::Http(_)) {
-            // Nothing was sent: a client's names make it too long, or something else than a request.
+            // Nothing was sent: values from the client made the request too long or malformed.
             Self::Refused(error.to_string())
         } else {
             Self::Transport(error.to_string())

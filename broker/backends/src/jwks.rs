@@ -1,4 +1,4 @@
-//! The last key set that a JWKS endpoint published, and how often it may be fetched out of turn.
+//! The last key set of a JWKS endpoint, and the rate limit for early refetches.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -23,7 +23,10 @@ pub(crate) struct Jwks {
 impl Jwks {
     /// The last keys that this request returned.
     pub(crate) fn known(&self, digest: [u8; 32]) -> Option<Arc<KeySet>> {
-        let (_, keys) = self.known.as_ref().filter(|(asked, _)| *asked == digest)?;
+        let (_, keys) = self
+            .known
+            .as_ref()
+            .filter(|(known_digest, _)| *known_digest == digest)?;
         Some(Arc::clone(keys))
     }
 

@@ -1,6 +1,6 @@
-//! Questions to directories.
+//! The LDAP driver: searches for a client's entry and optionally binds as it.
 
-mod talk;
+mod connection;
 
 use core::time::Duration;
 use std::io;
@@ -12,32 +12,33 @@ use ldap3_proto::proto::{
 };
 use tokio_rustls::TlsConnector;
 
+use crate::client::{Driver, wrong_protocol};
 use crate::failure::Failure;
-use crate::line::{Driver, unfit};
-use crate::service::{LdapServer, Secrecy};
-use crate::stream::strange;
-use talk::Talk;
+use crate::service::{LdapServer, TlsMode};
+use crate::stream::unexpected_response;
+use connection::LdapConnection;
 
-/// Answers to one search, entries and other places to look. More: nobody is meant.
-const ANSWERS_MAX: usize = 64;
+/// Maximum number of messages in response to one search, including referrals. With more, the search counts as
+/// ambiguous.
+const RESPONSES_MAX: usize = 64;
 
 pub(crate) struct Ldap {
     server: LdapServer,
-    /// None: it is spoken with without.
+    /// `None` without TLS.
     tls: Option<TlsConnector>,
 }
 
-/// A connection, and whether it speaks for us and not for a client.
+/// A connection, and whether it is bound as the service account rather than as a client.
 pub(crate) struct Connection {
-    talk: Talk,
-    is_ours: bool,
+    ldap: LdapConnection,
+    is_service_account: bool,
 }
 
 impl Ldap {
     pub(crate) fn new(server: &LdapServer) -> io::Result<Self> {
-        let config = match &server.secrecy {
-            Secrecy::Plain => None,
-            Secrecy::StartTls(trust) | Secrecy::Tls(trust) => Some(trust.client()),
+        let config = match &server.tls_mode {
+            TlsMode::Plain => None,
+            TlsMode::StartTls(trust) | TlsMode::Tls(trust) => Some(trust.client_config()),
         };
         Ok(Self {
             tls: config
@@ -48,18 +49,18 @@ impl Ldap {
         })
     }
 
-    /// Logs in as ourselves, which a client's password may have undone.
-    async fn log_in(&self, connection: &mut Connection) -> Result<(), Failure> {
-        if connection.is_ours {
+    /// Binds as the service account if needed: checking a client's password changes the connection's identity.
+    async fn bind_service_account(&self, connection: &mut Connection) -> Result<(), Failure> {
+        if connection.is_service_account {
             return Ok(());
         }
         let login = &self.server.login;
-        let said = connection.talk.bind(&login.name, &login.password).await?;
-        if said.code != LdapResultCode::Success {
-            let why = format!("bind failed: {}", refusal(&said));
-            return Err(Failure::Transport(why));
+        let response = connection.ldap.bind(&login.name, &login.password).await?;
+        if response.code != LdapResultCode::Success {
+            let reason = format!("bind failed: {}", describe_result(&response));
+            return Err(Failure::Transport(reason));
         }
-        connection.is_ours = true;
+        connection.is_service_account = true;
         Ok(())
     }
 }
@@ -68,106 +69,109 @@ impl Driver for Ldap {
     type Connection = Connection;
 
     async fn connect(&self, _timeout: Duration) -> Result<Connection, Failure> {
-        let talk = Talk::open(&self.server, self.tls.as_ref()).await?;
-        // Who has not logged in is nobody.
-        let is_ours = self.server.login.name.is_empty();
-        Ok(Connection { talk, is_ours })
+        let ldap = LdapConnection::open(&self.server, self.tls.as_ref()).await?;
+        // A new connection is anonymous, which suffices if no service account is configured.
+        let is_service_account = self.server.login.name.is_empty();
+        Ok(Connection {
+            ldap,
+            is_service_account,
+        })
     }
 
-    async fn greet(&self, connection: &mut Connection, _timeout: Duration) -> Result<(), Failure> {
+    async fn ping(&self, connection: &mut Connection, _timeout: Duration) -> Result<(), Failure> {
         let login = &self.server.login;
         if !login.name.is_empty() {
-            connection.is_ours = false;
-            return self.log_in(connection).await;
+            connection.is_service_account = false;
+            return self.bind_service_account(connection).await;
         }
-        // Whatever is said to nobody, somebody says it.
-        connection.talk.bind("", "").await.map(drop)
+        // Any response to an anonymous bind shows that the server is up.
+        connection.ldap.bind("", "").await.map(drop)
     }
 
-    async fn ask(
+    async fn execute(
         &self,
         connection: &mut Connection,
         request: &Request,
         timeout: Duration,
     ) -> Result<Answer, Failure> {
         let Request::Ldap(request) = request else {
-            return Err(unfit());
+            return Err(wrong_protocol());
         };
-        self.log_in(connection).await?;
-        let Some(entry) = search(&mut connection.talk, request, timeout).await? else {
+        self.bind_service_account(connection).await?;
+        let Some(entry) = search(&mut connection.ldap, request, timeout).await? else {
             return Ok(Answer::Ignore);
         };
         if let Some(password) = &request.password {
-            // To that some say yes, whatever the password, and mean nobody: RFC 4513 section 5.1.1.
+            // Some servers treat an empty DN as an anonymous bind and accept any password (RFC 4513 section 5.1.1).
             if entry.dn.is_empty() {
                 return Err(Failure::Refused(
                     "the search returned an entry without a DN".to_owned(),
                 ));
             }
-            connection.is_ours = false;
-            let said = connection.talk.bind(&entry.dn, password).await?;
-            if said.code == LdapResultCode::InvalidCredentials {
+            connection.is_service_account = false;
+            let response = connection.ldap.bind(&entry.dn, password).await?;
+            if response.code == LdapResultCode::InvalidCredentials {
                 return Ok(Answer::Deny);
             }
-            if said.code != LdapResultCode::Success {
-                return Err(refused(&said));
+            if response.code != LdapResultCode::Success {
+                return Err(result_failure(&response));
             }
         }
         Ok(request.read(&row(entry))?)
     }
 }
 
-/// The only entry that is found; `None`: none is.
+/// Returns the matching entry, if any. More than one match is an error.
 #[expect(
     clippy::wildcard_enum_match_arm,
-    reason = "whatever else is said is no answer to a search"
+    reason = "no other operation is a valid search response"
 )]
 async fn search(
-    talk: &mut Talk,
+    ldap: &mut LdapConnection,
     request: &LdapRequest,
     timeout: Duration,
 ) -> Result<Option<LdapSearchResultEntry>, Failure> {
-    let several =
+    let ambiguous =
         || Failure::Refused("the search returned more than one entry for a client".to_owned());
     let filter = LdapFilter::parse(&request.filter);
     let filter = filter.ok_or_else(|| Failure::Refused("the filter is invalid".to_owned()))?;
     let attributes = request.attributes().into_iter();
-    let question = LdapSearchRequest {
+    let query = LdapSearchRequest {
         base: request.base.clone(),
         scope: LdapSearchScope::Subtree,
         aliases: LdapDerefAliases::Never,
-        // A second one is enough to see that it is not clear who is meant.
+        // Two entries are enough to detect an ambiguous filter.
         sizelimit: 2,
-        // Zero would mean none.
+        // Zero would mean no limit.
         timelimit: i32::try_from(timeout.as_secs()).map_or(i32::MAX, |limit| limit.max(1)),
         typesonly: false,
-        filter: spoken(filter),
+        filter: protocol_filter(filter),
         attrs: attributes.map(ToOwned::to_owned).collect(),
     };
-    talk.say(LdapOp::SearchRequest(question)).await?;
+    ldap.send(LdapOp::SearchRequest(query)).await?;
     let mut found = None;
-    for _ in 0..ANSWERS_MAX {
-        match talk.hear().await? {
+    for _ in 0..RESPONSES_MAX {
+        match ldap.receive().await? {
             LdapOp::SearchResultEntry(entry) if found.is_none() => found = Some(entry),
-            LdapOp::SearchResultEntry(_) => return Err(several()),
+            LdapOp::SearchResultEntry(_) => return Err(ambiguous()),
             LdapOp::SearchResultReference(_) | LdapOp::IntermediateResponse(_) => {}
-            LdapOp::SearchResultDone(said) => {
-                return match said.code {
+            LdapOp::SearchResultDone(response) => {
+                return match response.code {
                     LdapResultCode::Success => Ok(found),
                     LdapResultCode::NoSuchObject if found.is_none() => Ok(None),
-                    LdapResultCode::SizeLimitExceeded => Err(several()),
-                    _ => Err(refused(&said)),
+                    LdapResultCode::SizeLimitExceeded => Err(ambiguous()),
+                    _ => Err(result_failure(&response)),
                 };
             }
-            _ => return Err(strange()),
+            _ => return Err(unexpected_response()),
         }
     }
-    Err(several())
+    Err(ambiguous())
 }
 
-/// The filter in the words of the protocol.
-fn spoken(filter: LdapFilter) -> Filter {
-    let all = |filters: Vec<LdapFilter>| filters.into_iter().map(spoken).collect();
+/// Converts a parsed filter to its protocol representation.
+fn protocol_filter(filter: LdapFilter) -> Filter {
+    let all = |filters: Vec<LdapFilter>| filters.into_iter().map(protocol_filter).collect();
     match filter {
         LdapFilter::All(filters) => Filter::And(all(filters)),
         LdapFilter::Any(filters) => Filter::Or(all(filters)),
@@ -188,7 +192,7 @@ fn spoken(filter: LdapFilter) -> Filter {
             match_value: value,
             dn_attributes: is_in_name,
         }),
-        LdapFilter::Not(filter) => Filter::Not(Box::new(spoken(*filter))),
+        LdapFilter::Not(filter) => Filter::Not(Box::new(protocol_filter(*filter))),
         LdapFilter::Parts {
             attribute,
             first,
@@ -206,7 +210,7 @@ fn spoken(filter: LdapFilter) -> Filter {
     }
 }
 
-/// The attributes of an entry; values that are no text are left out.
+/// The attributes of an entry, without values that are not UTF-8.
 fn row(entry: LdapSearchResultEntry) -> Row {
     let mut row = Row::new();
     for attribute in entry.attributes {
@@ -218,21 +222,21 @@ fn row(entry: LdapSearchResultEntry) -> Row {
     row
 }
 
-/// Why there is no answer: the server has no time, or the question may be one that it can't bear.
-fn refused(said: &LdapResult) -> Failure {
-    let has_no_time = matches!(
-        said.code,
+/// Classifies an error result: a busy or unavailable server is an outage, anything else concerns only the request.
+fn result_failure(response: &LdapResult) -> Failure {
+    let is_transient = matches!(
+        response.code,
         LdapResultCode::Busy | LdapResultCode::Unavailable
     );
-    if has_no_time {
-        Failure::Transport(refusal(said))
+    if is_transient {
+        Failure::Transport(describe_result(response))
     } else {
-        Failure::Refused(refusal(said))
+        Failure::Refused(describe_result(response))
     }
 }
 
-/// What a server says that does not do what it is asked.
-fn refusal(said: &LdapResult) -> String {
-    let (code, text) = (said.code.clone() as i64, &said.message);
+/// Formats the result code and diagnostic message.
+fn describe_result(response: &LdapResult) -> String {
+    let (code, text) = (response.code.clone() as i64, &response.message);
     format!("result code {code} {text}").trim_end().to_owned()
 }

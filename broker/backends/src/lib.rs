@@ -1,11 +1,11 @@
-//! Servers outside of the process that know clients: who they are and what they may do.
+//! Clients for external authentication and authorization servers.
 //!
-//! Each [`Backend`] has threads of its own, one for each question that may be out at once, so that one that
-//! hangs takes nobody's time but theirs. Answers are remembered for a while; whoever does not answer is
-//! left alone for a while. What to ask and what an answer means stands in `broker-access`.
+//! Each [`Backend`] has one thread per concurrent request, so a hanging server does not delay other backends. Answers
+//! are cached, and a circuit breaker backs off from a server that is down. `broker-access` builds the requests and
+//! interprets the answers.
 //!
-//! Invariant: whoever asks is answered exactly once, at the latest when his deadline and the backend's own
-//! timeout are over.
+//! Invariant: every request completes exactly once, at the latest when its deadline and the backend's timeout have
+//! passed.
 //!
 //! Start with `backend.rs`.
 
@@ -16,12 +16,12 @@
 
 mod backend;
 mod backends;
+mod client;
 mod failure;
-mod figures;
 mod http;
 mod jwks;
 mod ldap;
-mod line;
+mod metrics;
 mod mongodb;
 mod mysql;
 mod postgresql;
@@ -30,10 +30,11 @@ mod service;
 mod stream;
 mod trust;
 
-pub use backend::{Backend, BackendFigures, BackendSettings, Place, Question, Then};
+pub use backend::{Backend, BackendMetrics, BackendRequest, BackendSettings, Callback, Permit};
 pub use backends::Backends;
 pub use http::agent;
 pub use service::{
-    LdapServer, Login, MongoServers, RedisServers, RedisTopology, Secrecy, Server, Service, Site,
+    HttpServer, LdapServer, Login, MongoServers, RedisServers, RedisTopology, Server, Service,
+    TlsMode,
 };
 pub use trust::{Trust, TrustError};

@@ -15,10 +15,10 @@ use mongodb::options::{
 };
 use tokio::runtime::{self, Handle, Runtime};
 
+use crate::client::wrong_protocol;
 use crate::failure::Failure;
-use crate::line::unfit;
 use crate::service::MongoServers;
-use crate::stream::broken;
+use crate::stream::transport_failure;
 use tls::TlsFiles;
 
 /// Maximum size of all documents for one client, in bytes. More: the client is refused.
@@ -73,9 +73,9 @@ impl MongoDb {
         })
     }
 
-    pub(crate) fn ask(&self, request: &Request, timeout: Duration) -> Result<Answer, Failure> {
+    pub(crate) fn execute(&self, request: &Request, timeout: Duration) -> Result<Answer, Failure> {
         let Request::Mongo(request) = request else {
-            return Err(unfit());
+            return Err(wrong_protocol());
         };
         self.run(timeout, async |client| {
             let database = client.database(&self.servers.database);
@@ -86,8 +86,8 @@ impl MongoDb {
             while cursor.advance().await? {
                 bytes += cursor.current().as_bytes().len();
                 if bytes > RESULT_BYTES_MAX {
-                    let why = format!("the documents exceed {RESULT_BYTES_MAX} bytes");
-                    return Err(Failure::Refused(why));
+                    let reason = format!("the documents exceed {RESULT_BYTES_MAX} bytes");
+                    return Err(Failure::Refused(reason));
                 }
                 documents.push(document::to_json(cursor.current())?);
             }
@@ -121,14 +121,14 @@ impl MongoDb {
             .thread_name("backend-mongodb")
             .enable_all()
             .build()
-            .map_err(broken)?;
+            .map_err(transport_failure)?;
         let files = self.servers.trust.as_ref().map(TlsFiles::new);
-        let files = files.transpose().map_err(broken)?;
+        let files = files.transpose().map_err(transport_failure)?;
         let mut options = self.options();
         options.tls = files.as_ref().map(|files| Tls::Enabled(files.options()));
         let client = runtime.block_on(async { Client::with_options(options) });
         Ok(Running {
-            client: client.map_err(|error| broken(error.kind))?,
+            client: client.map_err(|error| transport_failure(error.kind))?,
             runtime,
             _files: files,
         })
@@ -136,8 +136,8 @@ impl MongoDb {
 
     fn options(&self) -> ClientOptions {
         let mut options = ClientOptions::default();
-        let places = self.servers.places.iter();
-        let hosts = places.map(|(host, port)| ServerAddress::Tcp {
+        let addresses = self.servers.addresses.iter();
+        let hosts = addresses.map(|(host, port)| ServerAddress::Tcp {
             host: host.to_ascii_lowercase(),
             port: Some(*port),
         });
@@ -204,7 +204,7 @@ impl From<Error> for Failure {
         if is_about_request {
             Self::Refused(kind.to_string())
         } else {
-            broken(kind)
+            transport_failure(kind)
         }
     }
 }
@@ -227,11 +227,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn transient_errors_are_not_answers() {
+    fn transient_errors_count_as_outages() {
         for code in [6, 7, 50, 134, 10_107] {
-            assert!(!command_failure(code, "").is_answer(), "{code}");
+            assert!(!command_failure(code, "").is_request_error(), "{code}");
         }
         let refused = command_failure(13, "not authorized { find: \"alice\" }");
-        assert!(matches!(refused, Failure::Refused(why) if why == "code 13 not authorized"));
+        assert!(matches!(refused, Failure::Refused(reason) if reason == "code 13 not authorized"));
     }
 }

@@ -1,4 +1,4 @@
-//! Questions to `MySQL` and `MariaDB`.
+//! The driver for `MySQL` and `MariaDB`.
 
 use core::time::Duration;
 
@@ -7,8 +7,8 @@ use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{ClientIdentity, Column, Conn, Error, Opts, OptsBuilder, Params, SslOpts, Value};
 
+use crate::client::{Driver, wrong_protocol};
 use crate::failure::Failure;
-use crate::line::{Driver, unfit};
 use crate::service::Server;
 use crate::trust;
 
@@ -27,7 +27,7 @@ impl MySql {
         let (name, password) = server.login.parts();
         let database = Some(server.database.as_str()).filter(|name| !name.is_empty());
         let tls = server.trust.as_ref().map(|trust| {
-            trust::provide();
+            trust::install_provider();
             let certificates = trust.authorities.iter();
             let certificates = certificates.map(|it| it.as_ref().to_vec().into());
             let identity = trust.identity.as_ref().map(|it| {
@@ -47,7 +47,7 @@ impl MySql {
             .user(name)
             .pass(password)
             .db_name(database)
-            // What the operator has named, also if that is this machine.
+            // Use the configured address even for a local server, not its Unix socket.
             .prefer_socket(false)
             .ssl_opts(tls);
         Self(options.into())
@@ -59,22 +59,22 @@ impl Driver for MySql {
 
     async fn connect(&self, _timeout: Duration) -> Result<Conn, Failure> {
         let connected = Conn::new(self.0.clone()).await;
-        // Whoever is asked about, we can't log in.
-        connected.map_err(|error| Failure::on_the_way(&error))
+        // A failed login affects every client, so it counts as an outage.
+        connected.map_err(|error| Failure::transport(&error))
     }
 
-    async fn greet(&self, connection: &mut Conn, _timeout: Duration) -> Result<(), Failure> {
+    async fn ping(&self, connection: &mut Conn, _timeout: Duration) -> Result<(), Failure> {
         connection.ping().await.map_err(failure)
     }
 
-    async fn ask(
+    async fn execute(
         &self,
         connection: &mut Conn,
         request: &Request,
         _timeout: Duration,
     ) -> Result<Answer, Failure> {
         let Request::Sql(request) = request else {
-            return Err(unfit());
+            return Err(wrong_protocol());
         };
         let values = request
             .values
@@ -102,35 +102,32 @@ impl Driver for MySql {
 /// A value as text; `None`: NULL.
 fn text(value: Value, column: &Column) -> Result<Option<String>, Failure> {
     let name = column.name_str();
-    let wrong = || Failure::Refused(format!("`{name}` is neither text nor an integer"));
+    let unsupported = || Failure::Refused(format!("`{name}` is neither text nor an integer"));
     Ok(Some(match value {
         Value::NULL => return Ok(None),
         Value::Bytes(bytes) if column.column_type() == ColumnType::MYSQL_TYPE_BIT => {
             let append = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
             bytes.iter().fold(0, append).to_string()
         }
-        Value::Bytes(bytes) => String::from_utf8(bytes).map_err(|_| wrong())?,
+        Value::Bytes(bytes) => String::from_utf8(bytes).map_err(|_| unsupported())?,
         Value::Int(number) => number.to_string(),
         Value::UInt(number) => number.to_string(),
         Value::Float(_) | Value::Double(_) | Value::Date(..) | Value::Time(..) => {
-            return Err(wrong());
+            return Err(unsupported());
         }
     }))
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "what results are mapped with"
-)]
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
 #[expect(
     clippy::wildcard_enum_match_arm,
-    reason = "whatever else went wrong did so on the way"
+    reason = "all other errors are transport failures"
 )]
 fn failure(error: Error) -> Failure {
     match &error {
-        Error::Server(said) if !TRANSIENT.contains(&said.code) => {
-            Failure::Refused(said.message.clone())
+        Error::Server(server_error) if !TRANSIENT.contains(&server_error.code) => {
+            Failure::Refused(server_error.message.clone())
         }
-        _ => Failure::on_the_way(&error),
+        _ => Failure::transport(&error),
     }
 }

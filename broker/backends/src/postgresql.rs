@@ -1,4 +1,4 @@
-//! Questions to `PostgreSQL`.
+//! The `PostgreSQL` driver.
 
 mod cell;
 
@@ -12,8 +12,8 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, Error, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use crate::client::{Driver, wrong_protocol};
 use crate::failure::Failure;
-use crate::line::{Driver, unfit};
 use crate::service::Server;
 use cell::{Cell, Text};
 
@@ -53,7 +53,10 @@ impl PostgreSql {
         if !server.database.is_empty() {
             config.dbname(&server.database);
         }
-        let tls = server.trust.as_ref().map(super::trust::Trust::client);
+        let tls = server
+            .trust
+            .as_ref()
+            .map(super::trust::Trust::client_config);
         let tls = tls.transpose().map_err(io::Error::other)?;
         let tls = tls.map(|tls| MakeRustlsConnect::new(Arc::unwrap_or_clone(tls)));
         config.ssl_mode(match tls {
@@ -68,7 +71,7 @@ impl Driver for PostgreSql {
     type Connection = Connection;
 
     async fn connect(&self, _timeout: Duration) -> Result<Connection, Failure> {
-        // It goes on while somebody asks, and ends with the client.
+        // The connection task runs during requests and ends when `client` is dropped.
         let client = match &self.tls {
             None => {
                 let (client, connection) = self.config.connect(NoTls).await.map_err(failure)?;
@@ -88,19 +91,19 @@ impl Driver for PostgreSql {
         })
     }
 
-    async fn greet(&self, connection: &mut Connection, _timeout: Duration) -> Result<(), Failure> {
+    async fn ping(&self, connection: &mut Connection, _timeout: Duration) -> Result<(), Failure> {
         let checked = connection.client.check_connection().await;
         checked.map_err(failure)
     }
 
-    async fn ask(
+    async fn execute(
         &self,
         connection: &mut Connection,
         request: &Request,
         _timeout: Duration,
     ) -> Result<Answer, Failure> {
         let Request::Sql(request) = request else {
-            return Err(unfit());
+            return Err(wrong_protocol());
         };
         let client = &mut connection.client;
         if !connection.knows_types {
@@ -127,8 +130,8 @@ impl Driver for PostgreSql {
         let found = found.map_err(failure)?;
         let rows = found.iter().map(|row| {
             let mut named = Row::new();
-            for (place, column) in row.columns().iter().enumerate() {
-                let Cell(value) = row.try_get(place).map_err(|_| {
+            for (index, column) in row.columns().iter().enumerate() {
+                let Cell(value) = row.try_get(index).map_err(|_| {
                     let (name, kind) = (column.name(), column.type_());
                     Failure::Refused(format!(
                         "column `{name}` has the unsupported type {kind}; cast it to text"
@@ -142,15 +145,12 @@ impl Driver for PostgreSql {
     }
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "what results are mapped with"
-)]
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
 fn failure(error: Error) -> Failure {
     match error.as_db_error() {
-        Some(said) => server_failure(said.code().code(), said.message()),
+        Some(server_error) => server_failure(server_error.code().code(), server_error.message()),
         None if error.is_closed() => Failure::Transport("the connection is closed".to_owned()),
-        None => Failure::on_the_way(&error),
+        None => Failure::transport(&error),
     }
 }
 
@@ -170,12 +170,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn transient_errors_are_not_answers() {
+    fn transient_errors_count_as_outages() {
         for code in ["08006", "08P01", "26000", "40001", "42P05", "57P03"] {
-            assert!(!server_failure(code, "").is_answer(), "{code}");
+            assert!(!server_failure(code, "").is_request_error(), "{code}");
         }
         for code in ["22P02", "42501", "42P01", "P0001"] {
-            assert!(server_failure(code, "").is_answer(), "{code}");
+            assert!(server_failure(code, "").is_request_error(), "{code}");
         }
     }
 }

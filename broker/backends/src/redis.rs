@@ -8,10 +8,10 @@ use std::sync::Arc;
 use broker_access::{Answer, Request};
 use redis::{ErrorKind, RedisError, Value};
 
+use crate::client::{Driver, run_blocking, wrong_protocol};
 use crate::failure::Failure;
-use crate::line::{Driver, apart, unfit};
 use crate::service::RedisServers;
-use crate::stream::broken;
+use crate::stream::transport_failure;
 use crate::trust;
 use connection::Connection;
 
@@ -23,7 +23,7 @@ pub(crate) struct Redis(Arc<RedisServers>);
 impl Redis {
     pub(crate) fn new(servers: &RedisServers) -> Self {
         if servers.trust.is_some() {
-            trust::provide();
+            trust::install_provider();
         }
         Self(Arc::new(servers.clone()))
     }
@@ -35,9 +35,9 @@ impl Redis {
         timeout: Duration,
     ) -> Result<Value, Failure> {
         let open = connection.take();
-        let mut open = open.ok_or_else(|| broken("the connection is closed"))?;
+        let mut open = open.ok_or_else(|| transport_failure("the connection is closed"))?;
         let servers = Arc::clone(&self.0);
-        let reply = apart(move || Ok((open.query(&servers, &command, timeout)?, open)));
+        let reply = run_blocking(move || Ok((open.query(&servers, &command, timeout)?, open)));
         let (reply, open) = reply.await?;
         *connection = Some(open);
         Ok(reply)
@@ -51,10 +51,10 @@ impl Driver for Redis {
 
     async fn connect(&self, timeout: Duration) -> Result<Option<Connection>, Failure> {
         let servers = Arc::clone(&self.0);
-        apart(move || Connection::open(&servers, timeout).map(Some)).await
+        run_blocking(move || Connection::open(&servers, timeout).map(Some)).await
     }
 
-    async fn greet(
+    async fn ping(
         &self,
         connection: &mut Option<Connection>,
         timeout: Duration,
@@ -66,14 +66,14 @@ impl Driver for Redis {
         }
     }
 
-    async fn ask(
+    async fn execute(
         &self,
         connection: &mut Option<Connection>,
         request: &Request,
         timeout: Duration,
     ) -> Result<Answer, Failure> {
         let Request::Redis(request) = request else {
-            return Err(unfit());
+            return Err(wrong_protocol());
         };
         let mut command = redis::Cmd::new();
         for word in &request.words {
@@ -89,14 +89,14 @@ impl Driver for Redis {
 /// The values of a reply in their order, however it is nested.
 #[expect(
     clippy::wildcard_enum_match_arm,
-    reason = "there are kinds of values that no question here is answered by"
+    reason = "the supported commands return no other value types"
 )]
 fn flatten(value: Value, values: &mut Vec<Option<String>>) -> Result<(), Failure> {
-    let wrong = || Failure::Refused("a value is not text".to_owned());
+    let unsupported = || Failure::Refused("a value is not text".to_owned());
     match value {
         Value::Nil => values.push(None),
         Value::BulkString(bytes) => {
-            values.push(Some(String::from_utf8(bytes).map_err(|_| wrong())?));
+            values.push(Some(String::from_utf8(bytes).map_err(|_| unsupported())?));
         }
         Value::SimpleString(text) => values.push(Some(text)),
         Value::Int(number) => values.push(Some(number.to_string())),
@@ -111,7 +111,7 @@ fn flatten(value: Value, values: &mut Vec<Option<String>>) -> Result<(), Failure
                 flatten(value, values)?;
             }
         }
-        _ => return Err(wrong()),
+        _ => return Err(unsupported()),
     }
     Ok(())
 }
@@ -125,10 +125,10 @@ impl From<RedisError> for Failure {
         if error.is_timeout() {
             Self::Timeout
         } else if is_transient || error.is_io_error() || error.is_connection_dropped() {
-            Self::on_the_way(&error)
+            Self::transport(&error)
         } else if error.redirect_node().is_some() {
-            let why = "the key is on another cluster node, which needs `redis_type = cluster`";
-            Self::Refused(why.to_owned())
+            let reason = "the key is on another cluster node, which needs `redis_type = cluster`";
+            Self::Refused(reason.to_owned())
         } else {
             Self::Refused(error.to_string())
         }
@@ -140,8 +140,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn transient_errors_are_not_answers() {
-        for (code, is_answer) in [
+    fn transient_errors_count_as_outages() {
+        for (code, is_request_error) in [
             ("BUSY", false),
             ("CLUSTERDOWN", false),
             ("LOADING", false),
@@ -152,7 +152,11 @@ mod tests {
         ] {
             let reply = redis::parse_redis_value(format!("-{code} why\r\n").as_bytes());
             let error = reply.and_then(Value::extract_error).expect_err(code);
-            assert_eq!(Failure::from(error).is_answer(), is_answer, "{code}");
+            assert_eq!(
+                Failure::from(error).is_request_error(),
+                is_request_error,
+                "{code}"
+            );
         }
     }
 }

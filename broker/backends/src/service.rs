@@ -1,4 +1,4 @@
-//! Where backends are, and what they speak.
+//! Addresses, credentials and TLS settings of backends.
 
 use core::fmt;
 
@@ -6,49 +6,49 @@ use zeroize::Zeroizing;
 
 use crate::trust::Trust;
 
-/// Where a backend is, and what it speaks.
+/// The protocol and address of a backend.
 #[derive(Clone, Debug)]
 pub enum Service {
-    /// HTTP. The question says where.
-    Http(Site),
+    /// HTTP. Each request carries its own URL.
+    Http(HttpServer),
     /// LDAP.
     Ldap(LdapServer),
     /// `MongoDB`.
     MongoDb(MongoServers),
     /// `MySQL` or `MariaDB`.
     MySql {
-        /// Where it is.
+        /// Connection settings.
         server: Server,
         /// Whether its certificate must name its host. The certificate chain is verified either way.
         verify_hostname: bool,
     },
     /// `PostgreSQL`.
     PostgreSql(Server),
-    /// Redis, or who speaks like it.
+    /// Redis or a compatible server.
     Redis(RedisServers),
 }
 
-/// A server that is asked over HTTP.
+/// An HTTP server.
 #[derive(Clone, Debug, Default)]
-pub struct Site {
-    /// Where one sees whether it is there: `https://auth.example.org/`. Empty: nobody looks.
+pub struct HttpServer {
+    /// URL for health checks, such as `https://auth.example.org/`. Empty disables them.
     pub root: String,
-    /// Who may certify it.
+    /// TLS settings for HTTPS.
     pub trust: Trust,
 }
 
-/// A database.
+/// An SQL database server.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// Name or address.
+    /// Host name or IP address.
     pub host: String,
     /// Port.
     pub port: u16,
-    /// As whom to log in.
+    /// Credentials.
     pub login: Login,
-    /// Its name there. Empty: that which the server gives us.
+    /// Database name; empty for the server's default.
     pub database: String,
-    /// Who may certify it; `None`: without TLS.
+    /// TLS settings; `None` disables TLS.
     pub trust: Option<Trust>,
 }
 
@@ -56,8 +56,8 @@ pub struct Server {
 #[derive(Clone, Debug)]
 pub struct RedisServers {
     /// Hosts and ports: of the only server, of the sentinels, or of some nodes of the cluster.
-    pub places: Vec<(String, u16)>,
-    /// Which of these they are.
+    pub addresses: Vec<(String, u16)>,
+    /// The kind of deployment.
     pub topology: RedisTopology,
     /// Credentials for the servers that hold the data.
     pub login: Login,
@@ -83,46 +83,46 @@ pub enum RedisTopology {
     Cluster,
 }
 
-/// Servers of `MongoDB` that hold the same.
+/// A `MongoDB` deployment.
 #[derive(Clone, Debug)]
 pub struct MongoServers {
     /// Hosts and ports. A single one is used directly; several are seeds from which the driver discovers the others.
-    pub places: Vec<(String, u16)>,
-    /// As whom to log in. No name: as nobody.
+    pub addresses: Vec<(String, u16)>,
+    /// Credentials; an empty name disables authentication.
     pub login: Login,
-    /// The database that knows this user.
+    /// The authentication database (`authSource`).
     pub login_database: String,
-    /// The one to ask.
+    /// The database to query.
     pub database: String,
-    /// Who may certify them; `None`: without TLS.
+    /// TLS settings; `None` disables TLS.
     pub trust: Option<Trust>,
 }
 
-/// A directory.
+/// An LDAP server.
 #[derive(Clone, Debug)]
 pub struct LdapServer {
-    /// Name or address.
+    /// Host name or IP address.
     pub host: String,
     /// Port.
     pub port: u16,
-    /// As whom to search. No name: as nobody.
+    /// The service account for searches; an empty name means anonymous.
     pub login: Login,
-    /// How it is spoken with.
-    pub secrecy: Secrecy,
+    /// Whether and how TLS is used.
+    pub tls_mode: TlsMode,
 }
 
-/// Whether a directory is spoken with over TLS, and who may certify it.
+/// How an LDAP connection is secured.
 #[derive(Clone, Debug)]
-pub enum Secrecy {
-    /// No.
+pub enum TlsMode {
+    /// No TLS.
     Plain,
-    /// Yes, but the connection begins without.
+    /// A plain connection, upgraded with STARTTLS.
     StartTls(Trust),
-    /// Yes.
+    /// TLS from the first byte (LDAPS).
     Tls(Trust),
 }
 
-/// A name and its password.
+/// A user name and password.
 #[derive(Clone, Default)]
 pub struct Login {
     /// The name; empty: none.
@@ -141,9 +141,9 @@ impl fmt::Debug for Login {
 }
 
 impl Login {
-    /// Both, as far as they are there.
+    /// The name and the password, each `None` if empty.
     pub(crate) fn parts(&self) -> (Option<&str>, Option<&str>) {
-        let there = |text| Some(text).filter(|text: &&str| !text.is_empty());
-        (there(&self.name), there(&self.password))
+        let non_empty = |text| Some(text).filter(|text: &&str| !text.is_empty());
+        (non_empty(&self.name), non_empty(&self.password))
     }
 }

@@ -1,4 +1,4 @@
-//! Whom to believe that a server is who it should be, and how it can believe us.
+//! Client-side TLS settings: trusted CAs and an optional client certificate.
 
 use core::fmt;
 use std::sync::Arc;
@@ -10,34 +10,34 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use zeroize::Zeroizing;
 
-/// Who may certify that a server is the backend.
+/// The CAs that verify a server, and the client certificate to present to it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Trust {
     pub(crate) authorities: Vec<CertificateDer<'static>>,
-    /// What we prove to the server that we are; `None`: nothing.
+    /// The client certificate for mutual TLS.
     pub(crate) identity: Option<Identity>,
 }
 
-/// A certificate of ours, behind which others may stand that lead to its authority, and its key: as text, PEM.
+/// A client certificate chain, leaf first, and its private key, both as PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) chain: String,
     pub(crate) key: Zeroizing<String>,
 }
 
-/// Certificates that can't be used.
+/// Invalid TLS settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TrustError {
-    /// There is none.
+    /// The CA bundle contains no certificate.
     #[error("contains no certificate (PEM)")]
     Empty,
-    /// Nobody can be proved to be anybody by that.
+    /// The client certificate or its key is invalid, or they do not match.
     #[error("are not a certificate and its private key (PEM)")]
     Identity,
 }
 
 impl Identity {
-    /// Both as bytes; `None`: one is none.
+    /// Decodes the chain and the key; `None` if either is malformed.
     pub(crate) fn read(&self) -> Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
         let chain = CertificateDer::pem_slice_iter(self.chain.as_bytes());
         let chain = chain.collect::<Result<Vec<_>, _>>().ok()?;
@@ -47,20 +47,20 @@ impl Identity {
 }
 
 impl Trust {
-    /// Those that the machine trusts.
+    /// Trusts the CAs of the operating system.
     #[must_use]
-    pub fn of_machine() -> Self {
+    pub fn system_roots() -> Self {
         Self {
             authorities: rustls_native_certs::load_native_certs().certs,
             identity: None,
         }
     }
 
-    /// Those in a text.
+    /// Trusts the CAs in a PEM bundle.
     ///
     /// # Errors
     ///
-    /// [`TrustError`].
+    /// [`TrustError::Empty`] if it contains no certificate.
     pub fn parse(pem: &str) -> Result<Self, TrustError> {
         let items = CertificateDer::pem_slice_iter(pem.as_bytes());
         let certificates: Vec<_> = items.filter_map(Result::ok).collect();
@@ -74,24 +74,24 @@ impl Trust {
         }
     }
 
-    /// The same, and servers that want to know who we are see this certificate.
+    /// Adds a client certificate for mutual TLS.
     ///
     /// # Errors
     ///
-    /// [`TrustError::Identity`], also if the key is that of another certificate.
-    pub fn proving(self, chain: String, key: Zeroizing<String>) -> Result<Self, TrustError> {
+    /// [`TrustError::Identity`] if the chain or the key is invalid, or they do not match.
+    pub fn with_identity(self, chain: String, key: Zeroizing<String>) -> Result<Self, TrustError> {
         let identity = Some(Identity { chain, key });
         let trust = Self { identity, ..self };
-        trust.client().map_err(|_| TrustError::Identity)?;
+        trust.client_config().map_err(|_| TrustError::Identity)?;
         Ok(trust)
     }
 
-    /// For TLS that we do ourselves.
+    /// Builds the rustls configuration.
     #[expect(
         deprecated,
-        reason = "ring lacks key exchange against quantum computers, which decision 17 weighs"
+        reason = "ring has no post-quantum key exchange; see ADR 17"
     )]
-    pub(crate) fn client(&self) -> Result<Arc<ClientConfig>, rustls::Error> {
+    pub(crate) fn client_config(&self) -> Result<Arc<ClientConfig>, rustls::Error> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(self.authorities.iter().cloned());
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -107,7 +107,7 @@ impl Trust {
         config.with_client_auth_cert(chain, key).map(Arc::new)
     }
 
-    /// For TLS that others do, as text.
+    /// The CA bundle as PEM, for drivers that set up TLS themselves.
     pub(crate) fn pem(&self) -> String {
         let certificates = self.authorities.iter().map(|certificate| {
             // Lines of 64 characters, RFC 7468 section 2.
@@ -119,13 +119,13 @@ impl Trust {
     }
 }
 
-/// Has those use it who do TLS by themselves and ask for none.
+/// Installs ring as the default rustls provider, for drivers that cannot be given one.
 #[expect(
     deprecated,
-    reason = "ring lacks key exchange against quantum computers, which decision 17 weighs"
+    reason = "ring has no post-quantum key exchange; see ADR 17"
 )]
-pub(crate) fn provide() {
-    // Somebody may have done so before.
+pub(crate) fn install_provider() {
+    // Fails only if a provider is already installed.
     _ = rustls::crypto::ring::default_provider().install_default();
 }
 

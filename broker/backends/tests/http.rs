@@ -1,4 +1,4 @@
-//! Servers on loopback that answer, hang, lie and go away.
+//! The HTTP backend against mock servers that respond, hang, send garbage or disappear.
 #![allow(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -14,7 +14,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use broker_access::{Answer, HttpRequest, Request};
-use broker_backends::{Backend, BackendSettings, Question, Service, Site, Trust, TrustError};
+use broker_backends::{
+    Backend, BackendRequest, BackendSettings, HttpServer, Service, Trust, TrustError,
+};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
@@ -22,8 +24,8 @@ use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 const ALLOW: &str = r#"{"result": "allow"}"#;
 const DENY: &str = r#"{"result": "deny"}"#;
 
-/// What a server says to a request, head and body; `None`: nothing, ever.
-type Behaviour = dyn Fn(&str) -> Option<String> + Send + Sync;
+/// Maps a raw request to a raw response, or to `None` to hang forever.
+type Handler = dyn Fn(&str) -> Option<String> + Send + Sync;
 
 fn response(body: &str) -> String {
     let length = body.len();
@@ -31,29 +33,29 @@ fn response(body: &str) -> String {
 }
 
 /// Serves until the test process ends.
-fn server(behaviour: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> SocketAddr {
-    serve(Arc::new(behaviour), |stream| Box::new(stream))
+fn server(handler: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> SocketAddr {
+    serve(Arc::new(handler), |stream| Box::new(stream))
 }
 
 trait Stream: Read + Write + Send {}
 impl<T: Read + Write + Send> Stream for T {}
 
 fn serve(
-    behaviour: Arc<Behaviour>,
+    handler: Arc<Handler>,
     wrap: impl Fn(TcpStream) -> Box<dyn Stream> + Send + 'static,
 ) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let (stream, behaviour) = (wrap(stream.unwrap()), Arc::clone(&behaviour));
-            std::thread::spawn(move || converse(stream, &*behaviour));
+            let (stream, handler) = (wrap(stream.unwrap()), Arc::clone(&handler));
+            std::thread::spawn(move || serve_connection(stream, &*handler));
         }
     });
     address
 }
 
-fn converse(stream: Box<dyn Stream>, behaviour: &Behaviour) {
+fn serve_connection(stream: Box<dyn Stream>, handler: &Handler) {
     let mut stream = BufReader::new(stream);
     loop {
         let (mut text, mut length) = (String::new(), 0);
@@ -73,7 +75,7 @@ fn converse(stream: Box<dyn Stream>, behaviour: &Behaviour) {
         let mut body = vec![0; length];
         stream.read_exact(&mut body).unwrap();
         text.push_str(&String::from_utf8(body).unwrap());
-        let Some(answer) = behaviour(&text) else {
+        let Some(answer) = handler(&text) else {
             loop {
                 std::thread::park();
             }
@@ -84,42 +86,42 @@ fn converse(stream: Box<dyn Stream>, behaviour: &Behaviour) {
     }
 }
 
-fn certified_by(trust: Trust) -> Service {
-    Service::Http(Site {
+fn https_service(trust: Trust) -> Service {
+    Service::Http(HttpServer {
         trust,
-        ..Site::default()
+        ..HttpServer::default()
     })
 }
 
 fn settings() -> BackendSettings {
     BackendSettings {
         name: "test".into(),
-        questions_max: NonZeroUsize::new(4).unwrap(),
+        pool_size: NonZeroUsize::new(4).unwrap(),
         timeout: Duration::from_secs(20),
         cache_max: 100,
         cache_ttl: Duration::ZERO,
-        remembers_denials: false,
-        service: Service::Http(Site::default()),
+        caches_denials: false,
+        service: Service::Http(HttpServer::default()),
     }
 }
 
-/// Asks; the answer comes as a word, and how long it took.
+/// Submits an HTTP request. The receiver yields the kind of answer and the latency.
 fn ask(backend: &Backend, url: String, body: Option<&str>) -> Receiver<(&'static str, Duration)> {
     let request = HttpRequest {
         url,
         headers: vec![("x-who".into(), "c".to_owned())],
         body: body.map(ToOwned::to_owned),
     };
-    put(backend, Request::Http(request))
+    submit(backend, Request::Http(request))
 }
 
-fn put(backend: &Backend, request: Request) -> Receiver<(&'static str, Duration)> {
-    let (tell, told) = channel();
+fn submit(backend: &Backend, request: Request) -> Receiver<(&'static str, Duration)> {
+    let (sender, receiver) = channel();
     let begin = Instant::now();
-    backend.ask(Question {
+    backend.submit(BackendRequest {
         request,
         deadline: begin + Duration::from_mins(1),
-        then: Box::new(move |answer| {
+        callback: Box::new(move |answer| {
             let answer = match answer {
                 Some(Answer::Allow(_)) => "allow",
                 Some(Answer::Deny) => "deny",
@@ -129,10 +131,10 @@ fn put(backend: &Backend, request: Request) -> Receiver<(&'static str, Duration)
                 Some(Answer::Kept(..)) => "kept",
                 Some(Answer::Rules(_) | Answer::User(_)) | None => "none",
             };
-            tell.send((answer, begin.elapsed())).unwrap();
+            sender.send((answer, begin.elapsed())).unwrap();
         }),
     });
-    told
+    receiver
 }
 
 fn answer(backend: &Backend, url: String, body: Option<&str>) -> &'static str {
@@ -140,11 +142,11 @@ fn answer(backend: &Backend, url: String, body: Option<&str>) -> &'static str {
 }
 
 #[test]
-fn questions_arrive_as_they_are_and_answers_are_understood() {
-    let (tell, told) = channel();
-    let tell = Mutex::new(tell);
+fn requests_are_sent_unchanged_and_responses_are_classified() {
+    let (sender, receiver) = channel();
+    let sender = Mutex::new(sender);
     let address = server(move |request| {
-        tell.lock().unwrap().send(request.to_owned()).unwrap();
+        sender.lock().unwrap().send(request.to_owned()).unwrap();
         Some(match request.split_whitespace().nth(1).unwrap() {
             "/deny" => response(DENY),
             "/gone" => "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n".to_owned(),
@@ -160,7 +162,7 @@ fn questions_arrive_as_they_are_and_answers_are_understood() {
     let backend = Backend::open(settings()).unwrap();
     let ask = |path: &str, body| answer(&backend, format!("http://{address}{path}"), body);
     assert_eq!(ask("/allow?a=1", Some("{\"user\":\"\u{fc}\"}")), "allow");
-    let request = told.recv().unwrap();
+    let request = receiver.recv().unwrap();
     assert!(
         request.starts_with("POST /allow?a=1 HTTP/1.1\r\n"),
         "{request}"
@@ -173,7 +175,7 @@ fn questions_arrive_as_they_are_and_answers_are_understood() {
     for (path, expected) in [
         ("/deny", "deny"),
         ("/gone", "ignore"),
-        // Clients may be able to cause these, and must not get past it by that.
+        // A client may be able to provoke these, and must not bypass the backend that way.
         ("/away", "unusable"),
         ("/fault", "unusable"),
         ("/nonsense", "unusable"),
@@ -182,10 +184,10 @@ fn questions_arrive_as_they_are_and_answers_are_understood() {
         ("/busy", "none"),
     ] {
         assert_eq!(ask(path, None), expected, "{path}");
-        assert!(told.recv().unwrap().starts_with("GET /"));
+        assert!(receiver.recv().unwrap().starts_with("GET /"));
     }
-    let figures = backend.figures();
-    assert_eq!((figures.answered, figures.failed), (3, 6));
+    let metrics = backend.metrics();
+    assert_eq!((metrics.answered, metrics.failed), (3, 6));
 }
 
 /// The server closes each connection when its second request arrives.
@@ -201,7 +203,7 @@ fn a_request_on_a_closed_connection_is_repeated_once() {
                 let stream = stream.unwrap();
                 let (socket, counted) = (stream.try_clone().unwrap(), Arc::clone(&counted));
                 let served = AtomicUsize::new(0);
-                converse(Box::new(stream), &move |_: &str| {
+                serve_connection(Box::new(stream), &move |_: &str| {
                     counted.fetch_add(1, Ordering::Relaxed);
                     if served.fetch_add(1, Ordering::Relaxed) == answered {
                         socket.shutdown(std::net::Shutdown::Both).unwrap();
@@ -223,9 +225,9 @@ fn a_request_on_a_closed_connection_is_repeated_once() {
     assert_eq!(requests.load(Ordering::Relaxed), 2);
 }
 
-/// More than a URL may be long, and more often than a server may be silent.
+/// The URL is too long, and the request is repeated more often than the circuit breaker tolerates outages.
 #[test]
-fn a_question_that_can_not_be_sent_is_no_silence() {
+fn an_unsendable_request_is_not_an_outage() {
     let address = server(|_| Some(response(ALLOW)));
     let backend = Backend::open(settings()).unwrap();
     let long = "c".repeat(65_535);
@@ -233,7 +235,7 @@ fn a_question_that_can_not_be_sent_is_no_silence() {
         let url = format!("http://{address}/{long}");
         assert_eq!(answer(&backend, url, body), "unusable");
     }
-    assert!(backend.figures().is_up);
+    assert!(backend.metrics().is_up);
     assert_eq!(
         answer(&backend, format!("http://{address}/c"), None),
         "allow"
@@ -259,36 +261,39 @@ fn a_backend_that_hangs_costs_each_client_its_timeout_at_most() {
     });
     let backend = backend.unwrap();
     let url = format!("http://{address}/");
-    let asked: Vec<_> = (0..1000)
+    let requests: Vec<_> = (0..1000)
         .map(|_| ask(&backend, url.clone(), None))
         .collect();
-    let told: Vec<_> = asked.iter().map(|told| told.recv().unwrap()).collect();
-    assert!(told.iter().all(|(answer, _)| *answer == "none"));
-    // Two rounds of four threads are enough to see that nobody answers.
-    let slowest = told.iter().map(|(_, time)| *time).max().unwrap();
+    let results: Vec<_> = requests
+        .iter()
+        .map(|receiver| receiver.recv().unwrap())
+        .collect();
+    assert!(results.iter().all(|(answer, _)| *answer == "none"));
+    // Two timeouts on each of the four threads open the circuit breaker.
+    let slowest = results.iter().map(|(_, time)| *time).max().unwrap();
     assert!(slowest < Duration::from_secs(4), "{slowest:?}");
     assert!(connections.load(Ordering::Relaxed) <= 12);
-    assert!(!backend.figures().is_up && backend.figures().unasked > 900);
-    // It is tried now and then, and is itself again.
+    assert!(!backend.metrics().is_up && backend.metrics().skipped > 900);
+    // Periodic probes close it again.
     hangs.store(false, Ordering::Relaxed);
     let begin = Instant::now();
     while answer(&backend, url.clone(), None) != "allow" {
         assert!(
             begin.elapsed() < Duration::from_secs(20),
-            "it answers again"
+            "the backend recovers"
         );
         std::thread::yield_now();
     }
-    assert!(backend.figures().is_up);
+    assert!(backend.metrics().is_up);
 }
 
 #[test]
-fn what_lets_a_client_in_is_remembered_for_the_same_question() {
-    let asked = Arc::new(AtomicUsize::new(0));
+fn answers_are_cached_per_request() {
+    let requests = Arc::new(AtomicUsize::new(0));
     let address = server({
-        let asked = Arc::clone(&asked);
+        let requests = Arc::clone(&requests);
         move |request| {
-            asked.fetch_add(1, Ordering::Relaxed);
+            requests.fetch_add(1, Ordering::Relaxed);
             let until = r#"{"result": "allow", "expire_at": 99999999999}"#;
             Some(response(match request.split("\r\n\r\n").nth(1) {
                 Some("right") => ALLOW,
@@ -297,55 +302,55 @@ fn what_lets_a_client_in_is_remembered_for_the_same_question() {
             }))
         }
     });
-    let open = |cache_ttl, remembers_denials| {
+    let open = |cache_ttl, caches_denials| {
         let settings = BackendSettings {
             cache_ttl,
-            remembers_denials,
+            caches_denials,
             ..settings()
         };
         Backend::open(settings).unwrap()
     };
     let hour = Duration::from_hours(1);
-    for (backend, questions) in [
+    for (backend, expected) in [
         (open(hour, false), 1 + 3 + 3),
         (open(hour, true), 1 + 1 + 3),
         (open(Duration::ZERO, true), 3 + 3 + 3),
         (open(Duration::from_nanos(1), true), 3 + 3 + 3),
     ] {
-        asked.store(0, Ordering::Relaxed);
+        requests.store(0, Ordering::Relaxed);
         for _ in 0..3 {
             let ask = |body| answer(&backend, format!("http://{address}/"), Some(body));
             assert_eq!(ask("right"), "allow");
             assert_eq!(ask("wrong"), "deny");
             assert_eq!(ask("for a while"), "allow");
         }
-        assert_eq!(asked.load(Ordering::Relaxed), questions);
+        assert_eq!(requests.load(Ordering::Relaxed), expected);
     }
-    for (remembers_denials, questions) in [(false, 1), (true, 2)] {
-        let backend = open(hour, remembers_denials);
-        asked.store(0, Ordering::Relaxed);
+    for (caches_denials, expected) in [(false, 1), (true, 2)] {
+        let backend = open(hour, caches_denials);
+        requests.store(0, Ordering::Relaxed);
         for _ in 0..2 {
             answer(&backend, format!("http://{address}/"), Some("right"));
-            backend.forget_rights();
+            backend.clear_acl_cache();
         }
-        let is_right = asked.load(Ordering::Relaxed) == questions;
-        assert!(is_right, "only what was said about rights is forgotten");
+        let is_right = requests.load(Ordering::Relaxed) == expected;
+        assert!(is_right, "only authorization answers are cleared");
     }
 }
 
-type Made = rcgen::CertifiedKey<rcgen::KeyPair>;
+type Identity = rcgen::CertifiedKey<rcgen::KeyPair>;
 
-fn certificate() -> Made {
+fn certificate() -> Identity {
     rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap()
 }
 
-/// Allows everything over TLS, to whoever has the certificate of `client` if there is any.
+/// Starts an HTTPS server that allows every request. It requires the certificate of `client`, if one is given.
 #[expect(
     deprecated,
-    reason = "it lacks key exchange against quantum computers, which no test needs"
+    reason = "ring has no post-quantum key exchange, which no test needs"
 )]
-fn secure_server(made: &Made, client: Option<&Made>) -> SocketAddr {
-    let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
+fn https_server(identity: &Identity, client: Option<&Identity>) -> SocketAddr {
+    let key = PrivateKeyDer::try_from(identity.signing_key.serialize_der()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(Arc::clone(&provider));
     let config = config.with_safe_default_protocol_versions().unwrap();
@@ -359,7 +364,7 @@ fn secure_server(made: &Made, client: Option<&Made>) -> SocketAddr {
             config.with_client_cert_verifier(verifier.build().unwrap())
         }
     };
-    let config = config.with_single_cert(vec![made.cert.der().clone()], key);
+    let config = config.with_single_cert(vec![identity.cert.der().clone()], key);
     let config = Arc::new(config.unwrap());
     serve(Arc::new(|_: &str| Some(response(ALLOW))), move |stream| {
         let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
@@ -367,55 +372,61 @@ fn secure_server(made: &Made, client: Option<&Made>) -> SocketAddr {
     })
 }
 
-fn trusting(trust: Trust) -> Backend {
+fn backend_with_trust(trust: Trust) -> Backend {
     let settings = BackendSettings {
-        service: certified_by(trust),
+        service: https_service(trust),
         ..settings()
     };
     Backend::open(settings).unwrap()
 }
 
 #[test]
-fn a_server_can_want_to_know_who_asks() {
+fn a_server_can_require_a_client_certificate() {
     let [server, own, other] = [(); 3].map(|()| certificate());
-    let address = secure_server(&server, Some(&own));
+    let address = https_server(&server, Some(&own));
     let url = || format!("https://localhost:{}/", address.port());
     let trust = || Trust::parse(&server.cert.pem()).unwrap();
-    let proving = |certificate: &Made, key: &Made| {
+    let with_identity = |certificate: &Identity, key: &Identity| {
         let key = key.signing_key.serialize_pem().into();
-        trust().proving(certificate.cert.pem(), key)
+        trust().with_identity(certificate.cert.pem(), key)
     };
-    let known = trusting(proving(&own, &own).unwrap());
+    let known = backend_with_trust(with_identity(&own, &own).unwrap());
     assert_eq!(answer(&known, url(), None), "allow");
-    let stranger = trusting(proving(&other, &other).unwrap());
-    for unknown in [trusting(trust()), stranger] {
+    let untrusted = backend_with_trust(with_identity(&other, &other).unwrap());
+    for unknown in [backend_with_trust(trust()), untrusted] {
         assert_eq!(answer(&unknown, url(), None), "none");
     }
-    assert_eq!(proving(&own, &other).unwrap_err(), TrustError::Identity);
-    let nothing = trust().proving(String::new(), String::new().into());
+    assert_eq!(
+        with_identity(&own, &other).unwrap_err(),
+        TrustError::Identity
+    );
+    let nothing = trust().with_identity(String::new(), String::new().into());
     assert_eq!(nothing.unwrap_err(), TrustError::Identity);
 }
 
 #[test]
-fn a_server_has_to_prove_that_it_is_the_backend() {
-    let made = certificate();
-    let address = secure_server(&made, None);
+fn the_server_certificate_is_verified() {
+    let identity = certificate();
+    let address = https_server(&identity, None);
     let url = || format!("https://localhost:{}/", address.port());
-    let known = trusting(Trust::parse(&made.cert.pem()).unwrap());
+    let known = backend_with_trust(Trust::parse(&identity.cert.pem()).unwrap());
     assert_eq!(answer(&known, url(), None), "allow");
     let by_address = format!("https://{address}/");
     assert_eq!(
         answer(&known, by_address, None),
         "none",
-        "it is not called so"
+        "the certificate does not name the address"
     );
-    assert_eq!(answer(&trusting(Trust::default()), url(), None), "none");
+    assert_eq!(
+        answer(&backend_with_trust(Trust::default()), url(), None),
+        "none"
+    );
     assert!(Trust::parse("no certificate").is_err());
 }
 
-/// Also when nobody asks any more, because there were no answers.
+/// This also holds while the circuit breaker is open.
 #[test]
-fn published_keys_hold_while_nobody_answers() {
+fn stale_jwks_keys_are_used_during_an_outage() {
     let is_broken = Arc::new(AtomicBool::new(false));
     let address = server({
         let is_broken = Arc::clone(&is_broken);
@@ -432,27 +443,27 @@ fn published_keys_hold_while_nobody_answers() {
         ..settings()
     };
     let backend = Backend::open(settings).unwrap();
-    let keys = |is_urgent| {
+    let keys = |is_refetch| {
         let request = HttpRequest {
             url: format!("http://{address}/"),
             headers: Vec::new(),
             body: None,
         };
-        let told = put(&backend, Request::Keys(request, is_urgent));
-        told.recv().unwrap().0
+        let receiver = submit(&backend, Request::Keys(request, is_refetch));
+        receiver.recv().unwrap().0
     };
     assert_eq!(keys(false), "keys");
     is_broken.store(true, Ordering::Relaxed);
     for number in 0..20 {
         assert_eq!(keys(number % 2 == 1), "keys", "{number}");
     }
-    let figures = backend.figures();
-    assert!(!figures.is_up && figures.unasked > 0, "{figures:?}");
+    let metrics = backend.metrics();
+    assert!(!metrics.is_up && metrics.skipped > 0, "{metrics:?}");
 }
 
-/// As after a configuration that was read again.
+/// This happens when the configuration is reloaded.
 #[test]
-fn published_keys_go_over_to_another_backend() {
+fn a_new_backend_inherits_jwks_keys() {
     let is_gone = Arc::new(AtomicBool::new(false));
     let address = server({
         let is_gone = Arc::clone(&is_gone);
@@ -472,20 +483,20 @@ fn published_keys_go_over_to_another_backend() {
             headers: Vec::new(),
             body: None,
         };
-        put(backend, Request::Keys(request, false))
+        submit(backend, Request::Keys(request, false))
             .recv()
             .unwrap()
             .0
     };
-    let former = Backend::open(settings()).unwrap();
-    assert_eq!(keys(&former, "/"), "keys");
+    let previous = Backend::open(settings()).unwrap();
+    assert_eq!(keys(&previous, "/"), "keys");
     is_gone.store(true, Ordering::Relaxed);
-    let other = certified_by(Trust::parse(&certificate().cert.pem()).unwrap());
+    let other = https_service(Trust::parse(&certificate().cert.pem()).unwrap());
     for (service, inherits, path, expected) in [
         (settings().service, false, "/", "none"),
         (settings().service, true, "/", "keys"),
         (settings().service, true, "/other", "none"),
-        // Somebody may have had a certificate that counts no longer.
+        // The keys may have come from a server that the new CAs do not trust.
         (other, true, "/", "none"),
     ] {
         let settings = BackendSettings {
@@ -494,14 +505,14 @@ fn published_keys_go_over_to_another_backend() {
         };
         let backend = Backend::open(settings).unwrap();
         if inherits {
-            backend.inherit_keys(&former);
+            backend.inherit_keys(&previous);
         }
         assert_eq!(keys(&backend, path), expected, "{inherits} {path}");
     }
 }
 
 #[test]
-fn who_is_not_there_has_no_answer() {
+fn an_unreachable_server_gives_no_answer() {
     let gone = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -510,26 +521,26 @@ fn who_is_not_there_has_no_answer() {
     assert_eq!(answer(&backend, format!("http://{gone}/"), None), "none");
 }
 
-/// A client is not the first to find out that a server is gone, nor that it is back.
+/// Health checks detect both the outage and the recovery.
 #[test]
-fn a_server_is_looked_after_while_nobody_asks() {
+fn an_idle_backend_runs_health_checks() {
     let address = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
         .unwrap();
-    let site = Site {
+    let http = HttpServer {
         root: format!("http://{address}/"),
-        ..Site::default()
+        ..HttpServer::default()
     };
     let backend = Backend::open(BackendSettings {
-        service: Service::Http(site),
+        service: Service::Http(http),
         ..settings()
     });
     let backend = backend.unwrap();
     let wait_until = |is_up| {
-        let begun = Instant::now();
-        while backend.figures().is_up != is_up {
-            assert!(begun.elapsed() < Duration::from_mins(1), "up: {is_up}");
+        let started = Instant::now();
+        while backend.metrics().is_up != is_up {
+            assert!(started.elapsed() < Duration::from_mins(1), "up: {is_up}");
             std::thread::sleep(Duration::from_millis(20));
         }
     };
@@ -537,12 +548,16 @@ fn a_server_is_looked_after_while_nobody_asks() {
     let listener = TcpListener::bind(address).unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            converse(Box::new(stream.unwrap()), &|head: &str| {
+            serve_connection(Box::new(stream.unwrap()), &|head: &str| {
                 assert!(head.starts_with("HEAD / "), "{head}");
                 Some("HTTP/1.1 404 Not Found\r\ncontent-length: 9\r\n\r\n".to_owned())
             });
         }
     });
     wait_until(true);
-    assert_eq!(backend.figures().answered, 0, "nobody has asked");
+    assert_eq!(
+        backend.metrics().answered,
+        0,
+        "health checks are not counted"
+    );
 }

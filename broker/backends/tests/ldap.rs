@@ -1,4 +1,4 @@
-//! A directory on loopback that answers, lies and hangs up. Real ones are in the end-to-end tests.
+//! The LDAP backend against a mock server. The end-to-end tests use real servers.
 #![allow(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -18,7 +18,7 @@ use broker_access::{
     Answer, Attributes, Facts, LdapForm, LdapTemplate, Purpose, QueryTemplate, Request,
 };
 use broker_backends::{
-    Backend, BackendSettings, LdapServer, Login, Question, Secrecy, Service, Trust,
+    Backend, BackendRequest, BackendSettings, LdapServer, Login, Service, TlsMode, Trust,
 };
 use bytes::BytesMut;
 use ldap3_proto::LdapCodec;
@@ -28,8 +28,8 @@ use ldap3_proto::proto::{
 };
 use tokio_util::codec::{Decoder as _, Encoder as _};
 
-/// What a directory says to something, as bytes, and whether it goes on listening.
-type Behaviour = dyn Fn(&LdapMsg) -> (Vec<u8>, bool) + Send + Sync;
+/// Maps a request to the response bytes and whether the connection stays open.
+type Handler = dyn Fn(&LdapMsg) -> (Vec<u8>, bool) + Send + Sync;
 
 fn encoded(messages: &[LdapMsg]) -> Vec<u8> {
     let mut bytes = BytesMut::new();
@@ -66,10 +66,10 @@ fn entry(name: &str) -> LdapOp {
     })
 }
 
-/// What an honest one says, that knows `alice` and her password, and us.
-fn honest(message: &LdapMsg) -> Vec<LdapMsg> {
-    let say = |op| LdapMsg::new(message.msgid, op);
-    let done = |code| say(LdapOp::SearchResultDone(result(code)));
+/// The responses of a correct server that has the service account and the user `alice`.
+fn correct_responses(message: &LdapMsg) -> Vec<LdapMsg> {
+    let reply = |op| LdapMsg::new(message.msgid, op);
+    let done = |code| reply(LdapOp::SearchResultDone(result(code)));
     match &message.op {
         LdapOp::BindRequest(bind) => {
             let known = [("cn=skein", "secret"), ("uid=alice", "open sesame")];
@@ -83,58 +83,58 @@ fn honest(message: &LdapMsg) -> Vec<LdapMsg> {
             };
             let res = result(code);
             let saslcreds = None;
-            vec![say(LdapOp::BindResponse(LdapBindResponse {
+            vec![reply(LdapOp::BindResponse(LdapBindResponse {
                 res,
                 saslcreds,
             }))]
         }
         LdapOp::SearchRequest(search) => {
             let filter = format!("{:?}", search.filter);
-            let elsewhere = LdapSearchResultReference {
+            let referral = LdapSearchResultReference {
                 uris: vec!["ldap://elsewhere".to_owned()],
             };
-            let mut said = vec![say(LdapOp::SearchResultReference(elsewhere))];
+            let mut output = vec![reply(LdapOp::SearchResultReference(referral))];
             if filter.contains("\"alice\"") {
-                said.push(say(entry("alice")));
+                output.push(reply(entry("alice")));
             } else if filter.contains("\"*\"") {
-                said.extend([say(entry("alice")), say(entry("bob"))]);
+                output.extend([reply(entry("alice")), reply(entry("bob"))]);
             }
-            said.push(done(LdapResultCode::Success));
-            said
+            output.push(done(LdapResultCode::Success));
+            output
         }
         _ => Vec::new(),
     }
 }
 
 /// Serves until the test process ends.
-fn directory(behaviour: impl Fn(&LdapMsg) -> (Vec<u8>, bool) + Send + Sync + 'static) -> u16 {
-    let behaviour: Arc<Behaviour> = Arc::new(behaviour);
+fn mock_server(handler: impl Fn(&LdapMsg) -> (Vec<u8>, bool) + Send + Sync + 'static) -> u16 {
+    let handler: Arc<Handler> = Arc::new(handler);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let (stream, behaviour) = (stream.unwrap(), Arc::clone(&behaviour));
-            std::thread::spawn(move || converse(stream, &*behaviour));
+            let (stream, handler) = (stream.unwrap(), Arc::clone(&handler));
+            std::thread::spawn(move || serve_connection(stream, &*handler));
         }
     });
     port
 }
 
-fn converse(mut stream: TcpStream, behaviour: &Behaviour) {
+fn serve_connection(mut stream: TcpStream, handler: &Handler) {
     let (mut codec, mut unread) = (LdapCodec::default(), BytesMut::new());
     let mut bytes = [0; 4096];
     while let Ok(count @ 1..) = stream.read(&mut bytes) {
         unread.extend_from_slice(&bytes[..count]);
         while let Ok(Some(message)) = codec.decode(&mut unread) {
-            let (said, goes_on) = behaviour(&message);
-            if stream.write_all(&said).is_err() || !goes_on {
+            let (output, stays_open) = handler(&message);
+            if stream.write_all(&output).is_err() || !stays_open {
                 return;
             }
         }
     }
 }
 
-fn backend(port: u16, secrecy: Secrecy) -> Backend {
+fn backend(port: u16, tls_mode: TlsMode) -> Backend {
     let server = LdapServer {
         host: "127.0.0.1".to_owned(),
         port,
@@ -142,16 +142,16 @@ fn backend(port: u16, secrecy: Secrecy) -> Backend {
             name: "cn=skein".to_owned(),
             password: "secret".to_owned().into(),
         },
-        secrecy,
+        tls_mode,
     };
     let settings = BackendSettings {
         name: "test".into(),
-        // One, so that it has to survive whatever it is told.
-        questions_max: NonZeroUsize::MIN,
+        // A single thread, so that the test fails if a response kills it.
+        pool_size: NonZeroUsize::MIN,
         timeout: Duration::from_secs(20),
         cache_max: 1,
         cache_ttl: Duration::ZERO,
-        remembers_denials: false,
+        caches_denials: false,
         service: Service::Ldap(server),
     };
     Backend::open(settings).unwrap()
@@ -184,13 +184,13 @@ fn request(username: &str, password: &str) -> Request {
 }
 
 fn ask(backend: &Backend, username: &str, password: &str) -> String {
-    let (tell, told): (_, Receiver<Option<Answer>>) = channel();
-    backend.ask(Question {
+    let (sender, receiver): (_, Receiver<Option<Answer>>) = channel();
+    backend.submit(BackendRequest {
         request: request(username, password),
         deadline: Instant::now() + Duration::from_mins(1),
-        then: Box::new(move |answer| tell.send(answer).unwrap()),
+        callback: Box::new(move |answer| sender.send(answer).unwrap()),
     });
-    match told.recv().unwrap() {
+    match receiver.recv().unwrap() {
         None => "silent".to_owned(),
         Some(Answer::Allow(grant)) => format!("allow {}", grant.superuser),
         Some(Answer::Unusable) => "unusable".to_owned(),
@@ -200,15 +200,15 @@ fn ask(backend: &Backend, username: &str, password: &str) -> String {
 
 #[test]
 fn a_client_is_found_and_logs_in() {
-    let port = directory(|message| (encoded(&honest(message)), true));
-    let backend = backend(port, Secrecy::Plain);
+    let port = mock_server(|message| (encoded(&correct_responses(message)), true));
+    let backend = backend(port, TlsMode::Plain);
     for (username, password, answer) in [
         ("alice", "open sesame", "allow true"),
         ("alice", "sesame", "deny"),
-        // After her the connection speaks for us again.
+        // The connection binds as the service account again.
         ("alice", "open sesame", "allow true"),
         ("nobody", "x", "ignore"),
-        // Two are found.
+        // Matches two entries.
         ("*", "x", "unusable"),
         ("alice", "open sesame", "allow true"),
     ] {
@@ -221,57 +221,57 @@ fn a_client_is_found_and_logs_in() {
 }
 
 #[test]
-fn an_entry_without_a_name_proves_nothing() {
-    let port = directory(|message| {
-        let mut said = honest(message);
-        for message in &mut said {
+fn an_entry_without_a_dn_is_unusable() {
+    let port = mock_server(|message| {
+        let mut output = correct_responses(message);
+        for message in &mut output {
             match &mut message.op {
                 LdapOp::SearchResultEntry(entry) => entry.dn.clear(),
-                LdapOp::BindResponse(said) => said.res.code = LdapResultCode::Success,
+                LdapOp::BindResponse(output) => output.res.code = LdapResultCode::Success,
                 _ => {}
             }
         }
-        (encoded(&said), true)
+        (encoded(&output), true)
     });
-    let backend = backend(port, Secrecy::Plain);
+    let backend = backend(port, TlsMode::Plain);
     assert_eq!(ask(&backend, "alice", "x"), "unusable");
 }
 
-/// As with other servers, `no_answer` says what that means.
+/// As with other backends, the `no_answer` setting then decides about the client.
 #[test]
-fn who_has_no_time_is_silent() {
+fn a_busy_server_counts_as_an_outage() {
     for (code, answer) in [
         (LdapResultCode::Busy, "silent"),
         (LdapResultCode::Unavailable, "silent"),
         (LdapResultCode::OperationsError, "unusable"),
     ] {
         let done = code.clone();
-        let port = directory(move |message| {
-            let said = match message.op {
+        let port = mock_server(move |message| {
+            let output = match message.op {
                 LdapOp::SearchRequest(_) => {
                     let done = LdapOp::SearchResultDone(result(done.clone()));
                     vec![LdapMsg::new(message.msgid, done)]
                 }
-                _ => honest(message),
+                _ => correct_responses(message),
             };
-            (encoded(&said), true)
+            (encoded(&output), true)
         });
-        let backend = backend(port, Secrecy::Plain);
+        let backend = backend(port, TlsMode::Plain);
         assert_eq!(ask(&backend, "alice", "open sesame"), answer, "{code:?}");
     }
 }
 
-/// What nobody should say; then it hangs up.
-const LIES: [fn(&LdapMsg) -> Vec<u8>; 9] = [
+/// Invalid responses, after each of which the server disconnects.
+const INVALID_RESPONSES: [fn(&LdapMsg) -> Vec<u8>; 9] = [
     |_| vec![0x30, 0x00],
     |_| vec![0xff; 100],
-    // A length that would take all memory there is.
+    // A length that would exhaust memory.
     |_| {
         vec![
             0x30, 0x88, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1,
         ]
     },
-    // One within the other, deeper than any stack.
+    // Nesting that would overflow the stack.
     |_| {
         let header = |size: u32| [&[0x30, 0x84][..], &size.to_be_bytes()].concat();
         (0..30_000)
@@ -279,39 +279,39 @@ const LIES: [fn(&LdapMsg) -> Vec<u8>; 9] = [
             .flat_map(|inner| header(inner * 6))
             .collect()
     },
-    // More than a message may have.
+    // An oversized message.
     |_| [vec![0x30, 0x84, 0, 0xff, 0xff, 0xff], vec![0; 1 << 20]].concat(),
     |message| {
-        let mut bytes = encoded(&honest(message));
+        let mut bytes = encoded(&correct_responses(message));
         bytes.truncate(bytes.len() / 2);
         bytes.extend([0x31; 1000]);
         bytes
     },
-    // To something else.
+    // A wrong message ID.
     |message| encoded(&[LdapMsg::new(message.msgid + 1, entry("alice"))]),
     |message| encoded(&[LdapMsg::new(message.msgid, LdapOp::UnbindRequest)]),
     |_| Vec::new(),
 ];
 
 #[test]
-fn no_answer_ends_more_than_its_connection() {
-    for (number, lie) in LIES.into_iter().enumerate() {
-        for lies_at_once in [true, false] {
-            let lies = Arc::new(AtomicBool::new(true));
-            let until = Arc::clone(&lies);
-            let port = directory(move |message| {
+fn an_invalid_response_ends_only_its_connection() {
+    for (number, invalid_response) in INVALID_RESPONSES.into_iter().enumerate() {
+        for fails_bind in [true, false] {
+            let is_faulty = Arc::new(AtomicBool::new(true));
+            let flag = Arc::clone(&is_faulty);
+            let port = mock_server(move |message| {
                 let is_search = matches!(message.op, LdapOp::SearchRequest(_));
-                if until.load(Ordering::Relaxed) && (lies_at_once || is_search) {
-                    (lie(message), false)
+                if flag.load(Ordering::Relaxed) && (fails_bind || is_search) {
+                    (invalid_response(message), false)
                 } else {
-                    (encoded(&honest(message)), true)
+                    (encoded(&correct_responses(message)), true)
                 }
             });
-            let backend = backend(port, Secrecy::Plain);
+            let backend = backend(port, TlsMode::Plain);
             for _ in 0..2 {
                 assert_eq!(ask(&backend, "alice", "open sesame"), "silent", "{number}");
             }
-            lies.store(false, Ordering::Relaxed);
+            is_faulty.store(false, Ordering::Relaxed);
             assert_eq!(
                 ask(&backend, "alice", "open sesame"),
                 "allow true",
@@ -322,32 +322,32 @@ fn no_answer_ends_more_than_its_connection() {
 }
 
 #[test]
-fn who_finds_no_end_of_entries_is_not_listened_to() {
-    let port = directory(|message| {
-        let said = match &message.op {
+fn endless_referrals_are_cut_off() {
+    let port = mock_server(|message| {
+        let output = match &message.op {
             LdapOp::SearchRequest(_) => {
-                let elsewhere = LdapSearchResultReference {
+                let referral = LdapSearchResultReference {
                     uris: vec!["ldap://elsewhere".to_owned()],
                 };
-                let more = LdapOp::SearchResultReference(elsewhere);
+                let more = LdapOp::SearchResultReference(referral);
                 encoded(&vec![LdapMsg::new(message.msgid, more); 10_000])
             }
-            _ => encoded(&honest(message)),
+            _ => encoded(&correct_responses(message)),
         };
-        (said, true)
+        (output, true)
     });
     assert_eq!(
-        ask(&backend(port, Secrecy::Plain), "alice", "open sesame"),
+        ask(&backend(port, TlsMode::Plain), "alice", "open sesame"),
         "unusable"
     );
 }
 
-/// What came before TLS could be anybody's word.
+/// Plaintext after the STARTTLS response could come from a man in the middle.
 #[test]
-fn nothing_counts_that_was_said_before_tls() {
-    let port = directory(|message| {
+fn plaintext_after_starttls_is_rejected() {
+    let port = mock_server(|message| {
         let res = result(LdapResultCode::Success);
-        let yes = LdapExtendedResponse {
+        let accepted = LdapExtendedResponse {
             res: res.clone(),
             name: None,
             value: None,
@@ -356,12 +356,12 @@ fn nothing_counts_that_was_said_before_tls() {
             res,
             saslcreds: None,
         };
-        let said = encoded(&[
-            LdapMsg::new(message.msgid, LdapOp::ExtendedResponse(yes)),
+        let output = encoded(&[
+            LdapMsg::new(message.msgid, LdapOp::ExtendedResponse(accepted)),
             LdapMsg::new(message.msgid + 1, LdapOp::BindResponse(bound)),
         ]);
-        (said, true)
+        (output, true)
     });
-    let backend = backend(port, Secrecy::StartTls(Trust::default()));
+    let backend = backend(port, TlsMode::StartTls(Trust::default()));
     assert_eq!(ask(&backend, "alice", "open sesame"), "silent");
 }

@@ -1,4 +1,4 @@
-//! Values on their way to and from `PostgreSQL`, as text.
+//! Conversions between text and `PostgreSQL` parameters and columns.
 
 use core::error::Error;
 use core::net::IpAddr;
@@ -6,7 +6,7 @@ use core::net::IpAddr;
 use bytes::BytesMut;
 use tokio_postgres::types::{Format, FromSql, IsNull, Kind, ToSql, Type, to_sql_checked};
 
-/// A text that the server reads as whatever it compares it with.
+/// A parameter in text format, which the server parses as the type that it infers.
 #[derive(Debug)]
 pub(super) struct Text<'a>(pub(super) Option<&'a str>);
 
@@ -30,7 +30,7 @@ impl ToSql for Text<'_> {
     to_sql_checked!();
 }
 
-/// A value that was found, as text. `None`: NULL.
+/// A column value as text, or `None` for NULL.
 pub(super) struct Cell(pub(super) Option<String>);
 
 impl<'a> FromSql<'a> for Cell {

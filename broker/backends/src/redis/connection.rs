@@ -11,7 +11,7 @@ use redis::{
 
 use crate::failure::Failure;
 use crate::service::{Login, RedisServers, RedisTopology};
-use crate::stream::broken;
+use crate::stream::transport_failure;
 use crate::trust::Trust;
 
 /// How long a master is used before Sentinel is asked again. A master that is cut off from Sentinel is replaced without
@@ -41,18 +41,22 @@ pub(crate) enum Connection {
 impl Connection {
     /// Connects and logs in.
     pub(super) fn open(servers: &RedisServers, timeout: Duration) -> Result<Self, Failure> {
-        let to = |address| {
+        let connect_to = |address| {
             let trust = servers.trust.as_ref();
-            connect(address, &servers.login, servers.database, trust, timeout).map_err(broken)
+            connect(address, &servers.login, servers.database, trust, timeout)
+                .map_err(transport_failure)
         };
         match &servers.topology {
             RedisTopology::Single => {
-                let address = servers.places.first().ok_or_else(|| broken("no server"))?;
-                to(address).map(Self::Single)
+                let address = servers
+                    .addresses
+                    .first()
+                    .ok_or_else(|| transport_failure("no server"))?;
+                connect_to(address).map(Self::Single)
             }
             RedisTopology::Sentinel { master, login } => {
                 let address = find_master(servers, master, login, timeout)?;
-                let mut connection = to(&address)?;
+                let mut connection = connect_to(&address)?;
                 check_role(&mut connection)?;
                 Ok(Self::Master {
                     connection,
@@ -61,7 +65,7 @@ impl Connection {
                 })
             }
             RedisTopology::Cluster => {
-                let cluster = cluster(servers, timeout).map_err(broken)?;
+                let cluster = cluster(servers, timeout).map_err(transport_failure)?;
                 Ok(Self::Cluster(Box::new(cluster)))
             }
         }
@@ -91,7 +95,7 @@ impl Connection {
                     // While no sentinel answers, the known master stays in use.
                     let named = find_master(servers, master, login, timeout);
                     if named.is_ok_and(|named| named != *address) {
-                        return Err(broken("Sentinel names another master"));
+                        return Err(transport_failure("Sentinel names another master"));
                     }
                     *checked_at = Instant::now();
                 }
@@ -99,7 +103,7 @@ impl Connection {
             }
             Self::Single(connection) => connection,
         };
-        limit(connection, timeout)?;
+        set_timeouts(connection, timeout)?;
         Ok(command.query(connection)?)
     }
 }
@@ -111,13 +115,19 @@ fn find_master(
     login: &Login,
     timeout: Duration,
 ) -> Result<Address, Failure> {
-    let mut question = cmd("SENTINEL");
-    question.arg("get-master-addr-by-name").arg(master);
+    let mut command = cmd("SENTINEL");
+    command.arg("get-master-addr-by-name").arg(master);
     let mut problems = Vec::new();
-    for address in &servers.places {
+    for address in &servers.addresses {
         let trust = servers.trust.as_ref();
-        let named = connect(address, login, 0, trust, share(servers, timeout))
-            .and_then(|mut sentinel| question.query::<Option<Address>>(&mut sentinel));
+        let named = connect(
+            address,
+            login,
+            0,
+            trust,
+            timeout_per_server(servers, timeout),
+        )
+        .and_then(|mut sentinel| command.query::<Option<Address>>(&mut sentinel));
         let (host, port) = address;
         problems.push(match named {
             Ok(Some(address)) => return Ok(address),
@@ -125,29 +135,31 @@ fn find_master(
             Err(error) => format!("sentinel {host}:{port}: {error}"),
         });
     }
-    Err(broken(problems.join("; ")))
+    Err(transport_failure(problems.join("; ")))
 }
 
 /// Fails if the server is a replica: Sentinel's answer may be out of date.
 fn check_role(connection: &mut redis::Connection) -> Result<(), Failure> {
     match cmd("ROLE").query::<Vec<Value>>(connection) {
         Ok(role) if role.first() == Some(&Value::BulkString(b"master".to_vec())) => Ok(()),
-        Ok(_) => Err(broken("the server that Sentinel names is not a master")),
+        Ok(_) => Err(transport_failure(
+            "the server that Sentinel names is not a master",
+        )),
         // A user that may only read is not allowed to ask.
         Err(error) if error.code() == Some("NOPERM") => Ok(()),
-        Err(error) => Err(broken(error)),
+        Err(error) => Err(transport_failure(error)),
     }
 }
 
 fn cluster(servers: &RedisServers, timeout: Duration) -> RedisResult<ClusterConnection> {
     let trust = servers.trust.as_ref();
-    let seeds = servers.places.iter();
+    let seeds = servers.addresses.iter();
     let seeds = seeds.map(|address| info(address, &servers.login, servers.database, trust));
     let mut builder = ClusterClient::builder(seeds.collect::<RedisResult<Vec<_>>>()?)
         .retries(CLUSTER_RETRIES_MAX)
         .min_retry_wait(1)
         .max_retry_wait(CLUSTER_RETRY_WAIT_MS)
-        .connection_timeout(share(servers, timeout))
+        .connection_timeout(timeout_per_server(servers, timeout))
         .response_timeout(timeout);
     if let Some(trust) = trust {
         builder = builder.certs(certificates(trust));
@@ -156,8 +168,8 @@ fn cluster(servers: &RedisServers, timeout: Duration) -> RedisResult<ClusterConn
 }
 
 /// The time for one of several servers, so that half of the timeout remains after all were tried.
-fn share(servers: &RedisServers, timeout: Duration) -> Duration {
-    let count = u32::try_from(servers.places.len()).unwrap_or(u32::MAX);
+fn timeout_per_server(servers: &RedisServers, timeout: Duration) -> Duration {
+    let count = u32::try_from(servers.addresses.len()).unwrap_or(u32::MAX);
     (timeout / 2 / count.max(1)).max(Duration::from_millis(1))
 }
 
@@ -174,11 +186,11 @@ fn connect(
         Some(trust) => Client::build_with_tls(info, certificates(trust)),
     };
     let connection = client?.get_connection_with_timeout(timeout)?;
-    limit(&connection, timeout)?;
+    set_timeouts(&connection, timeout)?;
     Ok(connection)
 }
 
-fn limit(connection: &redis::Connection, timeout: Duration) -> RedisResult<()> {
+fn set_timeouts(connection: &redis::Connection, timeout: Duration) -> RedisResult<()> {
     connection.set_read_timeout(Some(timeout))?;
     connection.set_write_timeout(Some(timeout))
 }
