@@ -1,4 +1,4 @@
-//! What the server's side of SM handshakes and records costs, beside `speed` of OpenSSL 4:
+//! Server-side cost of SM handshakes and records, compared with `speed` of OpenSSL 4:
 //!
 //! ```sh
 //! PATH=~/.cache/skein/tools/openssl/bin:$PATH cargo bench -p shard-tls --bench sm
@@ -13,7 +13,7 @@
     clippy::cast_precision_loss,
     dead_code,
     deprecated,
-    reason = "measures time, prints it, ends if it cannot, and uses a part of what tests share"
+    reason = "a benchmark reads clocks, prints, panics on errors, and uses only some test fixtures"
 )]
 
 #[path = "../tests/tls/authority.rs"]
@@ -37,7 +37,7 @@ use shard_tls::{Progress, TlsAcceptor, TlsConnection};
 use sm_authority::{SmAuthority, SmIdentity};
 use tlcp_client::{ECC_CBC, ECC_GCM, ECDHE_GCM, Tlcp};
 
-/// Runs of which the quickest counts.
+/// Number of runs; the fastest is reported.
 const RUNS: usize = 50;
 
 fn main() {
@@ -53,7 +53,7 @@ fn main() {
     let (sign, verify) = (speed(&["sm2"], 3), speed(&["sm2"], 4));
     println!("openssl speed sm2: {sign:.0} signatures/s, {verify:.0} verifications/s");
     let report = |name: &str, [signs, verifies]: [f64; 2], run: &dyn Fn() -> f64| {
-        let seconds = least(run);
+        let seconds = fastest(run);
         let ratio = (signs / sign + verifies / verify) / seconds;
         println!(
             "{name}: {:.0} handshakes/s, {ratio:.2} of OpenSSL",
@@ -115,7 +115,7 @@ fn timed(act: impl FnOnce()) -> f64 {
     now().saturating_sub(start).as_secs_f64()
 }
 
-fn least(mut run: impl FnMut() -> f64) -> f64 {
+fn fastest(mut run: impl FnMut() -> f64) -> f64 {
     (0..RUNS).map(|_| run()).fold(f64::INFINITY, f64::min)
 }
 
@@ -126,8 +126,8 @@ fn rfc8998(acceptor: &TlsAcceptor, config: &Arc<ClientConfig>) -> f64 {
         while pair.client.wants_write() {
             pair.client.write_tls(&mut flight).unwrap();
         }
-        seconds += timed(|| pair.take(&flight, &mut wire).unwrap());
-        pair.give(&wire);
+        seconds += timed(|| pair.feed_server(&flight, &mut wire).unwrap());
+        pair.feed_client(&wire);
     }
     seconds
 }
@@ -143,12 +143,12 @@ fn tlcp(acceptor: &TlsAcceptor, suite: u16, identities: &[SmIdentity]) -> f64 {
 /// One record for each call; `reference` is OpenSSL's rate in bytes per second.
 fn records(mut server: TlsConnection, text: &[u8], sealed: &[Vec<u8>], reference: f64) {
     let (mut plain, mut wire, mut sealed) = (Vec::new(), Vec::new(), sealed.iter());
-    let receive = least(|| {
+    let receive = fastest(|| {
         plain.clear();
         let record = sealed.next().unwrap();
         timed(|| assert!(server.receive(record, &mut plain, &mut wire).is_ok()))
     });
-    let send = least(|| {
+    let send = fastest(|| {
         wire.clear();
         timed(|| server.send(text, &mut wire).unwrap())
     });

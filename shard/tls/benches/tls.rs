@@ -1,11 +1,11 @@
-//! What the server's side of handshakes and records costs, with either library of ciphers:
+//! Server-side cost of handshakes and records, with either cryptography library:
 //!
 //! ```sh
 //! cargo bench -p shard-tls --bench tls
 //! cargo bench -p shard-tls --bench tls --features aws-lc-rs
 //! ```
 //!
-//! Time is that of the processor, and the best of several batches counts. Handshakes are set in proportion to
+//! It reports the CPU time of the fastest batch. Handshakes are compared with
 //! the signatures that the command `openssl speed` makes on the same machine.
 #![allow(
     clippy::disallowed_methods,
@@ -14,7 +14,7 @@
     clippy::cast_precision_loss,
     dead_code,
     deprecated,
-    reason = "measures time, prints it, ends if it cannot, and uses a part of what tests share"
+    reason = "a benchmark reads clocks, prints, panics on errors, and uses only some test fixtures"
 )]
 
 #[path = "../tests/tls/authority.rs"]
@@ -27,15 +27,15 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use authority::{Authority, draw_key};
-use client::{BOTH, Pair, acceptor, config};
+use authority::{Authority, generate_key};
+use client::{Pair, VERSIONS, acceptor, config};
 use nix::time::{ClockId, clock_gettime};
 use rcgen::KeyPair;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use shard_tls::{Progress, TlsAcceptor, TlsSettings};
 
-/// Batches of which the quickest counts: others were disturbed.
+/// Number of batches; the fastest is reported, as the one with the least noise.
 const BATCHES: usize = 20;
 
 /// Handshakes in a batch.
@@ -53,8 +53,8 @@ const LIBRARY: &str = if cfg!(feature = "aws-lc-rs") {
 fn main() {
     println!("{LIBRARY}");
     let authority = Authority::new();
-    let mut keys = vec![("ECDSA P-256", "ecdsap256", draw_key())];
-    // The library that makes certificates here cannot draw RSA keys.
+    let mut keys = vec![("ECDSA P-256", "ecdsap256", generate_key())];
+    // rcgen cannot generate RSA keys.
     match openssl(&["genpkey", "-quiet", "-algorithm", "RSA"]) {
         Some(pem) => keys.push(("RSA 2048", "rsa2048", KeyPair::from_pem(&pem).unwrap())),
         None => println!("without the command openssl there is no RSA key and no proportion"),
@@ -66,7 +66,7 @@ fn main() {
         }
         let files = authority.sign_key(&key, &["localhost"], |_| {}).files;
         let acceptor = acceptor(&TlsSettings::new(files));
-        for version in BOTH {
+        for version in VERSIONS {
             let resuming = config(&authority, &[version], None);
             let mut whole = resuming.clone();
             whole.resumption = Resumption::disabled();
@@ -81,14 +81,14 @@ fn main() {
         }
     }
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    for version in BOTH {
+    for version in VERSIONS {
         let config = Arc::new(config(&authority, &[version], None));
         records(&acceptor, &config);
         idle(&acceptor, &config);
     }
 }
 
-/// What the command `openssl` prints, if there is one.
+/// Runs `openssl` and returns its output; `None` if it is missing or fails.
 fn openssl(arguments: &[&str]) -> Option<String> {
     let output = Command::new("openssl").args(arguments).output().ok()?;
     output
@@ -104,13 +104,13 @@ fn signatures_per_s(algorithm: &str) -> Option<f64> {
     line.split(':').nth(3)?.parse().ok()
 }
 
-/// Time of the processor that this thread has had since `start`.
+/// CPU time of this thread since `start`.
 fn since(start: Duration) -> Duration {
-    spent().saturating_sub(start)
+    cpu_time().saturating_sub(start)
 }
 
-/// Time that this thread has had of the processor.
-fn spent() -> Duration {
+/// CPU time of this thread.
+fn cpu_time() -> Duration {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)
         .unwrap()
         .into()
@@ -123,8 +123,8 @@ fn handshakes_per_s(acceptor: &TlsAcceptor, config: ClientConfig) -> f64 {
         let each = (0..HANDSHAKES).map(|_| handshake(acceptor, &config));
         each.sum::<Duration>()
     };
-    let least = (0..BATCHES).map(batch).min().unwrap();
-    HANDSHAKES as f64 / least.as_secs_f64()
+    let fastest = (0..BATCHES).map(batch).min().unwrap();
+    HANDSHAKES as f64 / fastest.as_secs_f64()
 }
 
 /// Time that the server's side of one handshake takes.
@@ -136,22 +136,22 @@ fn handshake(acceptor: &TlsAcceptor, config: &Arc<ClientConfig>) -> Duration {
         while pair.client.wants_write() {
             pair.client.write_tls(&mut flight).unwrap();
         }
-        let start = spent();
-        pair.take(&flight, &mut wire).unwrap();
+        let start = cpu_time();
+        pair.feed_server(&flight, &mut wire).unwrap();
         sum += since(start);
-        pair.give(&wire);
+        pair.feed_client(&wire);
     }
     sum
 }
 
-/// Resident bytes of connections that are silent.
+/// Measures the resident memory of an idle connection.
 fn idle(acceptor: &TlsAcceptor, config: &Arc<ClientConfig>) {
     let connect = || {
         let mut pair = Pair::open(acceptor, config);
         drop(pair.server.take_peer());
         pair.server
     };
-    // What is made once is not theirs.
+    // Warm up, to exclude one-time allocations.
     drop((0..100).map(|_| connect()).collect::<Vec<_>>());
     let before = resident_bytes();
     let connections = (0..IDLE).map(|_| connect()).collect::<Vec<_>>();
@@ -166,7 +166,7 @@ fn resident_bytes() -> f64 {
     kibibytes.unwrap().parse::<f64>().unwrap() * 1024.0
 }
 
-/// Each call has one record: what a shard does for one message of one client.
+/// Measures one record per call, as when a shard handles a single message.
 fn records(acceptor: &TlsAcceptor, config: &Arc<ClientConfig>) {
     for size in [256, 16 * 1024] {
         let mut pair = Pair::open(acceptor, config);
@@ -177,13 +177,13 @@ fn records(acceptor: &TlsAcceptor, config: &Arc<ClientConfig>) {
         let (mut send, mut receive) = (Duration::MAX, Duration::MAX);
         for _ in 0..10 * BATCHES {
             let sealed = (0..calls).map(|_| pair.seal(&text)).collect::<Vec<_>>();
-            let start = spent();
+            let start = cpu_time();
             for record in &sealed {
                 plain.clear();
                 pair.server.receive(record, &mut plain, &mut wire).unwrap();
             }
             receive = receive.min(since(start));
-            let start = spent();
+            let start = cpu_time();
             for _ in 0..calls {
                 wire.clear();
                 pair.server.send(&text, &mut wire).unwrap();

@@ -1,4 +1,4 @@
-//! What all connections of a listener share.
+//! The TLS configuration shared by all connections of a listener.
 
 mod build;
 
@@ -15,194 +15,199 @@ use zeroize::Zeroizing;
 pub(crate) use self::build::HandshakePolicy;
 use crate::certificates::{Certificate, Certificates};
 use crate::client_verifier::ClientVerifier;
+use crate::crl_source::MissingCrls;
 use crate::hello::first_suite;
-use crate::list_source::MissingLists;
+use crate::hooks::HandshakeHooks;
 use crate::ocsp::Stapled;
-use crate::psk::SharedKeys;
-use crate::secret_log::{Overheard, SecretLog};
+use crate::psk::PskContext;
+use crate::secret_log::{KeyLogTee, SecretLog};
 use crate::sm::SmListener;
 use crate::tickets::TicketSecrets;
-use crate::witness::Witness;
 use crate::{
-    ListSource, Meeting, OcspError, Side, TlsConnection, TlsError, TlsSettings, TlsSettingsError,
-    TlsVersion, suites,
+    CrlSource, MutualHandshake, OcspError, Side, TlsConnection, TlsError, TlsSettings,
+    TlsSettingsError, TlsVersion, suites,
 };
 
-/// Certificates, keys and rules of a listener, read and checked. Never changes; cheap to clone.
+/// The loaded and validated certificates, keys and policy of a listener. Immutable and cheap to clone.
 #[derive(Clone)]
 pub struct TlsAcceptor(Kind);
 
-/// What the handshakes of a listener go by.
+/// How a listener authenticates handshakes.
 #[derive(Clone)]
 enum Kind {
-    Certificates(Arc<Shared>),
-    SharedKeys(Arc<SharedKeys>),
+    Certificates(Arc<RustlsContext>),
+    Psk(Arc<PskContext>),
     Sm(Arc<SmListener>),
 }
 
-/// What handshakes begin with.
-pub(crate) struct Shared {
+/// A rustls configuration with the certificates and verifier that it was built from.
+pub(crate) struct RustlsContext {
     config: ServerConfig,
-    /// For connections to others of the same kind, if there are any.
+    /// For outgoing connections to other nodes; `None` on a client listener.
     client: Option<ClientConfig>,
     certificates: Arc<Certificates>,
-    /// Who verifies clients' certificates, if they are asked for.
+    /// `None` if client certificates are not requested.
     pub(crate) verifier: Option<Arc<ClientVerifier>>,
-    /// When the first revocation list ends.
-    lists_until: Option<SystemTime>,
-    /// If secrets are noted.
+    /// The earliest expiry of a current CRL.
+    crls_expire_at: Option<SystemTime>,
+    /// `None` unless key logging is enabled.
     log: Option<Arc<SecretLog>>,
-    /// Drawn for this acceptor or the one it took the place of.
-    drawn: TicketSecrets,
+    /// Generated ticket secrets, carried over on reload.
+    ticket_secrets: TicketSecrets,
 }
 
 impl TlsAcceptor {
-    /// Reads and checks the files that `settings` name. Blocks: not for a shard's thread.
+    /// Loads and validates the files in `settings`. Blocks, so it must not run on a shard.
     ///
     /// # Errors
     ///
-    /// One sentence that names the file: unreadable, empty, expired at `now`, a key that does not
-    /// belong to its certificate, an unknown suite.
+    /// If a file is unreadable, empty or expired at `now`, a key does not match its certificate, or a cipher suite is
+    /// unknown. The message names the file.
     pub fn new(settings: &TlsSettings, now: SystemTime) -> Result<Self, TlsSettingsError> {
-        Self::with_secrets(settings, now, TicketSecrets::draw())
+        Self::with_secrets(settings, now, TicketSecrets::generate())
     }
 
-    /// As [`new`](Self::new), in place of `self`: tickets that clients got from it stay good, unless
-    /// the rules for client certificates changed.
+    /// Builds a replacement for `self`. Session tickets stay valid unless the client certificate policy differs.
     ///
     /// # Errors
     ///
-    /// As with [`new`](Self::new); `self` goes on unchanged.
+    /// As for [`new`](Self::new); `self` remains usable.
     pub fn reload(
         &self,
         settings: &TlsSettings,
         now: SystemTime,
     ) -> Result<Self, TlsSettingsError> {
-        let former = self.shared().next();
-        let drawn = former.map_or_else(TicketSecrets::draw, |shared| shared.drawn.clone());
-        Self::with_secrets(settings, now, drawn)
+        let previous = self.shared().next();
+        let ticket_secrets = previous.map_or_else(TicketSecrets::generate, |shared| {
+            shared.ticket_secrets.clone()
+        });
+        Self::with_secrets(settings, now, ticket_secrets)
     }
 
-    /// Begins the connection of a client that was accepted.
+    /// Creates the TLS state for an accepted client.
     #[must_use]
     pub fn accept(&self) -> TlsConnection {
         match &self.0 {
             Kind::Certificates(shared) => TlsConnection::new(Arc::clone(shared)),
-            Kind::SharedKeys(keys) => TlsConnection::with_keys(Arc::clone(keys)),
+            Kind::Psk(keys) => TlsConnection::with_psk(Arc::clone(keys)),
             Kind::Sm(listener) => TlsConnection::with_sm(Arc::clone(listener)),
         }
     }
 
-    /// Begins one end of a connection between servers that have certificates of the same authorities; none without
+    /// Starts one side of a mutual TLS handshake between nodes. Returns `None` unless the acceptor was built with
     /// [`ClientCertificates::Peers`](crate::ClientCertificates::Peers).
     #[must_use]
-    pub fn meet(&self, side: Side) -> Option<Meeting> {
+    pub fn mutual_handshake(&self, side: Side) -> Option<MutualHandshake> {
         let Kind::Certificates(shared) = &self.0 else {
             return None;
         };
-        let (client, witness) = (shared.client.as_ref()?, shared.witness());
+        let (client, hooks) = (shared.client.as_ref()?, shared.hooks());
         Some(match side {
             Side::Accepted => {
                 let mut config = shared.config.clone();
-                config.key_log = witness.clone();
-                Meeting::accepted(config, witness)
+                config.key_log = hooks.clone();
+                MutualHandshake::accepted(config, hooks)
             }
             Side::Connected => {
                 let mut config = client.clone();
-                config.key_log = witness.clone();
-                Meeting::connected(config, witness)
+                config.key_log = hooks.clone();
+                MutualHandshake::connected(config, hooks)
             }
         })
     }
 
-    /// The same certificates and rules for those who drive a connection by themselves; none if there are shared
+    /// The rustls configuration, for callers that drive handshakes themselves, such as QUIC. `None` with pre-shared
     /// keys or SM certificates.
     #[must_use]
     pub fn config(&self) -> Option<&ServerConfig> {
         match &self.0 {
             Kind::Certificates(shared) => Some(&shared.config),
-            Kind::SharedKeys(_) | Kind::Sm(_) => None,
+            Kind::Psk(_) | Kind::Sm(_) => None,
         }
     }
 
-    /// Verifies the certificates of a client again that came back with a ticket, its own and `others` that it had shown
-    /// with that: for those who drive a connection by themselves.
+    /// Verifies the certificate chain of a resumed session, for callers that drive handshakes themselves.
     ///
     /// # Errors
     ///
-    /// [`TlsError`]: time has passed them by.
-    pub fn check_again<'a>(
+    /// If the chain has expired since the full handshake.
+    pub fn verify_resumed<'a>(
         &self,
-        own: &'a [u8],
-        others: impl Iterator<Item = &'a [u8]>,
+        leaf: &'a [u8],
+        intermediates: impl Iterator<Item = &'a [u8]>,
     ) -> Result<(), TlsError> {
         let Kind::Certificates(shared) = &self.0 else {
             return Ok(());
         };
-        let chain = core::iter::once(own).chain(others);
+        let chain = core::iter::once(leaf).chain(intermediates);
         let chain: Vec<_> = chain.map(CertificateDer::from).collect();
-        Ok(shared.check_again(&chain)?)
+        Ok(shared.verify_resumed(&chain)?)
     }
 
     /// Verifies a client's certificate chain against the authorities and revocation lists.
     pub(crate) fn verify_client(&self, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
         if let Kind::Certificates(shared) = &self.0
-            && let (Some(verifier), [own, others @ ..]) = (&shared.verifier, chain)
+            && let (Some(verifier), [leaf, intermediates @ ..]) = (&shared.verifier, chain)
         {
-            return Ok(verifier.verify(own, others, UnixTime::now())?);
+            return Ok(verifier.verify(leaf, intermediates, UnixTime::now())?);
         }
         Err(TlsError::ClientCertificate(
             "the listener does not verify client certificates".to_owned(),
         ))
     }
 
-    /// When the first certificate of the server expires, from which on clients refuse it; none with shared keys.
+    /// The earliest expiry of a server certificate; `None` with pre-shared keys.
     #[must_use]
     pub fn valid_until(&self) -> Option<SystemTime> {
         let encryption = match &self.0 {
             Kind::Sm(listener) => listener.encryption_until,
-            Kind::Certificates(_) | Kind::SharedKeys(_) => None,
+            Kind::Certificates(_) | Kind::Psk(_) => None,
         };
-        let ends = self.certificates().map(|certificate| certificate.until);
-        ends.chain(encryption).min()
+        let expiries = self.certificates().map(|certificate| certificate.until);
+        expiries.chain(encryption).min()
     }
 
     /// Whether a certificate of the server or a revocation list has expired.
     #[must_use]
     pub fn is_outdated(&self, now: SystemTime) -> bool {
-        let lists_until = self.shared().filter_map(|shared| shared.lists_until);
-        let mut ends = self.valid_until().into_iter().chain(lists_until);
-        ends.any(|end| end < now)
+        let crls_expire_at = self.shared().filter_map(|shared| shared.crls_expire_at);
+        let mut expiries = self.valid_until().into_iter().chain(crls_expire_at);
+        expiries.any(|expiry| expiry < now)
     }
 
-    /// The CRLs that clients' certificates have named and that are not downloaded yet. The acceptor takes them from
-    /// [`fetched_lists`](TlsSettings::fetched_lists) once it is made again.
+    /// The CRLs that client certificates refer to and that are not downloaded yet. The next reload reads them from
+    /// [`crl_cache`](TlsSettings::crl_cache).
     #[must_use]
-    pub fn missing_lists(&self) -> BTreeSet<ListSource> {
+    pub fn missing_crls(&self) -> BTreeSet<CrlSource> {
         let verifiers = self.shared().filter_map(|shared| shared.verifier.as_ref());
         let missing = verifiers.filter_map(|verifier| verifier.revocation.missing.as_ref());
-        missing.flat_map(MissingLists::sources).collect()
+        missing.flat_map(MissingCrls::sources).collect()
     }
 
-    /// The secrets of connections since the last call, if they are [noted](TlsSettings::secrets_noted): lines of the format
-    /// that began as NSS Key Log, for a file that Wireshark reads.
+    /// Takes the secrets [logged](TlsSettings::key_log_enabled) since the last call, as lines in the NSS key log format
+    /// that Wireshark reads.
     #[must_use]
     pub fn take_secrets(&self) -> Vec<Zeroizing<String>> {
         let log = match &self.0 {
             Kind::Certificates(shared) => &shared.log,
-            Kind::SharedKeys(keys) => &keys.log,
+            Kind::Psk(keys) => &keys.log,
             Kind::Sm(listener) => &listener.rfc8998.log,
         };
         log.as_ref().map_or_else(Vec::new, |log| log.take())
     }
 
-    /// The OCSP responses that clients don't get although there are files for them, and why.
-    pub fn unfit_staples(&self) -> impl Iterator<Item = (&Path, OcspError)> {
+    /// The OCSP response files that are not stapled, each with the reason.
+    pub fn rejected_staples(&self) -> impl Iterator<Item = (&Path, OcspError)> {
         let stapled = self.staples();
-        stapled.filter_map(|staple| staple.unfit.as_ref().map(|(path, why)| (&**path, *why)))
+        stapled.filter_map(|staple| {
+            staple
+                .rejected
+                .as_ref()
+                .map(|(path, reason)| (&**path, *reason))
+        })
     }
 
-    /// When the first OCSP response ends that clients get. Time for a [`reload`](Self::reload), which leaves it out.
+    /// The earliest expiry of a stapled OCSP response. The caller should [`reload`](Self::reload) then, which drops it.
     #[must_use]
     pub fn staples_until(&self) -> Option<SystemTime> {
         self.staples().filter_map(|staple| staple.until).min()
@@ -217,10 +222,10 @@ impl TlsAcceptor {
     }
 
     /// The rustls configurations: for ordinary TLS and for RFC 8998.
-    fn shared(&self) -> impl Iterator<Item = &Arc<Shared>> {
+    fn shared(&self) -> impl Iterator<Item = &Arc<RustlsContext>> {
         let both = match &self.0 {
             Kind::Certificates(shared) => [Some(shared), None],
-            Kind::SharedKeys(_) => [None, None],
+            Kind::Psk(_) => [None, None],
             Kind::Sm(listener) => [listener.ordinary.as_ref(), Some(&listener.rfc8998)],
         };
         both.into_iter().flatten()
@@ -229,46 +234,51 @@ impl TlsAcceptor {
     fn with_secrets(
         settings: &TlsSettings,
         now: SystemTime,
-        drawn: TicketSecrets,
+        ticket_secrets: TicketSecrets,
     ) -> Result<Self, TlsSettingsError> {
         if settings.versions.contains(&TlsVersion::Tlcp) {
             return Err(TlsSettingsError::VersionWithoutSuite(TlsVersion::Tlcp));
         }
         if settings.shared_keys.is_some() {
-            let keys = SharedKeys::new(settings)?;
-            return Ok(Self(Kind::SharedKeys(Arc::new(keys))));
+            let keys = PskContext::new(settings)?;
+            return Ok(Self(Kind::Psk(Arc::new(keys))));
         }
-        let log = settings.secrets_noted.then(Arc::default);
-        let policy = HandshakePolicy { now, drawn, log };
+        let log = settings.key_log_enabled.then(Arc::default);
+        let policy = HandshakePolicy {
+            now,
+            ticket_secrets,
+            log,
+        };
         Ok(Self(match &settings.sm {
             Some(sm) => Kind::Sm(Arc::new(SmListener::new(settings, sm, &policy)?)),
-            None => Kind::Certificates(Arc::new(Shared::ordinary(settings, &policy)?)),
+            None => Kind::Certificates(Arc::new(RustlsContext::ordinary(settings, &policy)?)),
         }))
     }
 }
 
-impl Shared {
-    /// A handshake of rustls and who watches it, for a client whose `hello` has come.
-    pub(crate) fn begin(&self, hello: &[u8]) -> (UnbufferedServerConnection, Arc<Witness>) {
-        let witness = self.witness();
+impl RustlsContext {
+    /// Creates the rustls connection and its hooks for a client that has sent `hello`.
+    pub(crate) fn begin(&self, hello: &[u8]) -> (UnbufferedServerConnection, Arc<HandshakeHooks>) {
+        let hooks = self.hooks();
         let mut config = self.config.clone();
-        // Who has no hardware for AES says so by what it puts first; to others the suites are alike.
+        // A client without AES hardware lists another cipher first, and its order is honoured. For other clients the
+        // server's order applies.
         config.ignore_client_order |= first_suite(hello).is_some_and(suites::is_aes);
-        config.cert_resolver = witness.clone();
+        config.cert_resolver = hooks.clone();
         config.key_log = match &self.log {
-            None => witness.clone(),
-            Some(log) => Arc::new(Overheard {
-                other: witness.clone(),
+            None => hooks.clone(),
+            Some(log) => Arc::new(KeyLogTee {
+                other: hooks.clone(),
                 log: Arc::clone(log),
             }),
         };
         let connection = UnbufferedServerConnection::new(Arc::new(config))
-            .expect("the only thing it refuses is a fragment size");
-        (connection, witness)
+            .expect("the default fragment size is valid");
+        (connection, hooks)
     }
 
-    fn witness(&self) -> Arc<Witness> {
-        Arc::new(Witness::new(Arc::clone(&self.certificates)))
+    fn hooks(&self) -> Arc<HandshakeHooks> {
+        Arc::new(HandshakeHooks::new(Arc::clone(&self.certificates)))
     }
 
     pub(crate) const fn asks_for_certificates(&self) -> bool {
@@ -282,11 +292,11 @@ impl Shared {
         }
     }
 
-    /// Whether a client that came back with a ticket would still be let in with its certificates.
-    pub(crate) fn check_again(&self, chain: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+    /// Checks that the certificate chain of a resumed session is still valid.
+    pub(crate) fn verify_resumed(&self, chain: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
         match (&self.verifier, chain) {
-            (Some(verifier), [own, others @ ..]) => {
-                verifier.check_again(own, others, UnixTime::now())
+            (Some(verifier), [leaf, intermediates @ ..]) => {
+                verifier.verify_resumed(leaf, intermediates, UnixTime::now())
             }
             _ => Ok(()),
         }

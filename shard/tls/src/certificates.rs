@@ -1,4 +1,4 @@
-//! The certificates of a server, and which a client gets.
+//! Server certificates and their selection by SNI.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -8,44 +8,43 @@ use rustls::sign::CertifiedKey;
 
 use crate::ocsp::Stapled;
 
-/// A certificate with the names it is good for, in lower case.
+/// A server certificate with its DNS names in lower case.
 #[derive(Debug)]
 pub(crate) struct Certificate {
     pub(crate) names: Vec<String>,
     pub(crate) key: Arc<CertifiedKey>,
-    /// The end of its validity.
+    /// Expiry time.
     pub(crate) until: SystemTime,
-    /// What is known of its OCSP response, which is in `key`.
+    /// The state of OCSP stapling. The response itself is in `key`.
     pub(crate) staple: Stapled,
 }
 
-/// All certificates of a listener, at least one; the first is for clients that ask for no name or an
-/// unknown one.
+/// The certificates of a listener, at least one. The first is the default for a missing or unknown server name.
 #[derive(Debug)]
 pub(crate) struct Certificates(pub(crate) Vec<Certificate>);
 
 impl Certificates {
-    /// The certificate for `server_name`: exact names before wildcards, and among equals the first
-    /// that the client can verify, so that a server may have an RSA and an ECDSA one.
+    /// Selects the certificate for `server_name`, preferring exact names to wildcards. Among equal matches it takes the
+    /// first that the client can verify, so a server can have both RSA and ECDSA certificates.
     pub(crate) fn choose(
         &self,
         server_name: Option<&str>,
         schemes: &[SignatureScheme],
     ) -> Option<Arc<CertifiedKey>> {
-        let fits = |certificate: &Certificate| match server_name {
-            Some(name) => certificate.fit(name),
-            None => Fit::None,
+        let rank = |certificate: &Certificate| match server_name {
+            Some(name) => certificate.match_name(name),
+            None => NameMatch::None,
         };
-        let best = self.0.iter().map(fits).max()?;
+        let best = self.0.iter().map(rank).max()?;
         let mut candidates = self
             .0
             .iter()
-            .filter(|certificate| fits(certificate) == best);
-        // Without a name that fits only the first one counts, and others with the same names.
+            .filter(|certificate| rank(certificate) == best);
+        // If no name matches, consider only the default certificate and others with the same names.
         let first = candidates.clone().next()?;
         candidates
             .find(|certificate| {
-                (best > Fit::None || certificate.names == first.names)
+                (best > NameMatch::None || certificate.names == first.names)
                     && certificate.key.key.choose_scheme(schemes).is_some()
             })
             .or(Some(first))
@@ -53,26 +52,30 @@ impl Certificates {
     }
 }
 
-/// How well a certificate fits a name.
+/// How closely a certificate matches a server name, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Fit {
+enum NameMatch {
     None,
     Wildcard,
     Exact,
 }
 
 impl Certificate {
-    fn fit(&self, name: &str) -> Fit {
+    fn match_name(&self, name: &str) -> NameMatch {
         let name = name.strip_suffix('.').unwrap_or(name);
         let parent = name.split_once('.').map(|(_, parent)| parent);
-        let fit = |own: &String| match own.strip_prefix("*.") {
+        let match_name = |pattern: &String| match pattern.strip_prefix("*.") {
             // RFC 6125 section 6.4.3: a wildcard stands for one whole label.
-            Some(own) if parent.is_some_and(|parent| parent.eq_ignore_ascii_case(own)) => {
-                Fit::Wildcard
+            Some(pattern) if parent.is_some_and(|parent| parent.eq_ignore_ascii_case(pattern)) => {
+                NameMatch::Wildcard
             }
-            None if own.eq_ignore_ascii_case(name) => Fit::Exact,
-            _ => Fit::None,
+            None if pattern.eq_ignore_ascii_case(name) => NameMatch::Exact,
+            _ => NameMatch::None,
         };
-        self.names.iter().map(fit).max().unwrap_or(Fit::None)
+        self.names
+            .iter()
+            .map(match_name)
+            .max()
+            .unwrap_or(NameMatch::None)
     }
 }

@@ -1,4 +1,4 @@
-//! Whether a client's certificate is good.
+//! Verification of client certificates.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use x509_cert::der::asn1::AnyRef;
 use x509_cert::der::{Decode, Encode};
 use x509_cert::name::Name;
 
-use crate::error::{refused, sentence};
+use crate::error::{describe, refused};
 use crate::limits::LOGGED_NAME_CHARS_MAX;
 use crate::provider::ALGORITHMS;
 use crate::revocation::{Chain, Revocation};
@@ -32,7 +32,7 @@ pub(crate) struct ClientVerifier {
     /// The listener's name; `None` between nodes, where the cluster logs refusals itself.
     pub(crate) listener: Option<String>,
     pub(crate) required: bool,
-    /// What the certificates have to be for.
+    /// The required extended key usage.
     pub(crate) usage: KeyUsage,
     pub(crate) roots: Vec<TrustAnchor<'static>>,
     /// `None` between nodes: version 1 has no key usage that tells a node from a device.
@@ -44,27 +44,27 @@ pub(crate) struct ClientVerifier {
 }
 
 impl ClientVerifier {
-    /// Verifies certificates again that were good once. The rules are still the same, so that only time can
-    /// have changed anything, and nothing is computed while all of them last.
-    pub(crate) fn check_again(
+    /// Verifies the chain of a resumed session. Tickets are bound to the policy, so only expiry can change the result,
+    /// and the full verification runs only if a certificate has expired.
+    pub(crate) fn verify_resumed(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let lasts = |certificate: &CertificateDer<'_>| {
+        let is_unexpired = |certificate: &CertificateDer<'_>| {
             Certificate::from_der(certificate).is_ok_and(|parsed| {
                 let end = parsed.tbs_certificate().validity().not_after;
                 end.to_unix_duration().as_secs() >= now.as_secs()
             })
         };
-        if lasts(certificate) && intermediates.iter().all(lasts) {
+        if is_unexpired(certificate) && intermediates.iter().all(is_unexpired) {
             return Ok(());
         }
         self.verify(certificate, intermediates, now)
     }
 
-    /// Verifies a certificate as it was shown.
+    /// Verifies a certificate chain, and logs the reason if it is refused.
     pub(crate) fn verify(
         &self,
         certificate: &CertificateDer<'_>,
@@ -73,7 +73,7 @@ impl ClientVerifier {
     ) -> Result<(), Error> {
         let verified = self.verify_chain(certificate, intermediates, now);
         verified
-            .inspect_err(|error| self.log_refusal(certificate, &sentence(error)))
+            .inspect_err(|error| self.log_refusal(certificate, &describe(error)))
             .map_err(Error::InvalidCertificate)
     }
 
@@ -83,15 +83,15 @@ impl ClientVerifier {
         let Some(listener) = &self.listener else {
             return;
         };
-        let cut = |text: String| text.chars().take(LOGGED_NAME_CHARS_MAX).collect::<String>();
+        let truncate = |text: String| text.chars().take(LOGGED_NAME_CHARS_MAX).collect::<String>();
         let name = |name: AnyRef<'_>| {
             let name = Name::from_der(&name.to_der().ok()?).ok()?;
-            Some(cut(name.to_string()))
+            Some(truncate(name.to_string()))
         };
         let fields = Fields::of(certificate).ok();
         let subject = fields.as_ref().and_then(|fields| name(fields.subject));
         let issuer = fields.as_ref().and_then(|fields| name(fields.issuer));
-        let serial = fields.map(|fields| cut(hex::encode_upper(fields.serial.value())));
+        let serial = fields.map(|fields| truncate(hex::encode_upper(fields.serial.value())));
         info!(
             code = "client_certificate_refused",
             listener, reason, subject, issuer, serial, "Client certificate refused"
@@ -181,10 +181,10 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// The error by which rustls chooses the alert.
+/// Converts to the rustls error, which determines the alert.
 #[expect(
     clippy::wildcard_enum_match_arm,
-    reason = "the others are told apart by their text alone"
+    reason = "the other errors differ only in their message"
 )]
 fn certificate_error(error: webpki::Error) -> CertificateError {
     match error {
@@ -232,7 +232,7 @@ mod tests {
 
     use super::*;
 
-    /// A certificate that ends with the year before `until`.
+    /// Parameters for a certificate that expires on 1 January of the year `until`.
     fn params(until: i32, is_ca: bool) -> CertificateParams {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.not_before = date_time_ymd(2020, 1, 1);
@@ -244,13 +244,13 @@ mod tests {
     }
 
     #[test]
-    fn what_was_good_is_verified_again_once_a_part_of_it_expired() {
-        let [root_key, key, own_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+    fn a_resumed_chain_is_verified_again_once_a_certificate_expires() {
+        let [root_key, key, leaf_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
         let root = params(2200, true).self_signed(&root_key).unwrap();
         let issuer = Issuer::new(params(2200, true), root_key);
         let intermediate = params(2100, true).signed_by(&key, &issuer).unwrap();
         let issuer = Issuer::new(params(2100, true), key);
-        let own = params(2150, false).signed_by(&own_key, &issuer).unwrap();
+        let leaf = params(2150, false).signed_by(&leaf_key, &issuer).unwrap();
         let verifier = ClientVerifier {
             listener: None,
             version1: None,
@@ -266,9 +266,9 @@ mod tests {
             UnixTime::since_unix_epoch(Duration::from_hours(days * 24))
         };
         let chain = [intermediate.der().clone()];
-        let check = |time| verifier.check_again(own.der(), &chain, time);
+        let check = |time| verifier.verify_resumed(leaf.der(), &chain, time);
         assert_eq!(check(year(2090)), Ok(()));
-        // Its own certificate lasts, that of its issuer does not.
+        // The leaf is still valid, but the intermediate has expired.
         let error = check(year(2120)).unwrap_err();
         assert!(
             matches!(
@@ -277,9 +277,12 @@ mod tests {
             ),
             "{error}"
         );
-        // One that expired and that no path needs is of no account.
-        let old = params(2030, true).self_signed(&own_key).unwrap();
+        // An expired certificate outside the verified path is ignored.
+        let old = params(2030, true).self_signed(&leaf_key).unwrap();
         let chain = [intermediate.der().clone(), old.der().clone()];
-        assert_eq!(verifier.check_again(own.der(), &chain, year(2090)), Ok(()));
+        assert_eq!(
+            verifier.verify_resumed(leaf.der(), &chain, year(2090)),
+            Ok(())
+        );
     }
 }

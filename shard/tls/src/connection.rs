@@ -1,32 +1,33 @@
-//! One client's TLS.
+//! The TLS state machine of one client connection.
 
 use std::mem;
 use std::sync::Arc;
 
-use crate::acceptor::Shared;
+use crate::acceptor::RustlsContext;
 use crate::handshake::{Established, Handshake, Step};
 use crate::protection::Protection;
-use crate::psk::{PskHandshake, SharedKeys};
+use crate::psk::{PskContext, PskHandshake};
 use crate::sm::{SmDirection, SmHandshake, SmListener};
 use crate::traffic::Traffic;
 use crate::{Peer, TlsError};
 
-/// Where a connection stands after a call.
+/// The state of a connection after a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// The handshake needs more from the client.
+    /// The handshake needs more input.
     Handshaking,
-    /// A whole `ClientHello` is there. To answer it costs a signature (up to a millisecond), unless
-    /// the client comes back with a ticket: call [`TlsConnection::answer_hello`] when there is time. The
-    /// client's next messages may cost as much, and are announced likewise.
+    /// A complete `ClientHello` is buffered; call [`TlsConnection::answer_hello`] when there is CPU time for it.
+    ///
+    /// Unless the session is resumed, answering costs a signature (up to a millisecond). Later handshake messages that
+    /// are as expensive are reported in the same way.
     HelloWaiting,
-    /// Plain text flows both ways.
+    /// Application data can be sent and received.
     Established,
-    /// The client will send no more; it may still be sent to.
+    /// The client has sent `close_notify`. Sending is still possible.
     PeerClosed,
 }
 
-/// One client's TLS. Belongs to one thread at a time, and may move to another between calls.
+/// The server side of a TLS connection. It may move to another thread between calls.
 pub struct TlsConnection {
     state: State,
     peer: Option<Box<Peer>>,
@@ -38,19 +39,19 @@ enum State {
     SmHandshake(Box<SmHandshake>),
     Traffic(Box<Traffic>),
     SmTraffic(Box<Traffic<SmDirection>>),
-    Over,
+    Failed,
 }
 
 impl TlsConnection {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: Arc<RustlsContext>) -> Self {
         Self {
             state: State::Handshake(Box::new(Handshake::new(shared))),
             peer: None,
         }
     }
 
-    /// A client that has a key in common with the server instead of certificates.
-    pub(crate) fn with_keys(keys: Arc<SharedKeys>) -> Self {
+    /// A connection on a listener with pre-shared keys.
+    pub(crate) fn with_psk(keys: Arc<PskContext>) -> Self {
         Self {
             state: State::PskHandshake(Box::new(PskHandshake::new(keys))),
             peer: None,
@@ -65,15 +66,14 @@ impl TlsConnection {
         }
     }
 
-    /// Takes all of `bytes`, which the socket read; appends plain text to `plain` and what must be
-    /// sent (handshake, alerts) to `wire`.
+    /// Consumes `bytes` from the socket. Appends plaintext to `plain`, and handshake messages and alerts to `wire`.
     ///
-    /// While a hello waits, bytes are kept, 64 KiB and one call's; better stop reading until it is answered.
+    /// After [`Progress::HelloWaiting`], input is buffered up to 64 KiB plus one call's bytes, so the caller should
+    /// stop reading until it has answered the hello.
     ///
     /// # Errors
     ///
-    /// The connection is over: send what is in `wire`, then close. What was appended to `plain`
-    /// is good.
+    /// All errors are fatal: send `wire`, then close the socket. Plaintext already appended to `plain` is authentic.
     pub fn receive(
         &mut self,
         bytes: &[u8],
@@ -92,39 +92,39 @@ impl TlsConnection {
                 .and_then(|()| self.advance(false, plain, wire)),
             State::Traffic(traffic) => traffic.receive(bytes, plain, wire),
             State::SmTraffic(traffic) => traffic.receive(bytes, plain, wire),
-            State::Over => Err(TlsError::NotOpen),
+            State::Failed => Err(TlsError::NotOpen),
         };
-        self.end_if_failed(result)
+        self.fail_on_error(result)
     }
 
-    /// The same, without a copy where that is possible: then `text` says how many bytes at the front of `bytes` are plain text now,
-    /// and nothing is appended to `plain`.
+    /// Like [`receive`](Self::receive), but decrypts in place if possible. In that case the plaintext is the first
+    /// `plain_bytes` bytes of `bytes`, and nothing is appended to `plain`.
     ///
     /// # Errors
     ///
-    /// As with [`receive`](Self::receive); what `text` says is good.
+    /// As for [`receive`](Self::receive). The plaintext counted in `plain_bytes` is authentic.
     pub fn open(
         &mut self,
         bytes: &mut [u8],
-        text: &mut usize,
+        plain_bytes: &mut usize,
         plain: &mut Vec<u8>,
         wire: &mut Vec<u8>,
     ) -> Result<Progress, TlsError> {
-        *text = 0;
+        *plain_bytes = 0;
         if let State::Traffic(traffic) = &mut self.state
             && !traffic.has_partial()
         {
-            let result = traffic.open(bytes, text, wire);
-            return self.end_if_failed(result);
+            let result = traffic.open(bytes, plain_bytes, wire);
+            return self.fail_on_error(result);
         }
         self.receive(bytes, plain, wire)
     }
 
-    /// Answers the hello that [`Progress::HelloWaiting`] announced. Without one it does nothing.
+    /// Performs the handshake step that [`Progress::HelloWaiting`] deferred, if any.
     ///
     /// # Errors
     ///
-    /// As with [`receive`](Self::receive).
+    /// As for [`receive`](Self::receive).
     pub fn answer_hello(
         &mut self,
         plain: &mut Vec<u8>,
@@ -136,28 +136,30 @@ impl TlsConnection {
             }
             State::Traffic(traffic) => traffic.receive(&[], plain, wire),
             State::SmTraffic(traffic) => traffic.receive(&[], plain, wire),
-            State::Over => Err(TlsError::NotOpen),
+            State::Failed => Err(TlsError::NotOpen),
         };
-        self.end_if_failed(result)
+        self.fail_on_error(result)
     }
 
-    /// Appends `plain`, encrypted, to `wire`: one record for each 16 KiB.
+    /// Encrypts `plain` and appends it to `wire`, in records of up to 16 KiB.
     ///
     /// # Errors
     ///
-    /// [`TlsError::NotOpen`] before [`Progress::Established`] and after [`close`](Self::close):
-    /// nothing changed. Others end the connection, as with [`receive`](Self::receive).
+    /// [`TlsError::NotOpen`], without any effect, before [`Progress::Established`] and after [`close`](Self::close).
+    /// Other errors are fatal, as for [`receive`](Self::receive).
     pub fn send(&mut self, plain: &[u8], wire: &mut Vec<u8>) -> Result<(), TlsError> {
         match &mut self.state {
             State::Traffic(traffic) => traffic.send(plain, wire),
             State::SmTraffic(traffic) => traffic.send(plain, wire),
-            State::Handshake(_) | State::PskHandshake(_) | State::SmHandshake(_) | State::Over => {
-                Err(TlsError::NotOpen)
-            }
+            State::Handshake(_)
+            | State::PskHandshake(_)
+            | State::SmHandshake(_)
+            | State::Failed => Err(TlsError::NotOpen),
         }
     }
 
-    /// Appends `plain` to `staged`, which has nothing but what this appended, for [`seal`](Self::seal). Without a connection it is forgotten.
+    /// Appends `plain` to `staged` in record layout, for a later [`seal`](Self::seal). `staged` must hold only the
+    /// output of this method. The data is discarded unless the connection is established.
     pub fn stage(&self, plain: &[u8], staged: &mut Vec<u8>) {
         if let State::Traffic(traffic) = &self.state {
             traffic.stage(plain, 0, staged);
@@ -166,19 +168,20 @@ impl TlsConnection {
         }
     }
 
-    /// Encrypts all that was staged where it stands: what [`send`](Self::send) does, with a copy less. Returns how many bytes of plain text
-    /// that were. What must be sent before `staged` is appended to `wire`.
+    /// Encrypts `staged` in place, which saves the copy that [`send`](Self::send) makes, and returns the plaintext
+    /// length. Records that must precede `staged` are appended to `wire`.
     ///
     /// # Errors
     ///
-    /// As with [`send`](Self::send); `staged` is empty then.
+    /// As for [`send`](Self::send); `staged` is cleared.
     pub fn seal(&mut self, staged: &mut Vec<u8>, wire: &mut Vec<u8>) -> Result<usize, TlsError> {
         let sealed = match &mut self.state {
             State::Traffic(traffic) => traffic.seal(staged, wire),
             State::SmTraffic(traffic) => traffic.seal(staged, wire),
-            State::Handshake(_) | State::PskHandshake(_) | State::SmHandshake(_) | State::Over => {
-                Err(TlsError::NotOpen)
-            }
+            State::Handshake(_)
+            | State::PskHandshake(_)
+            | State::SmHandshake(_)
+            | State::Failed => Err(TlsError::NotOpen),
         };
         if sealed.is_err() {
             staged.clear();
@@ -193,18 +196,18 @@ impl TlsConnection {
             State::Traffic(traffic) => traffic.close(wire),
             State::SmTraffic(traffic) => traffic.close(wire),
             State::SmHandshake(handshake) => handshake.close(wire),
-            State::Handshake(_) | State::PskHandshake(_) | State::Over => {}
+            State::Handshake(_) | State::PskHandshake(_) | State::Failed => {}
         }
     }
 
-    /// Whether the handshake is over and the rest of a record is awaited.
+    /// Whether the connection is established and has buffered an incomplete record.
     #[must_use]
     pub fn has_partial_record(&self) -> bool {
         matches!(&self.state, State::Traffic(traffic) if traffic.has_partial())
             || matches!(&self.state, State::SmTraffic(traffic) if traffic.has_partial())
     }
 
-    /// Whether plain text does not flow yet.
+    /// Whether the handshake is in progress.
     #[must_use]
     pub const fn is_handshaking(&self) -> bool {
         matches!(
@@ -213,25 +216,25 @@ impl TlsConnection {
         )
     }
 
-    /// Whether the client has been answered: what it sends next belongs to the same handshake, or follows it.
+    /// Whether the first `ClientHello` has been answered.
     #[must_use]
     pub const fn is_answered(&self) -> bool {
         match &self.state {
             State::Handshake(handshake) => handshake.is_running(),
             State::PskHandshake(handshake) => handshake.is_running(),
             State::SmHandshake(handshake) => handshake.is_running(),
-            State::Traffic(_) | State::SmTraffic(_) | State::Over => true,
+            State::Traffic(_) | State::SmTraffic(_) | State::Failed => true,
         }
     }
 
-    /// Who the client is; `None` before [`Progress::Established`] and after
+    /// The client's identity and the negotiated parameters; `None` before [`Progress::Established`] and after
     /// [`take_peer`](Self::take_peer).
     #[must_use]
     pub fn peer(&self) -> Option<&Peer> {
         self.peer.as_deref()
     }
 
-    /// Gives away who the client is, so that an idle connection does not keep its certificate.
+    /// Takes the [`Peer`], so that an idle connection does not hold the client's certificate.
     pub const fn take_peer(&mut self) -> Option<Box<Peer>> {
         self.peer.take()
     }
@@ -246,7 +249,9 @@ impl TlsConnection {
             State::Handshake(handshake) => handshake.advance(may_answer, wire)?,
             State::PskHandshake(handshake) => handshake.advance(may_answer, wire)?,
             State::SmHandshake(handshake) => handshake.advance(may_answer, wire)?,
-            State::Traffic(_) | State::SmTraffic(_) | State::Over => return Err(TlsError::NotOpen),
+            State::Traffic(_) | State::SmTraffic(_) | State::Failed => {
+                return Err(TlsError::NotOpen);
+            }
         };
         match step {
             Step::Waiting => Ok(Progress::Handshaking),
@@ -275,9 +280,9 @@ impl TlsConnection {
         Ok(progress)
     }
 
-    fn end_if_failed(&mut self, result: Result<Progress, TlsError>) -> Result<Progress, TlsError> {
+    fn fail_on_error(&mut self, result: Result<Progress, TlsError>) -> Result<Progress, TlsError> {
         if result.is_err() {
-            drop(mem::replace(&mut self.state, State::Over));
+            drop(mem::replace(&mut self.state, State::Failed));
         }
         result
     }

@@ -1,35 +1,35 @@
-//! One direction of an established connection: its keys, its place, and how records are made.
+//! Record encryption and decryption for one direction of an established connection.
 //!
-//! Keys are kept as the few bytes they are and expanded for each call: that costs a fraction of
-//! encrypting a packet, and an idle connection a tenth of what expanded ones take.
+//! Keys are stored raw and expanded for each call. Expansion costs a fraction of encrypting a packet, and raw keys take
+//! a tenth of the memory.
 
 use rustls::{AlertDescription, ConnectionTrafficSecrets};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::TlsVersion;
+use crate::fatal::{FatalError, protocol_error};
 use crate::limits::{BLOCKS_PER_KEY_MAX, RECORD_BODY_MAX, RECORD_PLAIN_MAX};
 use crate::provider::aead::{self, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use crate::refusal::{Refusal, refuse};
 use crate::secret::Secret;
 
-/// Bytes before each record's body: type, version, length.
+/// Size of a record header: content type, version and length.
 pub(crate) const HEADER_BYTES: usize = 5;
 
-/// Bytes of the tag that every suite of ours adds.
+/// Size of the AEAD tag in all supported suites.
 const TAG_BYTES: usize = 16;
 
-/// Bytes of the nonce that TLS 1.2 sends along with AES-GCM, RFC 5288 section 3.
+/// Size of the explicit nonce of AES-GCM in TLS 1.2 (RFC 5288 section 3).
 pub(crate) const EXPLICIT_NONCE_BYTES: usize = 8;
 
-/// What a record carries, RFC 8446 section 5.1.
+/// The content type of a record (RFC 8446 section 5.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Content {
+pub(crate) enum ContentType {
     Alert = 21,
     Handshake = 22,
     ApplicationData = 23,
 }
 
-/// A cipher with its hash: what a suite is once the handshake is over.
+/// The AEAD algorithm of a cipher suite, which also determines the hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cipher {
     Aes128Gcm,
@@ -37,7 +37,7 @@ pub(crate) enum Cipher {
     Chacha20Poly1305,
 }
 
-/// The keys of one direction and the number of its next record. Forgotten when dropped.
+/// The keys and the sequence number of one direction. Zeroized on drop.
 #[derive(Zeroize, ZeroizeOnDrop)]
 pub(crate) struct Direction {
     #[zeroize(skip)]
@@ -47,15 +47,15 @@ pub(crate) struct Direction {
     key: [u8; 32],
     iv: [u8; NONCE_LEN],
     sequence: u64,
-    /// Blocks of 16 bytes that AES-GCM has encrypted since the keys were new.
+    /// The 16-byte blocks that AES-GCM has processed with the current key.
     pub(crate) blocks: u64,
-    /// What the next keys come from; TLS 1.2 has none.
+    /// The traffic secret for key updates; `None` in TLS 1.2.
     secret: Option<Secret>,
 }
 
 impl Direction {
-    /// The direction as a handshake of rustls left it. `None` if the cipher is not one of ours, or if TLS 1.3
-    /// comes without the secret of later keys.
+    /// Takes the keys of a finished rustls handshake. `None` for an unsupported cipher, or for TLS 1.3 without a
+    /// traffic secret.
     pub(crate) fn from_rustls(
         version: TlsVersion,
         (sequence, secrets): (u64, ConnectionTrafficSecrets),
@@ -82,10 +82,10 @@ impl Direction {
         Some(direction)
     }
 
-    /// A direction of TLS 1.2 in which one record was sealed. `None` if `key` is not the cipher's.
+    /// Creates a TLS 1.2 direction at sequence number 1, after `Finished`. `None` if `key` has the wrong length.
     ///
-    /// `iv` and the record's number make up the nonce; with AES-GCM its last 8 bytes must be those that the
-    /// first record had, so that no nonce comes twice.
+    /// The nonce is `iv` XOR the sequence number. With AES-GCM, the last 8 bytes of `iv` must be the explicit nonce of
+    /// the first record, so that no nonce is reused.
     pub(crate) fn from_key(cipher: Cipher, key: &[u8], iv: [u8; NONCE_LEN]) -> Option<Self> {
         let mut direction = Self::new(TlsVersion::Tls12, cipher, None);
         if key.len() != cipher.key_bytes() {
@@ -97,7 +97,7 @@ impl Direction {
         Some(direction)
     }
 
-    /// A direction of TLS 1.3 that begins.
+    /// Creates a TLS 1.3 direction at sequence number 0.
     pub(crate) fn from_secret(cipher: Cipher, secret: Secret) -> Self {
         let mut direction = Self::new(TlsVersion::Tls13, cipher, Some(secret));
         direction.derive();
@@ -116,7 +116,7 @@ impl Direction {
         }
     }
 
-    /// The key, ready for as many records as one call has.
+    /// Expands the key, once for all records of a call.
     pub(crate) fn expand(&self) -> LessSafeKey {
         let key = &self.key[..self.cipher.key_bytes()];
         let key = UnboundKey::new(self.cipher.algorithm(), key)
@@ -124,7 +124,7 @@ impl Direction {
         LessSafeKey::new(key)
     }
 
-    /// Goes on to the next keys, RFC 8446 section 7.2. Expanded ones are void from here on.
+    /// Performs a key update (RFC 8446 section 7.2). Keys expanded earlier must be discarded.
     pub(crate) fn update(&mut self) {
         let secret = self.secret.as_mut().expect("only TLS 1.3 updates keys");
         secret.advance(self.cipher);
@@ -133,43 +133,48 @@ impl Direction {
         self.blocks = 0;
     }
 
-    /// Takes key and nonce from the secret, RFC 8446 section 7.3.
+    /// Derives the key and IV from the traffic secret (RFC 8446 section 7.3).
     fn derive(&mut self) {
-        let secret = self.secret.as_ref().expect("all of TLS 1.3 has a secret");
+        let secret = self
+            .secret
+            .as_ref()
+            .expect("a TLS 1.3 direction has a traffic secret");
         let key = &mut self.key[..self.cipher.key_bytes()];
         secret.derive(self.cipher, "key", key);
         secret.derive(self.cipher, "iv", &mut self.iv);
     }
 
-    /// Whether the keys have encrypted all that they may.
-    pub(crate) const fn is_worn(&self) -> bool {
+    /// Whether the key has reached its usage limit.
+    pub(crate) const fn is_exhausted(&self) -> bool {
         self.blocks > BLOCKS_PER_KEY_MAX
     }
 
-    /// Whether keys can be renewed.
-    pub(crate) const fn has_updates(&self) -> bool {
+    /// Whether the protocol version has key updates.
+    pub(crate) const fn has_key_updates(&self) -> bool {
         matches!(self.version, TlsVersion::Tls13)
     }
 
-    /// Bytes before a record's text: its header, and the nonce that TLS 1.2 sends along with AES-GCM.
+    /// Bytes before the plaintext: the header and, for AES-GCM in TLS 1.2, the explicit nonce.
     pub(crate) const fn head_bytes(&self) -> usize {
         HEADER_BYTES + self.explicit_nonce_bytes()
     }
 
-    /// Bytes behind a record's text: its type, which TLS 1.3 hides there, and the tag.
+    /// Bytes after the plaintext: the inner content type of TLS 1.3, and the tag.
     pub(crate) const fn tail_bytes(&self) -> usize {
-        self.has_updates() as usize + TAG_BYTES
+        self.has_key_updates() as usize + TAG_BYTES
     }
 
-    /// Makes a record of all of `record`: its text, at most [`RECORD_PLAIN_MAX`] bytes, stands between
-    /// [`head_bytes`](Self::head_bytes) and [`tail_bytes`](Self::tail_bytes) of room. `key` is what [`expand`](Self::expand) gave.
-    pub(crate) fn seal(&mut self, key: &LessSafeKey, content: Content, record: &mut [u8]) {
+    /// Encrypts `record` in place with a key from [`expand`](Self::expand).
+    ///
+    /// `record` consists of [`head_bytes`](Self::head_bytes) of space, at most [`RECORD_PLAIN_MAX`] bytes of plaintext,
+    /// and [`tail_bytes`](Self::tail_bytes) of space.
+    pub(crate) fn seal(&mut self, key: &LessSafeKey, content: ContentType, record: &mut [u8]) {
         let nonce = self.next_nonce();
         let (start, end) = (self.head_bytes(), record.len() - self.tail_bytes());
         debug_assert!((start..=start + RECORD_PLAIN_MAX).contains(&end));
-        let outer = if self.has_updates() {
+        let outer = if self.has_key_updates() {
             record[end] = content as u8;
-            Content::ApplicationData
+            ContentType::ApplicationData
         } else {
             content
         };
@@ -177,7 +182,7 @@ impl Direction {
         record[..HEADER_BYTES].copy_from_slice(&header);
         record[HEADER_BYTES..start].copy_from_slice(&nonce[NONCE_LEN + HEADER_BYTES - start..]);
         let (additional, length) = self.additional(header, end - start);
-        let (record, place) = record.split_at_mut(record.len() - TAG_BYTES);
+        let (record, tag_slot) = record.split_at_mut(record.len() - TAG_BYTES);
         let tag = key
             .seal_in_place_separate_tag(
                 Nonce::assume_unique_for_key(nonce),
@@ -185,26 +190,26 @@ impl Direction {
                 &mut record[start..],
             )
             .expect("a record is shorter than any cipher's limit");
-        place.copy_from_slice(tag.as_ref());
-        self.count(end - start);
+        tag_slot.copy_from_slice(tag.as_ref());
+        self.count_record(end - start);
     }
 
-    /// Opens the record that takes all of `bytes` from `begin` on, and puts its text at their front. Returns the number of
-    /// its content's type, and the length of the text.
+    /// Decrypts the record in `bytes[begin..]` to the front of `bytes`. Returns the content type and the plaintext
+    /// length.
     pub(crate) fn open(
         &mut self,
         key: &LessSafeKey,
         bytes: &mut [u8],
         begin: usize,
-    ) -> Result<(u8, usize), Refusal> {
+    ) -> Result<(u8, usize), FatalError> {
         let (header, body) = bytes[begin..]
             .split_first_chunk::<HEADER_BYTES>()
-            .ok_or_else(forged)?;
+            .ok_or_else(bad_record_mac)?;
         debug_assert!(body.len() <= RECORD_BODY_MAX);
-        let (header, inner) = (*header, usize::from(self.has_updates()));
-        // RFC 8446 section 5: nothing is sent in the clear behind the handshake, no change_cipher_spec either.
-        if inner == 1 && header[0] != Content::ApplicationData as u8 {
-            return Err(refuse(
+        let (header, inner) = (*header, usize::from(self.has_key_updates()));
+        // RFC 8446 section 5: no unencrypted record may follow the handshake, not even `change_cipher_spec`.
+        if inner == 1 && header[0] != ContentType::ApplicationData as u8 {
+            return Err(protocol_error(
                 AlertDescription::UnexpectedMessage,
                 "a record is not encrypted",
             ));
@@ -212,51 +217,54 @@ impl Direction {
         let mut nonce = self.next_nonce();
         let (explicit, sealed) = body
             .split_at_checked(self.explicit_nonce_bytes())
-            .ok_or_else(forged)?;
+            .ok_or_else(bad_record_mac)?;
         nonce[NONCE_LEN - explicit.len()..].copy_from_slice(explicit);
-        let length = sealed.len().checked_sub(TAG_BYTES).ok_or_else(forged)?;
-        // Padding counts, RFC 8446 section 5.4.
+        let length = sealed
+            .len()
+            .checked_sub(TAG_BYTES)
+            .ok_or_else(bad_record_mac)?;
+        // The limit includes padding (RFC 8446 section 5.4).
         if length > RECORD_PLAIN_MAX + inner {
-            return Err(refuse(
+            return Err(protocol_error(
                 AlertDescription::RecordOverflow,
                 "a record is too long",
             ));
         }
         let (additional, additional_length) = self.additional(header, length);
-        // Deciphered to where it belongs: no copy.
+        // Decrypting straight to the front saves a copy.
         let opened = key.open_within(
             Nonce::assume_unique_for_key(nonce),
             Aad::from(&additional[..additional_length]),
             bytes,
             begin + self.head_bytes()..,
         );
-        let text = opened.map_err(|_| forged())?;
-        self.count(length);
+        let text = opened.map_err(|_| bad_record_mac())?;
+        self.count_record(length);
         if inner == 0 {
             return Ok((header[0], length));
         }
-        // RFC 8446 section 5.4: the type stands behind the text, then any number of zeros.
+        // RFC 8446 section 5.4: the plaintext is followed by the content type and zero padding.
         let end = text.iter().rposition(|byte| *byte != 0);
         Ok(end.map_or((0, 0), |end| (text[end], end)))
     }
 
-    /// Goes on to the next record's number, after one of `size` bytes.
-    fn count(&mut self, size: usize) {
+    /// Advances the sequence number and the key usage after a record of `size` bytes.
+    fn count_record(&mut self, size: usize) {
         self.sequence += 1;
-        // Numbers run out before ChaCha20 does.
+        // With ChaCha20, sequence numbers run out before the key's usage limit.
         if self.cipher != Cipher::Chacha20Poly1305 {
-            // One more for the rest of a block, one for the lengths that GCM appends.
+            // Add one for a partial block and one for GCM's length block.
             self.blocks += size as u64 / 16 + 2;
         }
     }
 
     fn next_nonce(&self) -> [u8; NONCE_LEN] {
         let mut nonce = self.iv;
-        for (byte, counted) in nonce[NONCE_LEN - 8..]
+        for (byte, sequence_byte) in nonce[NONCE_LEN - 8..]
             .iter_mut()
             .zip(self.sequence.to_be_bytes())
         {
-            *byte ^= counted;
+            *byte ^= sequence_byte;
         }
         nonce
     }
@@ -268,7 +276,7 @@ impl Direction {
         }
     }
 
-    /// What is authenticated beside the text, and its length: RFC 8446 section 5.2, RFC 5246 section 6.2.3.3.
+    /// The additional authenticated data and its length (RFC 8446 section 5.2, RFC 5246 section 6.2.3.3).
     fn additional(&self, header: [u8; HEADER_BYTES], plain_bytes: usize) -> ([u8; 13], usize) {
         let mut additional = [0; 13];
         if self.version == TlsVersion::Tls13 {
@@ -281,18 +289,18 @@ impl Direction {
     }
 }
 
-/// Damaged, out of order, or somebody else's.
-pub(crate) fn forged() -> Refusal {
-    refuse(
+/// The error for a record that fails authentication: corrupted, reordered or forged.
+pub(crate) fn bad_record_mac() -> FatalError {
+    protocol_error(
         AlertDescription::BadRecordMac,
         "a record is forged or damaged",
     )
 }
 
-/// The header of a record whose body has `size` bytes. All versions call themselves 1.2 here.
+/// Encodes the header for a body of `size` bytes. The version field is 1.2 in TLS 1.3 too.
 fn header(content: u8, size: usize) -> [u8; HEADER_BYTES] {
     let [high, low] = u16::try_from(size)
-        .expect("a record is shorter than 2^14 bytes and what ciphers add")
+        .expect("a record has at most 2^14 bytes plus overhead")
         .to_be_bytes();
     [content, 3, 3, high, low]
 }
@@ -305,7 +313,7 @@ impl Cipher {
         }
     }
 
-    /// Bytes of the nonce that TLS 1.2 takes from the handshake: RFC 5288 section 3, RFC 7905 section 2.
+    /// Size of the implicit part of the nonce in TLS 1.2 (RFC 5288 section 3, RFC 7905 section 2).
     pub(crate) const fn salt_bytes(self) -> usize {
         match self {
             Self::Aes128Gcm | Self::Aes256Gcm => NONCE_LEN - EXPLICIT_NONCE_BYTES,

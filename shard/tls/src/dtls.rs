@@ -49,7 +49,7 @@ pub struct DtlsAcceptor {
     cookie_key: hmac::Key,
 }
 
-/// What a datagram is to a listener.
+/// The result of the cookie check on a datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DtlsHello {
     /// Not a `ClientHello`, or one that belongs to the existing session.

@@ -1,4 +1,4 @@
-//! What can go wrong: with settings, and with a peer.
+//! Errors of TLS settings and connections.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use rustls::{CertificateError, OtherError};
 use crate::TlsVersion;
 use crate::files::file_label;
 
-/// Settings that no listener can start with, each in one sentence that names the file.
+/// Invalid listener settings. Each message is one sentence, and names the file if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsSettingsError {
@@ -17,20 +17,20 @@ pub enum TlsSettingsError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// What the operating system says.
+        /// The operating system's error message.
         reason: String,
     },
-    /// A file holds nothing of the kind that was expected, or something broken.
+    /// A file is malformed or lacks the expected content.
     #[error("{} holds no usable {wanted}: {reason}", file_label(path))]
     Unusable {
         /// The file.
         path: PathBuf,
-        /// What should be in it.
+        /// The expected kind of content.
         wanted: &'static str,
         /// What is wrong.
         reason: String,
     },
-    /// A certificate of the server, or a revocation list, is out of date.
+    /// A server certificate or a CRL has expired.
     #[error("{} expired at {at}", file_label(path))]
     Expired {
         /// The file.
@@ -38,7 +38,7 @@ pub enum TlsSettingsError {
         /// The end of its validity, UTC.
         at: String,
     },
-    /// A certificate of the server is for later.
+    /// A server certificate is not valid yet.
     #[error("{} is not valid before {at}", file_label(path))]
     NotYetValid {
         /// The file.
@@ -46,7 +46,7 @@ pub enum TlsSettingsError {
         /// The beginning of its validity, UTC.
         at: String,
     },
-    /// Key and certificate do not belong together.
+    /// The private key does not match the certificate.
     #[error(
         "the key in {} does not belong to the certificate in {}",
         file_label(key),
@@ -58,25 +58,25 @@ pub enum TlsSettingsError {
         /// The file of the certificate.
         chain: PathBuf,
     },
-    /// Nothing to show to clients.
+    /// No server certificate is configured.
     #[error("a TLS listener needs a certificate")]
     NoCertificate,
-    /// Clients have a key in common with the server, or there are certificates; one excludes the other.
+    /// Both pre-shared keys and certificates are configured.
     #[error("a TLS listener can have pre-shared keys or certificates, but not both")]
     KeysAndCertificates,
     /// OpenSSL, which handles PSK and X.509 version 1, rejects the settings.
     #[error("OpenSSL refuses the settings: {0}")]
     Library(String),
-    /// Certificates of clients are asked for, but nobody is trusted to sign them.
+    /// Client certificates are requested, but no CA is configured.
     #[error("verifying client certificates requires a CA bundle")]
     NoAuthority,
-    /// No version may be spoken.
+    /// No protocol version is enabled.
     #[error("a TLS listener needs a version")]
     NoVersion,
-    /// A cipher suite that is unknown, or known and not secure.
+    /// A cipher suite is unknown or insecure.
     #[error("the cipher suite {0} is not supported")]
     UnknownSuite(String),
-    /// A version is wanted, but none of its suites.
+    /// A version is enabled, but none of its cipher suites.
     #[error("none of the cipher suites is for {0}")]
     VersionWithoutSuite(TlsVersion),
     /// A TLCP cipher suite is configured, but only the signing certificate.
@@ -87,29 +87,28 @@ pub enum TlsSettingsError {
     TicketLifetime,
 }
 
-/// Why a connection ended. Always fatal to it, never to its neighbours; an alert for the peer, if
-/// one is due, has been appended to `wire`.
+/// An error that ends one connection. Any alert for the peer has been appended to `wire`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// The client's certificate is missing, expired, revoked, or signed by a stranger.
+    /// The client certificate is missing, expired, revoked or from an untrusted CA.
     #[error("client certificate refused: {0}")]
     ClientCertificate(String),
-    /// The client's identity is unknown, or its key is another one.
+    /// The PSK identity is unknown or the key is wrong.
     #[error("no matching pre-shared key: {0}")]
     SharedKey(String),
     /// Client and listener have no version, suite or protocol in common.
     #[error("negotiation with the client failed: {0}")]
-    NothingInCommon(String),
-    /// The peer gave up and said why: often it does not trust the server's certificate.
+    Incompatible(String),
+    /// The peer aborted with an alert, often because it does not trust the server certificate.
     #[error("the peer sent an alert: {0}")]
     PeerAlert(String),
-    /// The peer sent what TLS does not allow, or something that is not TLS.
+    /// The peer violated the protocol or does not use TLS.
     #[error("protocol violation by the peer: {0}")]
     Protocol(String),
-    /// TLS 1.2 cannot renew its keys, and these have encrypted all they may (256 GiB).
+    /// The keys have reached their usage limit (256 GiB), and TLS 1.2 has no key update.
     #[error("the TLS 1.2 keys have reached their usage limit")]
-    KeysWornOut,
+    KeysExhausted,
     /// The connection was used before it was established, or after its end.
     #[error("the connection does not carry data now")]
     NotOpen,
@@ -123,10 +122,10 @@ impl From<rustls::Error> for TlsError {
     fn from(error: rustls::Error) -> Self {
         use rustls::Error;
         match error {
-            Error::InvalidCertificate(error) => Self::ClientCertificate(sentence(&error)),
+            Error::InvalidCertificate(error) => Self::ClientCertificate(describe(&error)),
             Error::NoCertificatesPresented => Self::ClientCertificate("there is none".to_owned()),
             Error::PeerIncompatible(_) | Error::NoApplicationProtocol => {
-                Self::NothingInCommon(error.to_string())
+                Self::Incompatible(error.to_string())
             }
             Error::AlertReceived(alert) => Self::PeerAlert(format!("{alert:?}")),
             _ => Self::Protocol(error.to_string()),
@@ -143,12 +142,12 @@ pub(crate) fn refused(reason: &'static str) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(Refused(reason))))
 }
 
-/// What is wrong with a certificate, for a person.
+/// Describes a certificate error for logs and error messages.
 #[expect(
     clippy::wildcard_enum_match_arm,
-    reason = "the rest is rare enough for the words of rustls"
+    reason = "rare errors keep the message of rustls"
 )]
-pub(crate) fn sentence(error: &CertificateError) -> String {
+pub(crate) fn describe(error: &CertificateError) -> String {
     let known = match error {
         CertificateError::BadEncoding => "it is malformed",
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it expired",

@@ -1,4 +1,4 @@
-//! Reads and checks what an operator's files hold.
+//! Loads and validates certificate, CRL and secret files.
 
 use std::borrow::Cow;
 use std::fs;
@@ -23,10 +23,10 @@ use crate::tickets::TicketSecret;
 use crate::x509::Fields;
 use crate::{CertificateFiles, TlsSettingsError};
 
-/// Bytes that a ticket secret has at the least.
+/// Minimum size of a ticket secret.
 const TICKET_SECRET_BYTES_MIN: usize = 32;
 
-/// What files hold, as sentences call it.
+/// The kind of file content, as error messages name it.
 pub(crate) const CERTIFICATE: &str = "certificate";
 const REVOCATION_LIST: &str = "revocation list";
 const TICKET_SECRET: &str = "ticket secret";
@@ -35,7 +35,8 @@ const TICKET_SECRET: &str = "ticket secret";
 pub(crate) const MALFORMED: &str =
     "its PEM is malformed: check the BEGIN and END lines, the line breaks and the base64";
 
-/// A certificate of the server with its key and staple, valid at `now` unless it may be outdated.
+/// Loads a server certificate with its key and OCSP response. `at` is the current time, and whether to accept a
+/// certificate outside its validity period.
 pub(crate) fn certificate(
     files: &CertificateFiles,
     (provider, passwords): (&CryptoProvider, &Passwords),
@@ -133,7 +134,7 @@ pub(crate) fn ticket_secrets(path: &Path) -> Result<Arc<[TicketSecret]>, TlsSett
         .map(|line| line.split_once('#').map_or(line, |(key, _)| key).trim())
         .filter(|line| !line.is_empty())
         .map(|line| {
-            hexadecimal(line)
+            decode_hex(line)
                 .filter(|secret| secret.len() >= TICKET_SECRET_BYTES_MIN)
                 .ok_or_else(|| refuse("a line is not 32 bytes or more in hexadecimal"))
         })
@@ -144,8 +145,8 @@ pub(crate) fn ticket_secrets(path: &Path) -> Result<Arc<[TicketSecret]>, TlsSett
     Ok(secrets)
 }
 
-/// The bytes that `line` writes in hexadecimal.
-pub(crate) fn hexadecimal(line: &str) -> Option<Zeroizing<Vec<u8>>> {
+/// Decodes a hexadecimal secret.
+pub(crate) fn decode_hex(line: &str) -> Option<Zeroizing<Vec<u8>>> {
     hex::decode(line).ok().map(Zeroizing::new)
 }
 
@@ -201,7 +202,7 @@ pub(crate) fn read_text(
     Ok(Zeroizing::new(text))
 }
 
-/// The PEM text that stands in place of a path, if it does.
+/// The PEM text, if `path` is inline PEM rather than a file name.
 fn inline(path: &Path) -> Option<&str> {
     path.to_str().filter(|text| wire_text::is_inline_pem(text))
 }

@@ -1,4 +1,4 @@
-//! The handshake: rustls does it, fed record by record, so that it never sees what comes after.
+//! Drives a rustls server handshake one record at a time, so that rustls never consumes application data.
 
 use std::sync::Arc;
 
@@ -6,64 +6,64 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, UnbufferedStatus};
 use rustls::{AlertDescription, HandshakeKind, ProtocolVersion};
 
-use crate::acceptor::Shared;
-use crate::direction::{Content, Direction, HEADER_BYTES};
+use crate::acceptor::RustlsContext;
+use crate::direction::{ContentType, Direction, HEADER_BYTES};
 use crate::hello::{Hello, find_hello};
+use crate::hooks::HandshakeHooks;
 use crate::limits::{HANDSHAKE_BYTES_MAX, RECORD_BODY_MAX, RECORD_PLAIN_MAX};
 use crate::peer::{ClientCertificate, Peer};
 use crate::protection::Protection;
 use crate::sm::{RFC8998_SUITE, SmDirection};
 use crate::traffic::Traffic;
-use crate::witness::Witness;
 use crate::{TlsError, TlsVersion};
 
-/// A fatal alert in the clear, `record_overflow`.
+/// An unencrypted fatal `record_overflow` alert.
 const RECORD_OVERFLOW: [u8; 7] = [21, 3, 3, 0, 2, 2, 22];
 
-/// Where a handshake stands.
+/// The result of advancing a handshake.
 pub(crate) enum Step {
-    /// The client must send more.
+    /// The handshake needs more input.
     Waiting,
-    /// The next record completes a `ClientHello`, or is another that costs as much.
+    /// The next step is expensive: a complete `ClientHello`, or another message that needs public-key operations.
     HelloWaiting,
     Done(Box<Established>),
     /// Done, with an SM cipher suite.
     SmDone(Box<Established<SmDirection>>),
 }
 
-/// What a handshake leaves.
+/// The result of a completed handshake.
 pub(crate) struct Established<D = Direction> {
-    /// Boxed from the first, because keys that are moved out of a box stay behind in free memory.
+    /// Boxed from the start, because moving keys out of a box leaves a copy in freed memory.
     pub(crate) traffic: Box<Traffic<D>>,
     pub(crate) peer: Peer,
-    /// What the client sent behind its last message.
+    /// Bytes received after the client's last handshake message.
     pub(crate) rest: Vec<u8>,
 }
 
-/// A handshake from the first byte on.
+/// A server handshake with certificates.
 pub(crate) struct Handshake {
-    shared: Arc<Shared>,
-    /// What came and rustls has not let go of.
+    shared: Arc<RustlsContext>,
+    /// Received bytes that rustls has not discarded yet.
     incoming: Vec<u8>,
-    /// How much of it rustls has been given: whole records.
-    given: usize,
-    /// Exists once a hello is to be answered: silent clients cost no more than their bytes.
+    /// Length of the prefix of `incoming` that was passed to rustls, in whole records.
+    fed: usize,
+    /// Created when the hello is answered, so that a stalled client costs only its buffered bytes.
     running: Option<Box<Running>>,
 }
 
 struct Running {
     connection: UnbufferedServerConnection,
-    witness: Arc<Witness>,
-    /// Whether the client was asked for another hello and sent it.
-    hello_again: bool,
+    hooks: Arc<HandshakeHooks>,
+    /// Whether the second `ClientHello` has arrived after a `HelloRetryRequest`.
+    has_second_hello: bool,
 }
 
 impl Handshake {
-    pub(crate) const fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) const fn new(shared: Arc<RustlsContext>) -> Self {
         Self {
             shared,
             incoming: Vec::new(),
-            given: 0,
+            fed: 0,
             running: None,
         }
     }
@@ -72,8 +72,8 @@ impl Handshake {
         self.running.is_some()
     }
 
-    /// Adds what the socket read. Only what is left of earlier reads counts: a client may send much behind
-    /// its last message.
+    /// Buffers received bytes. The limit applies only to what is left of earlier reads, because a lot of application
+    /// data may follow the last handshake message.
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<(), TlsError> {
         if self.incoming.len() > HANDSHAKE_BYTES_MAX {
             return Err(TlsError::Protocol("the handshake is too long".to_owned()));
@@ -82,87 +82,92 @@ impl Handshake {
         Ok(())
     }
 
-    /// Goes on as far as the bytes lead, over what costs if `may_work`, but over one hello only.
+    /// Processes buffered records. Performs public-key operations only if `may_work`, and answers at most one hello.
     pub(crate) fn advance(&mut self, may_work: bool, wire: &mut Vec<u8>) -> Result<Step, TlsError> {
         let mut may_answer = may_work;
         loop {
-            let ahead = &self.incoming[self.given..];
+            let ahead = &self.incoming[self.fed..];
             let next = match self.awaits_hello(ahead).then(|| find_hello(ahead)) {
                 Some(Hello::Partial) => None,
-                Some(Hello::Whole(_)) if !may_answer => return Ok(Step::HelloWaiting),
-                Some(Hello::Whole(end)) => {
+                Some(Hello::Complete(_)) if !may_answer => return Ok(Step::HelloWaiting),
+                Some(Hello::Complete(end)) => {
                     may_answer = false;
                     if let Some(running) = &mut self.running {
-                        running.hello_again = true;
+                        running.has_second_hello = true;
                     }
                     Some(end)
                 }
-                // What is no hello goes to rustls, which knows the answer.
-                Some(Hello::Stranger) | None => self.whole_record(ahead, wire)?,
+                // Pass anything else to rustls, which chooses the alert.
+                Some(Hello::Other) | None => self.complete_record_bytes(ahead, wire)?,
             };
             let Some(next) = next else {
                 return Ok(Step::Waiting);
             };
-            if !may_work && self.costs_again() {
+            if !may_work && self.is_next_flight_expensive() {
                 return Ok(Step::HelloWaiting);
             }
-            self.given += next;
+            self.fed += next;
             if self.process(wire)? {
                 return self.finish(wire);
             }
         }
     }
 
-    /// Whether the next message is a `ClientHello`: the first, or the one asked for again.
+    /// Whether a `ClientHello` is expected: the first, or the second after a `HelloRetryRequest`.
     fn awaits_hello(&self, ahead: &[u8]) -> bool {
         self.running.as_ref().is_none_or(|running| {
-            let asked = running.connection.handshake_kind()
+            let retry_requested = running.connection.handshake_kind()
                 == Some(HandshakeKind::FullWithHelloRetryRequest);
-            // A `change_cipher_spec` may stand before it, RFC 8446 appendix D.4.
-            let is_handshake = ahead.first() == Some(&(Content::Handshake as u8));
-            asked && !running.hello_again && is_handshake
+            // A `change_cipher_spec` may precede it (RFC 8446 appendix D.4).
+            let is_handshake = ahead.first() == Some(&(ContentType::Handshake as u8));
+            retry_requested && !running.has_second_hello && is_handshake
         })
     }
 
-    /// Where the record ends that `ahead` begins with, if it is whole.
-    fn whole_record(&self, ahead: &[u8], wire: &mut Vec<u8>) -> Result<Option<usize>, TlsError> {
+    /// The length of the first record in `ahead`, if it is complete.
+    fn complete_record_bytes(
+        &self,
+        ahead: &[u8],
+        wire: &mut Vec<u8>,
+    ) -> Result<Option<usize>, TlsError> {
         let is_first = self.running.is_none();
         let body_bytes_max = if is_first {
             RECORD_PLAIN_MAX
         } else {
             RECORD_BODY_MAX
         };
-        whole_record(ahead, body_bytes_max).inspect_err(|_| {
-            // Later ones would have to be encrypted, by keys that rustls has.
+        complete_record_bytes(ahead, body_bytes_max).inspect_err(|_| {
+            // A later alert would have to be encrypted with keys that only rustls has.
             if is_first {
                 wire.extend_from_slice(&RECORD_OVERFLOW);
             }
         })
     }
 
-    /// Whether what follows the hello costs too: a key exchange with TLS 1.2, signatures with certificates.
-    fn costs_again(&self) -> bool {
+    /// Whether the messages after the hello need public-key operations: a TLS 1.2 key exchange or client
+    /// authentication.
+    fn is_next_flight_expensive(&self) -> bool {
         self.running.as_ref().is_some_and(|running| {
-            let is_old = running.connection.protocol_version() == Some(ProtocolVersion::TLSv1_2);
+            let is_tls12 = running.connection.protocol_version() == Some(ProtocolVersion::TLSv1_2);
             let is_resumed = running.connection.handshake_kind() == Some(HandshakeKind::Resumed);
-            !is_resumed && (is_old || self.shared.asks_for_certificates())
+            !is_resumed && (is_tls12 || self.shared.asks_for_certificates())
         })
     }
 
-    /// Lets rustls work on the records it was given; whether the handshake is over.
+    /// Runs rustls on the records passed to it. Returns whether the handshake is complete.
     fn process(&mut self, wire: &mut Vec<u8>) -> Result<bool, TlsError> {
         let running = self.running.get_or_insert_with(|| {
-            let (connection, witness) = self.shared.begin(&self.incoming[..self.given]);
+            let (connection, hooks) = self.shared.begin(&self.incoming[..self.fed]);
             Box::new(Running {
                 connection,
-                witness,
-                hello_again: false,
+                hooks,
+                has_second_hello: false,
             })
         });
         loop {
-            let given = &mut self.incoming[..self.given];
-            let UnbufferedStatus { discard, state } = running.connection.process_tls_records(given);
-            let over = match state {
+            let fed = &mut self.incoming[..self.fed];
+            let UnbufferedStatus { discard, state } = running.connection.process_tls_records(fed);
+            let is_complete = match state {
                 Ok(ConnectionState::EncodeTlsData(data)) => {
                     encode(data, wire);
                     None
@@ -177,7 +182,7 @@ impl Handshake {
                     return Err(TlsError::PeerAlert("CloseNotify".to_owned()));
                 }
                 Ok(other) => {
-                    // Neither early data nor text can come: it is not offered, and records go in one by one.
+                    // No data can arrive here: early data is not offered, and records are passed one at a time.
                     return Err(TlsError::Protocol(format!("{other:?} in a handshake")));
                 }
                 Err(error) => {
@@ -189,23 +194,21 @@ impl Handshake {
                 }
             };
             self.incoming.drain(..discard);
-            self.given -= discard;
-            if let Some(over) = over {
-                return Ok(over);
+            self.fed -= discard;
+            if let Some(is_complete) = is_complete {
+                return Ok(is_complete);
             }
         }
     }
 
-    /// Takes over from rustls.
+    /// Extracts the keys and the peer's identity from rustls.
     fn finish(&mut self, wire: &mut Vec<u8>) -> Result<Step, TlsError> {
         let running = self
             .running
             .take()
-            .expect("a handshake that is over has run");
+            .expect("a completed handshake has a rustls connection");
         let Running {
-            connection,
-            witness,
-            ..
+            connection, hooks, ..
         } = *running;
         let unsupported =
             || TlsError::Protocol("rustls negotiated parameters that were not offered".to_owned());
@@ -221,14 +224,14 @@ impl Handshake {
         let is_sm = suite == RFC8998_SUITE;
         let chain = connection.peer_certificates().unwrap_or_default();
         let resumed = connection.handshake_kind() == Some(HandshakeKind::Resumed);
-        // A ticket outlives what it was given for.
+        // The client certificate may have expired since the ticket was issued.
         let stale = resumed
-            .then(|| self.shared.check_again(chain).err())
+            .then(|| self.shared.verify_resumed(chain).err())
             .flatten();
         let peer = Peer {
             version,
             suite,
-            server_name: witness.server_name(),
+            server_name: hooks.server_name(),
             protocol: connection
                 .alpn_protocol()
                 .map(|protocol| String::from_utf8_lossy(protocol).into()),
@@ -239,7 +242,7 @@ impl Handshake {
                 .map(|certificate| ClientCertificate::new(certificate)),
         };
         let (secrets, _) = connection.dangerous_into_kernel_connection()?;
-        let (client, server) = (witness.client_secret(), witness.server_secret());
+        let (client, server) = (hooks.client_secret(), hooks.server_secret());
         if is_sm {
             let (client, server) = client.zip(server).ok_or_else(unsupported)?;
             let receive = SmDirection::from_secret(&client, secrets.rx.0);
@@ -265,13 +268,13 @@ impl Handshake {
     ) -> Result<Box<Established<D>>, TlsError> {
         let mut traffic = Box::new(Traffic::new(receive, send));
         if let Some(error) = stale {
-            traffic.refuse(AlertDescription::CertificateExpired, wire);
+            traffic.abort(AlertDescription::CertificateExpired, wire);
             return Err(error.into());
         }
         Ok(Box::new(Established {
             traffic,
             peer,
-            rest: self.incoming.split_off(self.given),
+            rest: self.incoming.split_off(self.fed),
         }))
     }
 }
@@ -279,7 +282,7 @@ impl Handshake {
 impl Running {
     /// Appends the alerts that rustls has for the client.
     fn alert(&mut self, wire: &mut Vec<u8>) {
-        // Not once more than it has something: it would look at what it refused again.
+        // Stop as soon as nothing is queued: another call would process the rejected input again.
         while self.connection.wants_write() {
             let state = self.connection.process_tls_records(&mut []).state;
             let Ok(ConnectionState::EncodeTlsData(data)) = state else {
@@ -293,17 +296,20 @@ impl Running {
 /// Appends what rustls has to send.
 fn encode<Data>(mut data: EncodeTlsData<'_, Data>, wire: &mut Vec<u8>) {
     let start = wire.len();
-    // The first call only tells the size.
+    // Encoding into an empty buffer yields the required size.
     if let Err(EncodeError::InsufficientSize(size)) = data.encode(&mut []) {
         wire.resize(start + size.required_size, 0);
         data.encode(&mut wire[start..])
-            .expect("the size is the one that was asked for");
+            .expect("the buffer has the required size");
     }
 }
 
-/// Where the record ends that `bytes` begin with, if it is whole. What is no record is whole at once: the
-/// library refuses it.
-pub(crate) fn whole_record(bytes: &[u8], body_bytes_max: usize) -> Result<Option<usize>, TlsError> {
+/// The length of the first record in `bytes`, if it is complete. Input that is not TLS counts as complete, so that the
+/// library rejects it at once.
+pub(crate) fn complete_record_bytes(
+    bytes: &[u8],
+    body_bytes_max: usize,
+) -> Result<Option<usize>, TlsError> {
     let [content, major, _, high, low, ..] = *bytes else {
         return Ok(None);
     };

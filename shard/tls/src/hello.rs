@@ -1,69 +1,68 @@
-//! Whether a client's whole `ClientHello` has arrived.
+//! Detects a complete `ClientHello` without starting a handshake.
 
 use rustls::CipherSuite;
 use wire_framing::first_cipher_suite;
 
-use crate::direction::{Content, HEADER_BYTES};
+use crate::direction::{ContentType, HEADER_BYTES};
 use crate::limits::RECORD_PLAIN_MAX;
 
 /// `client_hello`, RFC 8446 section 4.
 const CLIENT_HELLO: u8 = 1;
 
-/// What the bytes of a client begin with.
+/// The result of looking for a `ClientHello`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hello {
-    /// The beginning of a hello, or of anything.
+    /// More bytes are needed.
     Partial,
-    /// A hello in records that end after so many bytes.
-    Whole(usize),
-    /// Something else; rustls knows what to answer.
-    Stranger,
+    /// A complete hello, whose records take this many bytes.
+    Complete(usize),
+    /// Not a `ClientHello`. The TLS library chooses the alert.
+    Other,
 }
 
 /// Looks for a hello at the start of `bytes`, over as many records as it takes.
 pub(crate) fn find_hello(bytes: &[u8]) -> Hello {
-    // The first bytes of the message, which tell its type and length, may be in several records.
-    let (mut beginning, mut message_bytes) = ([0; 4], 0);
+    // Even the message header, with type and length, may be split across records.
+    let (mut message_header, mut message_bytes) = ([0; 4], 0);
     let mut end = 0;
     loop {
         let Some((header, rest)) = bytes[end..].split_first_chunk::<HEADER_BYTES>() else {
             let is_record = bytes[end..]
                 .first()
-                .is_none_or(|byte| *byte == Content::Handshake as u8);
+                .is_none_or(|byte| *byte == ContentType::Handshake as u8);
             return if is_record {
                 Hello::Partial
             } else {
-                Hello::Stranger
+                Hello::Other
             };
         };
         let [content, major, _, high, low] = *header;
         let body_bytes = usize::from(u16::from_be_bytes([high, low]));
-        let is_possible = (1..=RECORD_PLAIN_MAX).contains(&body_bytes);
-        if content != Content::Handshake as u8 || major != 3 || !is_possible {
-            return Hello::Stranger;
+        let is_valid_length = (1..=RECORD_PLAIN_MAX).contains(&body_bytes);
+        if content != ContentType::Handshake as u8 || major != 3 || !is_valid_length {
+            return Hello::Other;
         }
         let body = &rest[..body_bytes.min(rest.len())];
-        for (place, byte) in beginning.iter_mut().skip(message_bytes).zip(body) {
-            *place = *byte;
+        for (slot, byte) in message_header.iter_mut().skip(message_bytes).zip(body) {
+            *slot = *byte;
         }
         message_bytes += body.len();
-        if message_bytes > 0 && beginning[0] != CLIENT_HELLO {
-            return Hello::Stranger;
+        if message_bytes > 0 && message_header[0] != CLIENT_HELLO {
+            return Hello::Other;
         }
         if body.len() < body_bytes {
             return Hello::Partial;
         }
         end += HEADER_BYTES + body_bytes;
-        let [_, first, second, third] = beginning;
-        let wanted = 4 + u32::from_be_bytes([0, first, second, third]) as usize;
-        if message_bytes >= 4 && message_bytes >= wanted {
-            return Hello::Whole(end);
+        let [_, first, second, third] = message_header;
+        let needed = 4 + u32::from_be_bytes([0, first, second, third]) as usize;
+        if message_bytes >= 4 && message_bytes >= needed {
+            return Hello::Complete(end);
         }
     }
 }
 
-/// The suite that a client wants most, RFC 8446 section 4.1.2; `None` if it does not stand in the first record of
-/// `hello`.
+/// The client's preferred cipher suite (RFC 8446 section 4.1.2); `None` if it is not in the first record of `hello`.
 pub(crate) fn first_suite(hello: &[u8]) -> Option<CipherSuite> {
     let ([.., high, low], body) = hello.split_first_chunk::<HEADER_BYTES>()?;
     let body = body.get(..usize::from(u16::from_be_bytes([*high, *low])))?;
@@ -78,17 +77,17 @@ mod tests {
     const HELLO: [u8; 20] = [22, 3, 1, 0, 3, 1, 0, 0, 22, 3, 1, 0, 7, 6, 1, 2, 3, 4, 5, 6];
 
     #[test]
-    fn a_hello_over_two_records_is_whole_with_its_last_byte() {
+    fn a_hello_in_two_records_is_complete_with_its_last_byte() {
         for size in 0..HELLO.len() {
             assert_eq!(find_hello(&HELLO[..size]), Hello::Partial, "{size} bytes");
         }
-        assert_eq!(find_hello(&HELLO), Hello::Whole(20));
+        assert_eq!(find_hello(&HELLO), Hello::Complete(20));
         let more = [&HELLO[..], b"what follows"].concat();
-        assert_eq!(find_hello(&more), Hello::Whole(20));
+        assert_eq!(find_hello(&more), Hello::Complete(20));
     }
 
     #[test]
-    fn what_is_no_hello_is_a_stranger() {
+    fn other_input_is_not_a_hello() {
         for bytes in [
             b"GET / HTTP/1.1".as_slice(),
             b"G",
@@ -98,12 +97,12 @@ mod tests {
             &[22, 3, 1, 0, 1, 2],
             &[22, 3, 1, 0x40, 1],
         ] {
-            assert_eq!(find_hello(bytes), Hello::Stranger, "{bytes:?}");
+            assert_eq!(find_hello(bytes), Hello::Other, "{bytes:?}");
         }
     }
 
     #[test]
-    fn the_first_suite_is_found_behind_a_session_and_a_number_that_means_nothing() {
+    fn the_first_suite_is_found_after_a_session_id_and_grease() {
         let mut hello = vec![22, 3, 1, 0, 47, CLIENT_HELLO, 0, 0, 43, 3, 3];
         hello.extend([7; 32]);
         hello.extend([2, 9, 9, 0, 4, 0x7a, 0x7a, 0x13, 0x03]);

@@ -1,34 +1,36 @@
-//! TLS for the listeners of a shard: bytes in, plain text and bytes out, no socket.
+//! Sans-I/O TLS for the listeners of a shard.
 //!
-//! A [`TlsAcceptor`] is made from [`TlsSettings`] away from the shards' threads, never changes, and
-//! is shared by all of them; a reload makes another one, and connections live on with theirs. It
-//! begins a [`TlsConnection`] for each client, which the runtime feeds with what the socket read.
+//! A [`TlsAcceptor`] is built from [`TlsSettings`] outside the shards, is immutable, and is shared by all of them. A
+//! reload builds a new one without affecting existing connections. The acceptor creates a [`TlsConnection`] for each
+//! client, to which the runtime passes the bytes from the socket.
 //!
-//! Wherever the settings have the path of a PEM file, the PEM text may stand in its place.
+//! Every path of a PEM file in the settings may be inline PEM text instead.
 //!
-//! Invariants: buffers are the caller's, and a connection keeps bytes only while a record or the
-//! handshake is partial. A step that costs a signature is announced ([`Progress::HelloWaiting`])
-//! and taken when the caller says so. Connections are `Send`: they follow their session's shard.
+//! Invariants: the caller owns the buffers, and a connection holds input only while a record or the handshake is
+//! incomplete. Steps that cost a signature are deferred ([`Progress::HelloWaiting`]) until the caller allows them.
+//! Connections are `Send`, so they can be handed over to their session's home shard.
 //!
 //! Start with [`TlsConnection::receive`].
 #![allow(clippy::disallowed_methods, reason = "reads certificates and keys")]
 
 mod acceptor;
 mod certificates;
-mod client_rules;
+mod client_policy;
 mod client_verifier;
 mod connection;
 mod crl;
+mod crl_source;
 mod direction;
 mod dtls;
 mod ecdsa;
 mod error;
+mod fatal;
 mod files;
 mod handshake;
 mod hello;
+mod hooks;
 mod limits;
-mod list_source;
-mod meeting;
+mod mutual;
 mod ocsp;
 mod peer;
 mod private_key;
@@ -36,7 +38,6 @@ mod protection;
 mod provider;
 mod psk;
 mod record;
-mod refusal;
 mod revocation;
 mod secret;
 mod secret_log;
@@ -47,17 +48,16 @@ mod suites;
 mod tickets;
 mod traffic;
 mod version1;
-mod witness;
 mod x509;
 
 pub use acceptor::TlsAcceptor;
 pub use connection::{Progress, TlsConnection};
+pub use crl_source::{CrlDownloadError, CrlSource};
 pub use dtls::{DtlsAcceptor, DtlsHello, DtlsOutput, DtlsSession, DtlsState, random};
 pub use error::{TlsError, TlsSettingsError};
 pub use files::{file_label, read_certificates};
-pub use list_source::{ListError, ListSource};
-pub use meeting::{Meeting, Met, Side, TlsStream};
-pub use ocsp::{OcspError, OcspQuestion, OcspValidity};
+pub use mutual::{MutualHandshake, MutualSession, Side, TlsStream};
+pub use ocsp::{OcspError, OcspQuery, OcspValidity};
 pub use peer::{ClientCertificate, Peer};
 pub use settings::{
     CertificateFiles, ClientAuthorities, ClientCertificates, PskFormat, SessionTickets, SmSettings,

@@ -1,29 +1,29 @@
-//! Bounds of what a client can make a connection hold or do.
+//! Limits on the memory and work that a client can cause.
 
-/// Bytes of a handshake that are kept until rustls can use them: a certificate chain of a client is
-/// a few thousand. Full: the connection ends with the next byte.
+/// Buffered handshake bytes; a client's certificate chain takes a few thousand. Full: further input ends the
+/// connection.
 pub(crate) const HANDSHAKE_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes of plain text in a record, RFC 8446 section 5.1. Full: the next record begins.
+/// Plaintext bytes per record (RFC 8446 section 5.1). Full: a new record begins.
 pub(crate) const RECORD_PLAIN_MAX: usize = 16 * 1024;
 
-/// Bytes that follow a record's header: plain text, its type, padding and a tag. RFC 8446 section
-/// 5.2 allows 256 beside the text, RFC 5246 section 6.2.3 allows 1,024 more, of which our suites use
-/// 24. Full: the peer broke the protocol, the connection ends.
+/// Size of a record body: plaintext, content type, padding and tag. RFC 8446 section 5.2 allows 256 bytes of overhead.
+/// RFC 5246 section 6.2.3 allows 1,024 more, but the supported suites need only 24. Full: the connection ends with a
+/// protocol error.
 pub(crate) const RECORD_BODY_MAX: usize = RECORD_PLAIN_MAX + 256;
 
-/// Records in a row that bring no text: empty ones, changes of keys, alerts without consequence. Each costs
-/// more than its bytes. Full: the connection ends.
-pub(crate) const TEXTLESS_RECORDS_MAX: u8 = 32;
+/// Consecutive records without application data: empty records, key updates and ignored alerts. They are expensive for
+/// their size. Full: the connection ends.
+pub(crate) const NON_DATA_RECORDS_MAX: u8 = 32;
 
-/// Blocks of 16 bytes that AES-GCM may encrypt under one key: RFC 8446 section 5.5 allows 2^24.5
-/// records of 2^10 blocks. Full: new keys with TLS 1.3, the end of the connection with 1.2, before more is sent. What is sent at once may
-/// exceed it, by far less than the half power that is left.
+/// The 16-byte blocks that AES-GCM may encrypt with one key. RFC 8446 section 5.5 allows 2^24.5 records of 2^10 blocks.
+/// Full: before the next send, TLS 1.3 updates the key and TLS 1.2 closes the connection. One send may overshoot, but
+/// stays far below the RFC's limit.
 pub(crate) const BLOCKS_PER_KEY_MAX: u64 = 1 << 34;
 
-/// Revocation lists that a listener asks for at once. Full: it asks for others once some are there, and their clients are
+/// Pending CRL downloads per listener. Full: further CRLs are requested once some have arrived, and their clients are
 /// refused until then.
-pub(crate) const LISTS_MISSING_MAX: usize = 100;
+pub(crate) const MISSING_CRLS_MAX: usize = 100;
 
 /// Intermediate certificates that OpenSSL is given for a version 1 client certificate; parsing one is
 /// costly. Full: further ones are ignored.
@@ -32,7 +32,7 @@ pub(crate) const VERSION1_INTERMEDIATES_MAX: usize = 16;
 /// Characters of a refused certificate's subject, issuer or serial number in the log. Full: the rest is cut.
 pub(crate) const LOGGED_NAME_CHARS_MAX: usize = 256;
 
-/// Lines with secrets of connections that wait to be written. Full: those of further handshakes are left out.
+/// Key log lines waiting to be written. Full: further lines are dropped.
 pub(crate) const SECRETS_MAX: usize = 4096;
 
 const _: () = assert!(RECORD_BODY_MAX < HANDSHAKE_BYTES_MAX, "a whole record fits");

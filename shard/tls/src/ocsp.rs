@@ -1,5 +1,4 @@
-//! What the authority behind a certificate says about it (OCSP, RFC 6960), for clients that want to know: the server
-//! gives it to them with the certificate.
+//! OCSP stapling (RFC 6960): builds requests, validates responses and loads them for handshakes.
 
 mod response;
 
@@ -25,48 +24,48 @@ use crate::files::CERTIFICATE;
 use crate::{Staple, TlsSettingsError, files};
 use response::Response;
 
-/// How much a responder's clock may be ahead.
-const AHEAD_MAX: Duration = Duration::from_mins(5);
+/// How far the responder's clock may be ahead.
+const CLOCK_SKEW_MAX: Duration = Duration::from_mins(5);
 
-/// Why an OCSP response is of no use.
+/// Why an OCSP response cannot be stapled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OcspError {
-    /// Its time is over.
+    /// It is outside its validity period.
     #[error("it has expired")]
     Expired,
-    /// It is no response at all, or a broken one.
+    /// It cannot be parsed.
     #[error("it is malformed")]
     Malformed,
-    /// It is about another certificate, perhaps the former one.
+    /// It is for another certificate, such as the one before a renewal.
     #[error("it is about another certificate")]
     OtherCertificate,
-    /// The certificate is revoked. Clients that ask will refuse it.
+    /// The certificate is revoked. Clients that check its status will refuse it.
     #[error("the certificate is revoked")]
     Revoked,
-    /// Nobody signed it who may speak for the authority.
+    /// It is signed by neither the CA nor a delegated responder.
     #[error("it is not signed by the CA")]
     Signature,
     /// The responder does not know the certificate.
     #[error("the responder does not know the certificate")]
     Unknown,
-    /// The responder has no answer now.
+    /// The responder returned an error status.
     #[error("the responder returned an error")]
     Unsuccessful,
 }
 
-/// From when to when a response holds.
+/// The validity period of an OCSP response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OcspValidity {
-    /// Its beginning.
+    /// The `thisUpdate` time.
     pub since: SystemTime,
-    /// Its end, if the responder says one.
+    /// The `nextUpdate` time, if present.
     pub until: Option<SystemTime>,
 }
 
-/// A question about a certificate of the server: to be sent to a responder by somebody who does such things.
+/// An OCSP request for a server certificate, with the data to validate the response. The caller sends it.
 #[derive(Clone, Debug)]
-pub struct OcspQuestion {
+pub struct OcspQuery {
     certificate: X509,
     issuer: X509,
     serial: SerialNumber,
@@ -74,22 +73,22 @@ pub struct OcspQuestion {
     responder: Option<String>,
 }
 
-impl OcspQuestion {
-    /// Asks about the first certificate in a PEM file, in which that of its issuer must follow.
+impl OcspQuery {
+    /// Builds the request for the first certificate in a PEM file. The second must be its issuer.
     ///
     /// # Errors
     ///
-    /// One sentence that names the file.
+    /// If the file is unusable or lacks the issuer. The message names the file.
     pub fn new(chain: &Path) -> Result<Self, TlsSettingsError> {
         let refuse = |reason: &'static str| files::unusable(chain, "issuer's certificate", &reason);
         let certificates = files::read_certificates(chain)?;
-        let [own, issuer, ..] = &certificates[..] else {
+        let [leaf, issuer, ..] = &certificates[..] else {
             return Err(refuse("it must follow the server's own"));
         };
-        let broken = |error: &dyn ToString| files::unusable(chain, CERTIFICATE, error);
-        let parsed = Certificate::from_der(own).map_err(|error| broken(&error))?;
-        let certificate = X509::from_der(own).map_err(|error| broken(&error))?;
-        let issuer = X509::from_der(issuer).map_err(|error| broken(&error))?;
+        let invalid = |error: &dyn ToString| files::unusable(chain, CERTIFICATE, error);
+        let parsed = Certificate::from_der(leaf).map_err(|error| invalid(&error))?;
+        let certificate = X509::from_der(leaf).map_err(|error| invalid(&error))?;
+        let issuer = X509::from_der(issuer).map_err(|error| invalid(&error))?;
         let order = certificate.issuer_name().try_cmp(issuer.subject_name());
         if !order.is_ok_and(Ordering::is_eq) {
             return Err(refuse("the second certificate is not the issuer's"));
@@ -98,17 +97,17 @@ impl OcspQuestion {
             request.add_id(id(&certificate, &issuer)?)?;
             request.to_der()
         });
-        let places = certificate.authority_info();
-        let mut places = places.iter().flatten();
-        let responder = places.find_map(|place| {
-            let address = place.location().uri()?;
-            (place.method().nid() == Nid::AD_OCSP).then(|| address.to_owned())
+        let descriptions = certificate.authority_info();
+        let mut descriptions = descriptions.iter().flatten();
+        let responder = descriptions.find_map(|description| {
+            let address = description.location().uri()?;
+            (description.method().nid() == Nid::AD_OCSP).then(|| address.to_owned())
         });
         Ok(Self {
             certificate,
             issuer,
             serial: parsed.tbs_certificate().serial_number().clone(),
-            request: request.map_err(|error| broken(&error))?,
+            request: request.map_err(|error| invalid(&error))?,
             responder,
         })
     }
@@ -125,16 +124,15 @@ impl OcspQuestion {
         self.request.clone()
     }
 
-    /// Checks an answer: that it is about this certificate, that the authority stands behind it, and that it holds at
-    /// `now`.
+    /// Checks that a response is for this certificate, is signed on behalf of its CA, and is valid at `now`.
     ///
     /// # Errors
     ///
-    /// Why no client should get it.
-    pub fn check(&self, answer: &[u8], now: SystemTime) -> Result<OcspValidity, OcspError> {
-        let response = Response::read(answer)?;
-        let about = response.about(&self.serial)?;
-        let basic = OcspResponse::from_der(answer).and_then(|response| response.basic());
+    /// The reason why the response must not be stapled.
+    pub fn check(&self, encoded: &[u8], now: SystemTime) -> Result<OcspValidity, OcspError> {
+        let response = Response::read(encoded)?;
+        let status = response.status_for(&self.serial)?;
+        let basic = OcspResponse::from_der(encoded).and_then(|response| response.basic());
         let basic = basic.map_err(|_| OcspError::Malformed)?;
         let id = id(&self.certificate, &self.issuer);
         if !id.is_ok_and(|id| basic.find_status(&id).is_some()) {
@@ -142,15 +140,15 @@ impl OcspQuestion {
         }
         self.check_signature(&basic, now)
             .map_err(|_| OcspError::Signature)?;
-        let since = about.since();
-        if since > now + AHEAD_MAX {
+        let since = status.since();
+        if since > now + CLOCK_SKEW_MAX {
             return Err(OcspError::Expired);
         }
-        let until = about.good_until(now)?;
+        let until = status.valid_until(now)?;
         Ok(OcspValidity { since, until })
     }
 
-    /// RFC 6960 section 4.2.2.2: the issuer signs, or somebody whom it has given the right to.
+    /// RFC 6960 section 4.2.2.2: the signer is the issuer or a responder that it has authorized.
     fn check_signature(
         &self,
         basic: &OcspBasicResponse,
@@ -176,21 +174,21 @@ fn id(certificate: &X509, issuer: &X509) -> Result<OcspCertId, ErrorStack> {
     OcspCertId::from_cert(MessageDigest::sha1(), certificate, issuer)
 }
 
-/// The response that clients get with a certificate.
+/// The OCSP response loaded for a certificate.
 #[derive(Debug, Default)]
 pub(crate) struct Stapled {
     pub(crate) response: Option<Vec<u8>>,
-    /// When it ends.
+    /// Expiry time of the response.
     pub(crate) until: Option<SystemTime>,
-    /// A response that is there and can't be given to anybody, and why.
-    pub(crate) unfit: Option<(PathBuf, OcspError)>,
+    /// The file and the reason, if a response exists but cannot be stapled.
+    pub(crate) rejected: Option<(PathBuf, OcspError)>,
 }
 
 impl Stapled {
-    /// Reads the response for the certificate with this number. Who signed it is left to the clients, who look anyway.
+    /// Loads the response for a serial number. The signature is not checked here, because clients verify it.
     pub(crate) fn read(
         staple: &Staple,
-        number: &SerialNumber,
+        serial: &SerialNumber,
         now: SystemTime,
     ) -> Result<Self, TlsSettingsError> {
         let (path, bytes) = match staple {
@@ -202,14 +200,14 @@ impl Stapled {
             },
         };
         let found = Response::read(&bytes);
-        let until = found.and_then(|response| response.about(number)?.good_until(now));
+        let until = found.and_then(|response| response.status_for(serial)?.valid_until(now));
         match until {
             Ok(until) => Ok(Self {
                 response: Some(bytes),
                 until,
-                unfit: None,
+                rejected: None,
             }),
-            // Another one will come.
+            // The next download replaces it.
             Err(_) if matches!(staple, Staple::Fetched(_)) => Ok(Self::default()),
             Err(
                 error @ (OcspError::Malformed
@@ -218,7 +216,7 @@ impl Stapled {
                 | OcspError::Signature),
             ) => Err(files::unusable(path, "OCSP response", &error)),
             Err(error) => Ok(Self {
-                unfit: Some((path.clone(), error)),
+                rejected: Some((path.clone(), error)),
                 ..Self::default()
             }),
         }
@@ -240,18 +238,18 @@ mod tests {
     }
 
     #[test]
-    fn the_question_is_the_one_that_others_ask() {
-        let question = OcspQuestion::new(&file("chain.pem")).unwrap();
-        assert_eq!(question.request(), fs::read(file("request.der")).unwrap());
-        assert_eq!(question.responder(), Some("http://127.0.0.1:8888/status"));
+    fn the_request_matches_the_reference_encoding() {
+        let query = OcspQuery::new(&file("chain.pem")).unwrap();
+        assert_eq!(query.request(), fs::read(file("request.der")).unwrap());
+        assert_eq!(query.responder(), Some("http://127.0.0.1:8888/status"));
     }
 
     #[test]
-    fn only_answers_that_the_authority_stands_behind_are_good() {
-        let question = OcspQuestion::new(&file("chain.pem")).unwrap();
+    fn only_valid_responses_authorized_by_the_ca_are_accepted() {
+        let query = OcspQuery::new(&file("chain.pem")).unwrap();
         let check = |name, now| {
-            let answer = fs::read(file(name)).unwrap();
-            question.check(&answer, now).map(|found| found.until)
+            let encoded = fs::read(file(name)).unwrap();
+            query.check(&encoded, now).map(|found| found.until)
         };
         let now = year(2026);
         let end = check("good.der", now).unwrap().unwrap();
@@ -272,7 +270,7 @@ mod tests {
         }
         assert_eq!(check("good.der", year(2019)), Err(OcspError::Expired));
         assert_eq!(check("good.der", year(2122)), Err(OcspError::Expired));
-        // The right to sign has ended by then.
+        // The delegated responder's certificate has expired by then.
         assert_eq!(
             check("delegated.der", year(2122)),
             Err(OcspError::Signature)
@@ -280,39 +278,39 @@ mod tests {
     }
 
     #[test]
-    fn no_bit_of_an_answer_can_be_turned() {
-        let question = OcspQuestion::new(&file("chain.pem")).unwrap();
-        let answer = fs::read(file("good.der")).unwrap();
-        let good = question.check(&answer, year(2026));
-        for place in 0..answer.len() {
-            let mut turned = answer.clone();
-            turned[place] ^= 4;
-            let found = question.check(&turned, year(2026));
-            // Whatever says nothing, such as the name of the algorithm beside the signature, may differ.
-            assert!(found.is_err() || found == good, "byte {place}");
-            assert!(question.check(&answer[..place], year(2026)).is_err());
+    fn a_corrupted_or_truncated_response_is_rejected() {
+        let query = OcspQuery::new(&file("chain.pem")).unwrap();
+        let encoded = fs::read(file("good.der")).unwrap();
+        let good = query.check(&encoded, year(2026));
+        for index in 0..encoded.len() {
+            let mut corrupted = encoded.clone();
+            corrupted[index] ^= 4;
+            let found = query.check(&corrupted, year(2026));
+            // A change is tolerated only in bytes without effect, such as the algorithm name beside the signature.
+            assert!(found.is_err() || found == good, "byte {index}");
+            assert!(query.check(&encoded[..index], year(2026)).is_err());
         }
     }
 
     #[test]
-    fn the_issuer_must_be_there() {
+    fn the_chain_must_include_the_issuer() {
         let folder = tempfile::tempdir().unwrap();
         let text = fs::read_to_string(file("chain.pem")).unwrap();
         let end = text.find("-----END CERTIFICATE-----\n").unwrap() + 26;
-        let (own, issuer) = text.split_at(end);
+        let (leaf, issuer) = text.split_at(end);
         let path = folder.path().join("a.pem");
         for (chain, wanted) in [
-            (own.to_owned(), "it must follow the server's own"),
+            (leaf.to_owned(), "it must follow the server's own"),
             (
-                [own, own].concat(),
+                [leaf, leaf].concat(),
                 "the second certificate is not the issuer's",
             ),
         ] {
             fs::write(&path, chain).unwrap();
-            let error = OcspQuestion::new(&path).unwrap_err().to_string();
+            let error = OcspQuery::new(&path).unwrap_err().to_string();
             assert!(error.ends_with(wanted), "{error}");
         }
-        fs::write(&path, [own, issuer].concat()).unwrap();
-        assert!(OcspQuestion::new(&path).is_ok());
+        fs::write(&path, [leaf, issuer].concat()).unwrap();
+        assert!(OcspQuery::new(&path).is_ok());
     }
 }

@@ -1,4 +1,4 @@
-//! What a handshake told about a client.
+//! Information about a client from its handshake.
 
 use std::net::IpAddr;
 
@@ -10,33 +10,33 @@ use x509_cert::ext::pkix::name::GeneralName;
 use crate::TlsVersion;
 use crate::provider::digest::{SHA256, digest};
 
-/// What a handshake agreed on, and who the client is.
+/// The negotiated parameters and the client's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// The version spoken.
+    /// The protocol version.
     pub version: TlsVersion,
     /// The cipher suite, by its IANA name.
     pub suite: &'static str,
-    /// The server's name that the client asked for (SNI).
+    /// The requested server name (SNI).
     pub server_name: Option<Box<str>>,
-    /// The protocol agreed on (ALPN).
+    /// The application protocol (ALPN).
     pub protocol: Option<Box<str>>,
-    /// Whether the client came back with a ticket.
+    /// Whether the session was resumed with a ticket.
     pub resumed: bool,
-    /// The identity of the key that the client has in common with the server (PSK).
+    /// The PSK identity.
     pub identity: Option<Box<str>>,
-    /// The certificate that the client showed, verified now or, with a ticket, when it first came.
+    /// The client certificate. For a resumed session, it was verified in the original handshake.
     pub certificate: Option<ClientCertificate>,
 }
 
-/// A client's verified certificate. Fields are read from its DER when they are asked for.
+/// A verified client certificate. Fields are parsed from the DER on demand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificate {
     der: Box<[u8]>,
 }
 
 impl ClientCertificate {
-    /// A certificate that somebody else has verified, as DER.
+    /// Wraps a DER certificate that the caller has verified.
     #[must_use]
     pub fn new(der: &[u8]) -> Self {
         Self { der: der.into() }
@@ -75,7 +75,7 @@ impl ClientCertificate {
         names.iter().filter_map(text).collect()
     }
 
-    /// SHA-256 of the DER, by which other tools name it too.
+    /// The SHA-256 fingerprint of the DER encoding.
     #[must_use]
     pub fn fingerprint(&self) -> [u8; 32] {
         let mut fingerprint = [0; 32];

@@ -1,4 +1,4 @@
-//! Private keys of the server, also those that a password protects.
+//! Loads the server's private keys, which may be encrypted.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::TlsSettingsError;
 use crate::ecdsa::P521Key;
 use crate::files::{MALFORMED, pem_text, read, unusable};
 
-/// What the file holds, as sentences call it.
+/// The kind of file content, as error messages name it.
 pub(crate) const KEY: &str = "private key";
 
-/// What stands in keys that a password protects: in the label (PKCS #8) or in a header, as older programs write it.
-const MARK: &str = "ENCRYPTED";
+/// Marks an encrypted key, in the PEM label (PKCS #8) or in a legacy PEM header.
+const ENCRYPTED_MARKER: &str = "ENCRYPTED";
 
 /// The DER of the identifier that `GmSSL` gives HMAC-SM3, 1.2.156.10197.1.401.2.
 const GMSSL_HMAC_SM3: &[u8] = b"\x06\x09\x2a\x81\x1c\xcf\x55\x01\x83\x11\x02";
@@ -26,11 +26,11 @@ const GMSSL_HMAC_SM3: &[u8] = b"\x06\x09\x2a\x81\x1c\xcf\x55\x01\x83\x11\x02";
 const UNSUPPORTED: &str = "it is malformed or of an unsupported type; supported are RSA with 2048 \
                            to 4096 bits, ECDSA on P-256, P-384 or P-521, and Ed25519";
 
-/// Passwords that keys may have, in the order in which they are tried.
+/// Candidate passwords for private keys, in the order in which they are tried.
 pub(crate) struct Passwords(Vec<Zeroizing<Vec<u8>>>);
 
 impl Passwords {
-    /// Those of a file, one in each line; none without a file.
+    /// Reads one password per line. Without a path, the list is empty.
     pub(crate) fn read(path: Option<&Path>) -> Result<Self, TlsSettingsError> {
         let Some(path) = path else {
             return Ok(Self(Vec::new()));
@@ -53,7 +53,7 @@ impl Passwords {
         Ok(Self(passwords))
     }
 
-    /// The key in `text`, if one of the passwords fits.
+    /// Decrypts a PEM key with the first password that works.
     fn decrypt(&self, text: &[u8]) -> Result<PrivateKeyDer<'static>, &'static str> {
         if is_encrypted_by_gmssl(text) {
             return Err(
@@ -110,7 +110,7 @@ pub(crate) fn read_key(
     // OpenSSL 3.0 has a label of its own for SM2 keys in SEC 1.
     let text = Zeroizing::new(text.replace(" SM2 PRIVATE KEY-", " EC PRIVATE KEY-"));
     let key = match PrivateKeyDer::from_pem_slice(text.as_bytes()) {
-        Err(_) if text.contains(MARK) => passwords
+        Err(_) if text.contains(ENCRYPTED_MARKER) => passwords
             .decrypt(text.as_bytes())
             .map_err(|reason| unusable(path, KEY, &reason)),
         Err(pem::Error::NoItemsFound) => Err(unusable(path, KEY, &"there is none in PEM")),

@@ -1,8 +1,8 @@
 //! What an established connection needs from the cipher of one direction.
 
-use crate::direction::{Content, Direction};
+use crate::direction::{ContentType, Direction};
+use crate::fatal::FatalError;
 use crate::provider::aead::LessSafeKey;
-use crate::refusal::Refusal;
 
 /// Seals and opens the records of one direction. Connections are generic over it, so that the SM
 /// ciphers add neither a branch nor a byte to other connections.
@@ -23,7 +23,7 @@ pub(crate) trait Protection {
     fn tail_bytes(&self, text_bytes: usize) -> usize;
 
     /// Encrypts `record` in place: `text_bytes` of plaintext between room for head and tail.
-    fn seal(&mut self, key: &Self::Key, content: Content, record: &mut [u8], text_bytes: usize);
+    fn seal(&mut self, key: &Self::Key, content: ContentType, record: &mut [u8], text_bytes: usize);
 
     /// Decrypts the record in `bytes[begin..]` to the front of `bytes`. Returns the content type
     /// and the length of the plaintext.
@@ -32,16 +32,16 @@ pub(crate) trait Protection {
         key: &Self::Key,
         bytes: &mut [u8],
         begin: usize,
-    ) -> Result<(u8, usize), Refusal>;
+    ) -> Result<(u8, usize), FatalError>;
 
     /// Whether the protocol has key updates.
-    fn has_updates(&self) -> bool;
+    fn has_key_updates(&self) -> bool;
 
-    /// Moves to the next key, if [`has_updates`](Self::has_updates).
+    /// Moves to the next key, if [`has_key_updates`](Self::has_key_updates).
     fn update(&mut self);
 
     /// Whether the key has reached its usage limit.
-    fn is_worn(&self) -> bool;
+    fn is_exhausted(&self) -> bool;
 }
 
 impl Protection for Direction {
@@ -68,7 +68,7 @@ impl Protection for Direction {
     }
 
     #[inline]
-    fn seal(&mut self, key: &LessSafeKey, content: Content, record: &mut [u8], _: usize) {
+    fn seal(&mut self, key: &LessSafeKey, content: ContentType, record: &mut [u8], _: usize) {
         self.seal(key, content, record);
     }
 
@@ -78,13 +78,13 @@ impl Protection for Direction {
         key: &LessSafeKey,
         bytes: &mut [u8],
         begin: usize,
-    ) -> Result<(u8, usize), Refusal> {
+    ) -> Result<(u8, usize), FatalError> {
         self.open(key, bytes, begin)
     }
 
     #[inline]
-    fn has_updates(&self) -> bool {
-        self.has_updates()
+    fn has_key_updates(&self) -> bool {
+        self.has_key_updates()
     }
 
     #[inline]
@@ -93,7 +93,7 @@ impl Protection for Direction {
     }
 
     #[inline]
-    fn is_worn(&self) -> bool {
-        self.is_worn()
+    fn is_exhausted(&self) -> bool {
+        self.is_exhausted()
     }
 }

@@ -25,28 +25,27 @@ pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::ne
     algorithms
 });
 
-/// Everything that rustls can do with it.
+/// The rustls provider, with the preferred suite order and key exchange groups.
 #[cfg_attr(
     not(feature = "aws-lc-rs"),
     expect(
         deprecated,
-        reason = "ring lacks key exchange against quantum computers, which decision 17 weighs"
+        reason = "ring has no post-quantum key exchange; see ADR 17"
     )
 )]
 pub(crate) fn provider() -> CryptoProvider {
     let mut provider = library::default_provider();
-    // As strong as anybody needs, with fewer rounds and a hash that processors have instructions for.
+    // Prefer AES-128: it is strong enough, has fewer rounds, and comes with SHA-256, which CPUs accelerate.
     provider
         .cipher_suites
-        .sort_by_key(|suite| !has_short_key(*suite));
-    // rustls would choose P-384 wherever a client can do it: one more round trip, because clients guess X25519, and
-    // many times the work. Every client of TLS 1.3 can do P-256.
+        .sort_by_key(|suite| !is_aes_128(*suite));
+    // rustls would choose P-384 whenever a client supports it. That takes many times the CPU, and an extra round trip
+    // because clients send an X25519 key share. Every TLS 1.3 client supports P-256.
     provider.kx_groups = vec![library::kx_group::X25519, library::kx_group::SECP256R1];
     provider
 }
 
-/// Whether it is AES with keys of 128 bits.
-fn has_short_key(suite: SupportedCipherSuite) -> bool {
+fn is_aes_128(suite: SupportedCipherSuite) -> bool {
     matches!(
         suite.suite(),
         CipherSuite::TLS13_AES_128_GCM_SHA256

@@ -1,8 +1,7 @@
-//! Clients that have a key in common with the server instead of certificates (PSK): RFC 4279 with TLS 1.2,
-//! external keys of RFC 8446 section 4.2.11 with 1.3.
+//! TLS with pre-shared keys: RFC 4279 for TLS 1.2, and external PSKs (RFC 8446 section 4.2.11) for TLS 1.3.
 //!
-//! rustls cannot do it, so OpenSSL does these handshakes, in memory. What follows them is this crate's own,
-//! as with rustls: an idle connection costs no more, and there is one place where records are made.
+//! rustls does not support them, so OpenSSL performs these handshakes in memory. This crate's record layer then takes
+//! over, so an idle connection costs no more than one with certificates.
 
 pub(crate) mod dtls;
 mod handshake;
@@ -28,26 +27,26 @@ use crate::{ClientCertificates, TlsSettings, TlsSettingsError, TlsVersion};
 /// Groups for the key exchange, the same as with certificates.
 const GROUPS: &str = "X25519:P-256";
 
-/// What handshakes with shared keys begin with.
-pub(crate) struct SharedKeys {
+/// The OpenSSL context of a listener with pre-shared keys.
+pub(crate) struct PskContext {
     context: SslContext,
-    /// If secrets are noted.
+    /// `None` unless key logging is enabled.
     pub(crate) log: Option<Arc<SecretLog>>,
 }
 
-/// What OpenSSL tells through callbacks while a handshake runs.
+/// Values captured by OpenSSL callbacks during a handshake.
 #[derive(Default)]
-struct Notes {
-    /// The identity whose key was taken last.
+struct CallbackState {
+    /// The identity of the most recently selected key.
     identity: Option<Box<str>>,
-    /// Whether an identity came that the file does not have.
-    is_stranger: bool,
+    /// Whether the client offered an identity that is not in the file.
+    has_unknown_identity: bool,
     client_secret: OnceLock<Secret>,
     server_secret: OnceLock<Secret>,
 }
 
-impl SharedKeys {
-    /// Reads the file of keys that `settings` name.
+impl PskContext {
+    /// Loads the PSK file and builds the context.
     pub(crate) fn new(settings: &TlsSettings) -> Result<Self, TlsSettingsError> {
         let Some(path) = &settings.shared_keys else {
             return Err(TlsSettingsError::NoCertificate);
@@ -60,7 +59,7 @@ impl SharedKeys {
         }
         let suites = suites::choose(&settings.suites, &settings.versions)?;
         let identities = Identities::read(path, settings.psk_format)?;
-        let log = settings.secrets_noted.then(Arc::default);
+        let log = settings.key_log_enabled.then(Arc::default);
         let context = context(settings, &suites, identities, log.clone());
         context
             .map(|context| Self { context, log })
@@ -69,20 +68,20 @@ impl SharedKeys {
 
     fn begin(&self) -> Result<Ssl, ErrorStack> {
         let mut ssl = Ssl::new(&self.context)?;
-        ssl.set_ex_data(notes(), Notes::default());
+        ssl.set_ex_data(state_index(), CallbackState::default());
         Ok(ssl)
     }
 }
 
-/// The place of [`Notes`] in a connection of OpenSSL.
-fn notes() -> Index<Ssl, Notes> {
-    static PLACE: OnceLock<Index<Ssl, Notes>> = OnceLock::new();
-    *PLACE.get_or_init(|| Ssl::new_ex_index().expect("OpenSSL has memory for one more pointer"))
+/// The index of [`CallbackState`] in the extra data of an OpenSSL connection.
+fn state_index() -> Index<Ssl, CallbackState> {
+    static INDEX: OnceLock<Index<Ssl, CallbackState>> = OnceLock::new();
+    *INDEX.get_or_init(|| Ssl::new_ex_index().expect("OpenSSL has memory for one more pointer"))
 }
 
 fn context(
     settings: &TlsSettings,
-    suites: &suites::Chosen,
+    suites: &suites::CipherLists,
     identities: Identities,
     log: Option<Arc<SecretLog>>,
 ) -> Result<SslContext, ErrorStack> {
@@ -95,14 +94,14 @@ fn context(
     let mut context = SslContextBuilder::new(SslMethod::tls_server())?;
     context.set_min_proto_version(version(settings.versions.iter().min()))?;
     context.set_max_proto_version(version(settings.versions.iter().max()))?;
-    // A version that is not spoken may have none.
+    // The list may be empty if TLS 1.2 is disabled.
     if !suites.tls12.is_empty() {
         context.set_cipher_list(&suites.tls12)?;
     }
     context.set_ciphersuites(&suites.tls13)?;
     context.set_groups_list(GROUPS)?;
     let mut options = SslOptions::NO_COMPRESSION | SslOptions::NO_RENEGOTIATION;
-    // There is no signature to be saved, and who was struck from the file shall not come back with a ticket.
+    // Resumption would save no signature, and would admit clients that were removed from the file.
     options |= SslOptions::NO_TICKET;
     if !settings.suites.is_empty() {
         options |= SslOptions::CIPHER_SERVER_PREFERENCE;
@@ -116,55 +115,58 @@ fn context(
         choose_protocol(&protocols, offered).ok_or(AlpnError::ALERT_FATAL)
     });
     context.set_psk_server_callback(move |ssl, identity, key| {
-        Ok(give_key(&identities, ssl, identity, key))
+        Ok(look_up_key(&identities, ssl, identity, key))
     });
     context.set_keylog_callback(move |ssl, line| {
-        note_secret(ssl, line);
+        capture_secret(ssl, line);
         if let Some(log) = &log {
-            log.note(line);
+            log.append(line);
         }
     });
     Ok(context.build())
 }
 
-/// The first of `own` that is among the `offered` names, each of which stands behind its length.
-fn choose_protocol<'offered>(own: &[String], offered: &'offered [u8]) -> Option<&'offered [u8]> {
-    own.iter().find_map(|own| {
+/// Selects the first `supported` ALPN protocol that is in `offered`, a list of length-prefixed names.
+fn choose_protocol<'offered>(
+    supported: &[String],
+    offered: &'offered [u8],
+) -> Option<&'offered [u8]> {
+    supported.iter().find_map(|protocol| {
         let mut rest = offered;
-        while let Some((length, behind)) = rest.split_first() {
-            let (name, behind) = behind.split_at_checked(usize::from(*length))?;
-            if name == own.as_bytes() {
+        while let Some((length, tail)) = rest.split_first() {
+            let (name, tail) = tail.split_at_checked(usize::from(*length))?;
+            if name == protocol.as_bytes() {
                 return Some(name);
             }
-            rest = behind;
+            rest = tail;
         }
         None
     })
 }
 
 /// Writes the key of `identity` to `key`; returns its length, 0 if there is none.
-fn give_key(
+fn look_up_key(
     identities: &Identities,
     ssl: &mut SslRef,
     identity: Option<&[u8]>,
     key: &mut [u8],
 ) -> usize {
     let is_tls12 = ssl.version2() == Some(SslVersion::TLS1_2);
-    let Some(notes) = ssl.ex_data_mut(notes()) else {
+    let Some(state) = ssl.ex_data_mut(state_index()) else {
         return 0;
     };
     let found = identity.and_then(|identity| identities.find(identity));
-    if let Some((identity, own)) = found
-        && let Some(key) = key.get_mut(..own.len())
+    if let Some((identity, psk)) = found
+        && let Some(key) = key.get_mut(..psk.len())
     {
-        key.copy_from_slice(own);
-        notes.identity = Some(identity.into());
-        return own.len();
+        key.copy_from_slice(psk);
+        state.identity = Some(identity.into());
+        return psk.len();
     }
-    notes.is_stranger = true;
-    notes.identity = None;
-    // RFC 4279 section 2: a stranger fails as a wrong key does, and does not learn which identities exist.
-    // Clients of TLS 1.3 may name several, of which another one can be right.
+    state.has_unknown_identity = true;
+    state.identity = None;
+    // RFC 4279 section 2: a random key makes an unknown identity fail like a wrong key, which hides which identities
+    // exist. A TLS 1.3 client may offer several identities, so an unknown one is skipped instead.
     let decoy = key.get_mut(..identities::KEY_BYTES_MIN);
     let Some(decoy) = decoy.filter(|_| is_tls12) else {
         return 0;
@@ -172,19 +174,19 @@ fn give_key(
     openssl::rand::rand_bytes(decoy).map_or(0, |()| decoy.len())
 }
 
-/// Takes the secrets of TLS 1.3 out of a line that is meant for a log: label, random number, secret.
-fn note_secret(ssl: &SslRef, line: &str) {
-    let Some(notes) = ssl.ex_data(notes()) else {
+/// Captures a TLS 1.3 traffic secret from a key log line: label, client random, secret.
+fn capture_secret(ssl: &SslRef, line: &str) {
+    let Some(state) = ssl.ex_data(state_index()) else {
         return;
     };
     let mut words = line.split(' ');
-    let place = match words.next() {
-        Some("CLIENT_TRAFFIC_SECRET_0") => &notes.client_secret,
-        Some("SERVER_TRAFFIC_SECRET_0") => &notes.server_secret,
+    let slot = match words.next() {
+        Some("CLIENT_TRAFFIC_SECRET_0") => &state.client_secret,
+        Some("SERVER_TRAFFIC_SECRET_0") => &state.server_secret,
         _ => return,
     };
-    let secret = words.nth(1).and_then(crate::files::hexadecimal);
+    let secret = words.nth(1).and_then(crate::files::decode_hex);
     if let Some(secret) = secret.and_then(|secret| Secret::new(&secret)) {
-        place.get_or_init(|| secret);
+        slot.get_or_init(|| secret);
     }
 }

@@ -7,9 +7,9 @@ use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use webpki::{Cert, Error, VerifiedPath, spki_for_anchor};
 use x509_cert::ext::pkix::KeyUsage;
 
-use crate::ListSource;
+use crate::CrlSource;
 use crate::crl::Crl;
-use crate::list_source::MissingLists;
+use crate::crl_source::MissingCrls;
 use crate::x509::Fields;
 
 /// A chain whose signatures and validity periods have been verified.
@@ -37,7 +37,7 @@ pub(crate) struct Revocation {
     pub(crate) configured: Vec<Crl>,
     pub(crate) fetched: Vec<Crl>,
     /// The CRLs to download, if downloads are enabled.
-    pub(crate) missing: Option<MissingLists>,
+    pub(crate) missing: Option<MissingCrls>,
 }
 
 impl Revocation {
@@ -47,7 +47,7 @@ impl Revocation {
     }
 
     /// When the first CRL expires that has not been replaced.
-    pub(crate) fn good_until(&self) -> Option<SystemTime> {
+    pub(crate) fn valid_until(&self) -> Option<SystemTime> {
         let current = self.lists().filter(|list| !self.is_replaced(list));
         let ends = current.filter_map(|list| list.next_update);
         ends.map(|end| end.to_system_time()).min()
@@ -87,9 +87,9 @@ impl Revocation {
         // A CRL from a file does not stop the download: the CA may have published a newer one.
         if let Some(missing) = &self.missing
             && lists.iter().all(|list| list.is_expired(now))
-            && let Some(source) = ListSource::of(certificate, issuer_key)
+            && let Some(source) = CrlSource::of(certificate, issuer_key)
         {
-            missing.note(&source);
+            missing.request(&source);
         }
         lists.extend(self.configured.iter().filter(applies));
         let is_newest = |list: &&&Crl| !lists.iter().any(|other| other.replaces(list));

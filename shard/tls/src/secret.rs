@@ -1,4 +1,4 @@
-//! Where the keys of TLS 1.3 come from once a handshake is over, RFC 8446 sections 7.1 to 7.3.
+//! TLS 1.3 traffic secrets and key derivation (RFC 8446 sections 7.1 to 7.3).
 
 use std::fmt;
 
@@ -10,12 +10,12 @@ use crate::provider::hkdf::{self, KeyType, Prk};
 /// Bytes of the longest hash in use, SHA-384.
 const HASH_BYTES_MAX: usize = 48;
 
-/// The traffic secret of one direction. Forgotten when dropped, never printed.
+/// The traffic secret of one direction. Zeroized on drop and never printed.
 #[derive(Clone, Zeroize, ZeroizeOnDrop)]
 pub(crate) struct Secret([u8; HASH_BYTES_MAX]);
 
 impl Secret {
-    /// The secret that a handshake made. `None` if it is longer than any suite's hash.
+    /// Copies a secret from a handshake. `None` if it is longer than any supported hash.
     pub(crate) fn new(bytes: &[u8]) -> Option<Self> {
         let mut secret = [0; HASH_BYTES_MAX];
         secret.get_mut(..bytes.len())?.copy_from_slice(bytes);
@@ -27,7 +27,7 @@ impl Secret {
         *self.0.first_chunk().expect("no hash is longer")
     }
 
-    /// Becomes the next generation; the one before cannot be had from it.
+    /// Replaces the secret with the next generation, from which it cannot be recovered.
     pub(crate) fn advance(&mut self, cipher: Cipher) {
         let mut next = [0; HASH_BYTES_MAX];
         self.derive(cipher, "traffic upd", &mut next[..hash_bytes(cipher)]);
@@ -51,7 +51,7 @@ impl Secret {
         Prk::new_less_safe(hash(cipher), &self.0[..hash_bytes(cipher)])
             .expand(&info, OutputBytes(out.len()))
             .and_then(|derived| derived.fill(out))
-            .expect("keys are shorter than what HKDF can give");
+            .expect("keys are within the output limit of HKDF");
     }
 }
 
@@ -61,7 +61,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// How many bytes HKDF shall give.
+/// The output length for HKDF.
 struct OutputBytes(usize);
 
 impl KeyType for OutputBytes {

@@ -1,4 +1,4 @@
-//! The secrets of connections as lines, for an operator who wants to read recorded traffic with other programs.
+//! The TLS key log, with which tools such as Wireshark decrypt captured traffic.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,19 +9,19 @@ use zeroize::Zeroizing;
 
 use crate::limits::SECRETS_MAX;
 
-/// Lines that handshakes have left, on any thread, until somebody takes them.
+/// A lock-free list of key log lines, to which any thread may append.
 #[derive(Default)]
 pub(crate) struct SecretLog(ArcSwapOption<Line>);
 
 struct Line {
     text: Zeroizing<String>,
-    /// Those before it.
+    /// The number of earlier lines.
     count: usize,
     earlier: Option<Arc<Self>>,
 }
 
 impl SecretLog {
-    pub(crate) fn note(&self, line: &str) {
+    pub(crate) fn append(&self, line: &str) {
         self.0.rcu(|last| {
             let count = last.as_ref().map_or(0, |last| last.count + 1);
             if count >= SECRETS_MAX {
@@ -35,7 +35,7 @@ impl SecretLog {
         });
     }
 
-    /// What has been noted since the last time, in order.
+    /// Removes and returns all lines, oldest first.
     pub(crate) fn take(&self) -> Vec<Zeroizing<String>> {
         let mut lines = Vec::new();
         let mut last = self.0.swap(None);
@@ -48,7 +48,7 @@ impl SecretLog {
     }
 }
 
-/// One by one: a long chain that drops itself needs a deep stack.
+/// Frees the list iteratively, because a recursive drop could overflow the stack.
 impl Drop for SecretLog {
     fn drop(&mut self) {
         self.take();
@@ -71,18 +71,18 @@ impl KeyLog for SecretLog {
             let digits = digits.filter_map(|digit| char::from_digit(digit.into(), 16));
             line.extend(digits);
         }
-        self.note(&line);
+        self.append(&line);
     }
 }
 
-/// Has a log hear what somebody else needs.
+/// Passes each secret to both the key log and another receiver.
 #[derive(Debug)]
-pub(crate) struct Overheard {
+pub(crate) struct KeyLogTee {
     pub(crate) other: Arc<dyn KeyLog>,
     pub(crate) log: Arc<SecretLog>,
 }
 
-impl KeyLog for Overheard {
+impl KeyLog for KeyLogTee {
     fn log(&self, label: &str, client_random: &[u8], secret: &[u8]) {
         self.other.log(label, client_random, secret);
         self.log.log(label, client_random, secret);

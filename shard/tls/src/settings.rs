@@ -1,43 +1,43 @@
-//! What an operator chose for the TLS of a listener.
+//! The TLS settings of a listener.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The TLS of one listener. Files are read by [`TlsAcceptor::new`](crate::TlsAcceptor::new).
+/// The TLS settings of one listener. [`TlsAcceptor::new`](crate::TlsAcceptor::new) reads the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSettings {
     /// The name of the listener, for the log.
     pub listener: String,
-    /// Certificates of the server, at least one unless there are `shared_keys`. A client gets the first whose names match the one
-    /// it asked for, exact names before wildcards; else, or if it asked for none, the first.
+    /// Server certificates; at least one unless `shared_keys` is set. A client gets the first that matches its SNI
+    /// name, preferring exact names to wildcards. The first certificate is the default.
     pub certificates: Vec<CertificateFiles>,
-    /// A file with the passwords of their keys, one in each line, for keys that have any.
+    /// A file with passwords for encrypted private keys, one per line.
     pub key_passwords: Option<PathBuf>,
-    /// Whether a certificate of the server that has expired, or is for later, is used all the same: its clients decide.
-    /// So is a revocation list, by which no client comes in.
+    /// Load server certificates outside their validity period, and leave the decision to clients. Also load expired
+    /// CRLs, which admit no client.
     pub outdated_allowed: bool,
-    /// Whether clients show certificates, and which are good.
+    /// Whether client certificates are requested, and which CAs are trusted.
     pub client_certificates: ClientCertificates,
-    /// A folder of revocation lists that are fetched from where certificates name them: see
-    /// [`TlsAcceptor::missing_lists`](crate::TlsAcceptor::missing_lists). With it, a client's certificate must be covered by a list.
-    pub fetched_lists: Option<PathBuf>,
-    /// Whether the secrets of connections are noted, with which whoever has recorded them can read them: see
+    /// The folder of CRLs downloaded from distribution points; see
+    /// [`TlsAcceptor::missing_crls`](crate::TlsAcceptor::missing_crls). If set, every client certificate must be
+    /// covered by a CRL.
+    pub crl_cache: Option<PathBuf>,
+    /// Log session secrets, which allow captured traffic to be decrypted; see
     /// [`TlsAcceptor::take_secrets`](crate::TlsAcceptor::take_secrets).
-    pub secrets_noted: bool,
-    /// A file of the keys that clients have in common with the server (PSK), `identity:key` in each line.
-    /// With it there are no certificates and no tickets.
+    pub key_log_enabled: bool,
+    /// A file of pre-shared keys, one `identity:key` per line. It excludes certificates and session tickets.
     pub shared_keys: Option<PathBuf>,
     /// How the keys in that file are written.
     pub psk_format: PskFormat,
-    /// Versions that are spoken, at least one.
+    /// Enabled protocol versions, at least one.
     pub versions: Vec<TlsVersion>,
-    /// Cipher suites by their IANA names, most wanted first; all that are secure if empty.
+    /// Cipher suites by IANA name, in order of preference. Empty enables all secure suites.
     pub suites: Vec<String>,
-    /// Protocols for ALPN, most wanted first: `mqtt`, or `http/1.1` for WebSocket. A client that
-    /// names others only is refused; one that names none is not.
+    /// ALPN protocols in order of preference: `mqtt`, or `http/1.1` for WebSocket. A client that offers only others is
+    /// refused; one without ALPN is accepted.
     pub protocols: Vec<String>,
-    /// How clients may come back without a whole handshake.
+    /// Session resumption with tickets.
     pub tickets: SessionTickets,
     /// Chinese national cryptography, beside ordinary TLS or, without `certificates`, alone.
     pub sm: Option<SmSettings>,
@@ -68,8 +68,8 @@ impl TlsSettings {
             key_passwords: None,
             outdated_allowed: false,
             client_certificates: ClientCertificates::Off,
-            fetched_lists: None,
-            secrets_noted: false,
+            crl_cache: None,
+            key_log_enabled: false,
             shared_keys: None,
             psk_format: PskFormat::Hex,
             versions: vec![TlsVersion::Tls13, TlsVersion::Tls12],
@@ -80,8 +80,7 @@ impl TlsSettings {
         }
     }
 
-    /// Settings for servers that connect to each other, each with a certificate that `authorities` signed: TLS 1.3 and nothing
-    /// older.
+    /// Settings for mutual TLS between nodes whose certificates are signed by `authorities`. Only TLS 1.3 is enabled.
     #[must_use]
     pub fn for_peers(certificate: CertificateFiles, authorities: ClientAuthorities) -> Self {
         Self {
@@ -93,8 +92,7 @@ impl TlsSettings {
         }
     }
 
-    /// Every file that these settings name: when one of them changes, it is time for a
-    /// [`reload`](crate::TlsAcceptor::reload).
+    /// All paths in the settings. A change to any of them calls for a [`reload`](crate::TlsAcceptor::reload).
     #[must_use]
     pub fn files(&self) -> Vec<&Path> {
         let mut files: Vec<&Path> = Vec::new();
@@ -120,7 +118,7 @@ impl TlsSettings {
                 files.extend(named.map(PathBuf::as_path));
             }
         }
-        files.extend(self.fetched_lists.as_deref());
+        files.extend(self.crl_cache.as_deref());
         files.extend(self.key_passwords.as_deref());
         files.extend(self.shared_keys.as_deref());
         if let SessionTickets::KeyFile { path, .. } = &self.tickets {
@@ -142,67 +140,69 @@ pub enum PskFormat {
 /// One certificate of the server, as PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// The certificate, then those that lead from it to a root.
+    /// The leaf certificate, followed by its intermediates.
     pub chain: PathBuf,
     /// Its private key: PKCS #8, PKCS #1 or SEC 1.
     pub key: PathBuf,
-    /// What its issuer's OCSP responder says, which clients get with it.
+    /// The OCSP response to staple.
     pub staple: Staple,
 }
 
-/// Where the OCSP response (DER) for a certificate is. One that has expired, or says nothing good, is given to nobody:
-/// see [`TlsAcceptor::unfit_staples`](crate::TlsAcceptor::unfit_staples).
+/// The source of a certificate's OCSP response (DER).
+///
+/// A response that has expired or whose status is not `good` is not stapled; see
+/// [`TlsAcceptor::rejected_staples`](crate::TlsAcceptor::rejected_staples).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Staple {
-    /// There is none.
+    /// No stapling.
     #[default]
     None,
-    /// In a file that must be there.
+    /// A file that must exist.
     File(PathBuf),
-    /// In a file that is there once somebody has asked the responder: see [`OcspQuestion`](crate::OcspQuestion).
+    /// A cache file that exists once a response has been downloaded; see [`OcspQuery`](crate::OcspQuery).
     Fetched(PathBuf),
 }
 
-/// Whether clients show certificates, and which are good.
+/// Whether client certificates are requested, and which CAs are trusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ClientCertificates {
-    /// They are not asked for.
+    /// No certificate is requested.
     #[default]
     Off,
-    /// A client may show one. One that is shown must be good.
+    /// A certificate is optional, but must be valid if sent.
     Optional(ClientAuthorities),
-    /// Whoever connects is a server like this one, and needs a certificate for servers: one of a device is refused.
-    /// With it [`TlsAcceptor::meet`](crate::TlsAcceptor::meet) works in both directions.
+    /// Peers are other nodes and need a server certificate; a device's client certificate is refused. Enables
+    /// [`TlsAcceptor::mutual_handshake`](crate::TlsAcceptor::mutual_handshake) in both roles.
     Peers(ClientAuthorities),
-    /// A client without a good one is refused.
+    /// A valid certificate is required.
     Required(ClientAuthorities),
 }
 
-/// Who signs clients' certificates, and what they revoked.
+/// The CAs and CRLs that verify client certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientAuthorities {
-    /// PEM files with the certificates of the authorities.
+    /// CA bundles (PEM).
     pub roots: Vec<PathBuf>,
     /// PEM files with certificate revocation lists. If there are any, a client's certificate must be
     /// covered by one that is still valid.
     pub revocation_lists: Vec<PathBuf>,
-    /// The most certificates between a client's own and a root.
+    /// Maximum number of intermediate certificates.
     pub chain_depth_max: u8,
 }
 
-/// How clients may come back without a whole handshake.
+/// Session resumption with tickets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionTickets {
-    /// They may not.
+    /// Resumption is disabled.
     Off,
-    /// With tickets whose keys this process draws, and draws anew with each `lifetime`.
+    /// This process generates the ticket keys and rotates them every `lifetime`.
     OwnKeys {
-        /// Time within which a ticket is good; up to twice as long if it was made early.
+        /// The rotation period. A ticket is valid for at least one period and at most two.
         lifetime: Duration,
     },
-    /// With tickets whose keys come from a file, so that other machines take them too.
+    /// Ticket keys are derived from a file, so that nodes with the same file accept each other's tickets.
     KeyFile {
-        /// One secret of 32 bytes or more per line, in hexadecimal. The first makes tickets, all open them.
+        /// One hexadecimal secret of at least 32 bytes per line. The first encrypts tickets; all decrypt them.
         path: PathBuf,
         /// As with `OwnKeys`.
         lifetime: Duration,

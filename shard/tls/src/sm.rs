@@ -27,7 +27,7 @@ pub(crate) use self::suites::RFC8998_SUITE;
 use self::suites::Suites;
 use self::tlcp::TlcpServer;
 pub(crate) use self::verifier::SmVerifier;
-use crate::acceptor::{HandshakePolicy, Shared};
+use crate::acceptor::{HandshakePolicy, RustlsContext};
 use crate::private_key::Passwords;
 use crate::x509::Fields;
 use crate::{ClientCertificates, SmSettings, TlsSettings, TlsSettingsError, TlsVersion};
@@ -37,8 +37,8 @@ pub(crate) struct SmListener {
     /// The listener's name, for the log.
     name: String,
     /// `None` if only SM clients are accepted.
-    pub(crate) ordinary: Option<Arc<Shared>>,
-    pub(crate) rfc8998: Arc<Shared>,
+    pub(crate) ordinary: Option<Arc<RustlsContext>>,
+    pub(crate) rfc8998: Arc<RustlsContext>,
     /// Whether the configured cipher suites allow RFC 8998.
     has_rfc8998: bool,
     /// `None` without an encryption certificate or a TLCP cipher suite.
@@ -60,7 +60,7 @@ impl SmListener {
             ..settings.clone()
         };
         let is_served = !sm.only && !settings.certificates.is_empty();
-        let ordinary = is_served.then(|| Shared::ordinary(&ordinary, policy));
+        let ordinary = is_served.then(|| RustlsContext::ordinary(&ordinary, policy));
         let ordinary = ordinary.transpose()?.map(Arc::new);
 
         let passwords = Passwords::read(settings.key_passwords.as_deref())?;
@@ -72,7 +72,8 @@ impl SmListener {
         let encryption = encryption.transpose()?;
 
         let chain = signing.certificate.key.cert.clone();
-        let rfc8998 = Shared::sm(&for_sm_clients(settings, sm), signing.certificate, policy)?;
+        let rfc8998 =
+            RustlsContext::sm(&for_sm_clients(settings, sm), signing.certificate, policy)?;
         let encryption_until = encryption.as_ref().map(|it| it.certificate.until);
         let encryption = encryption.filter(|_| !suites.tlcp.is_empty());
         let tlcp = encryption.map(|encryption| TlcpServer {

@@ -1,4 +1,4 @@
-//! Names of cipher suites: those of the registry, and those that OpenSSL made common.
+//! Cipher suite names in IANA and OpenSSL notation.
 
 use rustls::crypto::CryptoProvider;
 use rustls::{CipherSuite, SupportedCipherSuite};
@@ -56,19 +56,19 @@ const NAMES: [(CipherSuite, &str, &str); 10] = [
     (TLS_SM4_GCM_SM3, RFC8998_SUITE, RFC8998_SUITE),
 ];
 
-/// The name of `suite` in the registry.
+/// The IANA name of `suite`.
 pub(crate) fn name(suite: SupportedCipherSuite) -> Option<&'static str> {
     let known = NAMES.iter().find(|(id, ..)| *id == suite.suite());
     known.map(|(_, name, _)| *name)
 }
 
-/// Whether it is one with AES.
+/// Whether `suite` is a supported AES suite.
 pub(crate) fn is_aes(suite: CipherSuite) -> bool {
     let known = NAMES.iter().find(|(id, ..)| *id == suite);
     known.is_some_and(|(_, name, _)| name.contains("_AES_"))
 }
 
-/// Leaves `provider` the suites in `names`, in that order, or all of them if there are none.
+/// Restricts `provider` to the suites in `names`, in that order. An empty list keeps all suites.
 pub(crate) fn restrict(
     provider: &mut CryptoProvider,
     names: &[String],

@@ -1,7 +1,7 @@
-//! Session tickets: what a client brings back instead of a whole handshake.
+//! Stateless session tickets.
 //!
-//! Nothing is stored here: a ticket carries its session, encrypted. Keys live for two periods: one in
-//! which they make tickets, one in which they still open them.
+//! A ticket holds the encrypted session, so the server stores nothing. Each key encrypts tickets for one period, and
+//! decrypts them during that period and the next.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,32 +15,31 @@ use crate::provider::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, Unb
 use crate::provider::hkdf::{HKDF_SHA256, KeyType, Salt};
 use crate::provider::rand::{SecureRandom, SystemRandom};
 
-/// Bytes that name a ticket's key.
+/// Size of the key name at the start of a ticket.
 const NAME_BYTES: usize = 16;
 
-/// 32 random bytes, or bytes of a file.
+/// Key material: 32 random bytes, or a secret from the key file.
 pub(crate) type TicketSecret = Zeroizing<Vec<u8>>;
 
-/// Where keys come from. Clones share it, so that tickets outlive a reload.
+/// The source of ticket keys. Clones share it, so tickets survive a reload.
 #[derive(Clone)]
 pub(crate) enum TicketSecrets {
-    /// Drawn for each period and forgotten: a ticket of the past cannot be opened by who breaks in.
-    Drawn(Arc<ArcSwap<Drawn>>),
-    /// The same on all machines that have the file; keys of a period are derived. The first makes
-    /// tickets.
+    /// Generated for each period and later erased, so that a compromise does not expose old tickets.
+    Generated(Arc<ArcSwap<Generated>>),
+    /// Read from a file that nodes share. Each period's keys are derived from them, and the first encrypts.
     Shared(Arc<[TicketSecret]>),
 }
 
-/// The secret of a period and the one of the period before.
-pub(crate) struct Drawn {
+/// The secrets of the current and the previous period.
+pub(crate) struct Generated {
     period: u64,
     current: TicketSecret,
     previous: Option<TicketSecret>,
 }
 
 impl TicketSecrets {
-    pub(crate) fn draw() -> Self {
-        Self::Drawn(Arc::new(ArcSwap::from_pointee(Drawn {
+    pub(crate) fn generate() -> Self {
+        Self::Generated(Arc::new(ArcSwap::from_pointee(Generated {
             period: 0,
             current: random_secret(),
             previous: None,
@@ -48,26 +47,25 @@ impl TicketSecrets {
     }
 }
 
-/// Makes and opens tickets.
+/// Encrypts and decrypts session tickets.
 pub(crate) struct Tickets {
     pub(crate) secrets: TicketSecrets,
     /// Length of a period, whole seconds, at least one.
     pub(crate) lifetime: Duration,
-    /// What a session had to fulfil: a hash over the rules for client certificates. A ticket is good
-    /// only where they are the same, else it would be a way around them.
-    pub(crate) rules: [u8; 32],
-    /// When what these rules let in must be verified again, by a whole handshake.
-    pub(crate) good_until: Option<SystemTime>,
+    /// The hash of the client certificate policy. Keys depend on it, so that a ticket cannot bypass a different policy.
+    pub(crate) policy_hash: [u8; 32],
+    /// The time after which tickets are rejected, so that certificates are verified in a full handshake.
+    pub(crate) valid_until: Option<SystemTime>,
 }
 
 impl Tickets {
-    /// Encrypts a session: name of the key, nonce, text and tag.
+    /// Encrypts a session into a ticket: key name, nonce, ciphertext and tag.
     fn seal(&self, session: &[u8], now: SystemTime) -> Option<Vec<u8>> {
         let period = self.period(now);
         let (name, key) = match &self.secrets {
-            TicketSecrets::Drawn(drawn) => {
-                let drawn = Self::at(drawn, period);
-                self.derive(&drawn.current, drawn.period)
+            TicketSecrets::Generated(generated) => {
+                let generated = Self::rotate(generated, period);
+                self.derive(&generated.current, generated.period)
             }
             TicketSecrets::Shared(secrets) => self.derive(secrets.first()?, period),
         };
@@ -85,14 +83,17 @@ impl Tickets {
         Some(ticket)
     }
 
-    /// Opens a ticket of this period or the one before.
+    /// Decrypts a ticket of the current or the previous period.
     fn open(&self, ticket: &[u8], now: SystemTime) -> Option<Vec<u8>> {
-        if self.good_until.is_some_and(|end| end < now) {
+        if self.valid_until.is_some_and(|end| end < now) {
             return None;
         }
         let (name, rest) = ticket.split_first_chunk::<NAME_BYTES>()?;
         let (nonce, sealed) = rest.split_first_chunk::<NONCE_LEN>()?;
-        let (_, key) = self.keys(now).into_iter().find(|(own, _)| own == name)?;
+        let (_, key) = self
+            .keys(now)
+            .into_iter()
+            .find(|(candidate, _)| candidate == name)?;
         let mut session = sealed.to_vec();
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let size = key
@@ -103,15 +104,15 @@ impl Tickets {
         Some(session)
     }
 
-    /// All keys that open tickets now.
+    /// The keys that are valid for decryption at `now`, with their names.
     fn keys(&self, now: SystemTime) -> Vec<([u8; NAME_BYTES], LessSafeKey)> {
         let period = self.period(now);
         match &self.secrets {
-            TicketSecrets::Drawn(drawn) => {
-                let drawn = Self::at(drawn, period);
-                let current = self.derive(&drawn.current, drawn.period);
-                let previous = drawn.previous.as_ref();
-                let previous = previous.map(|secret| self.derive(secret, drawn.period - 1));
+            TicketSecrets::Generated(generated) => {
+                let generated = Self::rotate(generated, period);
+                let current = self.derive(&generated.current, generated.period);
+                let previous = generated.previous.as_ref();
+                let previous = previous.map(|secret| self.derive(secret, generated.period - 1));
                 [current].into_iter().chain(previous).collect()
             }
             TicketSecrets::Shared(secrets) => [period, period.saturating_sub(1)]
@@ -125,25 +126,25 @@ impl Tickets {
         }
     }
 
-    /// The secrets of `period`, drawn by the first who needs them.
-    fn at(drawn: &ArcSwap<Drawn>, period: u64) -> Arc<Drawn> {
-        // One ahead is another thread's, at the turn of a period. More means that the clock was set back or
-        // that periods became longer: to wait for the old number would be to keep the secret for years.
-        let is_current = |drawn: &Drawn| (period..=period + 1).contains(&drawn.period);
-        if !is_current(&drawn.load()) {
+    /// Returns the secrets for `period`, rotating them first if necessary.
+    fn rotate(generated: &ArcSwap<Generated>, period: u64) -> Arc<Generated> {
+        // At a period boundary, another thread may be one period ahead. A larger gap means that the clock was set back
+        // or the lifetime was increased, and waiting to catch up could keep a secret in use for years.
+        let is_current = |generated: &Generated| (period..=period + 1).contains(&generated.period);
+        if !is_current(&generated.load()) {
             let fresh = random_secret();
-            drawn.rcu(|old| {
+            generated.rcu(|old| {
                 if is_current(old) {
                     return Arc::clone(old);
                 }
-                Arc::new(Drawn {
+                Arc::new(Generated {
                     period,
                     current: fresh.clone(),
                     previous: (old.period + 1 == period).then(|| old.current.clone()),
                 })
             });
         }
-        drawn.load_full()
+        generated.load_full()
     }
 
     fn period(&self, now: SystemTime) -> u64 {
@@ -154,11 +155,11 @@ impl Tickets {
     /// The key of a period and its name.
     fn derive(&self, secret: &[u8], period: u64) -> ([u8; NAME_BYTES], LessSafeKey) {
         let mut bytes = Zeroizing::new([0; NAME_BYTES + 32]);
-        Salt::new(HKDF_SHA256, &self.rules)
+        Salt::new(HKDF_SHA256, &self.policy_hash)
             .extract(secret)
             .expand(&[b"session ticket", &period.to_be_bytes()], KeyAndName)
             .and_then(|derived| derived.fill(&mut bytes[..]))
-            .expect("the length is the one that was asked for");
+            .expect("the buffer has the requested length");
         let (name, key) = bytes.split_at(NAME_BYTES);
         let key = UnboundKey::new(&AES_256_GCM, key).expect("the key has 32 bytes");
         let name = name
@@ -217,12 +218,12 @@ mod tests {
 
     const HOUR: Duration = Duration::from_hours(1);
 
-    fn tickets(secrets: &TicketSecrets, rules: u8) -> Tickets {
+    fn tickets(secrets: &TicketSecrets, policy_hash: u8) -> Tickets {
         Tickets {
             secrets: secrets.clone(),
             lifetime: HOUR,
-            rules: [rules; 32],
-            good_until: None,
+            policy_hash: [policy_hash; 32],
+            valid_until: None,
         }
     }
 
@@ -232,9 +233,9 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_good_for_its_period_and_the_next() {
+    fn a_ticket_is_valid_for_its_period_and_the_next() {
         let start = UNIX_EPOCH + HOUR * 1000;
-        for secrets in [TicketSecrets::draw(), shared(&[b"one secret"])] {
+        for secrets in [TicketSecrets::generate(), shared(&[b"one secret"])] {
             let tickets = tickets(&secrets, 1);
             let ticket = tickets.seal(b"session", start).unwrap();
             for (age, good) in [(0, true), (1, true), (2, false), (9, false)] {
@@ -245,19 +246,19 @@ mod tests {
     }
 
     #[test]
-    fn drawn_secrets_are_forgotten() {
-        let secrets = TicketSecrets::draw();
+    fn expired_secrets_are_erased() {
+        let secrets = TicketSecrets::generate();
         let tickets = tickets(&secrets, 1);
         let start = UNIX_EPOCH + HOUR * 1000;
         let ticket = tickets.seal(b"session", start).unwrap();
         assert!(tickets.open(&ticket, start + HOUR * 2).is_none());
-        // Not even a clock that is set back helps.
+        // Setting the clock back does not restore the secret.
         assert!(tickets.open(&ticket, start).is_none());
     }
 
     #[test]
-    fn secrets_are_drawn_anew_after_a_reload_with_longer_periods() {
-        let secrets = TicketSecrets::draw();
+    fn secrets_rotate_after_a_reload_with_a_longer_lifetime() {
+        let secrets = TicketSecrets::generate();
         let start = UNIX_EPOCH + HOUR * 1000;
         tickets(&secrets, 1).seal(b"session", start).unwrap();
         let longer = Tickets {
@@ -270,8 +271,8 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_drawn_anew_after_a_clock_was_years_ahead() {
-        let secrets = TicketSecrets::draw();
+    fn secrets_rotate_after_the_clock_is_set_back() {
+        let secrets = TicketSecrets::generate();
         let tickets = tickets(&secrets, 1);
         let start = UNIX_EPOCH + HOUR * 1000;
         tickets.seal(b"session", start + HOUR * 100_000).unwrap();
@@ -284,8 +285,8 @@ mod tests {
     fn a_ticket_does_not_outlive_the_revocation_lists() {
         let start = UNIX_EPOCH + HOUR * 1000;
         let tickets = Tickets {
-            good_until: Some(start + HOUR / 2),
-            ..tickets(&TicketSecrets::draw(), 1)
+            valid_until: Some(start + HOUR / 2),
+            ..tickets(&TicketSecrets::generate(), 1)
         };
         let ticket = tickets.seal(b"session", start).unwrap();
         assert!(tickets.open(&ticket, start + HOUR / 2).is_some());
@@ -304,9 +305,9 @@ mod tests {
     }
 
     #[test]
-    fn other_rules_for_client_certificates_make_tickets_void() {
+    fn another_client_policy_invalidates_tickets() {
         let now = UNIX_EPOCH + HOUR * 1000;
-        let secrets = TicketSecrets::draw();
+        let secrets = TicketSecrets::generate();
         let ticket = tickets(&secrets, 1).seal(b"session", now).unwrap();
         assert!(tickets(&secrets, 2).open(&ticket, now).is_none());
         assert!(tickets(&secrets, 1).open(&ticket, now).is_some());
@@ -315,13 +316,13 @@ mod tests {
     #[test]
     fn a_damaged_ticket_is_not_opened() {
         let now = UNIX_EPOCH + HOUR * 1000;
-        let tickets = tickets(&TicketSecrets::draw(), 1);
+        let tickets = tickets(&TicketSecrets::generate(), 1);
         let ticket = tickets.seal(b"session", now).unwrap();
-        for place in 0..ticket.len() {
+        for index in 0..ticket.len() {
             let mut damaged = ticket.clone();
-            damaged[place] ^= 1;
-            assert!(tickets.open(&damaged, now).is_none(), "byte {place}");
-            assert!(tickets.open(&ticket[..place], now).is_none());
+            damaged[index] ^= 1;
+            assert!(tickets.open(&damaged, now).is_none(), "byte {index}");
+            assert!(tickets.open(&ticket[..index], now).is_none());
         }
     }
 }

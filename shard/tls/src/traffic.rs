@@ -1,48 +1,47 @@
-//! An established connection: records both ways, new keys, the end.
+//! The record layer of an established connection: application data, key updates and alerts.
 
 use std::mem;
 
 use rustls::AlertDescription;
 use wire_message::append;
 
-use crate::direction::{Content, Direction};
-use crate::limits::{RECORD_PLAIN_MAX, TEXTLESS_RECORDS_MAX};
+use crate::direction::{ContentType, Direction};
+use crate::fatal::{FatalError, protocol_error};
+use crate::limits::{NON_DATA_RECORDS_MAX, RECORD_PLAIN_MAX};
 use crate::protection::Protection;
-use crate::record::{complete, whole_record};
-use crate::refusal::{Refusal, refuse};
+use crate::record::{complete, complete_record_bytes};
 use crate::{Progress, TlsError};
 
-/// `KeyUpdate`, RFC 8446 section 4.6.3; the last byte asks the other side to do the same.
+/// `KeyUpdate` (RFC 8446 section 4.6.3). The last byte is `request_update`.
 const KEY_UPDATE: [u8; 5] = [24, 0, 0, 1, 0];
 const KEY_UPDATE_REQUESTED: [u8; 5] = [24, 0, 0, 1, 1];
 
-/// `client_hello`, with which a client of TLS 1.2 asks for another handshake.
+/// The `client_hello` message type, with which a TLS 1.2 client starts renegotiation.
 const CLIENT_HELLO: u8 = 1;
 
 const LEVEL_WARNING: u8 = 1;
 const LEVEL_FATAL: u8 = 2;
 
-/// All that an established connection keeps: two keys, two counters and, while a record has not
-/// arrived whole, its beginning.
+/// The state of an established connection: keys and sequence numbers for both directions, and any incomplete record.
 pub(crate) struct Traffic<D = Direction> {
     receive: D,
     send: D,
     partial: Vec<u8>,
-    /// Records in a row that brought no text.
-    textless: u8,
-    renewal: Renewal,
-    refused_handshake: bool,
+    /// Consecutive records without application data.
+    non_data_records: u8,
+    key_updates: PendingKeyUpdates,
+    refused_renegotiation: bool,
     peer_closed: bool,
     closed: bool,
 }
 
-/// What the sides of a connection have asked of each other and not got yet.
+/// Outstanding key update requests.
 #[derive(Default)]
-struct Renewal {
-    /// The peer wants new keys of ours.
+struct PendingKeyUpdates {
+    /// The peer has requested an update of the send key.
     owed: bool,
-    /// We want new keys of the peer's.
-    asked: bool,
+    /// This side has requested an update of the receive key.
+    requested: bool,
 }
 
 impl<D: Protection> Traffic<D> {
@@ -51,15 +50,15 @@ impl<D: Protection> Traffic<D> {
             receive,
             send,
             partial: Vec::new(),
-            textless: 0,
-            renewal: Renewal::default(),
-            refused_handshake: false,
+            non_data_records: 0,
+            key_updates: PendingKeyUpdates::default(),
+            refused_renegotiation: false,
             peer_closed: false,
             closed: false,
         }
     }
 
-    /// Opens the records in `bytes`, appends their text to `plain`, and keeps a partial one.
+    /// Decrypts the records in `bytes` and appends the plaintext to `plain`. Buffers an incomplete last record.
     pub(crate) fn receive(
         &mut self,
         mut bytes: &[u8],
@@ -71,7 +70,7 @@ impl<D: Protection> Traffic<D> {
             match complete(&mut self.partial, &mut bytes, &self.receive) {
                 Ok(true) => append(plain, &mem::take(&mut self.partial)),
                 Ok(false) => return Ok(Progress::Established),
-                Err(refusal) => return Err(self.end(refusal, wire)),
+                Err(fatal) => return Err(self.fail(fatal, wire)),
             }
         }
         append(plain, bytes);
@@ -81,13 +80,13 @@ impl<D: Protection> Traffic<D> {
         progress
     }
 
-    /// Whether a record has begun whose end has not come.
+    /// Whether an incomplete record is buffered.
     pub(crate) const fn has_partial(&self) -> bool {
         !self.partial.is_empty()
     }
 
-    /// Opens the records in `bytes` where they stand, moves their text to the front and adds its length to `text`. Keeps a
-    /// partial one; there was none before.
+    /// Decrypts the records in `bytes` to the front of it, and adds the plaintext length to `text`. Buffers an
+    /// incomplete last record; none may be buffered on entry.
     pub(crate) fn open(
         &mut self,
         bytes: &mut [u8],
@@ -96,61 +95,61 @@ impl<D: Protection> Traffic<D> {
     ) -> Result<Progress, TlsError> {
         let (mut at, mut key) = (0, None);
         while !self.peer_closed {
-            let taken = match whole_record(&bytes[at..], &self.receive) {
+            let taken = match complete_record_bytes(&bytes[at..], &self.receive) {
                 Ok(Some(size)) => {
                     let (begin, end) = (at - *text, at + size);
                     at = end;
-                    self.take_record(&mut bytes[*text..end], begin, &mut key, wire)
+                    self.handle_record(&mut bytes[*text..end], begin, &mut key, wire)
                 }
                 Ok(None) => {
                     self.partial = bytes[at..].to_vec();
                     return Ok(Progress::Established);
                 }
-                Err(refusal) => Err(refusal),
+                Err(fatal) => Err(fatal),
             };
-            *text += taken.map_err(|refusal| self.end(refusal, wire))?;
+            *text += taken.map_err(|fatal| self.fail(fatal, wire))?;
         }
         Ok(Progress::PeerClosed)
     }
 
-    /// Takes the record that `bytes` have from `begin` on; returns the length of its text, which is at their front then.
-    fn take_record(
+    /// Handles the record in `bytes[begin..]`. Returns the length of its application data, which is moved to the front.
+    fn handle_record(
         &mut self,
         bytes: &mut [u8],
         begin: usize,
         key: &mut Option<D::Key>,
         wire: &mut Vec<u8>,
-    ) -> Result<usize, Refusal> {
-        let ready = key.get_or_insert_with(|| self.receive.expand());
-        let (content, size) = self.receive.open(ready, bytes, begin)?;
-        if content == Content::ApplicationData as u8 && size > 0 {
-            self.textless = 0;
+    ) -> Result<usize, FatalError> {
+        let expanded = key.get_or_insert_with(|| self.receive.expand());
+        let (content, size) = self.receive.open(expanded, bytes, begin)?;
+        if content == ContentType::ApplicationData as u8 && size > 0 {
+            self.non_data_records = 0;
             return Ok(size);
         }
-        // What follows is short, and no text.
-        let mut beginning = [0; KEY_UPDATE.len()];
-        let kept = size.min(beginning.len());
-        beginning[..kept].copy_from_slice(&bytes[..kept]);
-        self.textless += 1;
-        if self.textless > TEXTLESS_RECORDS_MAX {
-            return Err(refuse(
+        // For other records, only the first few bytes matter.
+        let mut prefix = [0; KEY_UPDATE.len()];
+        let prefix_bytes = size.min(prefix.len());
+        prefix[..prefix_bytes].copy_from_slice(&bytes[..prefix_bytes]);
+        self.non_data_records += 1;
+        if self.non_data_records > NON_DATA_RECORDS_MAX {
+            return Err(protocol_error(
                 AlertDescription::UnexpectedMessage,
                 "too many consecutive records without application data",
             ));
         }
-        let renews = self.receive.has_updates();
+        let is_tls13 = self.receive.has_key_updates();
         match (content, size) {
             (23, 0) => {}
-            (21, 2) => self.take_alert(AlertDescription::from(beginning[1]))?,
-            (22, 5) if renews && beginning[..4] == KEY_UPDATE[..4] => {
+            (21, 2) => self.handle_alert(AlertDescription::from(prefix[1]))?,
+            (22, 5) if is_tls13 && prefix[..4] == KEY_UPDATE[..4] => {
                 *key = None;
-                self.take_key_update(beginning)?;
+                self.handle_key_update(prefix)?;
             }
-            (22, 1..) if !renews && beginning[0] == CLIENT_HELLO && !self.refused_handshake => {
-                self.refuse_handshake(wire);
+            (22, 1..) if !is_tls13 && prefix[0] == CLIENT_HELLO && !self.refused_renegotiation => {
+                self.refuse_renegotiation(wire);
             }
             _ => {
-                return Err(refuse(
+                return Err(protocol_error(
                     AlertDescription::UnexpectedMessage,
                     "unexpected message after the handshake",
                 ));
@@ -159,12 +158,12 @@ impl<D: Protection> Traffic<D> {
         Ok(0)
     }
 
-    fn take_alert(&mut self, alert: AlertDescription) -> Result<(), Refusal> {
+    fn handle_alert(&mut self, alert: AlertDescription) -> Result<(), FatalError> {
         if alert == AlertDescription::CloseNotify {
             self.peer_closed = true;
         } else if alert != AlertDescription::UserCanceled {
-            // After that one a close_notify follows, RFC 8446 section 6.1.
-            return Err(Refusal {
+            // Only `user_canceled` is ignored, because `close_notify` follows it (RFC 8446 section 6.1).
+            return Err(FatalError {
                 alert: None,
                 error: TlsError::PeerAlert(format!("{alert:?}")),
             });
@@ -172,15 +171,16 @@ impl<D: Protection> Traffic<D> {
         Ok(())
     }
 
-    /// RFC 8446 section 4.6.3. Ours come with the next text, so whoever asks often gets one answer.
-    fn take_key_update(&mut self, message: [u8; 5]) -> Result<(), Refusal> {
+    /// Handles `KeyUpdate` (RFC 8446 section 4.6.3). The response waits for the next send, so repeated requests get
+    /// only one.
+    fn handle_key_update(&mut self, message: [u8; 5]) -> Result<(), FatalError> {
         self.receive.update();
-        self.renewal.asked = false;
+        self.key_updates.requested = false;
         match message {
             KEY_UPDATE => {}
-            KEY_UPDATE_REQUESTED => self.renewal.owed = true,
+            KEY_UPDATE_REQUESTED => self.key_updates.owed = true,
             _ => {
-                return Err(refuse(
+                return Err(protocol_error(
                     AlertDescription::IllegalParameter,
                     "malformed KeyUpdate message",
                 ));
@@ -189,15 +189,15 @@ impl<D: Protection> Traffic<D> {
         Ok(())
     }
 
-    /// RFC 5246 section 7.2.2: there is one handshake, and a client that wants another one may go on without.
-    fn refuse_handshake(&mut self, wire: &mut Vec<u8>) {
-        self.refused_handshake = true;
+    /// Declines renegotiation with a warning, after which the client may continue (RFC 5246 section 7.2.2).
+    fn refuse_renegotiation(&mut self, wire: &mut Vec<u8>) {
+        self.refused_renegotiation = true;
         if !self.closed {
             self.alert(LEVEL_WARNING, AlertDescription::NoRenegotiation, wire);
         }
     }
 
-    /// Appends `plain` in records of 16 KiB.
+    /// Encrypts `plain` and appends it to `wire`, in records of up to 16 KiB.
     pub(crate) fn send(&mut self, plain: &[u8], wire: &mut Vec<u8>) -> Result<(), TlsError> {
         self.prepare(wire)?;
         let base = wire.len();
@@ -206,7 +206,7 @@ impl<D: Protection> Traffic<D> {
         Ok(())
     }
 
-    /// Seals what `write` appends to `wire`, where it stands if it fits into a record.
+    /// Encrypts what `write` appends to `wire`, in place if it fits into one record.
     pub(crate) fn send_with(
         &mut self,
         wire: &mut Vec<u8>,
@@ -226,7 +226,7 @@ impl<D: Protection> Traffic<D> {
         self.send(&plain, wire)
     }
 
-    /// Appends `text` to what stands in `staged` from `base` on, as records of 16 KiB that are to be sealed there.
+    /// Appends `text` to the unencrypted records in `staged[base..]`, leaving space for headers and tags every 16 KiB.
     pub(crate) fn stage(&self, mut text: &[u8], base: usize, staged: &mut Vec<u8>) {
         let (head, tail) = (
             self.send.head_bytes(),
@@ -249,7 +249,8 @@ impl<D: Protection> Traffic<D> {
         }
     }
 
-    /// Seals all that was staged; returns the length of its text. What must be sent before is appended to `wire`.
+    /// Encrypts `staged` in place and returns the plaintext length. Records that must precede it are appended to
+    /// `wire`.
     pub(crate) fn seal(
         &mut self,
         staged: &mut Vec<u8>,
@@ -267,45 +268,45 @@ impl<D: Protection> Traffic<D> {
             let size = end - begin - head;
             let tail = self.send.tail_bytes(size);
             staged.resize(staged.len().max(end + tail), 0);
-            let ready = key.get_or_insert_with(|| self.send.expand());
+            let expanded = key.get_or_insert_with(|| self.send.expand());
             let record = &mut staged[begin..end + tail];
             self.send
-                .seal(ready, Content::ApplicationData, record, size);
+                .seal(expanded, ContentType::ApplicationData, record, size);
             text += size;
             begin = end + tail;
         }
         text
     }
 
-    /// Sees to it that text can be sent with keys that are good for it.
+    /// Checks that the connection is open and the send key is usable, updating the key if necessary.
     fn prepare(&mut self, wire: &mut Vec<u8>) -> Result<(), TlsError> {
         if self.closed {
             return Err(TlsError::NotOpen);
         }
-        if self.send.has_updates() {
-            self.renew_keys(wire);
-        } else if self.send.is_worn() {
+        if self.send.has_key_updates() {
+            self.update_keys(wire);
+        } else if self.send.is_exhausted() {
             self.close(wire);
-            return Err(TlsError::KeysWornOut);
+            return Err(TlsError::KeysExhausted);
         }
         Ok(())
     }
 
-    /// Takes new keys if it is time, and tells the peer that the next record has them.
-    fn renew_keys(&mut self, wire: &mut Vec<u8>) {
-        let ask = self.receive.is_worn() && !self.renewal.asked;
-        if !ask && !self.renewal.owed && !self.send.is_worn() {
+    /// Sends `KeyUpdate` and switches the send key, if a key is exhausted or the peer has requested it.
+    fn update_keys(&mut self, wire: &mut Vec<u8>) {
+        let should_request = self.receive.is_exhausted() && !self.key_updates.requested;
+        if !should_request && !self.key_updates.owed && !self.send.is_exhausted() {
             return;
         }
-        let message = if ask {
+        let message = if should_request {
             KEY_UPDATE_REQUESTED
         } else {
             KEY_UPDATE
         };
-        self.say(Content::Handshake, &message, wire);
+        self.send_control(ContentType::Handshake, &message, wire);
         self.send.update();
-        self.renewal.owed = false;
-        self.renewal.asked |= ask;
+        self.key_updates.owed = false;
+        self.key_updates.requested |= should_request;
     }
 
     /// Appends a `close_notify`, once.
@@ -316,28 +317,28 @@ impl<D: Protection> Traffic<D> {
         }
     }
 
-    /// Tells the peer why this is the end, unless it was told that nothing more comes.
-    pub(crate) fn refuse(&mut self, alert: AlertDescription, wire: &mut Vec<u8>) {
+    /// Appends a fatal alert, unless the sending side is already closed.
+    pub(crate) fn abort(&mut self, alert: AlertDescription, wire: &mut Vec<u8>) {
         if !self.closed {
             self.alert(LEVEL_FATAL, alert, wire);
             self.closed = true;
         }
     }
 
-    /// Tells the peer what it did wrong, and gives back what the caller is told.
-    fn end(&mut self, Refusal { alert, error }: Refusal, wire: &mut Vec<u8>) -> TlsError {
+    /// Appends the alert of a fatal error, if any, and returns the error for the caller.
+    fn fail(&mut self, FatalError { alert, error }: FatalError, wire: &mut Vec<u8>) -> TlsError {
         if let Some(alert) = alert {
-            self.refuse(alert, wire);
+            self.abort(alert, wire);
         }
         error
     }
 
     fn alert(&mut self, level: u8, alert: AlertDescription, wire: &mut Vec<u8>) {
-        self.say(Content::Alert, &[level, alert.into()], wire);
+        self.send_control(ContentType::Alert, &[level, alert.into()], wire);
     }
 
-    /// Appends a record with a short message.
-    fn say(&mut self, content: Content, message: &[u8], wire: &mut Vec<u8>) {
+    /// Appends one encrypted record with an alert or a handshake message.
+    fn send_control(&mut self, content: ContentType, message: &[u8], wire: &mut Vec<u8>) {
         let begin = wire.len();
         wire.resize(begin + self.send.head_bytes(), 0);
         wire.extend_from_slice(message);

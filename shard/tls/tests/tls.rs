@@ -1,11 +1,11 @@
-//! Connections of this crate with clients of rustls and of OpenSSL.
+//! Integration tests against rustls and OpenSSL clients.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
     clippy::disallowed_methods,
     clippy::print_stdout,
     deprecated,
-    reason = "tests fail by panicking, write files, tell figures, and use ring"
+    reason = "tests fail by panicking, write files, print measurements, and use ring"
 )]
 
 #[path = "tls/authority.rs"]
@@ -16,10 +16,10 @@ mod client;
 mod client_certificates;
 #[path = "tls/corpus.rs"]
 mod corpus;
+#[path = "tls/crl_cache.rs"]
+mod crl_cache;
 #[path = "tls/echo.rs"]
 mod echo;
-#[path = "tls/fetched_lists.rs"]
-mod fetched_lists;
 #[path = "tls/forger.rs"]
 mod forger;
 #[path = "tls/handshakes.rs"]
@@ -28,10 +28,12 @@ mod handshakes;
 mod key_passwords;
 #[path = "tls/legacy.rs"]
 mod legacy;
-#[path = "tls/meetings.rs"]
-mod meetings;
 #[path = "tls/memory.rs"]
 mod memory;
+#[path = "tls/multiple_crls.rs"]
+mod multiple_crls;
+#[path = "tls/mutual.rs"]
+mod mutual;
 #[path = "tls/openssl.rs"]
 mod openssl;
 #[path = "tls/play.rs"]
@@ -48,17 +50,15 @@ mod saved_files;
 mod secrets;
 #[path = "tls/settings.rs"]
 mod settings;
-#[path = "tls/several_lists.rs"]
-mod several_lists;
 #[path = "tls/sm.rs"]
 mod sm;
 #[path = "tls/sm_authority.rs"]
 mod sm_authority;
-#[path = "tls/strange_records.rs"]
-mod strange_records;
 #[path = "tls/tlcp.rs"]
 mod tlcp;
 #[path = "tls/tlcp_client.rs"]
 mod tlcp_client;
 #[path = "tls/tlcp_play.rs"]
 mod tlcp_play;
+#[path = "tls/unusual_records.rs"]
+mod unusual_records;

@@ -8,31 +8,31 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 
-use super::Shared;
+use super::RustlsContext;
 use crate::certificates::{Certificate, Certificates};
-use crate::client_rules::ClientRules;
+use crate::client_policy::ClientPolicy;
+use crate::hooks::HandshakeHooks;
 use crate::private_key::Passwords;
 use crate::provider::provider;
 use crate::secret_log::SecretLog;
 use crate::sm::{SmVerifier, sm_provider};
 use crate::tickets::{TicketSecrets, Tickets};
-use crate::witness::Witness;
 use crate::{
-    ClientCertificates, SessionTickets, TlsSettings, TlsSettingsError, TlsVersion, files, meeting,
+    ClientCertificates, SessionTickets, TlsSettings, TlsSettingsError, TlsVersion, files, mutual,
     suites,
 };
 
-/// The longest life of a ticket, RFC 8446 section 4.6.1.
+/// Maximum ticket lifetime (RFC 8446 section 4.6.1).
 const TICKET_LIFETIME_MAX: Duration = Duration::from_hours(7 * 24);
 
-/// What all protocols of a listener have in policy.
+/// Inputs shared by the configurations of all protocols of a listener.
 pub(crate) struct HandshakePolicy {
     pub(crate) now: SystemTime,
-    pub(crate) drawn: TicketSecrets,
+    pub(crate) ticket_secrets: TicketSecrets,
     pub(crate) log: Option<Arc<SecretLog>>,
 }
 
-impl Shared {
+impl RustlsContext {
     /// TLS 1.2 and 1.3 with the certificates in `settings`.
     pub(crate) fn ordinary(
         settings: &TlsSettings,
@@ -69,13 +69,13 @@ impl Shared {
         policy: &HandshakePolicy,
     ) -> Result<Self, TlsSettingsError> {
         let certificates = Arc::new(Certificates(certificates));
-        let clients = ClientRules::new(settings, policy.now)?;
+        let clients = ClientPolicy::new(settings, policy.now)?;
         let versions = versions(&settings.versions)?;
         let is_for_peers = matches!(settings.client_certificates, ClientCertificates::Peers(_));
         let client = clients.verifier.as_ref().filter(|_| is_for_peers);
         let client = client.map(|verifier| {
-            let own = Arc::clone(&certificates.0[0].key);
-            meeting::client_config(provider.clone(), own, Arc::clone(verifier))
+            let leaf = Arc::clone(&certificates.0[0].key);
+            mutual::client_config(provider.clone(), leaf, Arc::clone(verifier))
         });
         let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&versions)
@@ -85,8 +85,8 @@ impl Shared {
                 Some(verifier) => Arc::clone(verifier) as Arc<dyn ClientCertVerifier>,
                 None => Arc::new(NoClientAuth),
             })
-            .with_cert_resolver(Arc::new(Witness::new(Arc::clone(&certificates))));
-        // The operator's order if there is one. Without it each client's hello decides: in `begin`, and so does QUIC.
+            .with_cert_resolver(Arc::new(HandshakeHooks::new(Arc::clone(&certificates))));
+        // A configured suite order always applies. Otherwise `begin`, like QUIC, decides for each `ClientHello`.
         config.ignore_client_order = !settings.suites.is_empty();
         config.alpn_protocols = settings
             .protocols
@@ -100,7 +100,7 @@ impl Shared {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         // A device has one connection, so one ticket is enough.
         config.send_tls13_tickets = 0;
-        if let Some(tickets) = tickets(&settings.tickets, &policy.drawn, &clients)? {
+        if let Some(tickets) = tickets(&settings.tickets, &policy.ticket_secrets, &clients)? {
             config.ticketer = Arc::new(tickets);
             config.send_tls13_tickets = 1;
         }
@@ -109,34 +109,34 @@ impl Shared {
             client,
             certificates,
             verifier: clients.verifier,
-            lists_until: clients.good_until,
+            crls_expire_at: clients.valid_until,
             log: policy.log.clone(),
-            drawn: policy.drawn.clone(),
+            ticket_secrets: policy.ticket_secrets.clone(),
         })
     }
 }
 
 fn versions(
-    wanted: &[TlsVersion],
+    enabled: &[TlsVersion],
 ) -> Result<Vec<&'static rustls::SupportedProtocolVersion>, TlsSettingsError> {
-    if wanted.is_empty() {
+    if enabled.is_empty() {
         return Err(TlsSettingsError::NoVersion);
     }
     let version = |version: &TlsVersion| match version {
         TlsVersion::Tls12 | TlsVersion::Tlcp => &rustls::version::TLS12,
         TlsVersion::Tls13 => &rustls::version::TLS13,
     };
-    Ok(wanted.iter().map(version).collect())
+    Ok(enabled.iter().map(version).collect())
 }
 
 fn tickets(
     settings: &SessionTickets,
-    drawn: &TicketSecrets,
-    clients: &ClientRules,
+    ticket_secrets: &TicketSecrets,
+    clients: &ClientPolicy,
 ) -> Result<Option<Tickets>, TlsSettingsError> {
     let (secrets, lifetime) = match settings {
         SessionTickets::Off => return Ok(None),
-        SessionTickets::OwnKeys { lifetime } => (drawn.clone(), *lifetime),
+        SessionTickets::OwnKeys { lifetime } => (ticket_secrets.clone(), *lifetime),
         SessionTickets::KeyFile { path, lifetime } => {
             let secrets = files::ticket_secrets(path)?;
             (TicketSecrets::Shared(secrets), *lifetime)
@@ -148,7 +148,7 @@ fn tickets(
     Ok(Some(Tickets {
         secrets,
         lifetime,
-        rules: clients.hash,
-        good_until: clients.good_until,
+        policy_hash: clients.hash,
+        valid_until: clients.valid_until,
     }))
 }

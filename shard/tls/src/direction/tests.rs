@@ -1,4 +1,4 @@
-//! Records of RFC 8448 section 3, byte for byte, and keys that wear out.
+//! Test vectors of RFC 8448 section 3, and key usage limits.
 
 use super::*;
 
@@ -15,22 +15,22 @@ const SERVER_RECORD: &str = "17030300432e937e11ef4ac740e538ad36005fc4a46932fc322
     e30efaf97d90e6dffc602dcb501a59a8fcc49c4bf2e5f0a21c0047c2abf332540dd032e167c2955d";
 
 fn bytes(text: &str) -> Vec<u8> {
-    crate::files::hexadecimal(text).unwrap().to_vec()
+    crate::files::decode_hex(text).unwrap().to_vec()
 }
 
 fn direction(cipher: Cipher, secret: &str) -> Direction {
     Direction::from_secret(cipher, Secret::new(&bytes(secret)).unwrap())
 }
 
-/// What the direction makes of `text`.
-fn seal(direction: &mut Direction, content: Content, text: &[u8]) -> Vec<u8> {
+/// Encrypts `text` into one record.
+fn seal(direction: &mut Direction, content: ContentType, text: &[u8]) -> Vec<u8> {
     let (head, tail) = (direction.head_bytes(), direction.tail_bytes());
     let mut record = [&vec![0; head], text, &vec![0; tail]].concat();
     direction.seal(&direction.expand(), content, &mut record);
     record
 }
 
-/// The type of a record's content, and its text.
+/// Decrypts a record into its content type and plaintext.
 fn open(direction: &mut Direction, record: &[u8]) -> Option<(u8, Vec<u8>)> {
     let mut bytes = [b"before", record].concat();
     let key = direction.expand();
@@ -39,12 +39,12 @@ fn open(direction: &mut Direction, record: &[u8]) -> Option<(u8, Vec<u8>)> {
 }
 
 #[test]
-fn records_are_those_of_rfc_8448() {
+fn records_match_rfc_8448() {
     let text = (0..50).collect::<Vec<u8>>();
     let mut sealing = direction(Cipher::Aes128Gcm, CLIENT_SECRET);
-    let record = seal(&mut sealing, Content::ApplicationData, &text);
+    let record = seal(&mut sealing, ContentType::ApplicationData, &text);
     assert_eq!(record, bytes(CLIENT_RECORD));
-    let close = seal(&mut sealing, Content::Alert, &[1, 0]);
+    let close = seal(&mut sealing, ContentType::Alert, &[1, 0]);
     assert_eq!(close, bytes(CLIENT_CLOSE));
 
     let mut opening = direction(Cipher::Aes128Gcm, SERVER_SECRET);
@@ -53,23 +53,23 @@ fn records_are_those_of_rfc_8448() {
 }
 
 #[test]
-fn aes_wears_out_and_new_keys_are_fresh() {
+fn an_aes_key_is_exhausted_until_it_is_updated() {
     let mut direction = direction(Cipher::Aes256Gcm, &CLIENT_SECRET.repeat(2)[..96]);
-    // Each record counts its text in blocks of 16 bytes, a last one that is not full, and one for lengths.
-    seal(&mut direction, Content::ApplicationData, &[0; 40]);
+    // Two full blocks, one partial block and the length block.
+    seal(&mut direction, ContentType::ApplicationData, &[0; 40]);
     assert_eq!(direction.blocks, 4);
     direction.blocks = BLOCKS_PER_KEY_MAX;
-    assert!(!direction.is_worn());
-    seal(&mut direction, Content::ApplicationData, &[]);
-    assert!(direction.is_worn());
+    assert!(!direction.is_exhausted());
+    seal(&mut direction, ContentType::ApplicationData, &[]);
+    assert!(direction.is_exhausted());
     let old = direction.key;
     direction.update();
-    assert!(!direction.is_worn() && direction.key != old && direction.sequence == 0);
+    assert!(!direction.is_exhausted() && direction.key != old && direction.sequence == 0);
 }
 
 #[test]
-fn chacha20_does_not_wear_out() {
+fn chacha20_has_no_usage_limit() {
     let mut direction = direction(Cipher::Chacha20Poly1305, CLIENT_SECRET);
-    seal(&mut direction, Content::ApplicationData, &[0; 16_384]);
+    seal(&mut direction, ContentType::ApplicationData, &[0; 16_384]);
     assert_eq!((direction.blocks, direction.sequence), (0, 1));
 }

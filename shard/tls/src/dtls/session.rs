@@ -32,10 +32,10 @@ pub struct DtlsOutput {
     pub plain: Vec<Vec<u8>>,
 }
 
-/// How far a session is.
+/// The state of a DTLS session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DtlsState {
-    /// The handshake goes on.
+    /// The handshake is in progress.
     Handshaking,
     /// Data can be sent.
     Established,

@@ -14,7 +14,7 @@ use super::OcspError;
 /// `id-pkix-ocsp-basic`, the only type of response there is.
 const BASIC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1.1");
 
-/// Names a certificate by its issuer and number.
+/// `CertID`: identifies a certificate by issuer and serial number.
 #[derive(Sequence)]
 struct CertificateId {
     hash_algorithm: Any,
@@ -23,9 +23,9 @@ struct CertificateId {
     serial_number: SerialNumber,
 }
 
-/// What a response says, unverified.
+/// A parsed, unverified response.
 pub(super) struct Response {
-    answers: Vec<SingleResponse>,
+    responses: Vec<SingleResponse>,
 }
 
 #[derive(Sequence)]
@@ -56,7 +56,7 @@ struct ResponseData {
     version: Option<u8>,
     responder: Any,
     produced_at: GeneralizedTime,
-    answers: Vec<SingleResponse>,
+    responses: Vec<SingleResponse>,
     #[asn1(context_specific = "1", optional = "true", tag_mode = "EXPLICIT")]
     extensions: Option<Any>,
 }
@@ -73,7 +73,7 @@ pub(super) struct SingleResponse {
 }
 
 impl Response {
-    /// Reads a response, whoever signed it.
+    /// Parses a response without verifying its signature.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, OcspError> {
         let response = OcspResponse::from_der(bytes).map_err(|_| OcspError::Malformed)?;
         let (
@@ -87,21 +87,21 @@ impl Response {
             return Err(OcspError::Unsuccessful);
         };
         let basic = BasicResponse::from_der(response.as_bytes());
-        let answers = basic.map_err(|_| OcspError::Malformed)?.data.answers;
-        Ok(Self { answers })
+        let responses = basic.map_err(|_| OcspError::Malformed)?.data.responses;
+        Ok(Self { responses })
     }
 
-    /// What it says about the certificate with this number.
-    pub(super) fn about(&self, number: &SerialNumber) -> Result<&SingleResponse, OcspError> {
-        let mut answers = self.answers.iter();
-        let found = answers.find(|answer| answer.id.serial_number == *number);
+    /// Finds the status for a serial number.
+    pub(super) fn status_for(&self, number: &SerialNumber) -> Result<&SingleResponse, OcspError> {
+        let mut responses = self.responses.iter();
+        let found = responses.find(|single| single.id.serial_number == *number);
         found.ok_or(OcspError::OtherCertificate)
     }
 }
 
 impl SingleResponse {
-    /// Whether the certificate is good at `now`, and until when that is so; `None`: the responder does not say.
-    pub(super) fn good_until(&self, now: SystemTime) -> Result<Option<SystemTime>, OcspError> {
+    /// Checks that the status is `good` and unexpired at `now`, and returns `nextUpdate` if present.
+    pub(super) fn valid_until(&self, now: SystemTime) -> Result<Option<SystemTime>, OcspError> {
         let Tag::ContextSpecific { number, .. } = self.status.tag() else {
             return Err(OcspError::Malformed);
         };
@@ -117,7 +117,7 @@ impl SingleResponse {
         Ok(until)
     }
 
-    /// From when on it holds.
+    /// The `thisUpdate` time.
     pub(super) fn since(&self) -> SystemTime {
         self.this_update.to_system_time()
     }

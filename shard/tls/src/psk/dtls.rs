@@ -7,7 +7,7 @@ use openssl::ssl::SslContextBuilder;
 use super::identities::{Identities, KEY_BYTES_MIN};
 use crate::{PskFormat, TlsSettingsError};
 
-/// Has handshakes of `context` use the keys in a file.
+/// Configures `context` with the keys in a PSK file.
 pub(crate) fn use_keys(
     context: &mut SslContextBuilder,
     path: &Path,

@@ -1,4 +1,4 @@
-//! The handshake of a client with a shared key: OpenSSL does it, through buffers.
+//! Drives an OpenSSL PSK handshake through memory buffers.
 
 use std::io::{ErrorKind, Read, Write};
 use std::sync::Arc;
@@ -7,41 +7,44 @@ use openssl::ssl::{ErrorCode, NameType, SslRef, SslStream, SslVersion};
 use zeroize::Zeroizing;
 
 use super::key_block::{KeyBlock, MASTER_BYTES, RANDOM_BYTES};
-use super::{SharedKeys, notes, suites};
-use crate::direction::{Cipher, Content, Direction, EXPLICIT_NONCE_BYTES, HEADER_BYTES};
-use crate::handshake::{Established, Step, whole_record};
+use super::{PskContext, state_index, suites};
+use crate::direction::{Cipher, ContentType, Direction, EXPLICIT_NONCE_BYTES, HEADER_BYTES};
+use crate::handshake::{Established, Step, complete_record_bytes};
 use crate::hello::{Hello, find_hello};
 use crate::limits::{HANDSHAKE_BYTES_MAX, RECORD_BODY_MAX};
 use crate::provider::aead::NONCE_LEN;
 use crate::traffic::Traffic;
 use crate::{Peer, TlsError, TlsVersion};
 
-/// A handshake from the first byte on.
+/// A server handshake with a pre-shared key.
 pub(crate) struct PskHandshake {
-    keys: Arc<SharedKeys>,
-    /// What came before there was anybody to read it.
+    keys: Arc<PskContext>,
+    /// Bytes received before the OpenSSL stream exists.
     incoming: Vec<u8>,
-    /// Exists once a hello is to be answered.
+    /// Created when the hello is answered.
     running: Option<SslStream<Pipe>>,
 }
 
-/// What OpenSSL takes for a socket. It reads record by record, so that what follows the handshake stays here.
+/// An in-memory socket for OpenSSL. OpenSSL reads one record at a time, so data after the handshake stays here.
 #[derive(Debug, Default)]
 struct Pipe {
     incoming: Vec<u8>,
-    taken: usize,
+    consumed: usize,
     outgoing: Vec<u8>,
 }
 
 impl Pipe {
-    /// Whether there is a whole record, or something that is none.
+    /// Whether the input holds a complete record or is invalid.
     fn has_record(&self) -> bool {
-        !matches!(whole_record(&self.incoming, RECORD_BODY_MAX), Ok(None))
+        !matches!(
+            complete_record_bytes(&self.incoming, RECORD_BODY_MAX),
+            Ok(None)
+        )
     }
 }
 
 impl PskHandshake {
-    pub(crate) const fn new(keys: Arc<SharedKeys>) -> Self {
+    pub(crate) const fn new(keys: Arc<PskContext>) -> Self {
         Self {
             keys,
             incoming: Vec::new(),
@@ -53,7 +56,8 @@ impl PskHandshake {
         self.running.is_some()
     }
 
-    /// Adds what the socket read. Only what is left of earlier reads counts.
+    /// Buffers received bytes. The limit applies only to what is left of earlier reads, because a lot of application
+    /// data may follow the last handshake message.
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<(), TlsError> {
         let incoming = match &mut self.running {
             Some(running) => &mut running.get_mut().incoming,
@@ -66,43 +70,43 @@ impl PskHandshake {
         Ok(())
     }
 
-    /// Goes on as far as the bytes lead, over the first hello if `may_answer`.
+    /// Processes buffered records, but answers the hello and later messages only if `may_answer`.
     pub(crate) fn advance(
         &mut self,
         may_answer: bool,
         wire: &mut Vec<u8>,
     ) -> Result<Step, TlsError> {
         let stream = match &mut self.running {
-            // With TLS 1.2 there is a key exchange left.
+            // In TLS 1.2 the key exchange is still to come.
             Some(running) if !may_answer && running.get_ref().has_record() => {
                 return Ok(Step::HelloWaiting);
             }
             Some(running) => running,
             None => match find_hello(&self.incoming) {
                 Hello::Partial => return Ok(Step::Waiting),
-                Hello::Whole(_) if !may_answer => return Ok(Step::HelloWaiting),
-                // What is no hello is refused with the right alert.
-                Hello::Whole(_) | Hello::Stranger => {
+                Hello::Complete(_) if !may_answer => return Ok(Step::HelloWaiting),
+                // OpenSSL rejects other input with the appropriate alert.
+                Hello::Complete(_) | Hello::Other => {
                     let pipe = Pipe {
                         incoming: std::mem::take(&mut self.incoming),
                         ..Pipe::default()
                     };
-                    let ssl = self.keys.begin().map_err(|error| failure(&error))?;
-                    let stream = SslStream::new(ssl, pipe).map_err(|error| failure(&error))?;
+                    let ssl = self.keys.begin().map_err(|error| setup_error(&error))?;
+                    let stream = SslStream::new(ssl, pipe).map_err(|error| setup_error(&error))?;
                     self.running.insert(stream)
                 }
             },
         };
         let outcome = stream.accept();
         let pipe = stream.get_mut();
-        pipe.incoming.drain(..pipe.taken);
-        pipe.taken = 0;
+        pipe.incoming.drain(..pipe.consumed);
+        pipe.consumed = 0;
         let flight = std::mem::take(&mut pipe.outgoing);
         wire.extend_from_slice(&flight);
         match outcome {
             Ok(()) => {
                 let rest = std::mem::take(&mut pipe.incoming);
-                let (traffic, peer) = take_over(stream.ssl(), &flight)?;
+                let (traffic, peer) = extract_session(stream.ssl(), &flight)?;
                 Ok(Step::Done(Box::new(Established {
                     traffic,
                     peer,
@@ -110,20 +114,20 @@ impl PskHandshake {
                 })))
             }
             Err(error) if error.code() == ErrorCode::WANT_READ => Ok(Step::Waiting),
-            Err(error) => Err(refusal(stream.ssl(), &error)),
+            Err(error) => Err(handshake_error(stream.ssl(), &error)),
         }
     }
 }
 
-/// Keys and facts of a handshake that is over; `flight` is what OpenSSL sent last.
-fn take_over(ssl: &SslRef, flight: &[u8]) -> Result<(Box<Traffic>, Peer), TlsError> {
+/// Extracts the keys and the peer's identity from a completed handshake. `flight` is OpenSSL's last output.
+fn extract_session(ssl: &SslRef, flight: &[u8]) -> Result<(Box<Traffic>, Peer), TlsError> {
     let unsupported =
         || TlsError::Protocol("OpenSSL negotiated parameters that were not offered".to_owned());
     let suite = ssl
         .current_cipher()
         .and_then(|cipher| suites::find(cipher.standard_name()?))
         .ok_or_else(unsupported)?;
-    let notes = ssl.ex_data(notes()).ok_or_else(unsupported)?;
+    let state = ssl.ex_data(state_index()).ok_or_else(unsupported)?;
     let (version, directions) = match ssl.version2() {
         Some(SslVersion::TLS1_3) => {
             let direction = |secret: Option<&_>| {
@@ -131,16 +135,16 @@ fn take_over(ssl: &SslRef, flight: &[u8]) -> Result<(Box<Traffic>, Peer), TlsErr
                     Direction::from_secret(suite.cipher, secret.clone())
                 })
             };
-            let client = direction(notes.client_secret.get());
-            let server = direction(notes.server_secret.get());
+            let client = direction(state.client_secret.get());
+            let server = direction(state.server_secret.get());
             (TlsVersion::Tls13, client.zip(server))
         }
         Some(SslVersion::TLS1_2) => (TlsVersion::Tls12, tls12(ssl, suite.cipher, flight)),
         _ => return Err(unsupported()),
     };
     let (client, server) = directions.ok_or_else(unsupported)?;
-    // Without an identity nobody has proved anything.
-    let identity = notes.identity.clone().ok_or_else(unsupported)?;
+    // A client without a PSK identity is not authenticated.
+    let identity = state.identity.clone().ok_or_else(unsupported)?;
     let peer = Peer {
         version,
         suite: suite.name,
@@ -155,7 +159,7 @@ fn take_over(ssl: &SslRef, flight: &[u8]) -> Result<(Box<Traffic>, Peer), TlsErr
     Ok((Box::new(Traffic::new(client, server)), peer))
 }
 
-/// The directions of TLS 1.2, the client's first.
+/// Derives the TLS 1.2 keys of the client and the server, in that order.
 fn tls12(ssl: &SslRef, cipher: Cipher, flight: &[u8]) -> Option<(Direction, Direction)> {
     let mut master = Zeroizing::new([0; MASTER_BYTES]);
     let (mut client_random, mut server_random) = ([0; RANDOM_BYTES], [0; RANDOM_BYTES]);
@@ -178,15 +182,15 @@ fn tls12(ssl: &SslRef, cipher: Cipher, flight: &[u8]) -> Option<(Direction, Dire
     ))
 }
 
-/// The explicit nonce of the server's `Finished`, the last record of `flight` and the only one that OpenSSL
-/// encrypted: ours go on from there.
+/// The explicit nonce of the server's `Finished`, from which later nonces are derived. It is the last record of
+/// `flight`, and the only one that OpenSSL encrypted.
 fn finished_nonce(mut flight: &[u8]) -> Option<[u8; EXPLICIT_NONCE_BYTES]> {
     loop {
         let (header, rest) = flight.split_first_chunk::<HEADER_BYTES>()?;
         let [content, _, _, high, low] = *header;
         let (body, rest) = rest.split_at_checked(usize::from(u16::from_be_bytes([high, low])))?;
         if rest.is_empty() {
-            let is_handshake = content == Content::Handshake as u8;
+            let is_handshake = content == ContentType::Handshake as u8;
             return is_handshake.then(|| body.first_chunk().copied())?;
         }
         flight = rest;
@@ -194,32 +198,32 @@ fn finished_nonce(mut flight: &[u8]) -> Option<[u8; EXPLICIT_NONCE_BYTES]> {
 }
 
 /// Why a handshake failed, for the log.
-fn refusal(ssl: &SslRef, error: &openssl::ssl::Error) -> TlsError {
-    let notes = ssl.ex_data(notes());
-    if notes.is_some_and(|notes| notes.is_stranger && notes.identity.is_none()) {
+fn handshake_error(ssl: &SslRef, error: &openssl::ssl::Error) -> TlsError {
+    let state = ssl.ex_data(state_index());
+    if state.is_some_and(|state| state.has_unknown_identity && state.identity.is_none()) {
         return TlsError::SharedKey("its identity is unknown".to_owned());
     }
     let reason = error
         .ssl_error()
         .and_then(|stack| stack.errors().first()?.reason())
         .unwrap_or("the handshake failed");
-    if notes.is_some_and(|notes| notes.identity.is_some()) {
+    if state.is_some_and(|state| state.identity.is_some()) {
         return TlsError::SharedKey(reason.to_owned());
     }
     TlsError::Protocol(reason.to_owned())
 }
 
-fn failure(error: &openssl::error::ErrorStack) -> TlsError {
+fn setup_error(error: &openssl::error::ErrorStack) -> TlsError {
     TlsError::Protocol(format!("OpenSSL cannot begin: {error}"))
 }
 
 impl Read for Pipe {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let size = (&self.incoming[self.taken..]).read(buffer)?;
+        let size = (&self.incoming[self.consumed..]).read(buffer)?;
         if size == 0 {
             return Err(ErrorKind::WouldBlock.into());
         }
-        self.taken += size;
+        self.consumed += size;
         Ok(size)
     }
 }

@@ -1,25 +1,25 @@
-//! The file of shared keys.
+//! The PSK file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use zeroize::Zeroizing;
 
-use crate::files::{hexadecimal, read_text, unusable};
+use crate::files::{decode_hex, read_text, unusable};
 use crate::{PskFormat, TlsSettingsError};
 
-/// Bytes of the shortest key: with fewer, whoever overhears a handshake can try them all.
+/// Minimum key size. A shorter key could be found by brute force from a recorded handshake.
 pub(super) const KEY_BYTES_MIN: usize = 16;
 
-/// Bytes of the longest key. RFC 4279 section 5.3 asks for 64.
+/// Maximum key size, which RFC 4279 section 5.3 requires to be supported.
 const KEY_BYTES_MAX: usize = 64;
 
-/// Bytes of the longest identity, RFC 4279 section 5.3. OpenSSL takes no longer ones.
+/// Maximum identity size (RFC 4279 section 5.3), which is also OpenSSL's limit.
 const IDENTITY_BYTES_MAX: usize = 128;
 
 const SHARED_KEY: &str = "shared key";
 
-/// Keys by the identities of clients.
+/// Pre-shared keys by identity.
 pub(super) struct Identities(BTreeMap<Box<str>, Zeroizing<Vec<u8>>>);
 
 impl Identities {
@@ -50,7 +50,7 @@ impl Identities {
             }
             let (key, problem) = match format {
                 PskFormat::Hex => (
-                    hexadecimal(key.trim()),
+                    decode_hex(key.trim()),
                     "has no key of 16 to 64 bytes in hexadecimal",
                 ),
                 PskFormat::Text => (
@@ -84,7 +84,7 @@ fn without_comment(line: &str) -> &str {
     let mut heads = line.match_indices('#').map(|(at, _)| line[..at].trim_end());
     let ends_in_key = |head: &&str| {
         let key = head.rsplit_once(':');
-        let key = key.and_then(|(_, key)| hexadecimal(key.trim()));
+        let key = key.and_then(|(_, key)| decode_hex(key.trim()));
         key.is_some_and(|key| key.len() >= KEY_BYTES_MIN)
     };
     heads.find(ends_in_key).unwrap_or(line)

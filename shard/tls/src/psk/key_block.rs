@@ -5,7 +5,7 @@ use zeroize::Zeroizing;
 use crate::direction::Cipher;
 use crate::provider::hmac;
 
-/// Bytes of a random number in a hello.
+/// Size of the client and server randoms.
 pub(super) const RANDOM_BYTES: usize = 32;
 
 /// Bytes of the master secret.

@@ -1,4 +1,4 @@
-//! Cipher suites for shared keys: those whose records this crate can make.
+//! The PSK cipher suites that the record layer supports.
 
 use crate::direction::Cipher;
 use crate::{TlsSettingsError, TlsVersion};
@@ -25,8 +25,7 @@ const fn suite(
     }
 }
 
-/// The most wanted first. Only with a key exchange (ECDHE, all of TLS 1.3) a key that becomes known does not open
-/// what was said before.
+/// In order of preference. Only those with a key exchange (ECDHE and TLS 1.3) have forward secrecy.
 static SUITES: [Suite; 6] = [
     suite(
         "TLS_AES_128_GCM_SHA256",
@@ -66,8 +65,8 @@ static SUITES: [Suite; 6] = [
     ),
 ];
 
-/// Suites as OpenSSL wants to be told.
-pub(super) struct Chosen {
+/// Colon-separated cipher lists for OpenSSL.
+pub(super) struct CipherLists {
     pub(super) tls12: String,
     pub(super) tls13: String,
 }
@@ -76,7 +75,7 @@ pub(super) struct Chosen {
 pub(super) fn choose(
     names: &[String],
     versions: &[TlsVersion],
-) -> Result<Chosen, TlsSettingsError> {
+) -> Result<CipherLists, TlsSettingsError> {
     if versions.is_empty() {
         return Err(TlsSettingsError::NoVersion);
     }
@@ -91,8 +90,8 @@ pub(super) fn choose(
         chosen.extend(&SUITES);
     }
     let list = |version: TlsVersion| {
-        let fitting = chosen.iter().filter(|suite| suite.version == version);
-        fitting
+        let matching = chosen.iter().filter(|suite| suite.version == version);
+        matching
             .map(|suite| suite.openssl)
             .collect::<Vec<_>>()
             .join(":")
@@ -102,13 +101,13 @@ pub(super) fn choose(
             return Err(TlsSettingsError::VersionWithoutSuite(*version));
         }
     }
-    Ok(Chosen {
+    Ok(CipherLists {
         tls12: list(TlsVersion::Tls12),
         tls13: list(TlsVersion::Tls13),
     })
 }
 
-/// The suite with this name in the registry.
+/// Finds a suite by its IANA name.
 pub(super) fn find(name: &str) -> Option<&'static Suite> {
     SUITES.iter().find(|suite| suite.name == name)
 }

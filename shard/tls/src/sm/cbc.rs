@@ -39,11 +39,11 @@ impl Sm4Cbc {
         text_bytes: usize,
     ) {
         let (text, rest) = blocks.split_at_mut(text_bytes);
-        let (place, padding) = rest.split_at_mut(MAC_BYTES);
+        let (mac_slot, padding) = rest.split_at_mut(MAC_BYTES);
         let mut mac = HmacSm3::new(&*self.mac_key);
         mac.update(additional);
         mac.update(text);
-        place.copy_from_slice(&mac.finalize());
+        mac_slot.copy_from_slice(&mac.finalize());
         padding.fill(u8::try_from(padding.len() - 1).expect("padding has at most 256 bytes"));
         let encrypted = Cbc::new(self.cipher.clone(), iv).encrypt(blocks);
         encrypted.expect("padding completes the last block");
@@ -74,9 +74,9 @@ impl Sm4Cbc {
         inner.update(&blocks[..shortest]);
         let (mut digest, mut received) = ([0; MAC_BYTES], [0; MAC_BYTES]);
         for candidate in shortest..=longest {
-            let is_it = candidate.ct_eq(&length);
-            copy_if(is_it, &inner.clone().finalize(), &mut digest);
-            copy_if(is_it, &blocks[candidate..], &mut received);
+            let is_actual = candidate.ct_eq(&length);
+            copy_if(is_actual, &inner.clone().finalize(), &mut digest);
+            copy_if(is_actual, &blocks[candidate..], &mut received);
             inner.update(&blocks[candidate..=candidate]);
         }
         let mut outer = self.keyed(0x5C);

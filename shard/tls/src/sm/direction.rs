@@ -13,10 +13,10 @@ use zeroize::Zeroizing;
 use super::cbc::{MAC_BYTES, Sm4Cbc};
 use super::gcm::{BLOCK_BYTES, KEY_BYTES, NONCE_BYTES, Sm4Gcm, TAG_BYTES, xor};
 use super::keys::SystemRandom;
-use crate::direction::{Content, EXPLICIT_NONCE_BYTES, HEADER_BYTES, forged};
+use crate::direction::{ContentType, EXPLICIT_NONCE_BYTES, HEADER_BYTES, bad_record_mac};
+use crate::fatal::{FatalError, protocol_error};
 use crate::limits::{BLOCKS_PER_KEY_MAX, RECORD_PLAIN_MAX};
 use crate::protection::Protection;
-use crate::refusal::{Refusal, refuse};
 use crate::secret::Secret;
 
 const HASH_BYTES: usize = 32;
@@ -82,7 +82,7 @@ impl SmDirection {
         }
     }
 
-    const fn count(&mut self, text_bytes: usize) {
+    const fn count_record(&mut self, text_bytes: usize) {
         self.sequence += 1;
         self.blocks += (text_bytes / BLOCK_BYTES + 2) as u64;
     }
@@ -116,7 +116,7 @@ impl Protection for SmDirection {
     fn expand(&self) {}
 
     fn major_version(&self) -> u8 {
-        if self.has_updates() { 3 } else { 1 }
+        if self.has_key_updates() { 3 } else { 1 }
     }
 
     fn head_bytes(&self) -> usize {
@@ -136,13 +136,13 @@ impl Protection for SmDirection {
         }
     }
 
-    fn seal(&mut self, (): &(), content: Content, record: &mut [u8], text_bytes: usize) {
+    fn seal(&mut self, (): &(), content: ContentType, record: &mut [u8], text_bytes: usize) {
         let (sequence, content) = (self.sequence, content as u8);
         let (head, body) = record.split_at_mut(HEADER_BYTES);
         head.copy_from_slice(&header(content, TLCP_RECORD_VERSION, body.len()));
         match &self.keys {
             Keys::Tls13 { gcm, iv, .. } => {
-                head[..3].copy_from_slice(&[Content::ApplicationData as u8, 3, 3]);
+                head[..3].copy_from_slice(&[ContentType::ApplicationData as u8, 3, 3]);
                 body[text_bytes] = content;
                 let (text, tag) = body.split_at_mut(text_bytes + 1);
                 tag.copy_from_slice(&gcm.seal(&tls13_nonce(iv, sequence), head, text));
@@ -166,24 +166,26 @@ impl Protection for SmDirection {
                 cbc.seal(iv, &additional, blocks, text_bytes);
             }
         }
-        self.count(text_bytes);
+        self.count_record(text_bytes);
     }
 
-    fn open(&mut self, (): &(), bytes: &mut [u8], begin: usize) -> Result<(u8, usize), Refusal> {
-        let (header, body) = bytes[begin..].split_first_chunk_mut().ok_or_else(forged)?;
-        let (header, is_tls13): ([u8; HEADER_BYTES], _) = (*header, self.has_updates());
-        if is_tls13 && header[0] != Content::ApplicationData as u8 {
+    fn open(&mut self, (): &(), bytes: &mut [u8], begin: usize) -> Result<(u8, usize), FatalError> {
+        let (header, body) = bytes[begin..]
+            .split_first_chunk_mut()
+            .ok_or_else(bad_record_mac)?;
+        let (header, is_tls13): ([u8; HEADER_BYTES], _) = (*header, self.has_key_updates());
+        if is_tls13 && header[0] != ContentType::ApplicationData as u8 {
             let reason = "a record is not encrypted";
-            return Err(refuse(AlertDescription::UnexpectedMessage, reason));
+            return Err(protocol_error(AlertDescription::UnexpectedMessage, reason));
         }
-        let (offset, length) = self.decrypt(header, body).ok_or_else(forged)?;
+        let (offset, length) = self.decrypt(header, body).ok_or_else(bad_record_mac)?;
         if length > RECORD_PLAIN_MAX + usize::from(is_tls13) {
             let reason = "a record is too long";
-            return Err(refuse(AlertDescription::RecordOverflow, reason));
+            return Err(protocol_error(AlertDescription::RecordOverflow, reason));
         }
         let start = begin + HEADER_BYTES + offset;
         bytes.copy_within(start..start + length, 0);
-        self.count(length);
+        self.count_record(length);
         if !is_tls13 {
             return Ok((header[0], length));
         }
@@ -192,7 +194,7 @@ impl Protection for SmDirection {
         Ok(end.map_or((0, 0), |end| (bytes[end], end)))
     }
 
-    fn has_updates(&self) -> bool {
+    fn has_key_updates(&self) -> bool {
         matches!(self.keys, Keys::Tls13 { .. })
     }
 
@@ -202,7 +204,7 @@ impl Protection for SmDirection {
         }
     }
 
-    fn is_worn(&self) -> bool {
+    fn is_exhausted(&self) -> bool {
         self.blocks > BLOCKS_PER_KEY_MAX
     }
 }

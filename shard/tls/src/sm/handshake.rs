@@ -12,8 +12,8 @@ use super::keys::SystemRandom;
 use super::tlcp::{ClientHello, TlcpHandshake, alert};
 use super::{SmListener, TLS_SM4_GCM_SM3};
 use crate::TlsError;
-use crate::acceptor::Shared;
-use crate::direction::{Content, HEADER_BYTES};
+use crate::acceptor::RustlsContext;
+use crate::direction::{ContentType, HEADER_BYTES};
 use crate::handshake::{Handshake, Step};
 use crate::hello::{Hello, find_hello};
 use crate::limits::HANDSHAKE_BYTES_MAX;
@@ -27,7 +27,7 @@ pub(crate) struct SmHandshake {
 }
 
 enum Protocol {
-    /// The bytes so far, which do not tell the protocol yet.
+    /// The bytes received so far, too few to identify the protocol.
     Undecided(Vec<u8>),
     Ordinary(Handshake),
     Rfc8998(Handshake),
@@ -52,7 +52,7 @@ impl SmHandshake {
         }
     }
 
-    /// Adds what the socket read.
+    /// Buffers received bytes.
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<(), TlsError> {
         let pushed = match &mut self.protocol {
             Protocol::Undecided(incoming) if incoming.len() > HANDSHAKE_BYTES_MAX => {
@@ -68,7 +68,7 @@ impl SmHandshake {
         pushed.inspect_err(|error| self.fail(error))
     }
 
-    /// Goes on as far as the bytes lead; past public-key operations only if `may_work`.
+    /// Processes buffered records. Performs public-key operations only if `may_work`.
     pub(crate) fn advance(&mut self, may_work: bool, wire: &mut Vec<u8>) -> Result<Step, TlsError> {
         let step = self.decide(wire).and_then(|()| match &mut self.protocol {
             Protocol::Undecided(_) => Ok(Step::Waiting),
@@ -83,7 +83,7 @@ impl SmHandshake {
         step
     }
 
-    /// The connection ends before the handshake: tells a TLCP client, and logs it.
+    /// Aborts an unfinished handshake: logs it, and sends an alert to a TLCP client.
     pub(crate) fn close(&mut self, wire: &mut Vec<u8>) {
         if self.is_over || matches!(self.protocol, Protocol::Undecided(_)) {
             return;
@@ -94,18 +94,18 @@ impl SmHandshake {
         self.fail(&TlsError::Protocol("the handshake is truncated".to_owned()));
     }
 
-    /// Passes the bytes to the handshake of their protocol, once they tell it.
+    /// Identifies the protocol, if enough bytes have arrived, and passes them to its handshake.
     fn decide(&mut self, wire: &mut Vec<u8>) -> Result<(), TlsError> {
         let Protocol::Undecided(incoming) = &mut self.protocol else {
             return Ok(());
         };
         let listener = &self.listener;
-        let tls = |shared: &Arc<Shared>| Handshake::new(Arc::clone(shared));
+        let tls = |shared: &Arc<RustlsContext>| Handshake::new(Arc::clone(shared));
         let mut mismatch = |version, description, reason: &str| {
             alert(version, description, wire);
-            Err(TlsError::NothingInCommon(reason.to_owned()))
+            Err(TlsError::Incompatible(reason.to_owned()))
         };
-        let protocol = if incoming.starts_with(&[Content::Handshake as u8, 1]) {
+        let protocol = if incoming.starts_with(&[ContentType::Handshake as u8, 1]) {
             let Some(server) = &listener.tlcp else {
                 let reason = "TLCP needs an encryption certificate and a TLCP cipher suite";
                 return mismatch(
@@ -118,11 +118,11 @@ impl SmHandshake {
         } else {
             let offer = match find_hello(incoming) {
                 Hello::Partial => return Ok(()),
-                Hello::Whole(end) => Offer::of(&incoming[..end]),
-                Hello::Stranger => Offer::Malformed,
+                Hello::Complete(end) => Offer::of(&incoming[..end]),
+                Hello::Other => Offer::Malformed,
             };
             match (offer, &listener.ordinary) {
-                // rustls knows the alert for what is malformed.
+                // rustls chooses the alert for a malformed hello.
                 (Offer::SmFirst, _) | (Offer::SmLater | Offer::Malformed, None)
                     if listener.has_rfc8998 =>
                 {

@@ -23,10 +23,10 @@ use super::suites::TlcpSuite;
 use super::verifier::SmVerifier;
 use crate::TlsError;
 use crate::direction::HEADER_BYTES;
+use crate::fatal::{FatalError, protocol_error};
 use crate::handshake::{Established, Step};
 use crate::limits::{HANDSHAKE_BYTES_MAX, RECORD_PLAIN_MAX};
 use crate::protection::Protection;
-use crate::refusal::{Refusal, refuse};
 use crate::secret_log::SecretLog;
 use crate::traffic::Traffic;
 
@@ -87,7 +87,8 @@ impl TlcpHandshake {
         self.negotiation.is_some()
     }
 
-    /// Adds what the socket read. Only what is left of earlier reads counts against the bound.
+    /// Buffers received bytes. The limit applies only to what is left of earlier reads, because a lot of application
+    /// data may follow the last handshake message.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), TlsError> {
         if self.incoming.len() > HANDSHAKE_BYTES_MAX {
             return Err(too_long().error);
@@ -96,7 +97,7 @@ impl TlcpHandshake {
         Ok(())
     }
 
-    /// Goes on as far as the bytes lead; past public-key operations only if `may_work`.
+    /// Processes buffered records. Performs public-key operations only if `may_work`.
     pub(super) fn advance(
         &mut self,
         may_work: bool,
@@ -104,11 +105,11 @@ impl TlcpHandshake {
         wire: &mut Vec<u8>,
     ) -> Result<Step, TlsError> {
         // The server changes its cipher only when nothing can fail, so alerts are unencrypted.
-        self.run(may_work, environment, wire).map_err(|refusal| {
-            if let Some(description) = refusal.alert {
+        self.run(may_work, environment, wire).map_err(|fatal| {
+            if let Some(description) = fatal.alert {
                 alert(TLCP_RECORD_VERSION, description, wire);
             }
-            refusal.error
+            fatal.error
         })
     }
 
@@ -117,7 +118,7 @@ impl TlcpHandshake {
         may_work: bool,
         environment: Environment<'_>,
         wire: &mut Vec<u8>,
-    ) -> Result<Step, Refusal> {
+    ) -> Result<Step, FatalError> {
         loop {
             let Some(size) = self.whole_message()? else {
                 if self.read_record()? {
@@ -135,7 +136,7 @@ impl TlcpHandshake {
                 continue;
             };
             let Some(receive) = self.receive.take() else {
-                negotiation.take(&self.server, &message, environment)?;
+                negotiation.handle_message(&self.server, &message, environment)?;
                 continue;
             };
             if !self.messages.is_empty() {
@@ -151,7 +152,7 @@ impl TlcpHandshake {
     }
 
     /// The size of the first message, if it is whole.
-    fn whole_message(&self) -> Result<Option<usize>, Refusal> {
+    fn whole_message(&self) -> Result<Option<usize>, FatalError> {
         let mut reader = Reader(self.messages.get(1..).unwrap_or_default());
         match reader.length::<3>() {
             Some(length) if length > HANDSHAKE_BYTES_MAX => Err(too_long()),
@@ -161,18 +162,18 @@ impl TlcpHandshake {
     }
 
     /// Reads the next record; `false` if it is not whole.
-    fn read_record(&mut self) -> Result<bool, Refusal> {
+    fn read_record(&mut self) -> Result<bool, FatalError> {
         let [content, major, minor, high, low, ..] = self.incoming[..] else {
             return Ok(false);
         };
         if [major, minor] != TLCP_RECORD_VERSION {
             let reason = "a record does not have version 1.1";
-            return Err(refuse(AlertDescription::ProtocolVersion, reason));
+            return Err(protocol_error(AlertDescription::ProtocolVersion, reason));
         }
         let length = usize::from(u16::from_be_bytes([high, low]));
         if length > RECORD_PLAIN_MAX {
             let reason = "a record is too long";
-            return Err(refuse(AlertDescription::RecordOverflow, reason));
+            return Err(protocol_error(AlertDescription::RecordOverflow, reason));
         }
         let size = HEADER_BYTES + length;
         if self.incoming.len() < size {
@@ -200,7 +201,7 @@ impl TlcpHandshake {
             }
             (ALERT, [_, description], _) => {
                 let description = AlertDescription::from(*description);
-                return Err(Refusal {
+                return Err(FatalError {
                     alert: None,
                     error: TlsError::PeerAlert(format!("{description:?}")),
                 });
@@ -211,6 +212,6 @@ impl TlcpHandshake {
     }
 }
 
-fn too_long() -> Refusal {
-    refuse(AlertDescription::DecodeError, "the handshake is too long")
+fn too_long() -> FatalError {
+    protocol_error(AlertDescription::DecodeError, "the handshake is too long")
 }

@@ -1,4 +1,4 @@
-//! An authority of a test's own, and the files it signs.
+//! A certificate authority for tests.
 
 use std::cell::Cell;
 use std::fs;
@@ -12,7 +12,7 @@ use rcgen::{
 use shard_tls::{CertificateFiles, ClientAuthorities, Staple};
 use tempfile::TempDir;
 
-/// Signs certificates into a folder that goes with it.
+/// Issues certificates into a temporary folder.
 pub(crate) struct Authority {
     pub(crate) folder: TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -20,7 +20,7 @@ pub(crate) struct Authority {
     serial: Cell<u64>,
 }
 
-/// A certificate with its key, as files and as text.
+/// The files and serial number of an issued certificate.
 pub(crate) struct Identity {
     pub(crate) files: CertificateFiles,
     pub(crate) serial: u64,
@@ -29,8 +29,8 @@ pub(crate) struct Identity {
 impl Authority {
     pub(crate) fn new() -> Self {
         let folder = TempDir::new().unwrap();
-        let key = draw_key();
-        // No two authorities have the same name.
+        let key = generate_key();
+        // The folder makes the CA's name unique.
         let params = authority_params(folder.path().to_str().unwrap());
         let certificate = params.self_signed(&key).unwrap().pem();
         Self {
@@ -41,9 +41,9 @@ impl Authority {
         }
     }
 
-    /// An authority under this one, whose certificates come with its own.
+    /// Creates an intermediate CA, whose certificate is included in the chains that it issues.
     pub(crate) fn intermediate(&self) -> Self {
-        let key = draw_key();
+        let key = generate_key();
         let mut params = authority_params("intermediate");
         params.serial_number = Some(SerialNumber::from(self.next_serial()));
         let certificate = params.signed_by(&key, &self.issuer).unwrap().pem();
@@ -65,7 +65,7 @@ impl Authority {
         self.write("authority.pem", &self.certificate)
     }
 
-    /// Trust in this authority alone, with chains as short as can be.
+    /// Settings that trust only this CA and allow no intermediates.
     pub(crate) fn trust(&self) -> ClientAuthorities {
         ClientAuthorities {
             roots: vec![self.file()],
@@ -93,7 +93,7 @@ impl Authority {
         names: &[&str],
         change: impl FnOnce(&mut CertificateParams),
     ) -> Identity {
-        self.sign_key(&draw_key(), names, change)
+        self.sign_key(&generate_key(), names, change)
     }
 
     /// As [`sign`](Self::sign), for a key that exists.
@@ -163,8 +163,8 @@ impl Authority {
     }
 }
 
-/// A key as most devices and servers have it.
-pub(crate) fn draw_key() -> KeyPair {
+/// Generates a P-256 key, the most widely used kind.
+pub(crate) fn generate_key() -> KeyPair {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap()
 }
 

@@ -1,4 +1,4 @@
-//! A client of rustls in memory, and the way between it and a server.
+//! A rustls client connected to a server in memory.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -13,21 +13,21 @@ use shard_tls::{Progress, TlsAcceptor, TlsConnection, TlsError, TlsSettings};
 
 use crate::authority::{Authority, Identity};
 
-pub(crate) const BOTH: [&SupportedProtocolVersion; 2] =
+pub(crate) const VERSIONS: [&SupportedProtocolVersion; 2] =
     [&rustls::version::TLS12, &rustls::version::TLS13];
 
 pub(crate) fn acceptor(settings: &TlsSettings) -> TlsAcceptor {
     TlsAcceptor::new(settings, SystemTime::now()).unwrap()
 }
 
-/// What a client brings, beside trust in `authority`.
+/// A client configuration that trusts `authority`.
 pub(crate) fn config(
     authority: &Authority,
     versions: &[&'static SupportedProtocolVersion],
     identity: Option<&Identity>,
 ) -> ClientConfig {
     let mut provider = rustls::crypto::ring::default_provider();
-    // As most clients guess. This library guesses P-384 first, which costs a second hello.
+    // Most clients send an X25519 key share. rustls would send P-384, which costs a second hello.
     provider.kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
     config_with(provider, authority, versions, identity)
 }
@@ -64,9 +64,9 @@ pub(crate) struct Pair {
     pub(crate) server: TlsConnection,
     pub(crate) plain: Vec<u8>,
     pub(crate) progress: Progress,
-    /// How many bytes at once reach the server.
-    pub(crate) cut: usize,
-    /// How many hellos the server announced.
+    /// Maximum number of bytes passed to the server per call.
+    pub(crate) chunk_bytes: usize,
+    /// How often the server returned `HelloWaiting`.
     pub(crate) hellos: usize,
 }
 
@@ -80,7 +80,7 @@ impl Pair {
             server: acceptor.accept(),
             plain: Vec::new(),
             progress: Progress::Handshaking,
-            cut: usize::MAX,
+            chunk_bytes: usize::MAX,
             hellos: 0,
         }
     }
@@ -94,8 +94,7 @@ impl Pair {
         pair
     }
 
-    /// Carries bytes both ways until both sides are silent. What the client thinks of them it tells
-    /// the server.
+    /// Transfers bytes in both directions, including the client's alerts, until neither side has output.
     pub(crate) fn exchange(&mut self) -> Result<(), TlsError> {
         loop {
             let mut sent = Vec::new();
@@ -106,15 +105,15 @@ impl Pair {
                 return Ok(());
             }
             let mut wire = Vec::new();
-            let taken = self.take(&sent, &mut wire);
-            self.give(&wire);
-            taken?;
+            let result = self.feed_server(&sent, &mut wire);
+            self.feed_client(&wire);
+            result?;
         }
     }
 
     /// Gives `bytes` to the server, and answers a hello at once.
-    pub(crate) fn take(&mut self, bytes: &[u8], wire: &mut Vec<u8>) -> Result<(), TlsError> {
-        for piece in bytes.chunks(self.cut) {
+    pub(crate) fn feed_server(&mut self, bytes: &[u8], wire: &mut Vec<u8>) -> Result<(), TlsError> {
+        for piece in bytes.chunks(self.chunk_bytes) {
             self.progress = self.server.receive(piece, &mut self.plain, wire)?;
             if self.progress == Progress::HelloWaiting {
                 self.hellos += 1;
@@ -125,14 +124,14 @@ impl Pair {
     }
 
     /// Gives `wire` to the client.
-    pub(crate) fn give(&mut self, mut wire: &[u8]) {
+    pub(crate) fn feed_client(&mut self, mut wire: &[u8]) {
         while !wire.is_empty() && self.client.read_tls(&mut wire).unwrap() > 0 {
-            // A refusal leaves an alert to be sent, which is what tests look at.
+            // An error queues an alert, which the tests observe at the server.
             let _ = self.client.process_new_packets();
         }
     }
 
-    /// What the client sends for `text`.
+    /// Encrypts `text` at the client.
     pub(crate) fn seal(&mut self, text: &[u8]) -> Vec<u8> {
         self.client.writer().write_all(text).unwrap();
         let mut wire = Vec::new();
@@ -156,7 +155,7 @@ impl Pair {
         self.read(&wire)
     }
 
-    /// What the client reads in `wire`.
+    /// Decrypts `wire` at the client.
     pub(crate) fn read(&mut self, mut wire: &[u8]) -> Vec<u8> {
         let mut read = Vec::new();
         while !wire.is_empty() {

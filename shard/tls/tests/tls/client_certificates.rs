@@ -1,4 +1,4 @@
-//! Which clients come in, and what is known of them.
+//! Verification and parsing of client certificates.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, SanType, date_ti
 use shard_tls::{ClientAuthorities, ClientCertificates, TlsError, TlsSettings};
 
 use crate::authority::{Authority, Identity};
-use crate::client::{BOTH, Pair, acceptor, config};
+use crate::client::{Pair, VERSIONS, acceptor, config};
 
-/// Whether `identity` comes in where `clients` says who may.
-fn enter(
+/// Connects with `identity` under the policy `clients`, in both TLS versions.
+fn connect(
     authority: &Authority,
     clients: &ClientCertificates,
     identity: Option<&Identity>,
@@ -18,7 +18,7 @@ fn enter(
     settings.client_certificates = clients.clone();
     settings.outdated_allowed = true;
     let acceptor = acceptor(&settings);
-    let mut outcomes = BOTH.into_iter().map(|version| {
+    let mut outcomes = VERSIONS.into_iter().map(|version| {
         let config = Arc::new(config(authority, &[version], identity));
         let mut pair = Pair::new(&acceptor, &config, "localhost");
         pair.exchange().map(|()| pair)
@@ -28,12 +28,12 @@ fn enter(
     new
 }
 
-/// Why `identity` does not come in.
+/// The reason why `identity` is refused.
 fn refusal(authority: &Authority, trust: ClientAuthorities, identity: Option<&Identity>) -> String {
-    match enter(authority, &ClientCertificates::Required(trust), identity) {
+    match connect(authority, &ClientCertificates::Required(trust), identity) {
         Err(TlsError::ClientCertificate(reason)) => reason,
         Err(error) => panic!("refused for another reason: {error}"),
-        Ok(_) => panic!("came in"),
+        Ok(_) => panic!("the client was accepted"),
     }
 }
 
@@ -43,34 +43,34 @@ fn certificates_are_required_optional_or_not_asked_for() {
     let device = authority.client("device");
     let required = ClientCertificates::Required(authority.trust());
     let optional = ClientCertificates::Optional(authority.trust());
-    let shown = |clients: &ClientCertificates, identity| {
-        let pair = enter(&authority, clients, identity).unwrap();
+    let presented = |clients: &ClientCertificates, identity| {
+        let pair = connect(&authority, clients, identity).unwrap();
         pair.server.peer().unwrap().certificate.is_some()
     };
-    assert!(shown(&required, Some(&device)));
-    assert!(shown(&optional, Some(&device)));
-    assert!(!shown(&optional, None));
-    assert!(!shown(&ClientCertificates::Off, Some(&device)));
+    assert!(presented(&required, Some(&device)));
+    assert!(presented(&optional, Some(&device)));
+    assert!(!presented(&optional, None));
+    assert!(!presented(&ClientCertificates::Off, Some(&device)));
     assert_eq!(
         refusal(&authority, authority.trust(), None),
         "there is none"
     );
-    // Optional does not mean that a bad one is good.
+    // An optional certificate must still be valid.
     let other = Authority::new();
-    let stranger = other.client("stranger");
-    assert!(enter(&authority, &optional, Some(&stranger)).is_err());
+    let untrusted = other.client("stranger");
+    assert!(connect(&authority, &optional, Some(&untrusted)).is_err());
 }
 
 #[test]
-fn strangers_and_certificates_out_of_date_or_purpose_are_refused() {
+fn untrusted_expired_and_wrong_purpose_certificates_are_refused() {
     let authority = Authority::new();
     let refusal = |identity: &Identity| refusal(&authority, authority.trust(), Some(identity));
     let sign = |change: fn(&mut CertificateParams)| authority.sign(&["x"], change);
     let other = Authority::new();
-    let stranger = refusal(&other.client("stranger"));
+    let untrusted = refusal(&other.client("stranger"));
     assert!(
-        stranger.contains("not signed by a trusted CA"),
-        "{stranger}"
+        untrusted.contains("not signed by a trusted CA"),
+        "{untrusted}"
     );
     let old = refusal(&sign(|params| params.not_after = date_time_ymd(2020, 1, 1)));
     assert!(old.contains("expired"), "{old}");
@@ -84,14 +84,14 @@ fn strangers_and_certificates_out_of_date_or_purpose_are_refused() {
 }
 
 #[test]
-fn chains_are_as_long_as_they_may_be() {
+fn the_chain_depth_is_limited() {
     let authority = Authority::new();
     let intermediate = authority.intermediate();
     let device = intermediate.client("device");
     let mut trust = authority.trust();
     refusal(&authority, trust.clone(), Some(&device));
     trust.chain_depth_max = 1;
-    enter(
+    connect(
         &authority,
         &ClientCertificates::Required(trust),
         Some(&device),
@@ -100,26 +100,26 @@ fn chains_are_as_long_as_they_may_be() {
 }
 
 #[test]
-fn revoked_certificates_are_refused_and_so_are_those_nobody_answers_for() {
+fn revoked_certificates_and_those_without_a_crl_are_refused() {
     let authority = Authority::new();
     let (good, bad) = (authority.client("good"), authority.client("bad"));
     let mut trust = authority.trust();
     trust.revocation_lists = vec![authority.revoke(&[bad.serial], 2100)];
     let clients = ClientCertificates::Required(trust.clone());
-    enter(&authority, &clients, Some(&good)).unwrap();
+    connect(&authority, &clients, Some(&good)).unwrap();
     let reason = refusal(&authority, trust.clone(), Some(&bad));
     assert!(reason.contains("revoked"), "{reason}");
     let other = Authority::new();
     trust.revocation_lists = vec![other.revoke(&[], 2100)];
     refusal(&authority, trust.clone(), Some(&good));
-    // Who has been revoked since then is not known.
+    // An expired CRL may lack later revocations.
     trust.revocation_lists = vec![authority.revoke(&[], 2025)];
     let reason = refusal(&authority, trust, Some(&good));
     assert!(reason.contains("revocation list expired"), "{reason}");
 }
 
 #[test]
-fn fields_of_a_certificate_can_be_had() {
+fn certificate_fields_are_parsed() {
     let authority = Authority::new();
     let device = authority.sign(&["device.example", "10.0.0.7"], |params| {
         params
@@ -134,7 +134,7 @@ fn fields_of_a_certificate_can_be_had() {
         ]);
     });
     let clients = ClientCertificates::Required(authority.trust());
-    let mut pair = enter(&authority, &clients, Some(&device)).unwrap();
+    let mut pair = connect(&authority, &clients, Some(&device)).unwrap();
     let peer = pair.server.take_peer().unwrap();
     assert!(pair.server.peer().is_none());
     let certificate = peer.certificate.unwrap();

@@ -1,11 +1,11 @@
-//! A server on plain sockets: it sends back what it reads.
+//! A TLS echo server on blocking sockets.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use shard_tls::{Peer, Progress, TlsAcceptor, TlsError};
 
-/// Serves one client until it goes; says who it was, or why its handshake failed.
+/// Serves one client until it disconnects. Returns its identity or the TLS error.
 pub(crate) fn serve(
     acceptor: &TlsAcceptor,
     stream: &mut TcpStream,

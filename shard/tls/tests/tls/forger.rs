@@ -1,4 +1,4 @@
-//! A client that makes its records by hand, from the standards and not from this crate: strange ones too.
+//! A client with an independent record layer, written from the RFCs, that can also build invalid records.
 
 use ring::aead::{self, Aad, LessSafeKey, Nonce, UnboundKey};
 use rustls::ConnectionTrafficSecrets;
@@ -8,13 +8,13 @@ use crate::client::Pair;
 
 pub(crate) const ALERT: u8 = 21;
 pub(crate) const HANDSHAKE: u8 = 22;
-pub(crate) const TEXT: u8 = 23;
+pub(crate) const APPLICATION_DATA: u8 = 23;
 
-/// A server and the keys that its client agreed on with it.
+/// A server connection and its client's traffic keys.
 pub(crate) struct Forger {
     pub(crate) server: TlsConnection,
     tls13: bool,
-    /// How the client seals, and how it opens what the server sealed.
+    /// The client's send keys; `open` has its receive keys.
     seal: Keys,
     open: Keys,
 }
@@ -26,7 +26,7 @@ struct Keys {
     is_gcm: bool,
 }
 
-/// What the server did with some bytes: where it stands, what it read, and its answers, each with its type.
+/// The server's result, the plaintext that it read, and the records that it sent with their content types.
 pub(crate) type Outcome = (Result<Progress, TlsError>, Vec<u8>, Vec<(u8, Vec<u8>)>);
 
 impl Forger {
@@ -42,20 +42,23 @@ impl Forger {
         }
     }
 
-    /// A record as it should be.
+    /// Builds a well-formed record.
     pub(crate) fn record(&mut self, content: u8, text: &[u8]) -> Vec<u8> {
         self.padded(content, text, 0)
     }
 
-    /// A record of TLS 1.3 with so many zeros behind its text.
+    /// Builds a record with `zeros` bytes of padding in TLS 1.3, and none in TLS 1.2.
     pub(crate) fn padded(&mut self, content: u8, text: &[u8], zeros: usize) -> Vec<u8> {
         if !self.tls13 {
             return self.seal(content, text);
         }
-        self.seal(TEXT, &[text, &[content], &vec![0; zeros]].concat())
+        self.seal(
+            APPLICATION_DATA,
+            &[text, &[content], &vec![0; zeros]].concat(),
+        )
     }
 
-    /// A record that calls itself `outer` and holds nothing but `inner`.
+    /// Encrypts exactly `inner` under the outer content type `outer`.
     pub(crate) fn seal(&mut self, outer: u8, inner: &[u8]) -> Vec<u8> {
         let nonce = self.seal.next_nonce();
         let explicit = self.explicit(&self.seal);
@@ -83,13 +86,13 @@ impl Forger {
     }
 
     /// Gives `bytes` to the server.
-    pub(crate) fn give(&mut self, bytes: &[u8]) -> Outcome {
+    pub(crate) fn feed_server(&mut self, bytes: &[u8]) -> Outcome {
         let (mut plain, mut wire) = (Vec::new(), Vec::new());
         let progress = self.server.receive(bytes, &mut plain, &mut wire);
         (progress, plain, self.read(&wire))
     }
 
-    /// What the server says in `wire`, under the keys that it began with.
+    /// Decrypts the server's records with the initial traffic keys.
     pub(crate) fn read(&mut self, mut wire: &[u8]) -> Vec<(u8, Vec<u8>)> {
         let mut read = Vec::new();
         while let [outer, 3, 3, high, low, rest @ ..] = wire {
@@ -126,7 +129,7 @@ impl Forger {
         read
     }
 
-    /// Bytes of the nonce that travel with a record: those of RFC 5288.
+    /// Size of the explicit nonce (RFC 5288).
     fn explicit(&self, keys: &Keys) -> usize {
         if keys.is_gcm && !self.tls13 { 8 } else { 0 }
     }
@@ -140,7 +143,7 @@ impl Keys {
             ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => {
                 (&aead::CHACHA20_POLY1305, key, iv)
             }
-            _ => panic!("a suite that nobody offers"),
+            _ => panic!("unsupported cipher suite"),
         };
         Self {
             key: LessSafeKey::new(UnboundKey::new(algorithm, key.as_ref()).unwrap()),
@@ -152,8 +155,8 @@ impl Keys {
 
     fn next_nonce(&self) -> [u8; 12] {
         let mut nonce = self.iv;
-        for (byte, counted) in nonce[4..].iter_mut().zip(self.sequence.to_be_bytes()) {
-            *byte ^= counted;
+        for (byte, sequence_byte) in nonce[4..].iter_mut().zip(self.sequence.to_be_bytes()) {
+            *byte ^= sequence_byte;
         }
         nonce
     }

@@ -1,4 +1,4 @@
-//! What client and server agree on, and what happens when they do not.
+//! Negotiation, handshake failures and deferred handshake steps.
 
 use std::sync::Arc;
 
@@ -8,13 +8,16 @@ use rustls::{ClientConfig, NamedGroup};
 use shard_tls::{ClientCertificates, Progress, TlsError, TlsSettings, TlsVersion};
 
 use crate::authority::Authority;
-use crate::client::{BOTH, Pair, acceptor, config, config_with};
+use crate::client::{Pair, VERSIONS, acceptor, config, config_with};
 
 #[test]
-fn text_flows_both_ways_in_both_versions() {
+fn data_flows_both_ways_in_both_versions() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    for (version, expected) in BOTH.into_iter().zip([TlsVersion::Tls12, TlsVersion::Tls13]) {
+    for (version, expected) in VERSIONS
+        .into_iter()
+        .zip([TlsVersion::Tls12, TlsVersion::Tls13])
+    {
         let mut pair = Pair::open(&acceptor, &Arc::new(config(&authority, &[version], None)));
         let peer = pair.server.peer().unwrap();
         assert_eq!(peer.version, expected);
@@ -52,7 +55,7 @@ fn every_suite_works_and_the_listener_can_insist_on_one() {
     ] {
         settings.suites = vec![suite.to_owned()];
         settings.versions = vec![version];
-        let config = Arc::new(config(&authority, &BOTH, None));
+        let config = Arc::new(config(&authority, &VERSIONS, None));
         let mut pair = Pair::open(&acceptor(&settings), &config);
         assert_eq!(pair.server.peer().unwrap().suite, name.unwrap_or(suite));
         assert_eq!(pair.upload(b"up"), b"up");
@@ -61,14 +64,14 @@ fn every_suite_works_and_the_listener_can_insist_on_one() {
 }
 
 #[test]
-fn short_keys_are_chosen_unless_the_client_has_no_hardware_or_the_listener_an_order() {
+fn aes_128_is_preferred_unless_the_client_or_the_listener_overrides_it() {
     let authority = Authority::new();
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
-    let usual = config(&authority, &BOTH, None);
+    let usual = config(&authority, &VERSIONS, None);
     let mut provider = CryptoProvider::clone(usual.crypto_provider());
-    // As clients do for which AES is slow.
+    // The order of a client without AES hardware.
     provider.cipher_suites.reverse();
-    let slow = config_with(provider, &authority, &BOTH, None);
+    let slow = config_with(provider, &authority, &VERSIONS, None);
     let chosen = |settings: &TlsSettings, config: &ClientConfig| {
         let pair = Pair::open(&acceptor(settings), &Arc::new(config.clone()));
         pair.server.peer().unwrap().suite
@@ -90,7 +93,7 @@ fn a_client_gets_the_certificate_for_the_name_it_asks_for() {
         settings.certificates.push(authority.server(names));
     }
     let acceptor = acceptor(&settings);
-    let config = Arc::new(config(&authority, &BOTH, None));
+    let config = Arc::new(config(&authority, &VERSIONS, None));
     // The client itself checks that the certificate has the name.
     for (name, good) in [
         ("first.example", true),
@@ -105,28 +108,28 @@ fn a_client_gets_the_certificate_for_the_name_it_asks_for() {
         let mut pair = Pair::new(&acceptor, &config, name);
         assert_eq!(pair.exchange().is_ok(), good, "{name}");
     }
-    // An exact name goes before a wildcard, in whatever order they were given.
-    let shown = |name: &str| {
+    // An exact name takes precedence over a wildcard, whatever the configured order.
+    let presented = |name: &str| {
         let mut pair = Pair::new(&acceptor, &config, name);
         pair.exchange().unwrap();
         pair.client.peer_certificates().unwrap()[0].to_vec()
     };
-    assert_eq!(shown("a.fleet.example"), shown("b.example"));
-    assert_ne!(shown("a.fleet.example"), shown("z.fleet.example"));
+    assert_eq!(presented("a.fleet.example"), presented("b.example"));
+    assert_ne!(presented("a.fleet.example"), presented("z.fleet.example"));
 }
 
 #[test]
-fn a_client_without_protocols_is_welcome_and_one_with_others_is_not() {
+fn alpn_is_optional_but_must_match() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    let mut config = config(&authority, &BOTH, None);
+    let mut config = config(&authority, &VERSIONS, None);
     config.alpn_protocols = Vec::new();
     let pair = Pair::open(&acceptor, &Arc::new(config.clone()));
     assert_eq!(pair.server.peer().unwrap().protocol, None);
     config.alpn_protocols = vec![b"h2".to_vec()];
     let mut pair = Pair::new(&acceptor, &Arc::new(config), "localhost");
     let error = pair.exchange().unwrap_err();
-    assert!(matches!(error, TlsError::NothingInCommon(_)), "{error}");
+    assert!(matches!(error, TlsError::Incompatible(_)), "{error}");
 }
 
 #[test]
@@ -134,24 +137,24 @@ fn a_version_that_is_switched_off_is_refused_with_an_alert() {
     let authority = Authority::new();
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
     settings.versions = vec![TlsVersion::Tls13];
-    let config = Arc::new(config(&authority, &BOTH[..1], None));
+    let config = Arc::new(config(&authority, &VERSIONS[..1], None));
     let mut pair = Pair::new(&acceptor(&settings), &config, "localhost");
     let mut hello = Vec::new();
     pair.client.write_tls(&mut hello).unwrap();
     let mut wire = Vec::new();
-    let error = pair.take(&hello, &mut wire).unwrap_err();
-    assert!(matches!(error, TlsError::NothingInCommon(_)), "{error}");
+    let error = pair.feed_server(&hello, &mut wire).unwrap_err();
+    assert!(matches!(error, TlsError::Incompatible(_)), "{error}");
     // A fatal alert, protocol_version.
     assert_eq!(wire, [21, 3, 3, 0, 2, 2, 70]);
-    let again = pair.take(b"more", &mut wire);
+    let again = pair.feed_server(b"more", &mut wire);
     assert_eq!(again, Err(TlsError::NotOpen));
 }
 
 #[test]
-fn a_client_that_does_not_trust_the_server_says_so() {
+fn a_client_that_distrusts_the_server_sends_an_alert() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    let config = Arc::new(config(&Authority::new(), &BOTH, None));
+    let config = Arc::new(config(&Authority::new(), &VERSIONS, None));
     let error = Pair::new(&acceptor, &config, "localhost")
         .exchange()
         .unwrap_err();
@@ -159,10 +162,10 @@ fn a_client_that_does_not_trust_the_server_says_so() {
 }
 
 #[test]
-fn what_is_not_tls_is_refused_at_once() {
+fn non_tls_input_is_refused_at_once() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    for stranger in [
+    for input in [
         b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".as_slice(),
         b"\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00",
         &[22, 3, 1, 0, 5, 2, 0, 0, 1, 0],
@@ -171,7 +174,7 @@ fn what_is_not_tls_is_refused_at_once() {
         let mut connection = acceptor.accept();
         let (mut plain, mut wire) = (Vec::new(), Vec::new());
         let mut outcome = Ok(Progress::Handshaking);
-        for byte in stranger.chunks(1) {
+        for byte in input.chunks(1) {
             outcome = connection.receive(byte, &mut plain, &mut wire);
             if outcome.is_err() {
                 break;
@@ -183,7 +186,7 @@ fn what_is_not_tls_is_refused_at_once() {
 }
 
 #[test]
-fn an_endless_handshake_ends() {
+fn an_oversized_handshake_is_refused() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
     let mut connection = acceptor.accept();
@@ -199,7 +202,7 @@ fn an_endless_handshake_ends() {
 }
 
 #[test]
-fn a_record_of_a_handshake_that_cannot_be_is_refused_by_its_header() {
+fn an_oversized_handshake_record_is_refused_by_its_header() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
     for length in [[0xff, 0xff], [0x40, 1]] {
@@ -214,27 +217,27 @@ fn a_record_of_a_handshake_that_cannot_be_is_refused_by_its_header() {
 }
 
 #[test]
-fn much_text_may_come_with_the_end_of_the_handshake() {
+fn data_after_the_handshake_is_exempt_from_its_size_limit() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
     let text = vec![7; 200_000];
-    for version in BOTH {
-        for cut in [usize::MAX, 65_536, 65_000] {
+    for version in VERSIONS {
+        for chunk_bytes in [usize::MAX, 65_536, 65_000] {
             let config = Arc::new(config(&authority, &[version], None));
             let mut pair = Pair::new(&acceptor, &config, "localhost");
-            pair.cut = cut;
+            pair.chunk_bytes = chunk_bytes;
             std::io::Write::write_all(&mut pair.client.writer(), &text).unwrap();
             pair.exchange().unwrap();
-            assert!(pair.plain == text, "{version:?}, {cut}");
+            assert!(pair.plain == text, "{version:?}, {chunk_bytes}");
         }
     }
 }
 
 #[test]
-fn a_hello_is_announced_and_waits() {
+fn a_hello_is_deferred_until_the_caller_answers_it() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    let config = Arc::new(config(&authority, &BOTH, None));
+    let config = Arc::new(config(&authority, &VERSIONS, None));
     let mut pair = Pair::new(&acceptor, &config, "localhost");
     let mut hello = Vec::new();
     pair.client.write_tls(&mut hello).unwrap();
@@ -243,7 +246,7 @@ fn a_hello_is_announced_and_waits() {
     let mut receive = |bytes: &[u8]| pair.server.receive(bytes, &mut plain, &mut wire);
     assert_eq!(receive(first), Ok(Progress::Handshaking));
     assert_eq!(receive(&[*last]), Ok(Progress::HelloWaiting));
-    // However often it is asked, nothing is signed before the caller says so.
+    // Nothing is signed until `answer_hello` is called.
     assert_eq!(receive(&[]), Ok(Progress::HelloWaiting));
     assert!(wire.is_empty());
     let answered = pair.server.answer_hello(&mut plain, &mut wire);
@@ -252,7 +255,7 @@ fn a_hello_is_announced_and_waits() {
 }
 
 #[test]
-fn what_costs_behind_the_hello_waits_too() {
+fn expensive_steps_after_the_hello_are_deferred() {
     let authority = Authority::new();
     let device = authority.client("device");
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
@@ -263,11 +266,11 @@ fn what_costs_behind_the_hello_waits_too() {
     ] {
         settings.client_certificates = clients;
         let acceptor = acceptor(&settings);
-        for (version, expected) in BOTH.into_iter().zip(expected) {
+        for (version, expected) in VERSIONS.into_iter().zip(expected) {
             let config = Arc::new(config(&authority, &[version], Some(&device)));
             let first = Pair::open(&acceptor, &config);
             assert_eq!(first.hellos, expected, "{version:?}");
-            // With a ticket there is neither.
+            // Resumption needs neither.
             let back = Pair::open(&acceptor, &config);
             assert!(back.server.peer().unwrap().resumed, "{version:?}");
             assert_eq!(back.hellos, 1, "{version:?}");
@@ -276,19 +279,19 @@ fn what_costs_behind_the_hello_waits_too() {
 }
 
 #[test]
-fn a_hello_that_was_asked_for_again_is_announced_too() {
+fn the_hello_after_a_retry_request_is_deferred() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
     let mut provider = rustls::crypto::ring::default_provider();
     provider.kx_groups.insert(0, &UnknownGroup);
-    let config = config_with(provider, &authority, &BOTH[1..], None);
+    let config = config_with(provider, &authority, &VERSIONS[1..], None);
     let mut pair = Pair::new(&acceptor, &Arc::new(config), "localhost");
     pair.exchange().unwrap();
     assert_eq!(pair.hellos, 2);
     assert_eq!(pair.upload(b"up"), b"up");
 }
 
-/// A group that the server does not have, which the client guesses that it has.
+/// A group that the server does not support, to provoke a `HelloRetryRequest`.
 #[derive(Debug)]
 struct UnknownGroup;
 
@@ -322,16 +325,15 @@ impl ActiveKeyExchange for UnknownExchange {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// How the network cuts the stream changes nothing.
     #[test]
     fn outcomes_do_not_depend_on_how_bytes_arrive(
-        cut in 1..700_usize, tls12: bool, text in prop::collection::vec(any::<u8>(), 0..40_000),
+        chunk_bytes in 1..700_usize, tls12: bool, text in prop::collection::vec(any::<u8>(), 0..40_000),
     ) {
         let authority = Authority::new();
         let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-        let versions = if tls12 { &BOTH[..1] } else { &BOTH[1..] };
+        let versions = if tls12 { &VERSIONS[..1] } else { &VERSIONS[1..] };
         let mut pair = Pair::new(&acceptor, &Arc::new(config(&authority, versions, None)), "localhost");
-        pair.cut = cut;
+        pair.chunk_bytes = chunk_bytes;
         pair.exchange().unwrap();
         prop_assert_eq!(pair.progress, Progress::Established);
         prop_assert_eq!(pair.upload(&text), text.clone());

@@ -28,7 +28,7 @@ use crate::openssl::{is_installed, run};
 const P256: Nid = Nid::X9_62_PRIME256V1;
 const P521: Nid = Nid::SECP521R1;
 
-/// What a certificate is to be like.
+/// Parameters of a certificate to issue.
 #[derive(Clone, Copy)]
 struct Profile {
     version: i32,
@@ -49,7 +49,7 @@ const V3: Profile = Profile { version: 3, ..V1 };
 const CA: Profile = Profile { is_ca: true, ..V3 };
 
 /// A certificate and its key, also as files.
-struct Party {
+struct Issued {
     certificate: X509,
     key: PKey<Private>,
     files: CertificateFiles,
@@ -57,34 +57,37 @@ struct Party {
 }
 
 /// Self-signed without an `issuer`.
-fn issue(name: &str, profile: Profile, issuer: Option<&Party>) -> Party {
+fn issue(name: &str, profile: Profile, issuer: Option<&Issued>) -> Issued {
     let key = EcKey::generate(&EcGroup::from_curve_name(profile.curve).unwrap()).unwrap();
     let key = PKey::from_ec_key(key).unwrap();
     let mut subject = X509Name::builder().unwrap();
     subject.append_entry_by_text("CN", name).unwrap();
     let subject = subject.build();
-    let mut made = X509::builder().unwrap();
-    made.set_version(profile.version - 1).unwrap();
+    let mut draft = X509::builder().unwrap();
+    draft.set_version(profile.version - 1).unwrap();
     // The serial number is the name's bytes.
     let serial = BigNum::from_slice(name.as_bytes()).unwrap();
-    made.set_serial_number(&serial.to_asn1_integer().unwrap())
+    draft
+        .set_serial_number(&serial.to_asn1_integer().unwrap())
         .unwrap();
-    made.set_subject_name(&subject).unwrap();
-    made.set_issuer_name(issuer.map_or(&subject, |it| it.certificate.subject_name()))
+    draft.set_subject_name(&subject).unwrap();
+    draft
+        .set_issuer_name(issuer.map_or(&subject, |it| it.certificate.subject_name()))
         .unwrap();
     let [from, until] = profile
         .validity
         .map(|time| Asn1Time::from_str_x509(time).unwrap());
-    made.set_not_before(&from).unwrap();
-    made.set_not_after(&until).unwrap();
-    made.set_pubkey(&key).unwrap();
+    draft.set_not_before(&from).unwrap();
+    draft.set_not_after(&until).unwrap();
+    draft.set_pubkey(&key).unwrap();
     if profile.is_ca {
         let constraints = BasicConstraints::new().critical().ca().build().unwrap();
-        made.append_extension(constraints).unwrap();
+        draft.append_extension(constraints).unwrap();
     }
-    made.sign(issuer.map_or(&key, |it| &it.key), (profile.hash)())
+    draft
+        .sign(issuer.map_or(&key, |it| &it.key), (profile.hash)())
         .unwrap();
-    let (certificate, folder) = (made.build(), TempDir::new().unwrap());
+    let (certificate, folder) = (draft.build(), TempDir::new().unwrap());
     let files = CertificateFiles {
         chain: folder.path().join("cert.pem"),
         key: folder.path().join("key.pem"),
@@ -93,7 +96,7 @@ fn issue(name: &str, profile: Profile, issuer: Option<&Party>) -> Party {
     fs::write(&files.chain, certificate.to_pem().unwrap()).unwrap();
     let sec1 = key.ec_key().unwrap().private_key_to_pem().unwrap();
     fs::write(&files.key, sec1).unwrap();
-    Party {
+    Issued {
         certificate,
         key,
         files,
@@ -102,7 +105,7 @@ fn issue(name: &str, profile: Profile, issuer: Option<&Party>) -> Party {
 }
 
 /// A version 1 CRL: no version field, no extensions.
-fn crl(ca: &Party, revoked: &str) -> PathBuf {
+fn crl(ca: &Issued, revoked: &str) -> PathBuf {
     let value = |tag, bytes: &[u8]| AnyRef::new(tag, bytes).unwrap().to_der().unwrap();
     let sequence = |parts: &[&[u8]]| value(Tag::Sequence, &parts.concat());
     let algorithm = sequence(&[&ECDSA_SHA256]);
@@ -127,7 +130,7 @@ struct Listener {
 }
 
 impl Listener {
-    fn new(ca: &Party, profile: Profile, lists: &[&Path], depth: u8) -> Self {
+    fn new(ca: &Issued, profile: Profile, lists: &[&Path], depth: u8) -> Self {
         let server = issue("localhost", profile, Some(ca));
         let mut settings = TlsSettings::new(server.files);
         settings.client_certificates = ClientCertificates::Required(ClientAuthorities {
@@ -142,7 +145,7 @@ impl Listener {
     }
 
     /// The common name of the client, or why it is refused.
-    fn connect_with(&self, client: &Party, more: &[&str]) -> Result<String, String> {
+    fn connect_with(&self, client: &Issued, more: &[&str]) -> Result<String, String> {
         let files = [&client.files.chain, &client.files.key];
         let [chain, key] = files.map(|path| path.to_str().unwrap());
         let own = ["-cipher", "ALL:@SECLEVEL=0", "-cert", chain, "-key", key];
@@ -154,7 +157,7 @@ impl Listener {
     }
 
     /// The same in both versions of TLS; the client sends the certificate of its `issuer` too.
-    fn connect(&self, client: &Party, issuer: &Party) -> Result<String, String> {
+    fn connect(&self, client: &Issued, issuer: &Issued) -> Result<String, String> {
         let issuer = issuer.files.chain.to_str().unwrap();
         let [old, new] = ["-tls1_2", "-tls1_3"]
             .map(|version| self.connect_with(client, &[version, "-cert_chain", issuer]));
@@ -216,9 +219,9 @@ fn bad_version_1_certificates_are_refused_with_the_cause() {
         let client = issue("device", profile, Some(issuer));
         listener.connect(&client, issuer).unwrap_err()
     };
-    let (stranger, namesake) = (issue("other", CA, None), issue("ca", CA, None));
-    assert_eq!(refusal(V1, &stranger), "it is not signed by a trusted CA");
-    let forged = refusal(V1, &namesake);
+    let (untrusted, same_name) = (issue("other", CA, None), issue("ca", CA, None));
+    assert_eq!(refusal(V1, &untrusted), "it is not signed by a trusted CA");
+    let forged = refusal(V1, &same_name);
     assert_eq!(forged, "its signature does not match its issuer");
     let validity = ["20200101000000Z", "20210101000000Z"];
     assert_eq!(refusal(Profile { validity, ..V1 }, &ca), "it expired");
@@ -252,7 +255,7 @@ fn the_chain_of_a_version_1_certificate_is_checked_for_length_and_revocation() {
     assert_eq!(connect(&[&own, &crl(&ca, "other")], 1), "device");
     assert_eq!(connect(&[&own, &crl(&ca, "issuer")], 1), "it is revoked");
     assert_eq!(connect(&[&own], 1), "no revocation list covers it");
-    let namesake = issue("ca", CA, None);
-    let forged = connect(&[&own, &crl(&namesake, "other")], 1);
+    let same_name = issue("ca", CA, None);
+    let forged = connect(&[&own, &crl(&same_name, "other")], 1);
     assert!(forged.starts_with("the signature of its CRL"), "{forged}");
 }

@@ -1,4 +1,4 @@
-//! What a connection keeps while nothing happens, counted by the allocator.
+//! Heap usage of idle connections, measured by the allocator.
 
 use std::mem::{forget, size_of, take};
 use std::sync::Arc;
@@ -7,16 +7,16 @@ use allocation_counter::measure;
 use shard_tls::{ClientCertificates, TlsConnection, TlsSettings};
 
 use crate::authority::Authority;
-use crate::client::{BOTH, Pair, acceptor, config};
+use crate::client::{Pair, VERSIONS, acceptor, config};
 
 /// Bytes that an idle connection may keep.
 pub(crate) const IDLE_BYTES_MAX: u64 = 384;
 
-/// Bytes that a client may make us keep before it has sent a whole hello, beside what it sent.
+/// Maximum memory of a connection before its hello is complete, excluding buffered input.
 const SILENT_BYTES_MAX: u64 = 128;
 
-/// Heap bytes left behind by `act`, which must give away what it made.
-fn kept(act: impl FnOnce()) -> u64 {
+/// Heap bytes still allocated after `act`, which must leak the value to measure.
+fn retained_bytes(act: impl FnOnce()) -> u64 {
     u64::try_from(measure(act).bytes_current).unwrap()
 }
 
@@ -28,15 +28,15 @@ fn an_idle_connection_keeps_two_keys_and_little_else() {
     settings.client_certificates = ClientCertificates::Optional(authority.trust());
     let acceptor = acceptor(&settings);
     let inline = size_of::<TlsConnection>() as u64;
-    for version in BOTH {
+    for version in VERSIONS {
         for identity in [None, Some(&device)] {
             let mut config = config(&authority, &[version], identity);
             config.resumption = rustls::client::Resumption::disabled();
             let config = Arc::new(config);
-            // What is made once, by whoever comes first, is not the connection's.
+            // Warm up, to exclude one-time allocations.
             drop(Pair::open(&acceptor, &config));
             let bytes = inline
-                + kept(|| {
+                + retained_bytes(|| {
                     let mut pair = Pair::open(&acceptor, &config);
                     assert_eq!(pair.upload(b"CONNECT"), b"CONNECT");
                     assert_eq!(pair.download(b"CONNACK"), b"CONNACK");
@@ -56,7 +56,7 @@ fn an_idle_connection_keeps_two_keys_and_little_else() {
 fn a_partial_record_is_kept_only_until_it_is_whole() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    let mut pair = Pair::open(&acceptor, &Arc::new(config(&authority, &BOTH, None)));
+    let mut pair = Pair::open(&acceptor, &Arc::new(config(&authority, &VERSIONS, None)));
     let record = pair.seal(&[7; 5000]);
     let (first, last) = record.split_at(3000);
     let (mut plain, mut wire) = (Vec::with_capacity(8000), Vec::new());
@@ -76,7 +76,7 @@ fn a_partial_record_is_kept_only_until_it_is_whole() {
 fn a_silent_client_costs_nearly_nothing() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    let bytes = size_of::<TlsConnection>() as u64 + kept(|| forget(acceptor.accept()));
+    let bytes = size_of::<TlsConnection>() as u64 + retained_bytes(|| forget(acceptor.accept()));
     println!("silent: {bytes} bytes");
     assert!(bytes <= SILENT_BYTES_MAX, "{bytes} bytes");
 }
@@ -85,7 +85,7 @@ fn a_silent_client_costs_nearly_nothing() {
 fn records_are_made_without_allocations() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    for version in BOTH {
+    for version in VERSIONS {
         let mut pair = Pair::open(&acceptor, &Arc::new(config(&authority, &[version], None)));
         let record = pair.seal(&[7; 1000]);
         let (mut plain, mut wire) = (Vec::with_capacity(4096), Vec::with_capacity(4096));

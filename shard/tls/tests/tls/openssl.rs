@@ -14,7 +14,7 @@ use crate::client::acceptor;
 use crate::echo;
 
 /// How long the server waits for a client that is stuck.
-const PATIENCE: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) fn is_installed() -> bool {
     let found = Command::new("openssl").arg("version").output().is_ok();
@@ -37,7 +37,7 @@ pub(crate) fn run(
     std::thread::scope(|scope| {
         let server = scope.spawn(|| {
             let (mut stream, _) = listener.accept().unwrap();
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
             echo::serve(acceptor, &mut stream).unwrap()
         });
         let mut client = Command::new("openssl")
@@ -57,17 +57,17 @@ pub(crate) fn run(
             .unwrap();
         let mut input = client.stdin.take().unwrap();
         let mut output = BufReader::new(client.stdout.take().unwrap()).lines();
-        let mut notes = BufReader::new(client.stderr.take().unwrap()).lines();
+        let mut diagnostics = BufReader::new(client.stderr.take().unwrap()).lines();
         for line in lines {
-            // A client that was refused does not listen any more; the server says why.
+            // The write fails if the client was refused; the server returns the reason.
             let _ = input.write_all(format!("{line}\n").as_bytes());
-            // It prints what it reads into the midst of its own messages.
+            // `s_client` mixes received data with its own messages.
             let is = |expected: &str, read: &std::io::Result<String>| {
                 read.as_ref().is_ok_and(|read| read.ends_with(expected))
             };
-            // A line of one letter is a command, which swallows what is typed before it is done.
+            // A single letter is a command, and input is lost until it has finished.
             match line.len() {
-                1 => notes.find(|read| is("KEYUPDATE", read)),
+                1 => diagnostics.find(|read| is("KEYUPDATE", read)),
                 _ => output.find(|read| is(line, read)),
             };
         }
@@ -132,7 +132,7 @@ fn openssl_speaks_every_version_and_suite() {
 }
 
 #[test]
-fn openssl_comes_back_with_its_ticket_and_changes_keys() {
+fn openssl_resumes_and_updates_keys() {
     if !is_installed() {
         return;
     }
@@ -157,7 +157,7 @@ fn openssl_comes_back_with_its_ticket_and_changes_keys() {
 }
 
 #[test]
-fn openssl_shows_certificates_and_is_refused_with_a_strange_one() {
+fn openssl_needs_a_trusted_client_certificate() {
     if !is_installed() {
         return;
     }
@@ -166,9 +166,9 @@ fn openssl_shows_certificates_and_is_refused_with_a_strange_one() {
     settings.client_certificates = ClientCertificates::Required(authority.trust());
     let (acceptor, root) = (acceptor(&settings), authority.file());
     let (own, other) = (authority.client("device"), Authority::new());
-    let strange = other.client("device");
+    let untrusted = other.client("device");
     for version in ["-tls1_2", "-tls1_3"] {
-        let show = |files: &shard_tls::CertificateFiles| {
+        let connect = |files: &shard_tls::CertificateFiles| {
             let (chain, key) = (files.chain.to_str().unwrap(), files.key.to_str().unwrap());
             run(
                 &acceptor,
@@ -177,10 +177,10 @@ fn openssl_shows_certificates_and_is_refused_with_a_strange_one() {
                 &["a line"],
             )
         };
-        let peer = show(&own.files).unwrap().unwrap();
+        let peer = connect(&own.files).unwrap().unwrap();
         let certificate = peer.certificate.unwrap();
         assert_eq!(certificate.subject_name().as_deref(), Some("device"));
-        let refused = show(&strange.files);
+        let refused = connect(&untrusted.files);
         assert!(
             matches!(refused, Err(TlsError::ClientCertificate(_))),
             "{refused:?}"

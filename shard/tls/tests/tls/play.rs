@@ -9,8 +9,8 @@ use rustls::ClientConfig;
 use shard_tls::{Progress, TlsAcceptor, TlsError, TlsSettings, TlsVersion};
 
 use crate::authority::Authority;
-use crate::client::{BOTH, Pair, acceptor, config};
-use crate::forger::{Forger, TEXT};
+use crate::client::{Pair, VERSIONS, acceptor, config};
+use crate::forger::{APPLICATION_DATA, Forger};
 
 /// Steps that are played, which bounds the time of a run. More: ignored.
 const STEPS_MAX: usize = 48;
@@ -31,7 +31,7 @@ static SUITES: LazyLock<[(TlsAcceptor, Arc<ClientConfig>); 6]> = LazyLock::new(|
     .map(|(version, suite)| {
         settings.suites = vec![suite.to_owned()];
         settings.versions = vec![[TlsVersion::Tls12, TlsVersion::Tls13][version]];
-        let mut config = config(&authority, &BOTH[version..=version], None);
+        let mut config = config(&authority, &VERSIONS[version..=version], None);
         config.enable_secret_extraction = true;
         (acceptor(&settings), Arc::new(config))
     })
@@ -58,13 +58,13 @@ pub(crate) fn play(script: &[u8]) {
         let mut forger = Forger::new(Pair::open(acceptor, config));
         let mut sent = seal(&mut forger, steps);
         let (progress, plain, answers) = match piece {
-            None => forger.give(&sent.wire),
+            None => forger.feed_server(&sent.wire),
             Some(piece) => {
                 let (progress, plain, wire) = open(&mut forger, &mut sent.wire, piece);
                 (progress, plain, forger.read(&wire))
             }
         };
-        assert!(sent.text.starts_with(&plain), "data that nobody sealed");
+        assert!(sent.text.starts_with(&plain), "unauthenticated data");
         if !sent.is_irregular {
             assert!(progress == Ok(Progress::Established) && plain == sent.text);
             let mut wire = Vec::new();
@@ -87,23 +87,23 @@ fn seal(forger: &mut Forger, mut steps: &[u8]) -> Sent {
         (content, steps) = rest.split_at(rest.len().min(usize::from(*length)));
         let (mut text, number) = (content.to_vec(), usize::from(*argument));
         let record = match operation % 5 {
-            0 => forger.padded(TEXT, &text, number),
+            0 => forger.padded(APPLICATION_DATA, &text, number),
             // Around the size limit.
             1 => {
                 text.resize(RECORD_PLAIN_MAX - 128 + number, *length);
-                forger.record(TEXT, &text)
+                forger.record(APPLICATION_DATA, &text)
             }
             // Type 0 would be padding, which turns the content's last byte into the type.
             2 => forger.record((*argument).max(1), &text),
             3 => {
-                let mut record = forger.record(TEXT, &text);
+                let mut record = forger.record(APPLICATION_DATA, &text);
                 let at = 5 + number % (record.len() - 5);
                 record[at] ^= 1;
                 record
             }
             _ => text.clone(),
         };
-        let is_data = operation % 5 < 2 || (operation % 5 == 2 && *argument == TEXT);
+        let is_data = operation % 5 < 2 || (operation % 5 == 2 && *argument == APPLICATION_DATA);
         is_forged |= operation % 5 == 3 || (operation % 5 == 4 && !text.is_empty());
         sent.is_irregular |= !is_data || !(1..=RECORD_PLAIN_MAX).contains(&text.len());
         if is_data && !is_forged {

@@ -1,4 +1,4 @@
-//! Clients with a key in common with the server, made by OpenSSL in memory.
+//! Pre-shared keys, against an in-memory OpenSSL client.
 
 use std::io::{ErrorKind, Read, Write};
 use std::sync::Arc;
@@ -64,8 +64,8 @@ fn settings() -> (TempDir, TlsSettings) {
     let settings = TlsSettings {
         sm: None,
         key_passwords: None,
-        fetched_lists: None,
-        secrets_noted: false,
+        crl_cache: None,
+        key_log_enabled: false,
         certificates: Vec::new(),
         outdated_allowed: false,
         client_certificates: ClientCertificates::Off,
@@ -113,7 +113,7 @@ struct Pair {
     client: SslStream<Buffers>,
     server: TlsConnection,
     plain: Vec<u8>,
-    cut: usize,
+    chunk_bytes: usize,
 }
 
 impl Pair {
@@ -133,12 +133,12 @@ impl Pair {
             context.set_cipher_list(suite).unwrap();
         }
         context.set_alpn_protos(b"\x02h2\x04mqtt").unwrap();
-        context.set_psk_client_callback(move |_, _, name, place| {
+        context.set_psk_client_callback(move |_, _, name, slot| {
             name[..identity.len()].copy_from_slice(identity.as_bytes());
             name[identity.len()] = 0;
-            for (place, digits) in place.iter_mut().zip(key.as_bytes().chunks(2)) {
+            for (slot, digits) in slot.iter_mut().zip(key.as_bytes().chunks(2)) {
                 let digits = std::str::from_utf8(digits).unwrap();
-                *place = u8::from_str_radix(digits, 16).unwrap();
+                *slot = u8::from_str_radix(digits, 16).unwrap();
             }
             Ok(key.len() / 2)
         });
@@ -147,14 +147,14 @@ impl Pair {
             client: SslStream::new(ssl, Buffers::default()).unwrap(),
             server: acceptor.accept(),
             plain: Vec::new(),
-            cut: usize::MAX,
+            chunk_bytes: usize::MAX,
         }
     }
 
-    /// Carries what the client sent to the server, and its answer back; whether there was anything.
-    fn carry(&mut self) -> Result<bool, TlsError> {
+    /// Transfers the client's output to the server and the response back. Returns whether the client had output.
+    fn transfer(&mut self) -> Result<bool, TlsError> {
         let sent = std::mem::take(&mut self.client.get_mut().outgoing);
-        for piece in sent.chunks(self.cut) {
+        for piece in sent.chunks(self.chunk_bytes) {
             let mut wire = Vec::new();
             let mut progress = self.server.receive(piece, &mut self.plain, &mut wire);
             if progress == Ok(Progress::HelloWaiting) {
@@ -170,7 +170,7 @@ impl Pair {
     fn connect(&mut self) -> Result<(), TlsError> {
         loop {
             let connected = self.client.connect();
-            let carried = self.carry()?;
+            let carried = self.transfer()?;
             match connected {
                 Ok(()) => return Ok(()),
                 Err(error) if error.code() == ErrorCode::WANT_READ && carried => {}
@@ -181,7 +181,7 @@ impl Pair {
 
     fn upload(&mut self, text: &[u8]) -> Vec<u8> {
         self.client.write_all(text).unwrap();
-        self.carry().unwrap();
+        self.transfer().unwrap();
         std::mem::take(&mut self.plain)
     }
 
@@ -196,9 +196,9 @@ impl Pair {
 }
 
 #[test]
-fn secrets_are_noted_as_with_certificates() {
+fn secrets_are_logged_as_with_certificates() {
     let (_folder, mut settings) = settings();
-    settings.secrets_noted = true;
+    settings.key_log_enabled = true;
     let acceptor = acceptor(&settings);
     for (version, expected, suite, _) in SUITES {
         let label = match expected {
@@ -213,13 +213,13 @@ fn secrets_are_noted_as_with_certificates() {
 }
 
 #[test]
-fn every_suite_carries_text_both_ways_however_it_is_cut() {
+fn every_suite_carries_data_with_any_read_size() {
     let (_folder, settings) = settings();
     let acceptor = acceptor(&settings);
     for (version, expected, suite, name) in SUITES {
-        for cut in [usize::MAX, 1, 50] {
+        for chunk_bytes in [usize::MAX, 1, 50] {
             let mut pair = Pair::new(&acceptor, version, suite, "sensor 7", KEY);
-            pair.cut = cut;
+            pair.chunk_bytes = chunk_bytes;
             pair.connect().unwrap();
             for size in [1, 100, 40_000] {
                 let text = vec![7; size];
@@ -239,7 +239,7 @@ fn every_suite_carries_text_both_ways_however_it_is_cut() {
 }
 
 #[test]
-fn nonces_go_on_where_the_handshake_left_them() {
+fn the_nonce_of_the_handshake_is_not_reused() {
     let (_folder, settings) = settings();
     let acceptor = acceptor(&settings);
     let mut pair = Pair::new(
@@ -253,7 +253,7 @@ fn nonces_go_on_where_the_handshake_left_them() {
     let mut finished = None;
     while finished.is_none() {
         let _ = pair.client.connect();
-        pair.carry().unwrap();
+        pair.transfer().unwrap();
         // The last record of the server's last flight.
         let flight = &pair.client.get_ref().incoming;
         finished =
@@ -263,12 +263,12 @@ fn nonces_go_on_where_the_handshake_left_them() {
     for _ in 0..100 {
         let mut wire = Vec::new();
         pair.server.send(b"text", &mut wire).unwrap();
-        assert!(nonces.insert(wire[5..13].to_vec()), "a nonce came twice");
+        assert!(nonces.insert(wire[5..13].to_vec()), "a nonce was reused");
     }
 }
 
 #[test]
-fn strangers_and_wrong_keys_fail_alike() {
+fn unknown_identities_and_wrong_keys_fail_alike() {
     let (_folder, settings) = settings();
     let acceptor = acceptor(&settings);
     for (version, _, suite, _) in SUITES {
@@ -287,7 +287,7 @@ fn strangers_and_wrong_keys_fail_alike() {
             alerts.push(answer[answer.len() - 2..].to_vec());
         }
         if version == SslVersion::TLS1_2 {
-            assert_eq!(alerts[0], alerts[1], "a stranger learns who exists");
+            assert_eq!(alerts[0], alerts[1], "the alert reveals valid identities");
         }
     }
 }
@@ -297,7 +297,7 @@ fn a_client_without_a_key_is_refused() {
     let (_folder, settings) = settings();
     let acceptor = acceptor(&settings);
     let authority = Authority::new();
-    for version in crate::client::BOTH {
+    for version in crate::client::VERSIONS {
         let config = Arc::new(crate::client::config(&authority, &[version], None));
         let mut pair = crate::client::Pair::new(&acceptor, &config, "localhost");
         assert!(pair.exchange().is_err());
@@ -309,7 +309,7 @@ fn a_client_without_a_key_is_refused() {
 }
 
 #[test]
-fn the_file_is_read_again() {
+fn a_reload_reads_the_psk_file() {
     let (_folder, settings) = settings();
     let old = acceptor(&settings);
     let path = settings.shared_keys.clone().unwrap();
@@ -336,22 +336,22 @@ fn the_file_is_read_again() {
 fn shared_keys_exclude_certificates_and_other_suites() {
     let (_folder, settings) = settings();
     let authority = Authority::new();
-    let sentence = |change: &dyn Fn(&mut TlsSettings)| {
+    let error_message = |change: &dyn Fn(&mut TlsSettings)| {
         let mut settings = settings.clone();
         change(&mut settings);
         let error = TlsAcceptor::new(&settings, SystemTime::now()).err();
         error.unwrap().to_string()
     };
     assert_eq!(
-        sentence(&|settings| settings.certificates = vec![authority.server(&["localhost"])]),
+        error_message(&|settings| settings.certificates = vec![authority.server(&["localhost"])]),
         "a TLS listener can have pre-shared keys or certificates, but not both"
     );
     assert_eq!(
-        sentence(&|settings| settings.suites = vec!["PSK-AES128-CBC-SHA".to_owned()]),
+        error_message(&|settings| settings.suites = vec!["PSK-AES128-CBC-SHA".to_owned()]),
         "the cipher suite PSK-AES128-CBC-SHA is not supported"
     );
     assert_eq!(
-        sentence(&|settings| settings.suites = vec!["PSK-AES128-GCM-SHA256".to_owned()]),
+        error_message(&|settings| settings.suites = vec!["PSK-AES128-GCM-SHA256".to_owned()]),
         "none of the cipher suites is for TLS 1.3"
     );
 }

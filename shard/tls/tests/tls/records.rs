@@ -1,4 +1,4 @@
-//! What established connections do with records: many, large, forged, strange, last.
+//! The record layer: batching, in-place encryption, forgery, key updates and closing.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use shard_tls::{Progress, TlsError, TlsSettings};
 
 use crate::authority::Authority;
-use crate::client::{BOTH, Pair, acceptor, config};
+use crate::client::{Pair, VERSIONS, acceptor, config};
 
 /// Bytes of a record's header.
 const HEADER: usize = 5;
@@ -16,13 +16,13 @@ fn open(version: usize) -> Pair {
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
     Pair::open(
         &acceptor,
-        &Arc::new(config(&authority, &BOTH[version..=version], None)),
+        &Arc::new(config(&authority, &VERSIONS[version..=version], None)),
     )
 }
 
 #[test]
-fn a_batch_leaves_in_as_few_records_as_can_be() {
-    for version in 0..BOTH.len() {
+fn a_batch_uses_the_fewest_records() {
+    for version in 0..VERSIONS.len() {
         let mut pair = open(version);
         for (size, records) in [(1, 1), (16_384, 1), (16_385, 2), (1 << 20, 64)] {
             let text = vec![7; size];
@@ -41,8 +41,8 @@ fn a_batch_leaves_in_as_few_records_as_can_be() {
 }
 
 #[test]
-fn what_is_staged_in_pieces_is_sealed_where_it_stands() {
-    for version in 0..BOTH.len() {
+fn staged_data_is_encrypted_in_place() {
+    for version in 0..VERSIONS.len() {
         let mut pair = open(version);
         for pieces in [
             vec![1],
@@ -70,7 +70,7 @@ fn what_is_staged_in_pieces_is_sealed_where_it_stands() {
 }
 
 #[test]
-fn nothing_that_was_staged_is_left_if_it_cannot_be_sealed() {
+fn staged_data_is_cleared_if_sealing_fails() {
     let mut pair = open(1);
     let (mut staged, mut wire) = (Vec::new(), Vec::new());
     pair.server.stage(b"a secret", &mut staged);
@@ -81,21 +81,21 @@ fn nothing_that_was_staged_is_left_if_it_cannot_be_sealed() {
 }
 
 #[test]
-fn records_are_opened_where_they_stand_unless_one_is_cut() {
-    for version in 0..BOTH.len() {
+fn records_are_decrypted_in_place_unless_split() {
+    for version in 0..VERSIONS.len() {
         let mut pair = open(version);
         let length = pair.seal(b"first ").len();
         let mut pair = open(version);
-        for cut in [0, 1, 7, length, length + 3, length + 5, 2 * length] {
+        for offset in [0, 1, 7, length, length + 3, length + 5, 2 * length] {
             let mut bytes = [
                 pair.seal(b"first "),
                 pair.seal(b"second "),
                 pair.seal(b"third"),
             ]
             .concat();
-            let (before, behind) = bytes.split_at_mut(cut);
+            let (before, tail) = bytes.split_at_mut(offset);
             let (mut read, mut wire) = (Vec::new(), Vec::new());
-            for piece in [before, behind] {
+            for piece in [before, tail] {
                 let (mut text, mut plain) = (0, Vec::new());
                 let progress = pair.server.open(piece, &mut text, &mut plain, &mut wire);
                 assert_eq!(progress, Ok(Progress::Established));
@@ -103,13 +103,13 @@ fn records_are_opened_where_they_stand_unless_one_is_cut() {
                 read.extend_from_slice(&piece[..text]);
                 read.extend(plain);
             }
-            assert_eq!(read, b"first second third", "cut at {cut}");
+            assert_eq!(read, b"first second third", "cut at {offset}");
         }
     }
 }
 
 #[test]
-fn nothing_of_nothing_is_sent() {
+fn an_empty_send_writes_no_record() {
     let mut pair = open(1);
     let mut wire = Vec::new();
     pair.server.send(&[], &mut wire).unwrap();
@@ -117,10 +117,10 @@ fn nothing_of_nothing_is_sent() {
 }
 
 #[test]
-fn text_that_comes_with_the_end_of_the_handshake_is_read() {
+fn data_sent_with_the_last_handshake_flight_is_read() {
     let authority = Authority::new();
     let acceptor = acceptor(&TlsSettings::new(authority.server(&["localhost"])));
-    for version in BOTH {
+    for version in VERSIONS {
         let config = Arc::new(config(&authority, &[version], None));
         let mut pair = Pair::new(&acceptor, &config, "localhost");
         std::io::Write::write_all(&mut pair.client.writer(), b"at once").unwrap();
@@ -131,19 +131,21 @@ fn text_that_comes_with_the_end_of_the_handshake_is_read() {
 
 #[test]
 fn a_forged_record_ends_the_connection_with_an_alert() {
-    for version in 0..BOTH.len() {
+    for version in 0..VERSIONS.len() {
         let mut pair = open(version);
         let good = pair.seal(b"good");
         let mut forged = pair.seal(b"forged");
         *forged.last_mut().unwrap() ^= 1;
         let mut wire = Vec::new();
-        let error = pair.take(&[good, forged].concat(), &mut wire).unwrap_err();
+        let error = pair
+            .feed_server(&[good, forged].concat(), &mut wire)
+            .unwrap_err();
         assert!(matches!(error, TlsError::Protocol(_)), "{error}");
         assert_eq!(pair.plain, b"good");
         pair.client.read_tls(&mut wire.as_slice()).unwrap();
-        let told = pair.client.process_new_packets().unwrap_err();
+        let alert = pair.client.process_new_packets().unwrap_err();
         assert_eq!(
-            told,
+            alert,
             rustls::Error::AlertReceived(rustls::AlertDescription::BadRecordMac)
         );
         assert_eq!(pair.server.send(b"more", &mut wire), Err(TlsError::NotOpen));
@@ -151,24 +153,24 @@ fn a_forged_record_ends_the_connection_with_an_alert() {
 }
 
 #[test]
-fn records_twice_or_out_of_order_are_forged() {
-    for version in 0..BOTH.len() {
+fn replayed_or_reordered_records_are_refused() {
+    for version in 0..VERSIONS.len() {
         let mut pair = open(version);
         let first = pair.seal(b"first");
-        assert_eq!(pair.take(&first, &mut Vec::new()), Ok(()));
-        assert!(pair.take(&first, &mut Vec::new()).is_err());
+        assert_eq!(pair.feed_server(&first, &mut Vec::new()), Ok(()));
+        assert!(pair.feed_server(&first, &mut Vec::new()).is_err());
         let mut pair = open(version);
         let (_, second) = (pair.seal(b"first"), pair.seal(b"second"));
-        assert!(pair.take(&second, &mut Vec::new()).is_err());
+        assert!(pair.feed_server(&second, &mut Vec::new()).is_err());
     }
 }
 
 #[test]
-fn a_header_without_sense_is_refused_before_its_record_arrives() {
+fn an_invalid_header_is_refused_before_the_body_arrives() {
     for header in [[23, 3, 3, 0xff, 0xff], [23, 3, 3, 0, 0], [23, 9, 9, 0, 20]] {
-        for version in 0..BOTH.len() {
+        for version in 0..VERSIONS.len() {
             let mut pair = open(version);
-            let error = pair.take(&header, &mut Vec::new()).unwrap_err();
+            let error = pair.feed_server(&header, &mut Vec::new()).unwrap_err();
             assert!(matches!(error, TlsError::Protocol(_)), "{error}");
         }
     }
@@ -176,7 +178,7 @@ fn a_header_without_sense_is_refused_before_its_record_arrives() {
 
 #[test]
 fn both_sides_can_close_first() {
-    for version in 0..BOTH.len() {
+    for version in 0..VERSIONS.len() {
         let mut pair = open(version);
         pair.client.send_close_notify();
         pair.exchange().unwrap();
@@ -202,7 +204,7 @@ fn both_sides_can_close_first() {
 }
 
 #[test]
-fn the_client_changes_its_keys_and_the_server_follows() {
+fn the_server_follows_key_updates() {
     let mut pair = open(1);
     for round in 0..100 {
         pair.client.refresh_traffic_keys().unwrap();
@@ -213,7 +215,7 @@ fn the_client_changes_its_keys_and_the_server_follows() {
 }
 
 #[test]
-fn keys_that_change_again_and_again_end_the_connection() {
+fn a_key_update_flood_ends_the_connection() {
     let mut pair = open(1);
     let changes = (0..40).try_for_each(|_| {
         pair.client.refresh_traffic_keys().unwrap();
@@ -239,16 +241,16 @@ fn a_connection_moves_between_threads() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever a stranger puts into the stream, nothing but what the client wrote is ever read.
+    /// Whatever is injected into the stream, the server yields only what the client wrote.
     #[test]
-    fn strange_bytes_are_never_text(
+    fn injected_bytes_never_become_plaintext(
         version in 0..2_usize, garbage in prop::collection::vec(any::<u8>(), 1..200), at in 0..60_usize,
     ) {
         let mut pair = open(version);
         let mut wire = pair.seal(b"a text of the client");
         let at = at.min(wire.len());
         wire.splice(at..at, garbage);
-        let outcome = pair.take(&wire, &mut Vec::new());
+        let outcome = pair.feed_server(&wire, &mut Vec::new());
         prop_assert!(b"a text of the client".starts_with(&pair.plain));
         if at < wire.len() && !pair.plain.is_empty() {
             prop_assert!(outcome.is_err() || pair.progress == Progress::Established);

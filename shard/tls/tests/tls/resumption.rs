@@ -1,4 +1,4 @@
-//! Clients that come back.
+//! Session resumption.
 
 use std::fs;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime};
 use shard_tls::{ClientCertificates, SessionTickets, TlsAcceptor, TlsSettings};
 
 use crate::authority::Authority;
-use crate::client::{BOTH, Pair, acceptor, config};
+use crate::client::{Pair, VERSIONS, acceptor, config};
 
-/// Whether a client that was at `first` comes back to `second` without a whole handshake.
-fn comes_back(first: &TlsAcceptor, second: &TlsAcceptor, config: rustls::ClientConfig) -> bool {
+/// Whether a session established with `first` is resumed by `second`.
+fn resumes(first: &TlsAcceptor, second: &TlsAcceptor, config: rustls::ClientConfig) -> bool {
     let config = Arc::new(config);
     let pair = Pair::open(first, &config);
     assert!(!pair.server.peer().unwrap().resumed);
@@ -21,18 +21,18 @@ fn comes_back(first: &TlsAcceptor, second: &TlsAcceptor, config: rustls::ClientC
 }
 
 #[test]
-fn clients_come_back_with_a_ticket_in_both_versions() {
+fn sessions_resume_in_both_versions() {
     let authority = Authority::new();
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
-    for version in BOTH {
+    for version in VERSIONS {
         let config = || config(&authority, &[version], None);
         settings.tickets = SessionTickets::default();
         let one = acceptor(&settings);
-        assert!(comes_back(&one, &one, config()));
-        assert!(!comes_back(&one, &acceptor(&settings), config()));
+        assert!(resumes(&one, &one, config()));
+        assert!(!resumes(&one, &acceptor(&settings), config()));
         settings.tickets = SessionTickets::Off;
         let one = acceptor(&settings);
-        assert!(!comes_back(&one, &one, config()));
+        assert!(!resumes(&one, &one, config()));
     }
 }
 
@@ -48,11 +48,11 @@ fn machines_that_share_a_file_take_each_others_tickets() {
     settings.tickets = secrets("one", "a");
     let (one, other) = (acceptor(&settings), acceptor(&settings));
     settings.tickets = secrets("two", "b");
-    let stranger = acceptor(&settings);
-    for version in BOTH {
+    let unrelated = acceptor(&settings);
+    for version in VERSIONS {
         let config = || config(&authority, &[version], None);
-        assert!(comes_back(&one, &other, config()));
-        assert!(!comes_back(&one, &stranger, config()));
+        assert!(resumes(&one, &other, config()));
+        assert!(!resumes(&one, &unrelated, config()));
     }
 }
 
@@ -61,7 +61,7 @@ fn a_reload_keeps_connections_and_tickets() {
     let authority = Authority::new();
     let settings = TlsSettings::new(authority.server(&["localhost"]));
     let old = acceptor(&settings);
-    let config = Arc::new(config(&authority, &BOTH, None));
+    let config = Arc::new(config(&authority, &VERSIONS, None));
     let mut running = Pair::open(&old, &config);
     let renewed = TlsSettings::new(authority.server(&["localhost"]));
     let new = old.reload(&renewed, SystemTime::now()).unwrap();
@@ -72,13 +72,13 @@ fn a_reload_keeps_connections_and_tickets() {
 }
 
 #[test]
-fn a_ticket_is_no_way_around_new_rules_for_certificates() {
+fn a_ticket_does_not_bypass_a_new_client_policy() {
     let authority = Authority::new();
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
     settings.client_certificates = ClientCertificates::Required(authority.trust());
     let old = acceptor(&settings);
     let device = authority.client("device");
-    let config = Arc::new(config(&authority, &BOTH, Some(&device)));
+    let config = Arc::new(config(&authority, &VERSIONS, Some(&device)));
     let first = Pair::open(&old, &config);
     let back = Pair::open(&old, &config);
     let peer = back.server.peer().unwrap();
@@ -97,7 +97,7 @@ fn a_ticket_is_no_way_around_new_rules_for_certificates() {
 }
 
 #[test]
-fn the_same_files_in_other_places_are_other_rules() {
+fn the_same_file_in_another_role_is_another_policy() {
     let (authority, other) = (Authority::new(), Authority::new());
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
     settings.tickets = SessionTickets::KeyFile {
@@ -106,7 +106,7 @@ fn the_same_files_in_other_places_are_other_rules() {
     };
     let list = fs::read_to_string(other.revoke(&[], 2100)).unwrap();
     let both = authority.write("both.pem", &(list + other.pem()));
-    // Here the other authority is trusted, there only its revocation list counts.
+    // One acceptor uses the file as a CA bundle, the other as a CRL.
     let mut trust = authority.trust();
     trust.roots.push(both.clone());
     settings.client_certificates = ClientCertificates::Required(trust);
@@ -116,7 +116,7 @@ fn the_same_files_in_other_places_are_other_rules() {
     settings.client_certificates = ClientCertificates::Required(trust);
     let there = acceptor(&settings);
     let device = other.client("device");
-    for version in BOTH {
+    for version in VERSIONS {
         let config = Arc::new(config(&authority, &[version], Some(&device)));
         Pair::open(&here, &config);
         let outcome = Pair::new(&there, &config, "localhost").exchange();

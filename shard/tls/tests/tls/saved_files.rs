@@ -9,7 +9,7 @@ use openssl::symm::Cipher;
 use shard_tls::{ClientCertificates, SessionTickets, TlsAcceptor, TlsSettings, read_certificates};
 
 use crate::authority::Authority;
-use crate::client::{BOTH, Pair, acceptor, config};
+use crate::client::{Pair, VERSIONS, acceptor, config};
 
 type Save = fn(&str) -> Vec<u8>;
 
@@ -64,7 +64,7 @@ fn every_file_of_a_listener_loads_however_it_was_saved() {
             assert_eq!(read_certificates(&own.chain).unwrap(), chain);
             let acceptor = acceptor(&settings);
             let enters = [&good, &revoked].map(|client| {
-                let config = config(&authority, &[BOTH[1]], Some(client));
+                let config = config(&authority, &[VERSIONS[1]], Some(client));
                 let mut pair = Pair::new(&acceptor, &config.into(), "localhost");
                 pair.exchange().is_ok()
             });

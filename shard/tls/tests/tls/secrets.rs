@@ -1,4 +1,4 @@
-//! The secrets of connections, noted for other programs.
+//! The TLS key log.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -7,13 +7,13 @@ use rustls::KeyLog;
 use shard_tls::TlsSettings;
 
 use crate::authority::Authority;
-use crate::client::{BOTH, Pair, acceptor, config};
+use crate::client::{Pair, VERSIONS, acceptor, config};
 
-/// What the client knows of its connections.
+/// The key log lines of the client.
 #[derive(Debug, Default)]
-struct Known(Mutex<BTreeSet<String>>);
+struct ClientKeyLog(Mutex<BTreeSet<String>>);
 
-impl KeyLog for Known {
+impl KeyLog for ClientKeyLog {
     fn log(&self, label: &str, client_random: &[u8], secret: &[u8]) {
         let hexadecimal = |bytes: &[u8]| {
             let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
@@ -26,23 +26,23 @@ impl KeyLog for Known {
 }
 
 #[test]
-fn they_are_noted_if_that_is_wanted_and_each_once() {
+fn secrets_are_logged_once_and_only_if_enabled() {
     let authority = Authority::new();
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
-    for (version, count) in BOTH.into_iter().zip([1, 5]) {
-        settings.secrets_noted = true;
+    for (version, count) in VERSIONS.into_iter().zip([1, 5]) {
+        settings.key_log_enabled = true;
         let acceptor = acceptor(&settings);
-        let known = Arc::new(Known::default());
+        let client_log = Arc::new(ClientKeyLog::default());
         let mut config = config(&authority, &[version], None);
-        config.key_log = known.clone();
+        config.key_log = client_log.clone();
         let mut pair = Pair::open(&acceptor, &Arc::new(config.clone()));
         assert_eq!(pair.upload(b"up"), b"up");
         let lines = acceptor.take_secrets();
         assert_eq!(lines.len(), count);
         let lines: BTreeSet<String> = lines.iter().map(|line| line.to_string()).collect();
-        assert_eq!(lines, *known.0.lock().unwrap());
+        assert_eq!(lines, *client_log.0.lock().unwrap());
         assert!(acceptor.take_secrets().is_empty());
-        settings.secrets_noted = false;
+        settings.key_log_enabled = false;
         let acceptor = crate::client::acceptor(&settings);
         Pair::open(&acceptor, &config.into());
         assert!(acceptor.take_secrets().is_empty());
@@ -50,12 +50,12 @@ fn they_are_noted_if_that_is_wanted_and_each_once() {
 }
 
 #[test]
-fn what_nobody_takes_has_a_bound() {
+fn the_key_log_is_bounded() {
     let authority = Authority::new();
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
-    settings.secrets_noted = true;
+    settings.key_log_enabled = true;
     let acceptor = acceptor(&settings);
-    let config = Arc::new(config(&authority, &[BOTH[1]], None));
+    let config = Arc::new(config(&authority, &[VERSIONS[1]], None));
     for _ in 0..900 {
         Pair::open(&acceptor, &config);
     }

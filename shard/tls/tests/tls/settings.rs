@@ -1,4 +1,4 @@
-//! What is wrong with settings is one sentence that names the file.
+//! Error messages for invalid settings, certificate expiry and OCSP stapling.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,10 @@ use shard_tls::{
 };
 
 use crate::authority::Authority;
-use crate::client::{BOTH, Pair, acceptor, config};
+use crate::client::{Pair, VERSIONS, acceptor, config};
 
-/// The sentence for settings that `change` broke, without the folder.
-fn sentence(authority: &Authority, change: impl FnOnce(&mut TlsSettings)) -> String {
+/// The error message for the settings after `change`, without the folder.
+fn error_message(authority: &Authority, change: impl FnOnce(&mut TlsSettings)) -> String {
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
     assert!(TlsAcceptor::new(&settings, SystemTime::now()).is_ok());
     change(&mut settings);
@@ -32,18 +32,18 @@ fn sentence(authority: &Authority, change: impl FnOnce(&mut TlsSettings)) -> Str
 #[test]
 fn certificates_and_keys() {
     let authority = Authority::new();
-    let sentence = |change: &dyn Fn(&mut TlsSettings)| sentence(&authority, change);
+    let error_message = |change: &dyn Fn(&mut TlsSettings)| error_message(&authority, change);
     assert_eq!(
-        sentence(&|settings| settings.certificates[0].chain = "/nowhere/a.pem".into()),
+        error_message(&|settings| settings.certificates[0].chain = "/nowhere/a.pem".into()),
         "/nowhere/a.pem cannot be read: No such file or directory (os error 2)"
     );
     let empty = authority.write("empty.pem", "");
     assert_eq!(
-        sentence(&|settings| settings.certificates[0].chain.clone_from(&empty)),
+        error_message(&|settings| settings.certificates[0].chain.clone_from(&empty)),
         "empty.pem holds no usable certificate: there is none in PEM"
     );
     let other = authority.server(&["localhost"]);
-    let expected = sentence(&|settings| settings.certificates[0].key.clone_from(&other.key));
+    let expected = error_message(&|settings| settings.certificates[0].key.clone_from(&other.key));
     assert!(expected.starts_with("the key in "), "{expected}");
     assert!(expected.contains(" does not belong to the certificate in "));
     let old = authority.sign(&["localhost"], |params| {
@@ -51,7 +51,7 @@ fn certificates_and_keys() {
     });
     let name = old.files.chain.file_name().unwrap().to_str().unwrap();
     assert_eq!(
-        sentence(&|settings| settings.certificates.push(old.files.clone())),
+        error_message(&|settings| settings.certificates.push(old.files.clone())),
         format!("{name} expired at 2020-02-03T00:00:00Z")
     );
     let mut tolerant = TlsSettings::new(old.files.clone());
@@ -62,27 +62,27 @@ fn certificates_and_keys() {
         params.not_before = date_time_ymd(2100, 1, 1);
     });
     assert!(
-        sentence(&|settings| settings.certificates = vec![early.files.clone()])
+        error_message(&|settings| settings.certificates = vec![early.files.clone()])
             .ends_with("is not valid before 2100-01-01T00:00:00Z")
     );
     let staple = authority.write("staple.der", "not DER");
     assert_eq!(
-        sentence(&|settings| settings.certificates[0].staple = Staple::File(staple.clone())),
+        error_message(&|settings| settings.certificates[0].staple = Staple::File(staple.clone())),
         "staple.der holds no usable OCSP response: it is malformed"
     );
     let gone = authority.folder.path().join("gone.der");
     assert_eq!(
-        sentence(&|settings| settings.certificates[0].staple = Staple::File(gone.clone())),
+        error_message(&|settings| settings.certificates[0].staple = Staple::File(gone.clone())),
         "gone.der cannot be read: No such file or directory (os error 2)"
     );
     let other = fs::read(staples().join("good.der")).unwrap();
     fs::write(&staple, other).unwrap();
     assert_eq!(
-        sentence(&|settings| settings.certificates[0].staple = Staple::File(staple.clone())),
+        error_message(&|settings| settings.certificates[0].staple = Staple::File(staple.clone())),
         "staple.der holds no usable OCSP response: it is about another certificate"
     );
     assert_eq!(
-        sentence(&|settings| settings.certificates.clear()),
+        error_message(&|settings| settings.certificates.clear()),
         "a TLS listener needs a certificate"
     );
 }
@@ -90,22 +90,22 @@ fn certificates_and_keys() {
 #[test]
 fn versions_suites_and_tickets() {
     let authority = Authority::new();
-    let sentence = |change: &dyn Fn(&mut TlsSettings)| sentence(&authority, change);
+    let error_message = |change: &dyn Fn(&mut TlsSettings)| error_message(&authority, change);
     assert_eq!(
-        sentence(&|settings| settings.versions.clear()),
+        error_message(&|settings| settings.versions.clear()),
         "a TLS listener needs a version"
     );
     assert_eq!(
-        sentence(&|settings| settings.suites = vec!["AES128-SHA".to_owned()]),
+        error_message(&|settings| settings.suites = vec!["AES128-SHA".to_owned()]),
         "the cipher suite AES128-SHA is not supported"
     );
     assert_eq!(
-        sentence(&|settings| settings.suites = vec!["TLS_AES_128_GCM_SHA256".to_owned()]),
+        error_message(&|settings| settings.suites = vec!["TLS_AES_128_GCM_SHA256".to_owned()]),
         "none of the cipher suites is for TLS 1.2"
     );
     let days = |days: u64| Duration::from_secs(days * 24 * 3600);
     assert_eq!(
-        sentence(&|settings| settings.tickets = SessionTickets::OwnKeys { lifetime: days(8) }),
+        error_message(&|settings| settings.tickets = SessionTickets::OwnKeys { lifetime: days(8) }),
         "the lifetime of session tickets must be from one second to seven days"
     );
     let path = authority.write("tickets", "abc\n");
@@ -114,7 +114,7 @@ fn versions_suites_and_tickets() {
         lifetime: days(1),
     };
     assert_eq!(
-        sentence(&|settings| settings.tickets = tickets.clone()),
+        error_message(&|settings| settings.tickets = tickets.clone()),
         "tickets holds no usable ticket secret: a line is not 32 bytes or more in hexadecimal"
     );
     assert_eq!(TlsVersion::Tls13.to_string(), "TLS 1.3");
@@ -123,13 +123,13 @@ fn versions_suites_and_tickets() {
 #[test]
 fn authorities_of_clients() {
     let authority = Authority::new();
-    let sentence = |trust: ClientAuthorities| {
-        sentence(&authority, |settings| {
+    let error_message = |trust: ClientAuthorities| {
+        error_message(&authority, |settings| {
             settings.client_certificates = ClientCertificates::Optional(trust);
         })
     };
     assert_eq!(
-        sentence(ClientAuthorities::default()),
+        error_message(ClientAuthorities::default()),
         "verifying client certificates requires a CA bundle"
     );
     let mut trust = authority.trust();
@@ -137,12 +137,12 @@ fn authorities_of_clients() {
     trust.revocation_lists = vec![old.clone()];
     let name = old.file_name().and_then(|name| name.to_str()).unwrap();
     assert_eq!(
-        sentence(trust.clone()),
+        error_message(trust.clone()),
         format!("{name} expired at 2025-01-01T00:00:00Z")
     );
     trust.revocation_lists = vec![authority.file()];
     assert_eq!(
-        sentence(trust),
+        error_message(trust),
         "authority.pem holds no usable revocation list: there is none in PEM"
     );
 }
@@ -152,18 +152,18 @@ fn a_staple_reaches_the_client() {
     let authority = Authority::new();
     let settings = stapled(Staple::File(staples().join("good.der")));
     let staple = fs::read(staples().join("good.der")).unwrap();
-    for version in BOTH {
-        let seen = Arc::new(Seen::default());
+    for version in VERSIONS {
+        let recorder = Arc::new(StapleRecorder::default());
         let mut config = config(&authority, &[version], None);
         config
             .dangerous()
-            .set_certificate_verifier(Arc::clone(&seen) as Arc<dyn ServerCertVerifier>);
+            .set_certificate_verifier(Arc::clone(&recorder) as Arc<dyn ServerCertVerifier>);
         Pair::open(&acceptor(&settings), &Arc::new(config));
-        assert_eq!(seen.0.get().map(Vec::as_slice), Some(&staple[..]));
+        assert_eq!(recorder.0.get().map(Vec::as_slice), Some(&staple[..]));
     }
 }
 
-/// Where OCSP responses and the certificate are that they are about.
+/// The folder with the OCSP fixtures.
 fn staples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/ocsp")
 }
@@ -177,7 +177,7 @@ fn stapled(staple: Staple) -> TlsSettings {
 }
 
 #[test]
-fn the_end_of_the_first_certificate_is_known() {
+fn the_earliest_certificate_expiry_is_reported() {
     let authority = Authority::new();
     let ending = |year| {
         let sign = |params: &mut rcgen::CertificateParams| {
@@ -194,7 +194,7 @@ fn the_end_of_the_first_certificate_is_known() {
 }
 
 #[test]
-fn a_staple_that_says_nothing_good_is_given_to_nobody() {
+fn an_expired_revoked_or_unknown_status_is_not_stapled() {
     let now = SystemTime::now();
     for (name, error) in [
         ("expired.der", OcspError::Expired),
@@ -203,14 +203,14 @@ fn a_staple_that_says_nothing_good_is_given_to_nobody() {
     ] {
         let path = staples().join(name);
         let acceptor = TlsAcceptor::new(&stapled(Staple::File(path.clone())), now).unwrap();
-        let unfit: Vec<_> = acceptor.unfit_staples().collect();
-        assert_eq!(unfit, [(&*path, error)]);
+        let rejected: Vec<_> = acceptor.rejected_staples().collect();
+        assert_eq!(rejected, [(&*path, error)]);
         assert_eq!(acceptor.staples_until(), None);
     }
 }
 
 #[test]
-fn a_fetched_staple_is_there_when_it_is_there_and_until_it_ends() {
+fn a_fetched_response_is_stapled_while_it_is_valid() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("fetched.der");
     let settings = stapled(Staple::Fetched(path.clone()));
@@ -221,19 +221,19 @@ fn a_fetched_staple_is_there_when_it_is_there_and_until_it_ends() {
     fs::copy(staples().join("good.der"), &path).unwrap();
     let acceptor = acceptor.reload(&settings, now).unwrap();
     let until = acceptor.staples_until().unwrap();
-    assert!(until > now && acceptor.unfit_staples().next().is_none());
-    // About the former certificate: another one will come.
+    assert!(until > now && acceptor.rejected_staples().next().is_none());
+    // A cached response for an earlier certificate is ignored until the next download.
     fs::copy(staples().join("other.der"), &path).unwrap();
     let acceptor = acceptor.reload(&settings, now).unwrap();
     assert_eq!(acceptor.staples_until(), None);
-    assert!(acceptor.unfit_staples().next().is_none());
+    assert!(acceptor.rejected_staples().next().is_none());
 }
 
-/// Believes everybody, and remembers the staple.
+/// Accepts any server certificate and records the stapled response.
 #[derive(Debug, Default)]
-struct Seen(OnceLock<Vec<u8>>);
+struct StapleRecorder(OnceLock<Vec<u8>>);
 
-impl ServerCertVerifier for Seen {
+impl ServerCertVerifier for StapleRecorder {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

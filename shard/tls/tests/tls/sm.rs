@@ -11,12 +11,12 @@ use rcgen::{CrlDistributionPoint, date_time_ymd};
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use shard_tls::{
-    ClientCertificates, ListError, SmSettings, TlsAcceptor, TlsConnection, TlsError, TlsSettings,
-    TlsVersion, sm_provider,
+    ClientCertificates, CrlDownloadError, SmSettings, TlsAcceptor, TlsConnection, TlsError,
+    TlsSettings, TlsVersion, sm_provider,
 };
 
 use crate::authority::Authority;
-use crate::client::{BOTH, Pair, acceptor, config, config_with};
+use crate::client::{Pair, VERSIONS, acceptor, config, config_with};
 use crate::sm_authority::{SmAuthority, SmIdentity};
 use crate::tlcp_client::{ECC_CBC, ECC_GCM, ECDHE_CBC, ECDHE_GCM, SUITES, Tlcp};
 
@@ -29,7 +29,7 @@ fn sm(settings: &mut TlsSettings) -> &mut SmSettings {
 /// The suite that a client of rustls gets.
 fn suite(acceptor: &TlsAcceptor, config: ClientConfig) -> Result<&'static str, TlsError> {
     let mut pair = Pair::new(acceptor, &Arc::new(config), "localhost");
-    pair.cut = 7;
+    pair.chunk_bytes = 7;
     pair.exchange().map(|()| pair.server.peer().unwrap().suite)
 }
 
@@ -72,17 +72,17 @@ fn one_listener_serves_all_protocols_unless_it_is_for_sm_only() {
         let acceptor = acceptor(&settings);
         assert_eq!(suite(&acceptor, authority.client_config(None)), Ok(RFC8998));
         assert_eq!(tlcp(&acceptor, ECC_GCM, &[]), Ok(()));
-        for version in BOTH {
+        for version in VERSIONS {
             match suite(&acceptor, config(&ordinary, &[version], None)) {
                 Ok(suite) => assert!(!only && suite.contains("AES"), "{suite}"),
-                Err(error) => assert!(only && matches!(error, TlsError::NothingInCommon(_))),
+                Err(error) => assert!(only && matches!(error, TlsError::Incompatible(_))),
             }
         }
         // A client that offers SM4 last gets it only if there is nothing else.
         let mut provider = rustls::crypto::ring::default_provider();
         provider.cipher_suites.extend(sm_provider().cipher_suites);
         provider.kx_groups.extend(sm_provider().kx_groups);
-        let mut config = config_with(provider, &ordinary, &BOTH, None);
+        let mut config = config_with(provider, &ordinary, &VERSIONS, None);
         if only {
             let mut roots = rustls::RootCertStore::empty();
             roots.add(authority.der.clone().into()).unwrap();
@@ -125,7 +125,7 @@ fn configured_sm_suites_exclude_the_others() {
         .filter(|suite| tlcp(&acceptor, *suite, &pair).is_ok());
     assert_eq!(accepted.collect::<Vec<_>>(), [ECC_CBC, ECDHE_GCM]);
     let error = suite(&acceptor, authority.client_config(None)).unwrap_err();
-    assert!(matches!(error, TlsError::NothingInCommon(_)), "{error}");
+    assert!(matches!(error, TlsError::Incompatible(_)), "{error}");
 }
 
 #[test]
@@ -195,15 +195,15 @@ fn the_crl_that_an_sm2_certificate_names_is_fetched_and_verified() {
     });
     let mut settings = authority.settings();
     settings.client_certificates = ClientCertificates::Required(authority.trust());
-    settings.fetched_lists = Some(folder.path().to_owned());
+    settings.crl_cache = Some(folder.path().to_owned());
     let before = acceptor(&settings);
     assert!(tlcp(&before, ECC_GCM, &pair).is_err());
-    let source = before.missing_lists().pop_first().unwrap();
+    let source = before.missing_crls().pop_first().unwrap();
     let check = |signer: &SmAuthority| {
         let list = std::fs::read(signer.revoke(&[])).unwrap();
         source.check(&list, None, SystemTime::now())
     };
-    assert_eq!(check(&SmAuthority::new()), Err(ListError::Signature));
+    assert_eq!(check(&SmAuthority::new()), Err(CrlDownloadError::Signature));
     std::fs::write(source.file(folder.path()), check(&authority).unwrap()).unwrap();
     assert_eq!(tlcp(&acceptor(&settings), ECC_GCM, &pair), Ok(()));
 }
@@ -254,7 +254,7 @@ fn sm_files_are_watched_and_their_expiry_is_known() {
 fn the_secrets_of_both_protocols_are_logged_on_request() {
     let authority = SmAuthority::new();
     let mut settings = authority.settings();
-    settings.secrets_noted = true;
+    settings.key_log_enabled = true;
     let acceptor = acceptor(&settings);
     let master = hex::encode(Tlcp::open(&acceptor, ECC_GCM, &[]).master);
     let line = format!("CLIENT_RANDOM {} {master}", "07".repeat(32));
@@ -287,7 +287,7 @@ fn an_idle_sm_connection_keeps_less_than_a_kibibyte() {
         server
     };
     for suite in SUITES.map(Some).into_iter().chain([None]) {
-        // What is made once is not the connection's.
+        // Warm up, to exclude one-time allocations.
         drop(connect(suite));
         let heap = measure(|| forget(connect(suite))).bytes_current;
         let bytes = usize::try_from(heap).unwrap() + size_of::<TlsConnection>();

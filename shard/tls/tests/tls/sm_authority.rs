@@ -48,7 +48,7 @@ impl SmAuthority {
 
     /// A root or an intermediate CA that signs with `signer_id`.
     pub(crate) fn below(parent: Option<&Self>, signer_id: &'static [u8]) -> Self {
-        let (folder, key) = (TempDir::new().unwrap(), Key::draw(signer_id));
+        let (folder, key) = (TempDir::new().unwrap(), Key::generate(signer_id));
         let mut params = named(folder.path().to_str().unwrap());
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -115,7 +115,7 @@ impl SmAuthority {
     ) -> [SmIdentity; 2] {
         use KeyUsagePurpose::{DigitalSignature, KeyEncipherment};
         [DigitalSignature, KeyEncipherment].map(|usage| {
-            let (key, serial) = (Key::draw(DEFAULT_SIGNER_ID), self.next_serial());
+            let (key, serial) = (Key::generate(DEFAULT_SIGNER_ID), self.next_serial());
             let mut params = named(name);
             params.serial_number = Some(serial.into());
             params.key_usages = vec![usage];
@@ -196,7 +196,7 @@ struct Key {
 }
 
 impl Key {
-    fn draw(signer_id: &'static [u8]) -> Self {
+    fn generate(signer_id: &'static [u8]) -> Self {
         let mut scalar = [0; 32];
         Random.try_fill_bytes(&mut scalar[1..]).unwrap();
         let private = Sm2PrivateKey::from_bytes_be(&scalar).unwrap();

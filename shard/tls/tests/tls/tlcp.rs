@@ -47,12 +47,12 @@ fn every_suite_carries_data_and_closes() {
     ];
     for (suite, name) in SUITES.into_iter().zip(names) {
         let mut client = Tlcp::new(&acceptor, suite, &pair);
-        client.cut = 1;
+        client.chunk_bytes = 1;
         client.handshake(&|_, _| {}).unwrap();
         let peer = client.server.take_peer().unwrap();
         assert_eq!((peer.version, peer.suite), (TlsVersion::Tlcp, name));
         assert_eq!(peer.certificate.unwrap().subject_name().unwrap(), "device");
-        client.cut = 1000;
+        client.chunk_bytes = 1000;
         for size in [1, 15, 16, 17, 16_384, 16_385] {
             let text: Vec<u8> = (0..=250).cycle().take(size).collect();
             let sealed: Vec<_> = text

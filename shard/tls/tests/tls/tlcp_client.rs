@@ -38,8 +38,8 @@ pub(crate) struct Tlcp {
     pub(crate) wire: Vec<u8>,
     /// What the server has read.
     pub(crate) plain: Vec<u8>,
-    /// How many bytes at once reach the server.
-    pub(crate) cut: usize,
+    /// Maximum number of bytes passed to the server per call.
+    pub(crate) chunk_bytes: usize,
     /// The certificates that the client sends.
     pub(crate) chain: Vec<Vec<u8>>,
     keys: Vec<Sm2PrivateKey>,
@@ -58,7 +58,7 @@ impl Tlcp {
             server: acceptor.accept(),
             wire: Vec::new(),
             plain: Vec::new(),
-            cut: usize::MAX,
+            chunk_bytes: usize::MAX,
             chain: identities.iter().map(|it| it.der.clone()).collect(),
             keys: identities.iter().map(|it| it.key.clone()).collect(),
             suite,
@@ -88,7 +88,7 @@ impl Tlcp {
     /// Gives `bytes` to the server, and lets it work at once.
     pub(crate) fn deliver(&mut self, bytes: &[u8]) -> Result<Progress, TlsError> {
         let mut progress = Progress::Handshaking;
-        for piece in bytes.chunks(self.cut) {
+        for piece in bytes.chunks(self.chunk_bytes) {
             progress = self
                 .server
                 .receive(piece, &mut self.plain, &mut self.wire)?;

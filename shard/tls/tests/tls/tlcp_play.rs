@@ -72,8 +72,8 @@ pub(crate) fn play(script: &[u8]) {
         if deliver(&mut client, &flight) != Some(Progress::Established) {
             return assert_eq!(client.plain, []);
         }
-        let shown = client.server.peer().unwrap().certificate.as_ref();
-        assert_eq!(shown.unwrap().der(), pair[0].der);
+        let presented = client.server.peer().unwrap().certificate.as_ref();
+        assert_eq!(presented.unwrap().der(), pair[0].der);
         let (content, text) = if target == 8 { (how, data) } else { (23, TEXT) };
         let mut record = client.seal(content, text);
         change(7, &mut record);

@@ -4,7 +4,7 @@ use gmcrypto_core::tlcp::record::TLCP_RECORD_VERSION;
 use rustls::pki_types::{CertificateDer, DnsName};
 use rustls::{AlertDescription, DistinguishedName};
 
-use crate::direction::Content;
+use crate::direction::ContentType;
 use crate::limits::RECORD_PLAIN_MAX;
 use crate::sm::direction::header;
 
@@ -68,7 +68,7 @@ pub(super) fn message(kind: u8, body: &[u8]) -> Vec<u8> {
 /// Appends `message` as unencrypted records. Some clients need each message to begin a record.
 pub(super) fn write_records(message: &[u8], wire: &mut Vec<u8>) {
     for piece in message.chunks(RECORD_PLAIN_MAX) {
-        let content = Content::Handshake as u8;
+        let content = ContentType::Handshake as u8;
         wire.extend(header(content, TLCP_RECORD_VERSION, piece.len()));
         wire.extend_from_slice(piece);
     }
@@ -76,7 +76,7 @@ pub(super) fn write_records(message: &[u8], wire: &mut Vec<u8>) {
 
 /// Appends an unencrypted fatal alert.
 pub(in crate::sm) fn alert(version: [u8; 2], description: AlertDescription, wire: &mut Vec<u8>) {
-    wire.extend(header(Content::Alert as u8, version, 2));
+    wire.extend(header(ContentType::Alert as u8, version, 2));
     wire.extend([2, description.into()]);
 }
 
@@ -96,7 +96,7 @@ pub(super) struct Extensions<'a> {
     pub(super) server_name: Option<&'a str>,
     /// The protocols offered by ALPN.
     pub(super) protocols: Vec<&'a [u8]>,
-    /// Whether the client needs to hear that renegotiation is secure. There is none.
+    /// Whether the client expects the secure renegotiation extension. The server never renegotiates.
     pub(super) has_renegotiation_info: bool,
 }
 

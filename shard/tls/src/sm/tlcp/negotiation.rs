@@ -18,10 +18,10 @@ use super::messages::{
     vector,
 };
 use super::{CHANGE_CIPHER_SPEC, Environment, MESSAGE_HEADER_BYTES, TlcpServer, secret};
-use crate::direction::Content;
+use crate::direction::ContentType;
 use crate::error::refused;
+use crate::fatal::{FatalError, protocol_error};
 use crate::protection::Protection;
-use crate::refusal::{Refusal, refuse};
 use crate::sm::direction::{SmDirection, header};
 use crate::sm::keys::{Random, Role, ephemeral_key};
 use crate::sm::suites::TlcpSuite;
@@ -47,7 +47,7 @@ pub(super) struct Negotiation {
     protocol: Option<Box<str>>,
 }
 
-/// What the client's certificates say.
+/// The client's certificate and public keys.
 struct ClientKeys {
     certificate: ClientCertificate,
     /// Whether a CA vouches for them. ECDHE needs the keys even if the listener verifies nothing.
@@ -63,7 +63,7 @@ impl Negotiation {
         message: &[u8],
         random: &dyn SecureRandom,
         wire: &mut Vec<u8>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, FatalError> {
         let hello = ClientHello::decode(body(message, CLIENT_HELLO)?);
         let hello = hello.ok_or_else(|| malformed("ClientHello"))?;
         let extensions = hello.extensions().ok_or_else(|| malformed("ClientHello"))?;
@@ -111,27 +111,27 @@ impl Negotiation {
         })
     }
 
-    /// Takes a message between the hello and `ChangeCipherSpec`.
-    pub(super) fn take(
+    /// Handles a message between the hello and `ChangeCipherSpec`.
+    pub(super) fn handle_message(
         &mut self,
         server: &TlcpServer,
         message: &[u8],
         (now, random): Environment<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), FatalError> {
         let body = body(message, self.expected)?;
         self.expected = match self.expected {
             CERTIFICATE => {
-                self.take_certificates(server, body, now)?;
+                self.handle_certificates(server, body, now)?;
                 CLIENT_KEY_EXCHANGE
             }
             CLIENT_KEY_EXCHANGE => {
-                self.take_key_exchange(server, body, random)?;
+                self.handle_key_exchange(server, body, random)?;
                 self.client
                     .as_ref()
                     .map_or(FINISHED, |_| CERTIFICATE_VERIFY)
             }
             CERTIFICATE_VERIFY => {
-                self.take_signature(server, body)?;
+                self.handle_signature(server, body)?;
                 FINISHED
             }
             _ => return Err(unexpected()),
@@ -141,7 +141,7 @@ impl Negotiation {
     }
 
     /// The keys for what follows the client's `ChangeCipherSpec`, if only `Finished` is missing.
-    pub(super) fn client_keys(&self) -> Result<SmDirection, Refusal> {
+    pub(super) fn client_keys(&self) -> Result<SmDirection, FatalError> {
         let is_due = self.expected == FINISHED;
         let keys = is_due.then(|| self.keys(TlcpRole::Client));
         keys.ok_or_else(unexpected)
@@ -152,14 +152,14 @@ impl Negotiation {
         &mut self,
         message: &[u8],
         wire: &mut Vec<u8>,
-    ) -> Result<(SmDirection, Peer), Refusal> {
+    ) -> Result<(SmDirection, Peer), FatalError> {
         let (received, expected) = (body(message, FINISHED)?, self.verify_data(TlcpRole::Client));
         if received.len() != expected.len() {
             return Err(malformed("Finished"));
         }
         if !bool::from(expected.ct_eq(received)) {
             let reason = "Finished does not match the handshake";
-            return Err(refuse(AlertDescription::DecryptError, reason));
+            return Err(protocol_error(AlertDescription::DecryptError, reason));
         }
         self.transcript.extend_from_slice(message);
         wire.extend(header(CHANGE_CIPHER_SPEC, TLCP_RECORD_VERSION, 1));
@@ -168,7 +168,7 @@ impl Negotiation {
         let finished = messages::message(FINISHED, &self.verify_data(TlcpRole::Server));
         let (head, tail) = (send.head_bytes(), send.tail_bytes(finished.len()));
         let mut record = [&vec![0; head][..], &finished, &vec![0; tail]].concat();
-        send.seal(&(), Content::Handshake, &mut record, finished.len());
+        send.seal(&(), ContentType::Handshake, &mut record, finished.len());
         wire.extend(record);
         let client = self.client.take().filter(|client| client.is_verified);
         let peer = Peer {
@@ -183,19 +183,19 @@ impl Negotiation {
         Ok((send, peer))
     }
 
-    fn take_certificates(
+    fn handle_certificates(
         &mut self,
         server: &TlcpServer,
         body: &[u8],
         now: UnixTime,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), FatalError> {
         let chain = messages::certificates(body).ok_or_else(|| malformed("Certificate"))?;
         let verifier = server.verifier.as_ref();
         let missing = |certificate: &[u8], reason: &str| {
             if let Some(verifier) = verifier {
                 verifier.0.log_refusal(certificate, reason);
             }
-            Err(Refusal {
+            Err(FatalError {
                 alert: Some(AlertDescription::HandshakeFailure),
                 error: TlsError::ClientCertificate(reason.to_owned()),
             })
@@ -231,12 +231,12 @@ impl Negotiation {
         Ok(())
     }
 
-    fn take_key_exchange(
+    fn handle_key_exchange(
         &mut self,
         server: &TlcpServer,
         body: &[u8],
         random: &dyn SecureRandom,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), FatalError> {
         let malformed = || malformed("ClientKeyExchange");
         let premaster = if let Some(ephemeral) = self.ephemeral.take() {
             let point = secret::client_point(body).ok_or_else(malformed)?;
@@ -244,7 +244,7 @@ impl Negotiation {
             let own = (&server.encryption_key, &ephemeral);
             let agreed = peer.and_then(|peer| secret::agree(own, (&peer, &point)));
             let reason = "the client's ephemeral key is invalid";
-            agreed.ok_or_else(|| refuse(AlertDescription::IllegalParameter, reason))?
+            agreed.ok_or_else(|| protocol_error(AlertDescription::IllegalParameter, reason))?
         } else {
             let ciphertext = sole_vector::<2>(body).ok_or_else(malformed)?;
             secret::decrypt(&server.encryption_key, ciphertext, random).map_err(no_randomness)?
@@ -257,7 +257,7 @@ impl Negotiation {
         Ok(())
     }
 
-    fn take_signature(&self, server: &TlcpServer, body: &[u8]) -> Result<(), Refusal> {
+    fn handle_signature(&self, server: &TlcpServer, body: &[u8]) -> Result<(), FatalError> {
         let signature = sole_vector::<2>(body).ok_or_else(|| malformed("CertificateVerify"))?;
         let client = self.client.as_ref().ok_or_else(unexpected)?;
         let signs =
@@ -270,7 +270,7 @@ impl Negotiation {
             let certificate = client.certificate.der();
             verifier.0.log_refusal(certificate, BAD_SIGNATURE);
         }
-        Err(Refusal {
+        Err(FatalError {
             alert: Some(AlertDescription::DecryptError),
             error: TlsError::ClientCertificate(BAD_SIGNATURE.to_owned()),
         })
@@ -295,14 +295,14 @@ impl Negotiation {
 fn choose_suite(
     server: &TlcpServer,
     hello: &ClientHello<'_>,
-) -> Result<&'static TlcpSuite, Refusal> {
+) -> Result<&'static TlcpSuite, FatalError> {
     if hello.version != TLCP_RECORD_VERSION {
         let alert = AlertDescription::ProtocolVersion;
         return Err(mismatch(alert, "no TLCP version"));
     }
     if !hello.compressions.contains(&0) {
         let reason = "the client insists on compression";
-        return Err(refuse(AlertDescription::IllegalParameter, reason));
+        return Err(protocol_error(AlertDescription::IllegalParameter, reason));
     }
     let mut suites = server.suites.iter().copied();
     let suite = suites.find(|suite| hello.suites().any(|offered| offered == suite.id));
@@ -315,7 +315,7 @@ fn server_key_exchange(
     randoms: &[[u8; 32]; 2],
     ephemeral: Option<&Sm2PrivateKey>,
     random: &dyn SecureRandom,
-) -> Result<Vec<u8>, Refusal> {
+) -> Result<Vec<u8>, FatalError> {
     let parameters = ephemeral.map(secret::parameters);
     let signed = parameters.as_ref().unwrap_or(&server.certificates[1]);
     let signed = [randoms.as_flattened(), signed].concat();
@@ -332,41 +332,41 @@ fn is_ca(certificate: &[u8]) -> bool {
 }
 
 /// The body of a whole message, if it is of this `kind`.
-fn body(message: &[u8], kind: u8) -> Result<&[u8], Refusal> {
+fn body(message: &[u8], kind: u8) -> Result<&[u8], FatalError> {
     let body = (message[0] == kind).then(|| &message[MESSAGE_HEADER_BYTES..]);
     body.ok_or_else(unexpected)
 }
 
-pub(super) fn unexpected() -> Refusal {
+pub(super) fn unexpected() -> FatalError {
     let reason = "a handshake message or record is out of order";
-    refuse(AlertDescription::UnexpectedMessage, reason)
+    protocol_error(AlertDescription::UnexpectedMessage, reason)
 }
 
-fn malformed(message: &str) -> Refusal {
+fn malformed(message: &str) -> FatalError {
     let reason = format!("{message} is malformed or truncated");
-    refuse(AlertDescription::DecodeError, &reason)
+    protocol_error(AlertDescription::DecodeError, &reason)
 }
 
-fn mismatch(alert: AlertDescription, reason: &str) -> Refusal {
-    Refusal {
+fn mismatch(alert: AlertDescription, reason: &str) -> FatalError {
+    FatalError {
         alert: Some(alert),
-        error: TlsError::NothingInCommon(reason.to_owned()),
+        error: TlsError::Incompatible(reason.to_owned()),
     }
 }
 
-fn bad_certificate(error: rustls::Error) -> Refusal {
+fn bad_certificate(error: rustls::Error) -> FatalError {
     let alert = if let rustls::Error::InvalidCertificate(error) = &error {
         error.clone()
     } else {
         CertificateError::BadEncoding
     };
-    Refusal {
+    FatalError {
         alert: Some(alert.into()),
         error: error.into(),
     }
 }
 
-fn no_randomness<E>(_: E) -> Refusal {
+fn no_randomness<E>(_: E) -> FatalError {
     let reason = "the system has no random numbers";
-    refuse(AlertDescription::InternalError, reason)
+    protocol_error(AlertDescription::InternalError, reason)
 }

@@ -27,7 +27,7 @@ pub(super) fn decrypt(
     let mut premaster = Zeroizing::new([0; PREMASTER_BYTES]);
     random.fill(&mut *premaster)?;
     let text = Zeroizing::new(sm2::decrypt(key, ciphertext).unwrap_or_default());
-    // SM2 ciphertexts are authenticated: only who chose this plaintext can make the test pass.
+    // SM2 ciphertexts are authenticated, so only a sender that chose the plaintext can pass this check.
     if text.len() == PREMASTER_BYTES && text.starts_with(&TLCP_RECORD_VERSION) {
         premaster.copy_from_slice(&text);
     }
@@ -60,19 +60,19 @@ pub(super) fn agree(
 ) -> Option<Premaster> {
     let id = DEFAULT_SIGNER_ID;
     let initiator = Sm2KxInitiator::new(own, peer, id, id, PREMASTER_BYTES).ok()?;
-    let random = &mut Random(&Drawn(ephemeral));
+    let random = &mut Random(&FixedRandom(ephemeral));
     let (_, waiting) = initiator.produce_ephemeral(random).ok()?;
     let peer_point = Sm2KxEphemeralPoint::from_bytes(peer_point);
     let shared = waiting.derive_without_key_confirmation(&peer_point).ok()?;
     Some(Zeroizing::new(shared.as_bytes().try_into().ok()?))
 }
 
-/// Yields an ephemeral key that was drawn earlier. The library draws one only once it knows the
-/// client's key, but TLCP sends the server's point before the client's certificate.
+/// Replays an ephemeral key as random bytes. The library generates one only once it knows the client's key, but TLCP
+/// sends the server's point before the client's certificate.
 #[derive(Debug)]
-struct Drawn<'a>(&'a Sm2PrivateKey);
+struct FixedRandom<'a>(&'a Sm2PrivateKey);
 
-impl SecureRandom for Drawn<'_> {
+impl SecureRandom for FixedRandom<'_> {
     fn fill(&self, bytes: &mut [u8]) -> Result<(), GetRandomFailed> {
         let scalar: &mut [u8; 32] = bytes.try_into().map_err(|_| GetRandomFailed)?;
         *scalar = self.0.to_bytes_be();

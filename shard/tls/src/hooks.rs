@@ -1,4 +1,4 @@
-//! What rustls tells only while a handshake runs, through its hooks: one witness per handshake.
+//! Per-handshake rustls hooks that capture values which are unavailable afterwards.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,16 +9,16 @@ use rustls::sign::CertifiedKey;
 use crate::certificates::Certificates;
 use crate::secret::Secret;
 
-/// Sees the server's name that a client asks for, and the secrets that later keys come from.
+/// Selects the server certificate, and captures the SNI name and the traffic secrets.
 #[derive(Debug)]
-pub(crate) struct Witness {
+pub(crate) struct HandshakeHooks {
     certificates: Arc<Certificates>,
     server_name: OnceLock<Box<str>>,
     client_secret: OnceLock<Secret>,
     server_secret: OnceLock<Secret>,
 }
 
-impl Witness {
+impl HandshakeHooks {
     pub(crate) const fn new(certificates: Arc<Certificates>) -> Self {
         Self {
             certificates,
@@ -42,7 +42,7 @@ impl Witness {
         self.server_secret.get().cloned()
     }
 
-    fn place(&self, label: &str) -> Option<&OnceLock<Secret>> {
+    fn slot(&self, label: &str) -> Option<&OnceLock<Secret>> {
         match label {
             "CLIENT_TRAFFIC_SECRET_0" => Some(&self.client_secret),
             "SERVER_TRAFFIC_SECRET_0" => Some(&self.server_secret),
@@ -51,7 +51,7 @@ impl Witness {
     }
 }
 
-impl ResolvesServerCert for Witness {
+impl ResolvesServerCert for HandshakeHooks {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         if let Some(name) = hello.server_name() {
             self.server_name.get_or_init(|| name.into());
@@ -61,15 +61,15 @@ impl ResolvesServerCert for Witness {
     }
 }
 
-/// A log of keys in name only: they go to the connection they belong to, and nowhere else.
-impl KeyLog for Witness {
+/// Captures the secrets for this connection's record layer only. Nothing is logged.
+impl KeyLog for HandshakeHooks {
     fn will_log(&self, label: &str) -> bool {
-        self.place(label).is_some()
+        self.slot(label).is_some()
     }
 
     fn log(&self, label: &str, _client_random: &[u8], secret: &[u8]) {
-        if let (Some(place), Some(secret)) = (self.place(label), Secret::new(secret)) {
-            place.get_or_init(|| secret);
+        if let (Some(slot), Some(secret)) = (self.slot(label), Secret::new(secret)) {
+            slot.get_or_init(|| secret);
         }
     }
 }

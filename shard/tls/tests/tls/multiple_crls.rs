@@ -11,7 +11,7 @@ use rcgen::{
 use shard_tls::{ClientCertificates, TlsAcceptor, TlsSettings};
 
 use crate::authority::{Authority, Identity};
-use crate::client::{BOTH, Pair, acceptor, config};
+use crate::client::{Pair, VERSIONS, acceptor, config};
 
 const REVOKED: &str = "client certificate refused: it is revoked";
 const UNCOVERED: &str = "client certificate refused: no revocation list covers it";
@@ -26,7 +26,7 @@ fn settings(authority: &Authority, lists: &[&PathBuf]) -> TlsSettings {
 
 /// "accepted", or the error.
 fn connect(authority: &Authority, acceptor: &TlsAcceptor, client: &Identity) -> String {
-    let config = config(authority, &[BOTH[1]], Some(client));
+    let config = config(authority, &[VERSIONS[1]], Some(client));
     let outcome = Pair::new(acceptor, &config.into(), "localhost").exchange();
     outcome.map_or_else(|error| error.to_string(), |()| "accepted".to_owned())
 }
@@ -110,10 +110,10 @@ fn a_list_is_downloaded_although_a_file_covers_the_client() {
     let authority = Authority::new();
     let (device, folder) = (client(&authority, "a"), tempfile::tempdir().unwrap());
     let mut settings = settings(&authority, &[&authority.revoke(&[], 2100)]);
-    settings.fetched_lists = Some(folder.path().to_owned());
+    settings.crl_cache = Some(folder.path().to_owned());
     let (before, now) = (acceptor(&settings), SystemTime::now());
     assert_eq!(connect(&authority, &before, &device), "accepted");
-    let source = before.missing_lists().pop_first().unwrap();
+    let source = before.missing_crls().pop_first().unwrap();
     let new = fs::read(authority.revoke_with(&[device.serial], 2100, later)).unwrap();
     let kept = source.check(&new, None, now).unwrap();
     // The file's name is a hash of this text, so it must be as OpenSSL writes it.
@@ -123,5 +123,5 @@ fn a_list_is_downloaded_although_a_file_covers_the_client() {
     fs::write(source.file(folder.path()), kept).unwrap();
     let after = before.reload(&settings, now).unwrap();
     assert_eq!(connect(&authority, &after, &device), REVOKED);
-    assert!(after.missing_lists().is_empty());
+    assert!(after.missing_crls().is_empty());
 }

@@ -1,4 +1,4 @@
-//! Revocation lists that come from where certificates name them.
+//! CRLs downloaded from distribution points.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,14 +6,14 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, CrlDistributionPoint, ExtendedKeyUsagePurpose};
-use shard_tls::{ClientCertificates, ListError, ListSource, TlsAcceptor, TlsSettings};
+use shard_tls::{ClientCertificates, CrlDownloadError, CrlSource, TlsAcceptor, TlsSettings};
 
 use crate::authority::{Authority, Identity};
-use crate::client::{BOTH, Pair, config};
+use crate::client::{Pair, VERSIONS, config};
 
 const ADDRESS: &str = "http://lists.example/ca.crl";
 
-/// A client's certificate that names `addresses`.
+/// A client certificate with `addresses` as its distribution point.
 fn client(authority: &Authority, addresses: &[&str]) -> Identity {
     authority.sign(&["client.example"], |params: &mut CertificateParams| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -26,17 +26,17 @@ fn client(authority: &Authority, addresses: &[&str]) -> Identity {
 fn settings(authority: &Authority, folder: &Path) -> TlsSettings {
     let mut settings = TlsSettings::new(authority.server(&["localhost"]));
     settings.client_certificates = ClientCertificates::Required(authority.trust());
-    settings.fetched_lists = Some(folder.to_owned());
+    settings.crl_cache = Some(folder.to_owned());
     settings
 }
 
-fn addresses(sources: &BTreeSet<ListSource>) -> Vec<Vec<&str>> {
+fn addresses(sources: &BTreeSet<CrlSource>) -> Vec<Vec<&str>> {
     let addresses = sources.iter().map(|source| source.addresses().collect());
     addresses.collect()
 }
 
 #[test]
-fn a_client_is_let_in_once_its_list_is_there_and_says_nothing_of_it() {
+fn a_client_is_accepted_once_its_crl_is_cached_unless_revoked() {
     let authority = Authority::new();
     let folder = authority.folder.path().join("lists");
     let settings = settings(&authority, &folder);
@@ -52,49 +52,49 @@ fn a_client_is_let_in_once_its_list_is_there_and_says_nothing_of_it() {
         let outcome = Pair::new(acceptor, &config.into(), "localhost").exchange();
         outcome.map_err(|error| error.to_string())
     };
-    for version in BOTH {
+    for version in VERSIONS {
         let refused = connect(&acceptor, &good, version).unwrap_err();
         assert!(
             refused.contains("no revocation list covers it"),
             "{refused}"
         );
     }
-    let missing = acceptor.missing_lists();
+    let missing = acceptor.missing_crls();
     assert_eq!(addresses(&missing), [[ADDRESS]]);
     let source = missing.first().unwrap();
     let list = fs::read(authority.revoke(&[revoked.serial], 2100)).unwrap();
     fs::create_dir(&folder).unwrap();
     let text = source.check(&list, None, SystemTime::now()).unwrap();
     fs::write(source.file(&folder), text).unwrap();
-    assert_eq!(ListSource::kept(&folder), missing);
+    assert_eq!(CrlSource::cached(&folder), missing);
     let acceptor = acceptor.reload(&settings, SystemTime::now()).unwrap();
-    for version in BOTH {
+    for version in VERSIONS {
         assert_eq!(connect(&acceptor, &good, version), Ok(()));
         let refused = connect(&acceptor, &revoked, version).unwrap_err();
         assert!(refused.contains("it is revoked"), "{refused}");
     }
-    assert!(acceptor.missing_lists().is_empty());
-    // What is broken is as if it were not there.
+    assert!(acceptor.missing_crls().is_empty());
+    // A corrupt cache file counts as missing.
     fs::write(source.file(&folder), "none").unwrap();
     let acceptor = acceptor.reload(&settings, SystemTime::now()).unwrap();
-    assert!(connect(&acceptor, &good, BOTH[0]).is_err());
-    assert_eq!(acceptor.missing_lists(), missing);
+    assert!(connect(&acceptor, &good, VERSIONS[0]).is_err());
+    assert_eq!(acceptor.missing_crls(), missing);
 }
 
 #[test]
-fn nobody_but_the_authority_has_lists_asked_for_or_taken() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+fn only_crls_of_a_trusted_ca_are_requested_and_accepted() {
+    let (authority, untrusted) = (Authority::new(), Authority::new());
     let folder = authority.folder.path().join("lists");
     let acceptor = TlsAcceptor::new(&settings(&authority, &folder), SystemTime::now()).unwrap();
     let connect = |client: &Identity| {
-        let config = config(&authority, &[BOTH[0]], Some(client));
+        let config = config(&authority, &[VERSIONS[0]], Some(client));
         let mut pair = Pair::new(&acceptor, &config.into(), "localhost");
         assert!(pair.exchange().is_err());
     };
-    connect(&client(&stranger, &["http://stranger.example/"]));
-    assert!(acceptor.missing_lists().is_empty());
+    connect(&client(&untrusted, &["http://stranger.example/"]));
+    assert!(acceptor.missing_crls().is_empty());
     connect(&client(&authority, &[ADDRESS, "http://second.example/"]));
-    let missing = acceptor.missing_lists();
+    let missing = acceptor.missing_crls();
     assert_eq!(addresses(&missing), [[ADDRESS, "http://second.example/"]]);
     let source = missing.first().unwrap();
     let now = SystemTime::now();
@@ -103,10 +103,16 @@ fn nobody_but_the_authority_has_lists_asked_for_or_taken() {
         source.check(&list, None, now).map(|_| ())
     };
     assert_eq!(check(&authority, 2100, now), Ok(()));
-    assert_eq!(check(&stranger, 2100, now), Err(ListError::Signature));
-    assert_eq!(check(&authority, 2025, now), Err(ListError::Expired));
+    assert_eq!(
+        check(&untrusted, 2100, now),
+        Err(CrlDownloadError::Signature)
+    );
+    assert_eq!(check(&authority, 2025, now), Err(CrlDownloadError::Expired));
     let later = now + Duration::from_hours(100 * 8766);
-    assert_eq!(check(&authority, 2100, later), Err(ListError::Expired));
+    assert_eq!(
+        check(&authority, 2100, later),
+        Err(CrlDownloadError::Expired)
+    );
     let broken = source.check(b"<html>", None, now).unwrap_err().to_string();
     assert_eq!(
         broken,

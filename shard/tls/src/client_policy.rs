@@ -1,4 +1,4 @@
-//! The rules for clients' certificates, from files to what verifies them.
+//! Builds the client certificate verifier from CA bundles and CRLs.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,38 +9,38 @@ use rustls::pki_types::CertificateDer;
 use webpki::{KeyUsage, anchor_from_trusted_cert};
 
 use crate::client_verifier::ClientVerifier;
+use crate::crl_source::MissingCrls;
 use crate::files::CERTIFICATE;
-use crate::list_source::MissingLists;
 use crate::provider::digest::{Context, SHA256};
 use crate::revocation::Revocation;
 use crate::version1::Version1Verifier;
 use crate::{
-    ClientAuthorities, ClientCertificates, TlsSettings, TlsSettingsError, files, list_source,
+    ClientAuthorities, ClientCertificates, TlsSettings, TlsSettingsError, crl_source, files,
 };
 
-/// What a listener asks of clients' certificates.
-pub(crate) struct ClientRules {
-    /// Who verifies them; nobody if they are not asked for.
+/// The client certificate policy of a listener.
+pub(crate) struct ClientPolicy {
+    /// `None` if client certificates are not requested.
     pub(crate) verifier: Option<Arc<ClientVerifier>>,
-    /// A hash over all that the verifier goes by.
+    /// A hash of all inputs of the verifier, to which session tickets are bound.
     pub(crate) hash: [u8; 32],
-    /// When the first revocation list ends, and with it what was once verified.
-    pub(crate) good_until: Option<SystemTime>,
+    /// The earliest expiry of a CRL, after which earlier verifications are void.
+    pub(crate) valid_until: Option<SystemTime>,
 }
 
-impl ClientRules {
+impl ClientPolicy {
     /// Reads the CA bundles, the CRL files and the downloaded CRLs.
     pub(crate) fn new(settings: &TlsSettings, now: SystemTime) -> Result<Self, TlsSettingsError> {
         let is_for_peers = matches!(settings.client_certificates, ClientCertificates::Peers(_));
-        let Some((required, authorities)) = asked(&settings.client_certificates) else {
+        let Some((required, authorities)) = client_auth(&settings.client_certificates) else {
             return Ok(Self {
                 verifier: None,
                 hash: [0; 32],
-                good_until: None,
+                valid_until: None,
             });
         };
         let mut hash = Context::new(&SHA256);
-        let is_fetched = u8::from(settings.fetched_lists.is_some());
+        let is_fetched = u8::from(settings.crl_cache.is_some());
         hash.update(&[u8::from(required), authorities.chain_depth_max, is_fetched]);
         let (mut certificates, mut roots) = (Vec::new(), Vec::new());
         for path in &authorities.roots {
@@ -53,7 +53,7 @@ impl ClientRules {
             }
         }
         let revocation = revocation(settings, authorities, &mut hash, now)?;
-        let good_until = revocation.good_until();
+        let valid_until = revocation.valid_until();
         if roots.is_empty() {
             return Err(TlsSettingsError::NoAuthority);
         }
@@ -81,7 +81,7 @@ impl ClientRules {
         Ok(Self {
             verifier: Some(Arc::new(verifier)),
             hash: hash.as_ref().try_into().expect("SHA-256 has 32 bytes"),
-            good_until,
+            valid_until,
         })
     }
 }
@@ -94,13 +94,13 @@ fn revocation(
     hash: &mut Context,
     now: SystemTime,
 ) -> Result<Revocation, TlsSettingsError> {
-    let folder = settings.fetched_lists.as_deref();
+    let folder = settings.crl_cache.as_deref();
     let mut revocation = Revocation {
-        missing: folder.map(|_| MissingLists::default()),
+        missing: folder.map(|_| MissingCrls::default()),
         ..Revocation::default()
     };
     // A download that is damaged or has expired is ignored, and fetched again.
-    for path in folder.into_iter().flat_map(list_source::files) {
+    for path in folder.into_iter().flat_map(crl_source::files) {
         let lists = read(hash, 3, &path).and_then(|bytes| files::revocation_lists(&path, &bytes));
         let current = lists.into_iter().flatten().filter(|it| !it.is_expired(now));
         revocation.fetched.extend(current);
@@ -113,19 +113,18 @@ fn revocation(
         }
     }
     for (list, path) in revocation.configured.iter().zip(paths) {
-        if let Some(end) = &list.next_update
+        if let Some(expiry) = &list.next_update
             && list.is_expired(now)
             && !settings.outdated_allowed
             && !revocation.is_replaced(list)
         {
-            return Err(files::expired(path, end));
+            return Err(files::expired(path, expiry));
         }
     }
     Ok(revocation)
 }
 
-/// Reads a file into the hash, behind its kind and length: the same bytes in another place are
-/// other rules.
+/// Reads a file and hashes it with its kind and length, so that the same bytes in another role give a different hash.
 fn read(hash: &mut Context, kind: u8, path: &Path) -> Result<Vec<u8>, TlsSettingsError> {
     let bytes = files::read(path)?;
     hash.update(&[kind]);
@@ -134,8 +133,8 @@ fn read(hash: &mut Context, kind: u8, path: &Path) -> Result<Vec<u8>, TlsSetting
     Ok(bytes)
 }
 
-/// Whether a certificate is required, and who may have signed it; `None` if nobody is asked for one.
-const fn asked(settings: &ClientCertificates) -> Option<(bool, &ClientAuthorities)> {
+/// Whether a client certificate is required, and the trusted CAs; `None` if none is requested.
+const fn client_auth(settings: &ClientCertificates) -> Option<(bool, &ClientAuthorities)> {
     match settings {
         ClientCertificates::Off => None,
         ClientCertificates::Optional(authorities) => Some((false, authorities)),

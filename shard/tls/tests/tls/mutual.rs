@@ -1,11 +1,11 @@
-//! Servers that connect to each other, each with a certificate.
+//! Mutual TLS between nodes.
 
 use std::time::SystemTime;
 
 use rcgen::{ExtendedKeyUsagePurpose, date_time_ymd};
 use shard_tls::{
-    CertificateFiles, ClientAuthorities, Meeting, Met, Side, TlsAcceptor, TlsError, TlsSettings,
-    TlsStream,
+    CertificateFiles, ClientAuthorities, MutualHandshake, MutualSession, Side, TlsAcceptor,
+    TlsError, TlsSettings, TlsStream,
 };
 
 use crate::authority::Authority;
@@ -18,20 +18,20 @@ fn node(certificate: CertificateFiles, trust: ClientAuthorities) -> TlsAcceptor 
     TlsAcceptor::new(&settings, SystemTime::now()).unwrap()
 }
 
-/// One end, and what it takes for the result.
-struct End {
-    meeting: Meeting,
+/// One side of a handshake and its pending output.
+struct Endpoint {
+    handshake: MutualHandshake,
     is_done: bool,
     wire: Vec<u8>,
 }
 
-impl End {
+impl Endpoint {
     fn new(node: &TlsAcceptor, side: Side) -> Self {
-        let mut meeting = node.meet(side).unwrap();
+        let mut handshake = node.mutual_handshake(side).unwrap();
         let mut wire = Vec::new();
-        meeting.write(&mut wire);
+        handshake.write(&mut wire);
         Self {
-            meeting,
+            handshake,
             is_done: false,
             wire,
         }
@@ -41,20 +41,23 @@ impl End {
     fn take(&mut self, wire: &[u8]) -> Result<(), TlsError> {
         let mut rest = wire;
         while let Some((header, _)) = rest.split_first_chunk::<5>() {
-            let (record, behind) = rest.split_at(5 + Meeting::body_bytes(*header)?);
+            let (record, tail) = rest.split_at(5 + MutualHandshake::body_bytes(*header)?);
             assert!(!self.is_done, "nothing follows a handshake");
-            self.is_done = self.meeting.receive(record, &mut self.wire)?;
-            rest = behind;
+            self.is_done = self.handshake.receive(record, &mut self.wire)?;
+            rest = tail;
         }
         Ok(())
     }
 }
 
-/// What both ends have in the end: first the one that connected.
-fn meet(one: &TlsAcceptor, other: &TlsAcceptor) -> [Result<Met, TlsError>; 2] {
+/// Runs a handshake and returns the results of the client and the server, in that order.
+fn mutual_handshake(
+    one: &TlsAcceptor,
+    other: &TlsAcceptor,
+) -> [Result<MutualSession, TlsError>; 2] {
     let mut ends = [
-        End::new(one, Side::Connected),
-        End::new(other, Side::Accepted),
+        Endpoint::new(one, Side::Connected),
+        Endpoint::new(other, Side::Accepted),
     ];
     let mut results = [Ok(()), Ok(())];
     while ends.iter().any(|end| !end.wire.is_empty()) {
@@ -68,11 +71,11 @@ fn meet(one: &TlsAcceptor, other: &TlsAcceptor) -> [Result<Met, TlsError>; 2] {
     let mut results = results.into_iter();
     ends.map(|end| {
         results.next().unwrap()?;
-        end.meeting.finish()
+        end.handshake.finish()
     })
 }
 
-fn carry(from: &mut TlsStream, to: &mut TlsStream, text: &[u8]) -> Vec<u8> {
+fn transfer(from: &mut TlsStream, to: &mut TlsStream, text: &[u8]) -> Vec<u8> {
     let (mut wire, mut plain) = (Vec::new(), Vec::new());
     from.seal_with(&mut wire, |out| out.extend(text));
     for piece in wire.chunks(7_001) {
@@ -82,13 +85,16 @@ fn carry(from: &mut TlsStream, to: &mut TlsStream, text: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn two_nodes_with_certificates_of_one_authority_understand_each_other_and_nobody_else_does() {
+fn nodes_of_one_ca_share_a_channel_binding_and_exchange_data() {
     let authority = Authority::new();
     let node = |name| node(authority.server(&[name]), authority.trust());
     let (one, other) = (node("one"), node("other"));
-    let [a, b] = meet(&one, &other).map(Result::unwrap);
+    let [a, b] = mutual_handshake(&one, &other).map(Result::unwrap);
     assert_eq!(a.binding, b.binding);
-    assert_ne!(a.binding, meet(&one, &other).map(Result::unwrap)[0].binding);
+    assert_ne!(
+        a.binding,
+        mutual_handshake(&one, &other).map(Result::unwrap)[0].binding
+    );
     let (mut a, mut b) = (a.stream, b.stream);
     let long: Vec<u8> = (0..100_000_u32).map(|it| it.to_le_bytes()[1]).collect();
     for text in [
@@ -98,8 +104,8 @@ fn two_nodes_with_certificates_of_one_authority_understand_each_other_and_nobody
         &long[..=TlsStream::RECORD_BYTES],
         b"",
     ] {
-        assert!(carry(&mut a, &mut b, text) == text);
-        assert!(carry(&mut b, &mut a, text) == text);
+        assert!(transfer(&mut a, &mut b, text) == text);
+        assert!(transfer(&mut b, &mut a, text) == text);
     }
     let mut wire = Vec::new();
     a.seal_with(&mut wire, |out| out.push(1));
@@ -108,8 +114,8 @@ fn two_nodes_with_certificates_of_one_authority_understand_each_other_and_nobody
 }
 
 #[test]
-fn a_certificate_that_is_no_good_is_refused_at_both_ends() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+fn an_invalid_certificate_is_refused_in_both_roles() {
+    let (authority, untrusted) = (Authority::new(), Authority::new());
     let good = node(authority.server(&["good"]), authority.trust());
     let expired = authority.sign(&["old"], |params| {
         (params.not_before, params.not_after) =
@@ -121,13 +127,13 @@ fn a_certificate_that_is_no_good_is_refused_at_both_ends() {
     for (certificate, why) in [
         (expired.files, "it expired"),
         (
-            stranger.server(&["good"]),
+            untrusted.server(&["good"]),
             "it is not signed by a trusted CA",
         ),
         (device.files, ""),
     ] {
         let bad = node(certificate, authority.trust());
-        for (at, [one, other]) in [meet(&bad, &good), meet(&good, &bad)]
+        for (at, [one, other]) in [mutual_handshake(&bad, &good), mutual_handshake(&good, &bad)]
             .into_iter()
             .enumerate()
         {
@@ -136,7 +142,7 @@ fn a_certificate_that_is_no_good_is_refused_at_both_ends() {
                 Err(TlsError::ClientCertificate(found)) => assert!(found.contains(why), "{found}"),
                 found => panic!("{why}: {found:?}"),
             }
-            // Who connects is done before the other end has looked.
+            // The TLS client finishes before the server has verified its certificate.
             assert!(at == 0 || matches!(bad, Err(TlsError::PeerAlert(_))));
         }
     }
@@ -154,15 +160,15 @@ fn a_revoked_node_is_refused() {
         node(gone.files, authority.trust()),
         node(authority.server(&["good"]), trust),
     );
-    let [_, found] = meet(&gone, &good);
+    let [_, found] = mutual_handshake(&gone, &good);
     let revoked = TlsError::ClientCertificate("it is revoked".to_owned());
     assert_eq!(found.map(|_| ()), Err(revoked));
 }
 
 #[test]
-fn who_has_certificates_for_clients_only_meets_nobody() {
+fn a_client_listener_has_no_mutual_handshake() {
     let authority = Authority::new();
     let settings = TlsSettings::new(authority.server(&["localhost"]));
     let listener = TlsAcceptor::new(&settings, SystemTime::now()).unwrap();
-    assert!(listener.meet(Side::Connected).is_none());
+    assert!(listener.mutual_handshake(Side::Connected).is_none());
 }

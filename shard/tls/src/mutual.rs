@@ -1,7 +1,7 @@
-//! Servers that connect to each other: both show certificates, and both go by the same rules.
+//! Mutual TLS between nodes, which verify each other's certificates under the same policy.
 //!
-//! rustls does the handshake, fed record by record, so that it never sees what follows. Then each end has a
-//! [`TlsStream`], and a value that only these two ends know.
+//! rustls performs the handshake one record at a time, so that it never consumes application data. Each side then has a
+//! [`TlsStream`] and a channel binding value.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,68 +19,65 @@ use rustls::{
 
 use crate::client_verifier::ClientVerifier;
 use crate::direction::{Direction, HEADER_BYTES};
+use crate::hooks::HandshakeHooks;
 use crate::limits::RECORD_BODY_MAX;
 use crate::traffic::Traffic;
-use crate::witness::Witness;
 use crate::{Progress, TlsError, TlsVersion};
 
-/// What the value that both ends know is derived for, RFC 8446 section 7.5.
+/// The exporter label for the channel binding (RFC 8446 section 7.5).
 const BINDING_LABEL: &[u8] = b"EXPORTER-skein-node";
 
-/// Who made a connection.
+/// This node's role in a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// The other end: this one plays the server.
+    /// It accepted the connection and is the TLS server.
     Accepted,
-    /// This end: it plays the client.
+    /// It opened the connection and is the TLS client.
     Connected,
 }
 
-/// One end of a handshake.
-pub struct Meeting {
+/// One side of a mutual TLS handshake.
+pub struct MutualHandshake {
     connection: Connection,
-    witness: Arc<Witness>,
+    hooks: Arc<HandshakeHooks>,
 }
 
-/// What a handshake leaves.
-pub struct Met {
-    /// Seals and opens what follows.
+/// The result of a completed handshake.
+pub struct MutualSession {
+    /// Encrypts and decrypts application data.
     pub stream: TlsStream,
-    /// The same at both ends of this connection and nowhere else: what is proved with it is proved to the machine at
-    /// the other end, not to one between them.
+    /// The channel binding: equal on both sides and unique to this connection, so a man in the middle cannot relay a
+    /// proof that includes it.
     pub binding: [u8; 32],
 }
 
 /// One end of an established connection.
 pub struct TlsStream(Box<Traffic>);
 
-impl Meeting {
-    pub(crate) fn accepted(config: ServerConfig, witness: Arc<Witness>) -> Self {
+impl MutualHandshake {
+    pub(crate) fn accepted(config: ServerConfig, hooks: Arc<HandshakeHooks>) -> Self {
         let connection = ServerConnection::new(Arc::new(config));
-        let connection = connection.expect("the only thing it refuses is a fragment size");
-        Self::new(connection.into(), witness)
+        let connection = connection.expect("the default fragment size is valid");
+        Self::new(connection.into(), hooks)
     }
 
-    pub(crate) fn connected(config: ClientConfig, witness: Arc<Witness>) -> Self {
-        // Addresses of nodes change; their certificates are not asked for names.
-        let nobody = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([0; 4])));
-        let connection = ClientConnection::new(Arc::new(config), nobody);
-        let connection = connection.expect("the only thing it refuses is a fragment size");
-        Self::new(connection.into(), witness)
+    pub(crate) fn connected(config: ClientConfig, hooks: Arc<HandshakeHooks>) -> Self {
+        // Node addresses change, so the names in certificates are not verified.
+        let placeholder = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([0; 4])));
+        let connection = ClientConnection::new(Arc::new(config), placeholder);
+        let connection = connection.expect("the default fragment size is valid");
+        Self::new(connection.into(), hooks)
     }
 
-    const fn new(connection: Connection, witness: Arc<Witness>) -> Self {
-        Self {
-            connection,
-            witness,
-        }
+    const fn new(connection: Connection, hooks: Arc<HandshakeHooks>) -> Self {
+        Self { connection, hooks }
     }
 
-    /// Bytes that follow a record's header.
+    /// Parses the body length from a record header.
     ///
     /// # Errors
     ///
-    /// If this is no header of a record: the other end speaks something else.
+    /// If it is not a valid TLS record header.
     pub fn body_bytes(header: [u8; HEADER_BYTES]) -> Result<usize, TlsError> {
         let [content, major, _, high, low] = header;
         let size = usize::from(u16::from_be_bytes([high, low]));
@@ -90,23 +87,24 @@ impl Meeting {
         Ok(size)
     }
 
-    /// Appends what is to be sent now: the first words of the end that connected.
+    /// Appends pending output to `wire`, such as the initial `ClientHello`.
     ///
     /// # Panics
     ///
-    /// Never: memory takes all that is written.
+    /// Never: writing to a `Vec` cannot fail.
     pub fn write(&mut self, wire: &mut Vec<u8>) {
         while self.connection.wants_write() {
             let written = self.connection.write_tls(wire);
-            written.expect("memory takes all that is written");
+            written.expect("writing to a Vec cannot fail");
         }
     }
 
-    /// Takes one whole record, and appends what is to be sent, an alert if this is the end. True: the handshake is done.
+    /// Processes one complete record and appends any response or alert to `wire`. Returns whether the handshake is
+    /// complete.
     ///
     /// # Errors
     ///
-    /// [`TlsError`]; the connection is over once `wire` is sent.
+    /// All errors are fatal: send `wire`, then close the connection.
     pub fn receive(&mut self, mut record: &[u8], wire: &mut Vec<u8>) -> Result<bool, TlsError> {
         while !record.is_empty() {
             let read = self.connection.read_tls(&mut record);
@@ -118,20 +116,17 @@ impl Meeting {
         Ok(!self.connection.is_handshaking())
     }
 
-    /// Takes over from rustls when the handshake is done, and everything is sent.
+    /// Extracts the keys from rustls.
     ///
     /// # Errors
     ///
-    /// If it is not.
-    pub fn finish(self) -> Result<Met, TlsError> {
-        let Self {
-            connection,
-            witness,
-        } = self;
+    /// If the handshake is incomplete or has unsent output.
+    pub fn finish(self) -> Result<MutualSession, TlsError> {
+        let Self { connection, hooks } = self;
         let binding = connection.export_keying_material([0; 32], BINDING_LABEL, None)?;
         let (own, other) = match &connection {
-            Connection::Client(_) => (witness.client_secret(), witness.server_secret()),
-            Connection::Server(_) => (witness.server_secret(), witness.client_secret()),
+            Connection::Client(_) => (hooks.client_secret(), hooks.server_secret()),
+            Connection::Server(_) => (hooks.server_secret(), hooks.client_secret()),
         };
         let secrets = connection.dangerous_extract_secrets()?;
         let direction = |secrets, secret| {
@@ -139,7 +134,7 @@ impl Meeting {
             direction.ok_or_else(|| TlsError::Protocol("this is not TLS 1.3".to_owned()))
         };
         let (receive, send) = (direction(secrets.rx, other)?, direction(secrets.tx, own)?);
-        Ok(Met {
+        Ok(MutualSession {
             stream: TlsStream(Box::new(Traffic::new(receive, send))),
             binding,
         })
@@ -147,16 +142,16 @@ impl Meeting {
 }
 
 impl TlsStream {
-    /// Bytes that go into one record. More are divided, which costs a copy.
+    /// Maximum plaintext size of a record. Longer data is split, which costs a copy.
     pub const RECORD_BYTES: usize = crate::limits::RECORD_PLAIN_MAX;
 
-    /// Takes bytes that came, and appends their text to `plain`.
+    /// Decrypts received `bytes` and appends the plaintext to `plain`.
     ///
     /// # Errors
     ///
-    /// [`TlsError`]: the connection is over, also because the other end has said so. What was appended before is right.
+    /// If the connection has failed or the peer has closed it. Plaintext already appended is authentic.
     pub fn open(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), TlsError> {
-        // Only whoever breaks the rules is told anything at once, and loses the connection.
+        // The only possible output is a fatal alert, and the connection is closed anyway.
         let mut alert = Vec::new();
         match self.0.receive(bytes, plain, &mut alert)? {
             Progress::PeerClosed => Err(TlsError::PeerAlert("CloseNotify".to_owned())),
@@ -164,10 +159,10 @@ impl TlsStream {
         }
     }
 
-    /// Seals what `write` appends to `wire`, where it stands if that is at most [`Self::RECORD_BYTES`]. Once
-    /// [`open`](Self::open) has failed nothing is appended any more.
+    /// Encrypts what `write` appends to `wire`, in place if it is at most [`Self::RECORD_BYTES`]. Appends nothing after
+    /// [`open`](Self::open) has found a protocol violation.
     pub fn seal_with(&mut self, wire: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
-        // Whoever could not open what came knows that the connection is over.
+        // `open` has already reported the failure to the caller.
         _ = self.0.send_with(wire, write);
     }
 }
@@ -178,7 +173,7 @@ impl fmt::Debug for TlsStream {
     }
 }
 
-/// What connections to others go by: the same as connections from them.
+/// The configuration for outgoing connections, with the same certificate and verifier as for incoming ones.
 pub(crate) fn client_config(
     provider: CryptoProvider,
     own: Arc<CertifiedKey>,
@@ -196,7 +191,7 @@ pub(crate) fn client_config(
     config
 }
 
-/// The other end's certificate, where that plays the server.
+/// Verifies a node in the server role just as one in the client role.
 impl ServerCertVerifier for ClientVerifier {
     fn verify_server_cert(
         &self,

@@ -1,5 +1,4 @@
-//! Revocation lists from the places that certificates name (RFC 5280 section 4.2.1.13), to be fetched by somebody who does
-//! such things and kept in a folder.
+//! CRL distribution points (RFC 5280 section 4.2.1.13) and the cache of downloaded CRLs. The caller does the downloads.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,46 +17,46 @@ use x509_cert::ext::pkix::CrlDistributionPoints;
 use x509_cert::ext::pkix::name::GeneralName;
 
 use crate::crl::{Crl, locations};
-use crate::limits::LISTS_MISSING_MAX;
+use crate::limits::MISSING_CRLS_MAX;
 use crate::provider::digest::{Context, SHA256};
 use crate::x509::Fields;
 
-/// What files with fetched lists end in.
+/// File extension of cached CRLs.
 const EXTENSION: &str = "crl";
 
 /// Bytes that one line of PEM encodes.
 const PEM_LINE_BYTES: usize = 48;
 
-/// Why a revocation list that was fetched is of no use.
+/// Why a downloaded CRL is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum ListError {
-    /// It is no list at all, or one of an unusual kind.
+pub enum CrlDownloadError {
+    /// It is malformed or of an unsupported kind.
     #[error("it is not a usable revocation list: {0}")]
     Unusable(String),
-    /// Its time is over.
+    /// It has expired.
     #[error("it has expired")]
     Expired,
-    /// The authority has published a later one already.
+    /// The cached CRL is newer.
     #[error("it is older than the cached one")]
     Older,
-    /// Somebody else signed it.
+    /// It is not signed by the CA.
     #[error("it is not signed by the CA")]
     Signature,
 }
 
-/// Where an authority publishes what it has revoked, as a certificate names it, and the authority's key.
+/// The URLs of a CRL, and the public key of the CA that must have signed it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ListSource {
-    /// Of the same list, with spaces between them.
+pub struct CrlSource {
+    /// Alternative URLs, separated by spaces.
     addresses: Box<str>,
     /// As PEM.
     key: Box<str>,
 }
 
-impl ListSource {
-    /// What a certificate names, which the owner of `key` (a `SubjectPublicKeyInfo`) has signed. Addresses of other
-    /// kinds than `http` are left out.
+impl CrlSource {
+    /// Reads the `http` distribution points of a certificate; other schemes are ignored. `key` is the issuer's
+    /// `SubjectPublicKeyInfo`.
     pub(crate) fn of(certificate: &Fields<'_>, key: &[u8]) -> Option<Self> {
         let points = certificate.extension(CrlDistributionPoints::OID).ok()??;
         let addresses = locations(&points).filter_map(|name| {
@@ -81,16 +80,16 @@ impl ListSource {
         })
     }
 
-    /// Where the list is: each address has the same.
+    /// The URLs, which all serve the same CRL.
     pub fn addresses(&self) -> impl Iterator<Item = &str> {
         self.addresses.split(' ')
     }
 
-    /// The file for the list.
+    /// The path of this CRL in the cache `folder`.
     ///
     /// # Panics
     ///
-    /// Never: a hash is longer than its beginning.
+    /// Never: a SHA-256 digest is longer than the prefix used.
     #[must_use]
     pub fn file(&self, folder: &Path) -> PathBuf {
         let mut hash = Context::new(&SHA256);
@@ -102,14 +101,14 @@ impl ListSource {
         folder.join(format!("{name:032x}.{EXTENSION}"))
     }
 
-    /// Those whose lists are in a folder.
+    /// The sources of all CRLs cached in `folder`.
     #[must_use]
-    pub fn kept(folder: &Path) -> BTreeSet<Self> {
+    pub fn cached(folder: &Path) -> BTreeSet<Self> {
         let texts = files(folder).into_iter().map(fs::read_to_string);
         texts.filter_map(|text| Self::parse(&text.ok()?)).collect()
     }
 
-    /// The beginning of a file: addresses, then the key.
+    /// Parses the header of a cache file: the URLs, then the key.
     fn parse(text: &str) -> Option<Self> {
         let (addresses, rest) = text.split_once('\n')?;
         let (key, _) = rest.split_once("-----BEGIN X509 CRL")?;
@@ -127,33 +126,33 @@ impl ListSource {
             .is_some_and(|(list, key)| list.is_signed_by(&key))
     }
 
-    /// What belongs in the file, if a list that was fetched is good at `now`, and not older than that of the `former` file.
+    /// Validates a downloaded CRL and returns the content of its cache file.
     ///
     /// # Errors
     ///
-    /// Why nobody should go by it.
+    /// If the CRL is unusable, not signed by the CA, expired at `now`, or older than the `previous` cache file.
     pub fn check(
         &self,
-        answer: &[u8],
-        former: Option<&[u8]>,
+        download: &[u8],
+        previous: Option<&[u8]>,
         now: SystemTime,
-    ) -> Result<Vec<u8>, ListError> {
-        let unusable = |error: &dyn ToString| ListError::Unusable(error.to_string());
-        let list = X509Crl::from_der(answer).or_else(|_| X509Crl::from_pem(answer));
+    ) -> Result<Vec<u8>, CrlDownloadError> {
+        let unusable = |error: &dyn ToString| CrlDownloadError::Unusable(error.to_string());
+        let list = X509Crl::from_der(download).or_else(|_| X509Crl::from_pem(download));
         let list = list.map_err(|_| unusable(&"there is none in DER or PEM"))?;
         let key = PKey::public_key_from_pem(self.key.as_bytes());
         if !key.is_ok_and(|key| list.verify(&key).unwrap_or_default()) && !self.has_signed(&list) {
-            return Err(ListError::Signature);
+            return Err(CrlDownloadError::Signature);
         }
         let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let now = Asn1Time::from_unix(i64::try_from(seconds).unwrap_or(i64::MAX));
         let now = now.map_err(|error| unusable(&error))?;
         if list.next_update().is_some_and(|end| end < now) {
-            return Err(ListError::Expired);
+            return Err(CrlDownloadError::Expired);
         }
-        let former = former.and_then(|former| X509Crl::from_pem(former).ok());
-        if former.is_some_and(|former| former.last_update() > list.last_update()) {
-            return Err(ListError::Older);
+        let previous = previous.and_then(|previous| X509Crl::from_pem(previous).ok());
+        if previous.is_some_and(|previous| previous.last_update() > list.last_update()) {
+            return Err(CrlDownloadError::Older);
         }
         let der = list.to_der().map_err(|error| unusable(&error))?;
         Crl::from_der(&der).map_err(|error| unusable(&error))?;
@@ -163,7 +162,7 @@ impl ListSource {
     }
 }
 
-/// The files with fetched lists, in an order that stays.
+/// The cached CRL files, sorted by path.
 pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let files = entries.map(|entry| entry.path());
@@ -174,15 +173,15 @@ pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The lists that a listener misses, noted on any thread.
+/// The CRLs that a listener needs to download. Any thread may add to the set.
 #[derive(Debug, Default)]
-pub(crate) struct MissingLists(ArcSwap<BTreeSet<ListSource>>);
+pub(crate) struct MissingCrls(ArcSwap<BTreeSet<CrlSource>>);
 
-impl MissingLists {
+impl MissingCrls {
     /// Asks for a CRL that a verified certificate names.
-    pub(crate) fn note(&self, source: &ListSource) {
+    pub(crate) fn request(&self, source: &CrlSource) {
         let known = self.0.load();
-        if known.len() >= LISTS_MISSING_MAX || known.contains(source) {
+        if known.len() >= MISSING_CRLS_MAX || known.contains(source) {
             return;
         }
         self.0.rcu(|known| {
@@ -192,7 +191,7 @@ impl MissingLists {
         });
     }
 
-    pub(crate) fn sources(&self) -> BTreeSet<ListSource> {
+    pub(crate) fn sources(&self) -> BTreeSet<CrlSource> {
         BTreeSet::clone(&self.0.load())
     }
 }
