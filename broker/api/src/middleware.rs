@@ -21,6 +21,7 @@ use shard_session::Rate;
 use tokio::time::Instant;
 use tracing::info;
 
+pub(crate) use self::revocation::enforce_revocation;
 use crate::audit::{Audit, AuditEntry};
 use crate::auth::{
     Caller, KeyRing, LiveConfig, Lockout, RANDOM_CHARACTERS, RateLimiter, Role, Tokens, WatchSlots,
@@ -34,9 +35,6 @@ const PUBLISHING: [&str; 2] = ["/api/v5/publish", "/api/v5/publish/bulk"];
 
 /// Not audited: it changes nothing, and an SQL editor calls it after every edit.
 const RULE_TEST: &str = "/api/v5/rule_test";
-
-/// A stream that can last for days.
-const WATCH: &str = "/api/v5/watch";
 
 /// What shows hashes of passwords, or all messages of all clients, which are nobody's business who only looks.
 const EXPORTS: [&str; 3] = [
@@ -247,10 +245,6 @@ pub(crate) async fn admit(
     }
     caller.is_replicated = auth.live.accounts().replicated.contains(&*caller.name);
     request.extensions_mut().insert(caller.clone());
-    if path == WATCH {
-        let response = answer(&caller, path, request, next).await;
-        return auth.until_revoked(caller, response);
-    }
     if request.method().is_safe() || PUBLISHING.contains(&path) || path == RULE_TEST {
         return answer(&caller, path, request, next).await;
     }

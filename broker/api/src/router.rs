@@ -19,7 +19,7 @@ use utoipa_axum::routes;
 
 use crate::auth::Scope;
 use crate::cluster;
-use crate::middleware::{ApiAuth, ApiSettings, admit};
+use crate::middleware::{ApiAuth, ApiSettings, admit, enforce_revocation};
 use crate::request::{BASE, ErrorCode, Problem, error};
 use crate::routes::access::acl::{self, transfer};
 use crate::routes::access::users::{self, import};
@@ -61,6 +61,7 @@ pub fn guard(settings: ApiSettings) -> Guard {
             .layer(Extension(settings.integration))
             .layer(Extension(auth.clone()))
             .layer(DefaultBodyLimit::max(settings.body_bytes_max))
+            .layer(from_fn_with_state(auth.clone(), enforce_revocation))
             .layer(from_fn_with_state(auth, admit));
         if settings.serves_dashboard {
             guarded.fallback(broker_dashboard::serve)

@@ -2,9 +2,12 @@
 
 use core::time::Duration;
 
-use axum::body::Body;
-use axum::response::Response;
-use futures_util::StreamExt as _;
+use axum::body::{Body, Bytes, HttpBody as _};
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use futures_util::{StreamExt as _, stream};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::ApiAuth;
@@ -13,6 +16,44 @@ use crate::request::{ErrorCode, Problem, time};
 
 /// How long a stream goes on after its caller was revoked.
 const STREAM_CHECK: Duration = Duration::from_secs(1);
+
+/// The route whose response can stream for days.
+const WATCH: &str = "/api/v5/watch";
+
+/// Middleware that checks the caller again at the end of the request body, and during a `/watch` stream.
+///
+/// A client can hold back its body for any length of time, and so outlast the revocation of its key.
+pub(crate) async fn enforce_revocation(
+    State(auth): State<ApiAuth>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Some(caller) = request.extensions().get::<Caller>().cloned() else {
+        return next.run(request).await;
+    };
+    if request.uri().path() == WATCH {
+        let response = next.run(request).await;
+        return auth.until_revoked(caller, response);
+    }
+    if request.body().is_end_stream() {
+        return next.run(request).await;
+    }
+    let (sender, mut refusal) = oneshot::channel::<Problem>();
+    let check = stream::once(async move {
+        if let Err(problem) = auth.confirm(&caller) {
+            _ = sender.send(problem);
+            return Err(axum::Error::new("the caller is revoked"));
+        }
+        Ok(Bytes::new())
+    });
+    let request = request.map(|body| Body::from_stream(body.into_data_stream().chain(check)));
+    let response = next.run(request).await;
+    // The handler reports an unreadable body, which hides the cause.
+    match refusal.try_recv() {
+        Ok(problem) => problem.into_response(),
+        Err(_) => response,
+    }
+}
 
 impl ApiAuth {
     /// The same key or user with the rights that it has now; `None` if it is revoked.
@@ -36,7 +77,7 @@ impl ApiAuth {
     }
 
     /// Ends a streamed response when its caller is revoked.
-    pub(super) fn until_revoked(self, caller: Caller, response: Response) -> Response {
+    fn until_revoked(self, caller: Caller, response: Response) -> Response {
         if !response.status().is_success() {
             return response;
         }

@@ -394,3 +394,18 @@ def test_a_revoked_key_leaves_no_stream_link_or_pending_change(broker):
     setup = {"token": link.split("=")[1], "username": "eve", "password": PASSWORD}
     with pytest.raises(urllib.error.HTTPError, match="401"):
         broker.ask("POST", "/api/v5/setup", setup, key="")
+
+
+def test_a_body_that_ends_after_the_revocation_has_no_effect(broker):
+    basic = base64.b64encode(make_key(broker, "ops").encode()).decode()
+    head = f"POST /api/v5/banned HTTP/1.1\r\nHost: {HOST}\r\nAuthorization: Basic {basic}\r\n"
+    head += "Content-Type: application/json\r\nTransfer-Encoding: chunked\r\nExpect: 100-continue\r\n\r\n"
+    body = b'{"as": "clientid", "who": "c"}'
+    with socket.create_connection((HOST, broker.api_port), 20) as slow:
+        slow.sendall(head.encode())
+        assert slow.recv(100).startswith(b"HTTP/1.1 100")
+        slow.sendall(b"%x\r\n%b\r\n" % (len(body), body))
+        ok(broker, "DELETE", "/api_key/ops")
+        slow.sendall(b"0\r\n\r\n")
+        assert slow.recv(12) == b"HTTP/1.1 401"
+    assert ok(broker, "GET", "/banned")["data"] == []
