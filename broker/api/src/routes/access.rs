@@ -140,12 +140,13 @@ impl Entries {
         let position = self.position(id)?;
         let former = &mut self.all[position].1;
         let mut flat = Value::from_iter(flat);
-        guard::keep_secrets(&mut flat, &shape::flat(self.list, former).into())?;
         for name in ["backend", "mechanism", "type"] {
             if flat[name].is_null() {
                 flat[name] = former[name].clone();
             }
         }
+        let (list, former_flat) = (self.list, Value::from(shape::flat(self.list, former)));
+        guard::keep_secrets_with(&mut flat, &former_flat, |flat| shape::nested(list, flat))?;
         let entry = shape::nested(self.list, flat)?;
         if self.list.kind(&entry) != self.list.kind(former) {
             return Err(Problem::bad_request(format!(

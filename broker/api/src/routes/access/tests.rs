@@ -146,3 +146,22 @@ fn entries_are_added_once_moved_and_removed() {
     entries.remove("file").unwrap();
     assert_eq!(ids(&entries), ["file:2", "http"]);
 }
+
+#[test]
+fn a_masked_secret_is_refused_if_the_stored_entry_loses_tls() {
+    for (entry, edited) in [
+        (
+            json!({"backend": "mysql", "database": {"password": "hush", "ssl": true}}),
+            json!({"password": REDACTED, "ssl": {"enable": [true]}}),
+        ),
+        (
+            json!({"backend": "ldap", "ldap": {"password": "hush", "starttls": true}}),
+            json!({"password": REDACTED, "starttls": true, "method": {"starttls": false}}),
+        ),
+    ] {
+        let id = List::Authenticators.kind(&entry);
+        let mut entries = Entries::new(List::Authenticators, &[entry]);
+        let problem = entries.replace(&id, body(edited)).unwrap_err();
+        assert!(problem.message.contains("send it again"), "{problem:?}");
+    }
+}

@@ -61,13 +61,25 @@ pub(crate) fn check(context: &Context, key: &str, value: &Value) -> Result<(), P
 
 /// Replaces each `******` in `edited` by the secret in `former`, unless that would send it to another server.
 pub(crate) fn keep_secrets(edited: &mut Value, former: &Value) -> Result<(), Problem> {
+    keep_secrets_with(edited, former, Ok)
+}
+
+/// Like [`keep_secrets`], for settings that `translate` converts before they are stored.
+///
+/// The servers are compared after the translation, in which one field can override another.
+pub(crate) fn keep_secrets_with(
+    edited: &mut Value,
+    former: &Value,
+    translate: impl Fn(Value) -> Result<Value, Problem>,
+) -> Result<(), Problem> {
+    let server = |entry: &Value| translate(entry.clone()).map(|entry| destination(&entry));
     // A private key never leaves the broker.
     let masked = leaves("", edited)
         .into_iter()
         .find(|leaf| leaf.text == REDACTED && !takes_pem(&leaf.name));
     restore_secrets(edited, former);
     match masked {
-        Some(leaf) if !former.is_null() && destination(edited) != destination(former) => {
+        Some(leaf) if !former.is_null() && server(edited)? != server(former)? => {
             Err(Problem::bad_request(format!(
                 "`{}`: the server or its TLS settings change, so `{REDACTED}` can't keep the secret; send it again",
                 leaf.path()
@@ -174,7 +186,8 @@ fn leaves(key: &str, value: &Value) -> Vec<Leaf> {
     let mut open = vec![(parent.to_owned(), name, value)];
     while let Some((parent, name, value)) = open.pop() {
         let text = match value {
-            Value::Object(fields) => {
+            // Serde also reads an enum from an object such as `{"verify_none": null}`.
+            Value::Object(fields) if name != "verify" || !fields.values().all(Value::is_null) => {
                 let path = join(&parent, name);
                 open.extend(fields.iter().map(|it| (path.clone(), it.0.as_str(), it.1)));
                 continue;
@@ -185,7 +198,7 @@ fn leaves(key: &str, value: &Value) -> Vec<Leaf> {
             }
             Value::Null => continue,
             Value::String(text) => text.clone(),
-            Value::Bool(_) | Value::Number(_) => value.to_string(),
+            Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
         };
         let name = name.to_owned();
         found.push(Leaf { parent, name, text });
@@ -212,7 +225,10 @@ impl Leaf {
         let is_path = takes_file(&self.parent, &self.name)
             && !self.text.is_empty()
             && !(takes_pem(&self.name) && is_pem(&self.text));
-        is_path || self.text.starts_with("file://")
+        // Serde also reads a struct from a list, whose items have no field names to go by.
+        let is_positional = self.parent.starts_with("connectors.")
+            && ["ssl", "transport_options"].contains(&self.name.as_str());
+        is_path || is_positional || self.text.starts_with("file://")
     }
 }
 

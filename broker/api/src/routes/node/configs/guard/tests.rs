@@ -12,6 +12,8 @@ fn a_file_is_found_in_every_form() {
         (CONNECTOR, json!({"headers": {"token": "file://a"}}), true),
         (CONNECTOR, json!({"ssl": {"keyfile": "a"}}), true),
         (CONNECTOR, json!({"ssl": {"keyfile": 7}}), true),
+        (CONNECTOR, json!({"ssl": [true, "verify_peer", "a"]}), true),
+        (CONNECTOR, json!({"transport_options": [["a"]]}), true),
         (CONNECTOR, json!({"ssl": {"keyfile": "-----BEGIN "}}), false),
         (
             "actions.http.a",
@@ -63,6 +65,7 @@ fn a_masked_secret_is_kept_only_for_the_same_server() {
         ("url", json!("https://a.b/x"), false),
         ("url", json!("http://a/x"), false),
         ("ssl", json!({"verify": "verify_none"}), false),
+        ("ssl", json!({"verify": {"verify_none": null}}), false),
         ("parameters", json!({"servers": "b"}), false),
         ("bootstrap_hosts", json!("b"), false),
         ("connector", json!("b"), false),
