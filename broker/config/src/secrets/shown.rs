@@ -11,6 +11,9 @@ use crate::value::literal;
 /// What stands for a part of a URL, or for a whole section.
 const HIDDEN: &str = "***";
 
+/// A field holds a URL, or a part of one, if its name ends with one of these.
+const URL_NAMES: [&str; 5] = ["endpoint", "path", "server", "uri", "url"];
+
 /// The field `name` for a viewer: without secrets, header values, request bodies, PEM text, and the credentials and queries of URLs.
 #[must_use]
 pub fn for_viewer(name: &str, value: &Value) -> Value {
@@ -27,7 +30,7 @@ fn hide(name: &str, value: &Value, is_sent: bool) -> Value {
         Value::Array(items) => items.iter().map(|it| hide(name, it, is_sent)).collect(),
         Value::String(_) | Value::Number(_) if is_sent && *value != "" => REDACTED.into(),
         Value::String(text) if takes_pem(name) && is_inline_pem(text) => REDACTED.into(),
-        Value::String(text) if ["endpoint", "path", "server", "url"].contains(&name) => {
+        Value::String(text) if URL_NAMES.iter().any(|it| name.ends_with(it)) => {
             let scheme = text.find("://").filter(|at| !text[..*at].contains('?'));
             let (scheme, rest) = text.split_at(scheme.map_or(0, |at| at + 3));
             format!("{scheme}{}", without_credentials(rest)).into()
@@ -90,13 +93,16 @@ fn hide_in_urls(text: &str, ends: &[char]) -> String {
 
 /// What follows the scheme of a URL, with its user information and its query hidden.
 fn without_credentials(url: &str) -> String {
-    let (place, query) = url
-        .split_once('?')
-        .map_or((url, ""), |(place, _)| (place, "?***"));
-    let host_end = place.find('/').unwrap_or(place.len());
-    match place[..host_end].rfind('@') {
-        Some(at) => format!("{HIDDEN}{}{query}", &place[at..]),
-        None => format!("{place}{query}"),
+    let authority = &url[..url.find(['/', '?']).unwrap_or(url.len())];
+    // An unescaped `/` or `?` in a password ends the authority early, at what is then no valid port.
+    let is_cut_short = authority
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| !port.contains(['@', ']']) && port.parse::<u16>().is_err());
+    let login_end = if is_cut_short { url } else { authority }.rfind('@');
+    let (login, rest) = login_end.map_or(("", url), |at| (HIDDEN, &url[at..]));
+    match rest.split_once('?') {
+        Some((location, _)) => format!("{login}{location}?{HIDDEN}"),
+        None => format!("{login}{rest}"),
     }
 }
 
@@ -111,11 +117,13 @@ mod tests {
     fn a_viewer_sees_nothing_that_is_sent_to_a_server() {
         let document = json!({
             "url": "http://h/a?k=hush",
+            "webhook_url": "http://h/?hush",
             "parameters": {"headers": {"x-key": "hush"}, "path": "/a?hush=http://b", "body": "hush", "method": "put"},
             "ssl": {"certfile": "-----BEGIN CERTIFICATE-----hush", "cacertfile": "ca.pem"},
         });
         let expected = json!({
             "url": "http://h/a?***",
+            "webhook_url": "http://h/?***",
             "parameters": {"headers": {"x-key": REDACTED}, "path": "/a?***", "body": REDACTED, "method": "put"},
             "ssl": {"certfile": REDACTED, "cacertfile": "ca.pem"},
         });
@@ -143,6 +151,8 @@ mod tests {
             ),
             ("not -----BEGIN A----- hush", "not ******"),
             ("pg://u:hush@h/d?hush is bad", "pg://***@h/d?*** is bad"),
+            ("pg://u:hu/s?h@h/d", "pg://***@h/d"),
+            ("http://h:80/a@b", "http://h:80/a@b"),
             (
                 "headers: invalid type: string \"hush\", expected a map",
                 "headers: invalid type: string, expected a map",
