@@ -1,4 +1,4 @@
-//! Who wanted which change, and what clients may not: remembered in files of bounded size.
+//! The audit log: API changes and client denials, in files of bounded size.
 
 mod denial;
 
@@ -20,17 +20,17 @@ use denial::Denial;
 use crate::auth::Role;
 use crate::request::{LogFiles, Problem, time};
 
-/// Bytes of all that is remembered, some 30,000 changes. Full: the oldest go.
+/// Size limit of the change log and of the denial log, about 30,000 changes. Full: the oldest entries are dropped.
 const BYTES_MAX: u64 = 8 << 20;
 
-/// Bytes of what others than administrators tried. They may change nothing, so this pushes out no change.
+/// Size limit of the separate log for other roles, whose requests therefore can't evict an administrator's changes.
 const OTHERS_BYTES_MAX: u64 = 1 << 20;
 
-/// Bytes of one read.
-const PART_BYTES: usize = 1 << 20;
+/// Bytes per read.
+const CHUNK_BYTES: usize = 1 << 20;
 
-/// Changes that wait to be written. Full: whoever wants the next waits.
-const WAITING_MAX: usize = 256;
+/// Capacity of the write queue. Full: the next request waits.
+const QUEUE_MAX: usize = 256;
 
 /// An attempted change
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
@@ -57,27 +57,29 @@ pub(crate) struct AuditEntry {
     pub(crate) created_at: u64,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde wants it so")]
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
 const fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// The way to what is remembered.
+/// A handle to the audit log.
 #[derive(Clone, Debug)]
 pub(crate) struct Audit {
-    /// None: it is only logged.
+    /// `None` without a data directory: changes then appear only in the broker's log.
     files: Option<AuditFiles>,
     entries: mpsc::Sender<(Role, AuditEntry)>,
-    /// Held by who reads: each needs all of it in memory.
+    /// Serializes queries, because each loads the whole log into memory.
     pub(crate) reading: Arc<Mutex<()>>,
 }
 
-/// Where it is written.
 #[derive(Clone, Debug)]
 struct AuditFiles {
     administrators: LogFiles,
     others: LogFiles,
-    /// What clients may not. Apart, so that nobody can push changes out by trying.
+    /// Separate from changes, so that a flood of denials can't evict them.
     denials: LogFiles,
 }
 
@@ -90,7 +92,7 @@ impl AuditFiles {
         }
     }
 
-    const fn of(&self, role: Role) -> &LogFiles {
+    const fn for_role(&self, role: Role) -> &LogFiles {
         match role {
             Role::Administrator => &self.administrators,
             Role::Publisher | Role::Viewer => &self.others,
@@ -99,14 +101,14 @@ impl AuditFiles {
 }
 
 impl Audit {
-    /// Goes on with what is in the folder, on the current runtime.
+    /// Opens the log in `folder` and spawns its writers on the current runtime.
     pub(crate) fn open(folder: Option<&Path>, broker: &BrokerHandle) -> Self {
         let files = folder.map(AuditFiles::new);
         if let Some(files) = &files {
             tokio::spawn(denial::write(files.denials.clone(), broker.denials()));
         }
-        let (entries, waiting) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(write(files.clone(), waiting));
+        let (entries, queue) = mpsc::channel(QUEUE_MAX);
+        tokio::spawn(write(files.clone(), queue));
         Self {
             files,
             entries,
@@ -114,29 +116,29 @@ impl Audit {
         }
     }
 
-    /// Remembers a change that somebody with this role wanted.
-    pub(crate) async fn note(&self, role: Role, entry: AuditEntry) {
-        // Fails only when the process ends.
+    /// Queues an entry for the log of the caller's role.
+    pub(crate) async fn record(&self, role: Role, entry: AuditEntry) {
+        // Fails only at shutdown.
         _ = self.entries.send((role, entry)).await;
     }
 
-    /// All that is remembered and fits, the newest first.
+    /// The entries that match `query`, newest first.
     pub(crate) async fn read(&self, query: AuditQuery) -> Result<Vec<AuditRecord>, Problem> {
-        let span = query.span()?;
+        let time_range = query.time_range()?;
         let Some(files) = self.files.clone() else {
             return Ok(Vec::new());
         };
         let read = tokio::task::spawn_blocking(move || {
             let mut all = Vec::new();
-            if query.wants(Kind::Change) {
+            if query.can_match(Kind::Change) {
                 let mut changes = read(&files.others)?;
                 changes.extend(read(&files.administrators)?);
                 all.extend(changes.into_iter().map(AuditRecord::Change));
             }
-            if query.wants(Kind::Denial) {
+            if query.can_match(Kind::Denial) {
                 all.extend(read(&files.denials)?.into_iter().map(AuditRecord::Denial));
             }
-            all.retain(|entry| query.fits(entry, span));
+            all.retain(|entry| query.matches(entry, time_range));
             all.sort_by_key(|entry| Reverse(entry.created_at()));
             Ok::<_, io::Error>(all)
         });
@@ -144,10 +146,10 @@ impl Audit {
     }
 }
 
-async fn write(files: Option<AuditFiles>, mut waiting: mpsc::Receiver<(Role, AuditEntry)>) {
-    while let Some((role, entry)) = waiting.recv().await {
+async fn write(files: Option<AuditFiles>, mut queue: mpsc::Receiver<(Role, AuditEntry)>) {
+    while let Some((role, entry)) = queue.recv().await {
         let Some(files) = &files else { continue };
-        if let Err(error) = files.of(role).note(&entry).await {
+        if let Err(error) = files.for_role(role).record(&entry).await {
             warn!(code = "audit_not_written", %error, "Could not write a change to the audit log; it appears only in the broker's log");
         }
     }
@@ -156,13 +158,13 @@ async fn write(files: Option<AuditFiles>, mut waiting: mpsc::Receiver<(Role, Aud
 fn read<T: DeserializeOwned>(files: &LogFiles) -> io::Result<Vec<T>> {
     let mut bytes = Vec::new();
     loop {
-        let part = files.read(bytes.len() as u64, PART_BYTES)?;
+        let part = files.read(bytes.len() as u64, CHUNK_BYTES)?;
         if part.is_empty() {
             break;
         }
         bytes.extend(part);
     }
-    // A line that was torn is passed over.
+    // Skip partly written lines.
     let lines = bytes.split(|byte| *byte == b'\n').rev();
     Ok(lines
         .filter_map(|line| serde_json::from_slice(line).ok())
@@ -225,18 +227,18 @@ pub(crate) struct AuditQuery {
     lte_created_at: Option<String>,
 }
 
-/// The first and the last time that fit.
-type Span = (Option<UnixMillis>, Option<UnixMillis>);
+/// Inclusive bounds of `created_at`.
+type TimeRange = (Option<UnixMillis>, Option<UnixMillis>);
 
 impl AuditQuery {
-    fn span(&self) -> Result<Span, Problem> {
-        let first = time::wanted("gte_created_at", self.gte_created_at.as_deref())?;
-        let last = time::wanted("lte_created_at", self.lte_created_at.as_deref())?;
+    fn time_range(&self) -> Result<TimeRange, Problem> {
+        let first = time::parse_parameter("gte_created_at", self.gte_created_at.as_deref())?;
+        let last = time::parse_parameter("lte_created_at", self.lte_created_at.as_deref())?;
         Ok((first, last))
     }
 
-    /// Whether entries of a kind can fit.
-    fn wants(&self, kind: Kind) -> bool {
+    /// Whether the filters can match entries of this kind.
+    fn can_match(&self, kind: Kind) -> bool {
         let about_changes = self.source.is_some()
             || self.http_method.is_some()
             || self.http_request.is_some()
@@ -245,15 +247,15 @@ impl AuditQuery {
             Kind::Change => self.clientid.is_none(),
             Kind::Denial => !about_changes,
         };
-        is_possible && self.kind.is_none_or(|wanted| wanted == kind)
+        is_possible && self.kind.is_none_or(|expected| expected == kind)
     }
 
-    fn fits(&self, entry: &AuditRecord, (first, last): Span) -> bool {
+    fn matches(&self, entry: &AuditRecord, (first, last): TimeRange) -> bool {
         let is =
-            |wanted: &Option<String>, found: &str| wanted.as_ref().is_none_or(|it| it == found);
+            |expected: &Option<String>, found: &str| expected.as_ref().is_none_or(|it| it == found);
         let part = self.http_request.as_ref();
         let created_at = entry.created_at();
-        let is_meant = match entry {
+        let fields_match = match entry {
             AuditRecord::Change(change) => {
                 is(&self.source, &change.source)
                     && is(&self.http_method, &change.http_method)
@@ -262,7 +264,7 @@ impl AuditQuery {
             }
             AuditRecord::Denial(denial) => is(&self.clientid, &denial.clientid),
         };
-        is_meant
+        fields_match
             && first.is_none_or(|time| created_at >= time.0)
             && last.is_none_or(|time| created_at <= time.0)
     }

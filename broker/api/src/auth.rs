@@ -11,10 +11,12 @@ mod watch_slots;
 pub(crate) use self::accounts::lockout::login_key;
 pub use self::accounts::{AccountError, Accounts};
 pub(crate) use self::accounts::{LINK_LIFETIME, Lockout, StoredKey, User, UserRole, random};
-pub(crate) use self::keys::{Caller, HASHED, RANDOM_CHARACTERS, hash, name_and_secret};
-pub use self::keys::{KeyLine, KeyProblem, KeyRing, Keys, Role};
+pub(crate) use self::keys::{
+    Caller, GENERATED_SECRET_LENGTH, HASH_PREFIX, basic_credentials, hash,
+};
+pub use self::keys::{KeyError, KeyLine, KeyRing, Keys, Role};
 pub use self::live::LiveConfig;
 pub(crate) use self::rate_limit::RateLimiter;
 pub use self::scopes::{Scope, Scopes};
-pub(crate) use self::tokens::{LASTS, Tokens};
+pub(crate) use self::tokens::{TOKEN_IDLE_TIMEOUT, Tokens};
 pub(crate) use self::watch_slots::{WatchSlot, WatchSlots};

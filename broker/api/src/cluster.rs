@@ -24,7 +24,7 @@ use utoipa::openapi::Required;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 
 pub(crate) use self::call::caller;
-use self::call::{ANSWER_BYTES_MAX, Call, Query, Target};
+use self::call::{Call, Query, RESPONSE_BYTES_MAX, Target};
 use self::routing::FanOut;
 use crate::auth::Caller;
 use crate::request::{BASE, Problem};
@@ -33,25 +33,25 @@ use crate::request::{BASE, Problem};
 const FAILED_NODES: &str = "skein-failed-nodes";
 
 tokio::task_local! {
-    static SCOPE: Scope;
+    static REQUEST_STATE: RequestState;
 }
 
-/// What the layer and the handler of one request tell each other.
-struct Scope {
+/// State that the middleware shares with the handler of one request.
+struct RequestState {
     is_node_only: bool,
     failed_nodes: RefCell<Vec<NodeFailure>>,
 }
 
 /// Whether the request that is being handled was sent to this node with `node=`.
 pub(crate) fn is_node_only() -> bool {
-    SCOPE
-        .try_with(|scope| scope.is_node_only)
+    REQUEST_STATE
+        .try_with(|state| state.is_node_only)
         .unwrap_or_default()
 }
 
-/// Has these nodes named in the reply to the request that is being handled.
+/// Adds failed nodes to the response to the current request.
 pub(crate) fn report(failed_nodes: impl IntoIterator<Item = NodeFailure>) {
-    _ = SCOPE.try_with(|scope| scope.failed_nodes.borrow_mut().extend(failed_nodes));
+    _ = REQUEST_STATE.try_with(|state| state.failed_nodes.borrow_mut().extend(failed_nodes));
 }
 
 /// Adds the parameter `node` to an operation that needs a key.
@@ -74,7 +74,7 @@ pub(crate) fn describe(operation: &mut Operation) {
     }
 }
 
-/// The layer.
+/// Middleware that routes a request to the nodes that it concerns.
 pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Next) -> Response {
     let path = request.extensions().get::<MatchedPath>().cloned();
     // Routes outside the base path are about one node: only `node=` applies to them.
@@ -88,7 +88,7 @@ pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Ne
     let mut query = Query::of(request.uri());
     let node = query.take("node");
     let is_from_node = request.extensions().get::<FromNode>().is_some();
-    let scope = Scope {
+    let state = RequestState {
         is_node_only: is_from_node || node.is_some(),
         failed_nodes: RefCell::default(),
     };
@@ -96,14 +96,18 @@ pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Ne
         let response = if is_from_node {
             next.run(request).await
         } else {
-            *request.uri_mut() = query.behind(request.uri().path());
+            *request.uri_mut() = query.to_uri(request.uri().path());
             route(broker, (path, node), request, next)
                 .await
                 .into_response()
         };
-        name_failures(response, SCOPE.with(|scope| scope.failed_nodes.take())).await
+        add_failed_nodes(
+            response,
+            REQUEST_STATE.with(|state| state.failed_nodes.take()),
+        )
+        .await
     };
-    SCOPE.scope(scope, handled).await
+    REQUEST_STATE.scope(state, handled).await
 }
 
 async fn route(
@@ -151,7 +155,7 @@ async fn route(
 }
 
 /// Names the nodes in a header, and in the body if that is a JSON object.
-async fn name_failures(response: Response, mut failed_nodes: Vec<NodeFailure>) -> Response {
+async fn add_failed_nodes(response: Response, mut failed_nodes: Vec<NodeFailure>) -> Response {
     if failed_nodes.is_empty() {
         return response;
     }
@@ -162,7 +166,7 @@ async fn name_failures(response: Response, mut failed_nodes: Vec<NodeFailure>) -
         let reason = &failure.reason[..failure.reason.floor_char_boundary(REASON_BYTES_MAX)];
         json!({"node": failure.node, "reason": reason})
     });
-    let header = HeaderValue::try_from(ascii(&header.collect::<Value>().to_string()));
+    let header = HeaderValue::try_from(escape_non_ascii(&header.collect::<Value>().to_string()));
     parts
         .headers
         .extend(header.map(|value| (header::HeaderName::from_static(FAILED_NODES), value)));
@@ -171,7 +175,7 @@ async fn name_failures(response: Response, mut failed_nodes: Vec<NodeFailure>) -
         .get(header::CONTENT_TYPE)
         .is_some_and(|kind| kind == "application/json");
     if is_json && parts.status != StatusCode::NO_CONTENT {
-        let bytes = to_bytes(body, ANSWER_BYTES_MAX).await.unwrap_or_default();
+        let bytes = to_bytes(body, RESPONSE_BYTES_MAX).await.unwrap_or_default();
         body = if let Ok(Value::Object(mut object)) = serde_json::from_slice(&bytes) {
             if let Some(Value::String(message)) = object.get_mut("message") {
                 message.extend(
@@ -190,11 +194,11 @@ async fn name_failures(response: Response, mut failed_nodes: Vec<NodeFailure>) -
     Response::from_parts(parts, body)
 }
 
-/// Bytes of one node's reason in the header. Full: the rest is cut off.
+/// Length at which a node's reason is truncated in the header.
 const REASON_BYTES_MAX: usize = 200;
 
-/// JSON text with all other characters than printable ASCII escaped.
-fn ascii(json: &str) -> String {
+/// Escapes every character of JSON text that is not printable ASCII.
+fn escape_non_ascii(json: &str) -> String {
     let escape = |unit: u16| match char::from_u32(unit.into()) {
         Some(character @ ' '..='~') => character.to_string(),
         _ => format!("\\u{unit:04x}"),
@@ -210,7 +214,7 @@ mod tests {
     async fn any_name_and_reason_fit_into_the_header() {
         let (node, reason) = ("nörd 😀".to_owned(), "a\r\n\u{7f}b".to_owned());
         let response = Problem::bad_request("no").into_response();
-        let response = name_failures(response, vec![NodeFailure { node, reason }]).await;
+        let response = add_failed_nodes(response, vec![NodeFailure { node, reason }]).await;
         let expected = json!([{"node": "nörd 😀", "reason": "a\r\n\u{7f}b"}]);
         let header: Value =
             serde_json::from_slice(response.headers()[FAILED_NODES].as_bytes()).unwrap();

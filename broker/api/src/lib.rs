@@ -1,14 +1,14 @@
-//! What operators and their tools ask of a running broker over HTTP, below `/api/v5`.
+//! The broker's REST API, served below `/api/v5`.
 //!
-//! [`guard`] is all that the binary needs: it puts the control side's endpoint behind API keys ([`KeyRing`]) and adds the
-//! paths of this crate. Each path is a function with its description beside it, from which the `OpenAPI` document
-//! is made ([`document`]). What is asked goes to the shards as queries, a bounded part at a time, so that a list of a
-//! million clients delays no message.
+//! [`guard`] is the entry point: it adds this crate's routes to the control plane's HTTP server, and protects both with API keys
+//! ([`KeyRing`]). Each handler carries its description, from which [`document`] builds the `OpenAPI` document. Handlers query the
+//! shards in bounded batches, so listing a million clients delays no message.
 //!
-//! Names and shapes are those that scripts in the field use already. A field that the broker does not know is left
-//! out, never made up.
+//! Paths and fields follow EMQX, so that existing scripts work. A field for which the broker has no value is omitted, never
+//! invented.
 //!
-//! Invariants: nothing but health checks, login and the dashboard's files answers without a key; whatever is refused has a code of the catalogue in `request/error.rs`.
+//! Invariants: only health checks, login, setup, the dashboard's files and, if configured, metrics are served without credentials.
+//! Every error has a code from the catalogue in `request/error.rs`.
 //!
 //! Modules in import order: `request`, `auth`, `audit`, `cluster`, `middleware`, `routes`, `router`. Start with `router.rs`, then
 //! `routes/clients.rs`.
@@ -19,7 +19,7 @@
 )]
 #![allow(
     unused_qualifications,
-    reason = "what describes parameters writes paths out"
+    reason = "the `IntoParams` derive emits qualified paths"
 )]
 
 mod audit;
@@ -31,7 +31,7 @@ mod router;
 mod routes;
 
 pub use auth::{
-    AccountError, Accounts, KeyLine, KeyProblem, KeyRing, Keys, LiveConfig, Role, Scope, Scopes,
+    AccountError, Accounts, KeyError, KeyLine, KeyRing, Keys, LiveConfig, Role, Scope, Scopes,
 };
 pub use middleware::ApiSettings;
 pub use request::ErrorCode;

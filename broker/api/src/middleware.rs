@@ -1,4 +1,4 @@
-//! Nobody gets past without an API key, or a token for one, that allows what he wants.
+//! Authentication, authorization, rate limiting and auditing of API requests.
 
 mod revocation;
 
@@ -24,65 +24,65 @@ use tracing::info;
 pub(crate) use self::revocation::enforce_revocation;
 use crate::audit::{Audit, AuditEntry};
 use crate::auth::{
-    Caller, KeyRing, LiveConfig, Lockout, RANDOM_CHARACTERS, RateLimiter, Role, Tokens, WatchSlots,
-    name_and_secret,
+    Caller, GENERATED_SECRET_LENGTH, KeyRing, LiveConfig, Lockout, RateLimiter, Role, Tokens,
+    WatchSlots, basic_credentials,
 };
 use crate::cluster;
-use crate::request::{ErrorCode, Names, Problem, Subjects, time};
+use crate::request::{AuditNames, ErrorCode, Problem, Subjects, time};
 
-/// What may be published with, and nothing else.
-const PUBLISHING: [&str; 2] = ["/api/v5/publish", "/api/v5/publish/bulk"];
+/// The routes that the publisher role grants.
+const PUBLISH_ROUTES: [&str; 2] = ["/api/v5/publish", "/api/v5/publish/bulk"];
 
 /// Not audited: it changes nothing, and an SQL editor calls it after every edit.
 const RULE_TEST: &str = "/api/v5/rule_test";
 
-/// What shows hashes of passwords, or all messages of all clients, which are nobody's business who only looks.
+/// Downloads of password hashes or of messages in bulk, which viewers may not read.
 const EXPORTS: [&str; 3] = [
     "/api/v5/actions/{id}/dead_letters/download",
     "/api/v5/authentication/{id}/export_users",
     "/api/v5/data/files/{filename}",
 ];
 
-/// Where anybody is told who gets here whether the broker takes clients, and more if he has a key.
-const STATES: [&str; 3] = [
+/// Readiness checks. They need no credentials, but show more to an authenticated caller.
+const STATUS_ROUTES: [&str; 3] = [
     "/api/v5/load_rebalance/availability_check",
     "/api/v5/status",
     "/status",
 ];
 
-/// Where keys are exchanged for tokens.
+/// Exchanges credentials for a token.
 const LOGIN: &str = "/api/v5/login";
 
-/// Where a one-time link is exchanged for an administrator.
+/// Creates an administrator from a one-time link.
 const SETUP: &str = "/api/v5/setup";
 
-/// What monitoring systems may ask without a key, if the settings say so.
+/// The Prometheus routes, which the configuration can open to scrapers without credentials.
 const METRICS: &str = "/metrics";
-const SCRAPED: [&str; 3] = [
+const METRICS_ROUTES: [&str; 3] = [
     METRICS,
     "/api/v5/prometheus/auth",
     "/api/v5/prometheus/stats",
 ];
 
-/// What tells everybody who they are.
+/// Allowed for every role.
 const CURRENT_USER: &str = "/api/v5/current_user";
 
-/// What viewers may do for themselves; the handler sees to that.
+/// Allowed for viewers. The handler limits them to their own account.
 const CHANGE_PASSWORD: &str = "/api/v5/users/{username}/change_pwd";
 
-/// What only administrators may read.
+/// Readable only by administrators.
 const API_KEYS: [&str; 2] = ["/api/v5/api_key", "/api/v5/api_key/{name}"];
 
-/// What everybody may ask who has a key: he ends nothing but his own token.
+/// Allowed for every role: it revokes only the caller's own token.
 const LOGOUT: &str = "/api/v5/logout";
 
-/// Bytes of a path and its parameters that are remembered. More: the rest is cut off, or a few requests would push all others out.
+/// Length at which an audited path and query are truncated, so that a few requests can't evict all other entries.
 const PATH_BYTES_MAX: usize = 1024;
 
-/// What the API is served with.
+/// The settings and shared state of the API.
 #[derive(Clone, Debug)]
 pub struct ApiSettings {
-    /// Who may ask.
+    /// The API keys from key files.
     pub keys: KeyRing,
     /// The rules, schemas and bridges.
     pub integration: Integration,
@@ -90,17 +90,17 @@ pub struct ApiSettings {
     pub live: LiveConfig,
     /// Whether the web dashboard answers the paths that are not the API's.
     pub serves_dashboard: bool,
-    /// Bytes of a request's body. More: 413.
+    /// Size limit of a request body. A larger one gets 413.
     pub body_bytes_max: usize,
-    /// Requests with one key. More: they wait for up to a second, then 429. None: as many as come.
+    /// Request rate per caller; `None` for unlimited. Excess requests wait for up to a second, then get 429.
     pub request_rate: Option<Rate>,
-    /// Who is shown `/metrics` without a key.
+    /// Networks that may scrape metrics without credentials.
     pub metrics_for: Vec<IpNet>,
-    /// Folder for traces and for who wanted which change; none: there are no traces, and changes are only logged.
+    /// Directory for traces and the audit log. Without one, traces are unavailable and changes are only logged.
     pub data_dir: Option<PathBuf>,
 }
 
-/// What decides who gets in. Clones are the same.
+/// The credentials, limits and audit log of the API. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct ApiAuth {
     broker: BrokerHandle,
@@ -114,7 +114,7 @@ pub(crate) struct ApiAuth {
     metrics_for: Arc<[IpNet]>,
 }
 
-/// Where a request came from, if the server knows.
+/// Extracts the client's IP address, if it is known.
 pub(crate) struct Peer(pub(crate) Option<IpAddr>);
 
 impl<S: Sync> FromRequestParts<S> for Peer {
@@ -126,7 +126,7 @@ impl<S: Sync> FromRequestParts<S> for Peer {
     }
 }
 
-/// The token that comes with a request.
+/// The bearer token of a request.
 pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let header = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = header.split_once(' ')?;
@@ -149,41 +149,54 @@ impl ApiAuth {
         }
     }
 
-    /// Who opens with a name and secret; refused if too many wrong ones came for that name from there.
-    pub(crate) fn open(
+    /// Checks an API key; `None` if it is wrong. Fails after too many wrong secrets for this name from this address.
+    pub(crate) fn authenticate_key(
         &self,
         address: Option<IpAddr>,
         name: &str,
         secret: &str,
     ) -> Result<Option<Caller>, Problem> {
-        let stored = || self.live.accounts().keys.open(name, secret, time::now());
-        let look = || self.keys.open(name, secret, time::now()).or_else(stored);
-        // What was made by chance is found by nobody who tries, and whoever has it is not to be shut out by them.
-        if secret.len() >= RANDOM_CHARACTERS {
-            return Ok(look());
+        let stored = || {
+            self.live
+                .accounts()
+                .keys
+                .authenticate(name, secret, time::now())
+        };
+        let verify = || {
+            self.keys
+                .authenticate(name, secret, time::now())
+                .or_else(stored)
+        };
+        // Generated secrets are too long to guess. Exempting them keeps an attacker from locking their owner out.
+        if secret.len() >= GENERATED_SECRET_LENGTH {
+            return Ok(verify());
         }
-        self.limiter.guess(address, name, look)
+        self.limiter.attempt(address, name, verify)
     }
 
-    /// The user or key that a token stands for, with the rights that it has now.
-    fn holder(&self, token: &str) -> Option<Caller> {
+    /// The owner of a token, with its current permissions.
+    fn authenticate_token(&self, token: &str) -> Option<Caller> {
         match self.tokens.look_up(token, self.limiter.now()) {
             None => self.live.accounts().verify(token, time::now()),
-            Some(caller) => self.current(&caller),
+            Some(caller) => self.revalidate(&caller),
         }
     }
 
-    /// Who comes with a request.
-    fn recognise(&self, headers: &HeaderMap, address: Option<IpAddr>) -> Result<Caller, Problem> {
+    /// Authenticates a request by its bearer token or basic credentials.
+    fn authenticate(
+        &self,
+        headers: &HeaderMap,
+        address: Option<IpAddr>,
+    ) -> Result<Caller, Problem> {
         if let Some(token) = bearer(headers) {
-            let caller = self.holder(token);
+            let caller = self.authenticate_token(token);
             let message = "the token is invalid or has expired: log in again";
             return caller.ok_or_else(|| Problem::new(ErrorCode::BadApiKeyOrSecret, message));
         }
         let header = headers.get(header::AUTHORIZATION);
-        let pair = header.and_then(|header| name_and_secret(header.to_str().ok()?));
+        let pair = header.and_then(|header| basic_credentials(header.to_str().ok()?));
         let caller = match &pair {
-            Some((name, secret)) => self.open(address, name, secret)?,
+            Some((name, secret)) => self.authenticate_key(address, name, secret)?,
             None => None,
         };
         let message = "send an API key: basic authentication with its name and secret";
@@ -191,7 +204,8 @@ impl ApiAuth {
     }
 }
 
-pub(crate) async fn admit(
+/// The outermost middleware: identifies the caller, and applies its rate limit, role and scopes.
+pub(crate) async fn authenticate_request(
     State(auth): State<ApiAuth>,
     mut request: Request,
     next: Next,
@@ -200,11 +214,11 @@ pub(crate) async fn admit(
     let path = matched.as_ref().map_or("", MatchedPath::as_str);
     let address = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let address = address.map(|ConnectInfo(address)| address.ip());
-    if STATES.contains(&path) {
-        // A probe whose key has ended is answered like one without: it would take the broker out of service otherwise.
+    if STATUS_ROUTES.contains(&path) {
+        // Treat invalid credentials as none, or a probe with an expired key would take the broker out of service.
         let caller = cluster::caller(&request).filter(|it| auth.confirm(it).is_ok());
-        let caller = caller.or_else(|| auth.recognise(request.headers(), address).ok());
-        if let Some(caller) = caller.filter(|it| allows(it.role, request.method(), path)) {
+        let caller = caller.or_else(|| auth.authenticate(request.headers(), address).ok());
+        if let Some(caller) = caller.filter(|it| role_allows(it.role, request.method(), path)) {
             request.extensions_mut().insert(Authenticated);
             request.extensions_mut().insert(caller);
         }
@@ -214,22 +228,23 @@ pub(crate) async fn admit(
         auth.broker
             .is_set_to("prometheus.enable_basic_auth", "false")
     };
-    if is_open(path, address, &auth.metrics_for) || SCRAPED.contains(&path) && is_public() {
+    if is_open(path, address, &auth.metrics_for) || METRICS_ROUTES.contains(&path) && is_public() {
         return next.run(request).await;
     }
     if is_peer_download(path, &request) {
         return next.run(request).await;
     }
     if let Some(caller) = cluster::caller(&request) {
-        // The node that was asked checks the rate and audits the request, but it may have missed a revocation.
+        // The forwarding node rate-limits and audits the request, but it may have missed a revocation.
         if let Err(problem) = auth.confirm(&caller) {
             return problem.into_response();
         }
         request.extensions_mut().insert(caller.clone());
         let path = path.to_owned();
-        return finish(async move { answer(&caller, &path, request, next).await }).await;
+        return run_detached(async move { run_authorized(&caller, &path, request, next).await })
+            .await;
     }
-    let mut caller = match auth.recognise(request.headers(), address) {
+    let mut caller = match auth.authenticate(request.headers(), address) {
         Ok(caller) => caller,
         Err(problem) => {
             let mut response = problem.into_response();
@@ -240,55 +255,56 @@ pub(crate) async fn admit(
             return response;
         }
     };
-    if let Err(problem) = auth.limiter.turn(&caller.name).await {
+    if let Err(problem) = auth.limiter.acquire(&caller.name).await {
         return problem.into_response();
     }
     caller.is_replicated = auth.live.accounts().replicated.contains(&*caller.name);
     request.extensions_mut().insert(caller.clone());
-    if request.method().is_safe() || PUBLISHING.contains(&path) || path == RULE_TEST {
-        return answer(&caller, path, request, next).await;
+    if request.method().is_safe() || PUBLISH_ROUTES.contains(&path) || path == RULE_TEST {
+        return run_authorized(&caller, path, request, next).await;
     }
-    finish(change(auth, caller, address, matched, request, next)).await
+    run_detached(run_audited(auth, caller, address, matched, request, next)).await
 }
 
-/// Runs a request to its end, also if the caller hangs up meanwhile.
-async fn finish(request: impl Future<Output = Response> + Send + 'static) -> Response {
+/// Runs a request in its own task, so that a disconnect does not cancel it.
+async fn run_detached(request: impl Future<Output = Response> + Send + 'static) -> Response {
     tokio::spawn(request).await.unwrap_or_else(|_| {
         let message = "the broker is shutting down";
         Problem::unavailable(message).into_response()
     })
 }
 
-/// Whether another node asks for a package, which it does in nobody's name. `path` is the route.
+/// Whether another node is downloading a plugin package, which it does without a caller. `path` is the route.
 fn is_peer_download(path: &str, request: &Request) -> bool {
     path.starts_with(PACKAGES_PATH) && request.extensions().get::<FromNode>().is_some()
 }
 
-/// Whether whoever asks this from there needs no key.
+/// Whether this route needs no credentials from this address.
 fn is_open(path: &str, address: Option<IpAddr>, metrics_for: &[IpNet]) -> bool {
-    // An address of the old kind may come as one of the new.
+    // An IPv4 address may arrive mapped into IPv6.
     let address = address.map(|address| address.to_canonical());
     let is_known = |address| metrics_for.iter().any(|net| net.contains(&address));
-    [LOGIN, SETUP].contains(&path) || SCRAPED.contains(&path) && address.is_some_and(is_known)
+    [LOGIN, SETUP].contains(&path)
+        || METRICS_ROUTES.contains(&path) && address.is_some_and(is_known)
 }
 
-/// Does what is wanted, if the key is for that.
-async fn answer(caller: &Caller, path: &str, request: Request, next: Next) -> Response {
+/// Runs the handler if the caller's role and scopes allow the route.
+async fn run_authorized(caller: &Caller, path: &str, request: Request, next: Next) -> Response {
     let role = caller.role;
-    let refused = if allows(role, request.method(), path) {
-        caller.scopes.refuse(path)
+    let denial = if role_allows(role, request.method(), path) {
+        caller.scopes.refusal(path)
     } else {
         let role = role.name();
         Some(format!("a key with the role {role} may not do this"))
     };
-    match refused {
+    match denial {
         None => next.run(request).await,
-        Some(why) => Problem::new(ErrorCode::ApiKeyNotAllow, why).into_response(),
+        Some(message) => Problem::new(ErrorCode::ApiKeyNotAllow, message).into_response(),
     }
 }
 
-/// The same, and remembers who wanted it.
-async fn change(
+/// Like [`run_authorized`], and records the request in the audit log.
+async fn run_audited(
     auth: ApiAuth,
     caller: Caller,
     address: Option<IpAddr>,
@@ -296,15 +312,15 @@ async fn change(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let begun = Instant::now();
+    let started = Instant::now();
     let path = path.as_ref().map_or("", MatchedPath::as_str);
     let method = request.method().clone();
     let subjects = Subjects::default();
     request.extensions_mut().insert(subjects.clone());
-    let wanted = request.uri().path_and_query();
-    let wanted = wanted.map_or("", PathAndQuery::as_str);
-    let wanted = wanted[..wanted.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
-    let response = answer(&caller, path, request, next).await;
+    let target = request.uri().path_and_query();
+    let target = target.map_or("", PathAndQuery::as_str);
+    let target = target[..target.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
+    let response = run_authorized(&caller, path, request, next).await;
     let (key, status) = (&caller.name, response.status());
     info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
     let result = if status.is_success() {
@@ -312,7 +328,7 @@ async fn change(
     } else {
         "failure"
     };
-    let Names {
+    let AuditNames {
         all: names,
         more: more_names,
         ..
@@ -321,23 +337,23 @@ async fn change(
         source: caller.name.clone().into(),
         source_ip: address.map_or_else(String::new, |address| address.to_string()),
         http_method: method.to_string(),
-        http_request: wanted,
+        http_request: target,
         names,
         more_names,
         http_status_code: status.as_u16(),
         operation_result: result.to_owned(),
-        duration_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
+        duration_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
         created_at: time::now().0,
     };
-    auth.audit.note(caller.role, entry).await;
+    auth.audit.record(caller.role, entry).await;
     response
 }
 
-fn allows(role: Role, method: &Method, path: &str) -> bool {
+fn role_allows(role: Role, method: &Method, path: &str) -> bool {
     match role {
         _ if path == LOGOUT || path == CURRENT_USER => true,
         Role::Administrator => true,
-        Role::Publisher => *method == Method::POST && PUBLISHING.contains(&path),
+        Role::Publisher => *method == Method::POST && PUBLISH_ROUTES.contains(&path),
         Role::Viewer if path == CHANGE_PASSWORD => true,
         Role::Viewer => method.is_safe() && !EXPORTS.contains(&path) && !API_KEYS.contains(&path),
     }
@@ -348,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_open_to_known_addresses_and_nothing_else_is() {
+    fn only_metrics_are_open_to_allowed_networks() {
         let known = ["127.0.0.1/32", "10.0.0.0/8"].map(|net| net.parse().expect("a network"));
         let is_open = |path, address: &str| is_open(path, address.parse().ok(), &known);
         assert!(is_open(METRICS, "127.0.0.1") && is_open(METRICS, "::ffff:10.1.2.3"));
@@ -360,8 +376,8 @@ mod tests {
     }
 
     #[test]
-    fn roles_allow_what_they_are_for() {
-        for (method, path, who) in [
+    fn each_role_allows_only_its_routes() {
+        for (method, path, initials) in [
             (Method::GET, "/api/v5/clients", "av"),
             (Method::DELETE, "/api/v5/clients/{clientid}", "a"),
             (Method::POST, "/api/v5/publish", "ap"),
@@ -376,8 +392,12 @@ mod tests {
             (Method::GET, "", "av"),
         ] {
             for role in Role::ALL {
-                let expected = who.contains(&role.name()[..1]);
-                assert_eq!(allows(role, &method, path), expected, "{role:?} {path}");
+                let expected = initials.contains(&role.name()[..1]);
+                assert_eq!(
+                    role_allows(role, &method, path),
+                    expected,
+                    "{role:?} {path}"
+                );
             }
         }
     }

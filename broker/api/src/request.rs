@@ -8,10 +8,11 @@ mod subjects;
 pub(crate) mod time;
 
 pub use self::error::ErrorCode;
-pub(crate) use self::error::{Problem, work};
-pub(crate) use self::extract::{BASE, Body, Named, Parameters, unread};
+pub(crate) use self::error::{Problem, run_blocking};
+pub(crate) use self::extract::{BASE, Body, Parameters, PathParams, body_error};
 pub(crate) use self::log_files::{LogFiles, remove};
 pub(crate) use self::pagination::{
-    Cursor, NamesQuery, PageMeta, Span, done, gather, gather_if, page_by_name, page_of,
+    Cursor, NamesQuery, PageMeta, PageSpec, apply_on_owner, gather, gather_if, page_by_name,
+    page_of,
 };
-pub(crate) use self::subjects::{Audited, Names, Subjects};
+pub(crate) use self::subjects::{AuditNames, Audited, Subjects};

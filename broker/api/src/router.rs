@@ -1,4 +1,4 @@
-//! All paths, and the document that describes them.
+//! The route table and its `OpenAPI` document.
 
 mod administration;
 mod reference;
@@ -19,7 +19,7 @@ use utoipa_axum::routes;
 
 use crate::auth::Scope;
 use crate::cluster;
-use crate::middleware::{ApiAuth, ApiSettings, admit, enforce_revocation};
+use crate::middleware::{ApiAuth, ApiSettings, authenticate_request, enforce_revocation};
 use crate::request::{BASE, ErrorCode, Problem, error};
 use crate::routes::access::acl::{self, transfer};
 use crate::routes::access::users::{self, import};
@@ -34,17 +34,17 @@ use crate::routes::monitoring::{alarms, audit, metrics, monitor, watch};
 use crate::routes::node::configs::{self, section};
 use crate::routes::node::{archives, listeners, maintenance};
 
-/// Where people read what the document says.
-const PAGE: &str = "/api-docs";
+/// The path of the HTML reference.
+const REFERENCE_PATH: &str = "/api-docs";
 
-/// How the document calls the answer of operations that have not done what they are for.
+/// The name of the shared error response in the document.
 const FAILURE: &str = "Failure";
 
-/// How the document calls API keys, and tokens that stand for one.
+/// The names of the security schemes in the document.
 const KEY: &str = "api_key";
 const TOKEN: &str = "token";
 
-/// Puts the control side's endpoint behind API keys and adds the paths of this crate. To be called on a tokio runtime.
+/// Adds this crate's routes and middleware to the control plane's router. Requires a tokio runtime.
 #[must_use]
 pub fn guard(settings: ApiSettings) -> Guard {
     Box::new(move |broker, endpoint| {
@@ -62,7 +62,7 @@ pub fn guard(settings: ApiSettings) -> Guard {
             .layer(Extension(auth.clone()))
             .layer(DefaultBodyLimit::max(settings.body_bytes_max))
             .layer(from_fn_with_state(auth.clone(), enforce_revocation))
-            .layer(from_fn_with_state(auth, admit));
+            .layer(from_fn_with_state(auth, authenticate_request));
         if settings.serves_dashboard {
             guarded.fallback(broker_dashboard::serve)
         } else {
@@ -71,10 +71,10 @@ pub fn guard(settings: ApiSettings) -> Guard {
     })
 }
 
-/// All paths of this crate.
+/// All routes of this crate.
 fn routes(broker: BrokerHandle) -> Router {
-    let (routes, paths) = described().split_for_parts();
-    let document = finished(paths);
+    let (routes, paths) = api_routes().split_for_parts();
+    let document = complete_document(paths);
     let page = reference::page(&serde_json::to_value(&document).unwrap_or_default());
     let page = move || async move { (reference::HEADERS, page) };
     let document = document.to_pretty_json().unwrap_or_default();
@@ -87,16 +87,18 @@ fn routes(broker: BrokerHandle) -> Router {
             Problem::new(ErrorCode::MethodNotAllowed, message)
         })
         .with_state(broker);
-    Router::new().nest(BASE, routes).route(PAGE, get(page))
+    Router::new()
+        .nest(BASE, routes)
+        .route(REFERENCE_PATH, get(page))
 }
 
-/// The description of all paths, `OpenAPI` 3.
+/// The `OpenAPI` 3 document of the API.
 #[must_use]
 pub fn document() -> OpenApi {
-    finished(described().into_openapi())
+    complete_document(api_routes().into_openapi())
 }
 
-fn described() -> OpenApiRouter<BrokerHandle> {
+fn api_routes() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(clients::list_clients))
         .routes(routes!(clients::show_client, clients::kick_client))
@@ -106,7 +108,7 @@ fn described() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(subscribe::subscribe_bulk))
         .routes(routes!(subscribe::unsubscribe))
         .routes(routes!(subscribe::unsubscribe_bulk))
-        .routes(routes!(messages::list_waiting))
+        .routes(routes!(messages::list_queued))
         .routes(routes!(messages::list_inflight))
         .routes(routes!(why::why))
         .routes(routes!(watch::watch))
@@ -115,10 +117,10 @@ fn described() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(topics::show_topic))
         .routes(routes!(publish::publish))
         .routes(routes!(publish::publish_bulk))
-        .merge(kept())
+        .merge(stored_data())
         .merge(access())
         .merge(administration::all())
-        .merge(process())
+        .merge(node_management())
         .merge(integration())
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node))
@@ -138,7 +140,7 @@ fn described() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(monitor::monitor_node))
         .routes(routes!(monitor::monitor_current))
         .routes(routes!(monitor::monitor_current_node))
-        .routes(routes!(alarms::list_alarms, alarms::forget_alarms))
+        .routes(routes!(alarms::list_alarms, alarms::clear_alarms))
         .routes(routes!(
             traces::list_traces,
             traces::start_trace,
@@ -148,7 +150,7 @@ fn described() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(traces::stop_trace))
         .routes(routes!(traces::download_trace))
         .routes(routes!(traces::read_trace))
-        .routes(routes!(slow::list_slow, slow::forget_slow))
+        .routes(routes!(slow::list_slow, slow::clear_slow))
         .routes(routes!(slow::show_settings, slow::change_settings))
         .routes(routes!(
             topic_metrics::list_counts,
@@ -157,13 +159,13 @@ fn described() -> OpenApiRouter<BrokerHandle> {
         ))
         .routes(routes!(
             topic_metrics::show_counts,
-            topic_metrics::forget_topic
+            topic_metrics::delete_topic_metrics
         ))
         .routes(routes!(login::login).layer(DefaultBodyLimit::max(login::LOGIN_BYTES_MAX)))
         .routes(routes!(login::logout))
         .routes(routes!(api_keys::list_scopes))
-        .routes(routes!(clients::forget_rights))
-        .routes(routes!(clients::forget_rights_of))
+        .routes(routes!(clients::clear_acl_cache))
+        .routes(routes!(clients::clear_client_acl_cache))
         .routes(routes!(audit::list_changes))
         .routes(routes!(nodes::status))
         .routes(routes!(error::error_codes))
@@ -180,8 +182,8 @@ fn integration() -> OpenApiRouter<BrokerHandle> {
         .merge(crate::routes::extensions::exhooks::routes())
 }
 
-/// What the broker is told to be like, and to do.
-fn process() -> OpenApiRouter<BrokerHandle> {
+/// Configuration, listeners and maintenance.
+fn node_management() -> OpenApiRouter<BrokerHandle> {
     configs::history::routes()
         .routes(routes!(configs::list_config, configs::change_config))
         .routes(routes!(section::show_section, section::change_section))
@@ -199,26 +201,26 @@ fn process() -> OpenApiRouter<BrokerHandle> {
             maintenance::change_log_level
         ))
         .routes(routes!(maintenance::reload_config))
-        .routes(routes!(maintenance::copy_store))
+        .routes(routes!(maintenance::create_checkpoint))
 }
 
-/// Messages that are kept, and archives of all that is.
-fn kept() -> OpenApiRouter<BrokerHandle> {
+/// Retained and delayed messages, and backups.
+fn stored_data() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
-        .routes(routes!(retained::list_retained, retained::forget_matching))
-        .routes(routes!(retained::show_retained, retained::forget_retained))
+        .routes(routes!(retained::list_retained, retained::delete_matching))
+        .routes(routes!(retained::show_retained, retained::delete_retained))
         .routes(routes!(delayed::list_delayed))
         .routes(routes!(delayed::show_delayed, delayed::cancel_delayed))
         .routes(routes!(archives::make_archive))
         .routes(routes!(archives::list_archives))
         .routes(routes!(archives::read_archive, archives::delete_archive))
         .routes(routes!(
-            archives::choose_archive,
-            archives::forget_chosen_archive
+            archives::schedule_restore,
+            archives::cancel_restore
         ))
 }
 
-/// Who may connect, and what clients may do.
+/// Authentication, authorization and bans of clients.
 fn access() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(providers::list_authenticators))
@@ -256,8 +258,8 @@ fn access() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(bans::unban))
 }
 
-/// Adds what holds for all paths.
-fn finished(paths: OpenApi) -> OpenApi {
+/// Adds the metadata, security schemes and error response that all operations share.
+fn complete_document(paths: OpenApi) -> OpenApi {
     let info = Info::builder()
         .title("Skein")
         .description(Some("The management API of a running Skein broker."))
@@ -278,11 +280,11 @@ fn finished(paths: OpenApi) -> OpenApi {
             &mut item.delete,
         ];
         for operation in operations.into_iter().flatten() {
-            may_fail(operation);
+            add_error_response(operation);
             cluster::describe(operation);
             if let Some(scope) = scope {
-                let wanted = |name| SecurityRequirement::new(name, [scope.name()]);
-                operation.security = Some([KEY, TOKEN].map(wanted).into());
+                let requirement = |name| SecurityRequirement::new(name, [scope.name()]);
+                operation.security = Some([KEY, TOKEN].map(requirement).into());
             }
         }
     }
@@ -308,14 +310,13 @@ fn finished(paths: OpenApi) -> OpenApi {
     document
 }
 
-/// Every operation answers with an error of the same form if it does not do what it is for.
-fn may_fail(operation: &mut Operation) {
+/// Declares the shared error response as the operation's default.
+fn add_error_response(operation: &mut Operation) {
     let failure = RefOr::Ref(Ref::new(format!("#/components/responses/{FAILURE}")));
     let responses = &mut operation.responses.responses;
     responses.insert("default".to_owned(), failure);
 }
 
-/// That error.
 fn failure() -> Response {
     let error = Ref::from_schema_name(<Problem as utoipa::ToSchema>::name());
     let content = ContentBuilder::new().schema(Some(error)).build();

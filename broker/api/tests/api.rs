@@ -1,27 +1,27 @@
-//! The API over loopback, with engines behind it.
+//! Tests of the API over loopback, against real engines.
 #![allow(
     clippy::disallowed_methods,
     clippy::unwrap_used,
     reason = "talks HTTP over loopback, and fails if it can't"
 )]
 
-mod doors;
+mod authentication;
 mod harness;
-mod operating;
-mod rubbish;
+mod operations;
+mod random_requests;
 mod scopes;
 mod shards;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_api::{ErrorCode, document};
-use harness::{start, usual};
+use harness::{start, start_with_clients};
 use serde_json::{Value, json};
 use shards::Shards;
 
 #[tokio::test]
-async fn clients_come_in_pages_each_on_one_of_them() {
-    let broker = usual().await;
+async fn each_client_is_on_exactly_one_page() {
+    let broker = start_with_clients().await;
     let all = broker.get("/clients").await;
     assert_eq!(all["data"].as_array().unwrap().len(), 10);
     assert_eq!(
@@ -64,8 +64,8 @@ async fn clients_come_in_pages_each_on_one_of_them() {
 }
 
 #[tokio::test]
-async fn a_client_is_shown_and_ended() {
-    let broker = usual().await;
+async fn a_client_is_shown_and_kicked() {
+    let broker = start_with_clients().await;
     let client = broker.get("/clients/c%2F4").await;
     for (name, value) in [
         ("clientid", json!("c/4")),
@@ -109,8 +109,8 @@ async fn a_client_is_shown_and_ended() {
 }
 
 #[tokio::test]
-async fn scripts_of_today_choose_node_and_fields() {
-    let broker = usual().await;
+async fn the_client_list_accepts_node_and_fields() {
+    let broker = start_with_clients().await;
     let query = "/clients?node=skein@here&clientid=c/4&fields=clientid,username,none";
     let row = json!([{"clientid": "c/4", "username": "even"}]);
     assert_eq!(broker.get(query).await["data"], row);
@@ -123,9 +123,9 @@ async fn scripts_of_today_choose_node_and_fields() {
 }
 
 #[tokio::test]
-async fn operators_subscribe_for_clients_and_end_that() {
-    let broker = usual().await;
-    let ask = async |path: &str, body: &str| {
+async fn operators_subscribe_and_unsubscribe_clients() {
+    let broker = start_with_clients().await;
+    let post = async |path: &str, body: &str| {
         let path = format!("/clients/c%2F4/{path}");
         broker.json("POST", &path, body).await
     };
@@ -133,15 +133,15 @@ async fn operators_subscribe_for_clients_and_end_that() {
         let all = broker.get("/clients/c%2F4/subscriptions").await;
         all.as_array().unwrap().len()
     };
-    let made = json!({"topic": "new/#", "qos": 1, "nl": 0, "rap": 1, "rh": 0});
+    let granted = json!({"topic": "new/#", "qos": 1, "nl": 0, "rap": 1, "rh": 0});
     let single = r#"{"topic": "new/#", "qos": 1, "rap": 1}"#;
-    assert_eq!(ask("subscribe", single).await, (200, made));
+    assert_eq!(post("subscribe", single).await, (200, granted));
     let bulk = r#"[{"topic": "b/1"}, {"topic": "b/2"}]"#;
-    assert_eq!(ask("subscribe/bulk", bulk).await.0, 200);
+    assert_eq!(post("subscribe/bulk", bulk).await.0, 200);
     assert_eq!(count().await, 5);
-    assert_eq!(ask("unsubscribe/bulk", bulk).await.0, 204);
+    assert_eq!(post("unsubscribe/bulk", bulk).await.0, 204);
     let end = r#"{"topic": "new/#"}"#;
-    assert_eq!(ask("unsubscribe", end).await.0, 204);
+    assert_eq!(post("unsubscribe", end).await.0, 204);
     assert_eq!(count().await, 2);
     for wrong in [
         r##"{"topic": "#/a"}"##,
@@ -149,7 +149,7 @@ async fn operators_subscribe_for_clients_and_end_that() {
         r#"{"topic": "a", "rh": 3}"#,
         r#"{"topic": "a", "nl": 2}"#,
     ] {
-        assert_eq!(ask("subscribe", wrong).await.0, 400, "{wrong}");
+        assert_eq!(post("subscribe", wrong).await.0, 400, "{wrong}");
     }
     let nobody = broker.code("POST", "/clients/x/subscribe", single).await;
     assert_eq!(nobody, (404, "CLIENTID_NOT_FOUND".to_owned()));
@@ -157,7 +157,7 @@ async fn operators_subscribe_for_clients_and_end_that() {
 
 #[tokio::test]
 async fn subscriptions_of_all_clients_are_found() {
-    let broker = usual().await;
+    let broker = start_with_clients().await;
     for (query, count) in [
         ("", 20),
         ("?topic=all/%23", 10),
@@ -172,8 +172,8 @@ async fn subscriptions_of_all_clients_are_found() {
 }
 
 #[tokio::test]
-async fn topics_are_listed_once_whoever_wants_them() {
-    let broker = usual().await;
+async fn topics_with_several_subscribers_are_listed_once() {
+    let broker = start_with_clients().await;
     let names = |page: &Value| -> Vec<String> {
         let rows = page["data"].as_array().unwrap().iter();
         rows.map(|row| row["topic"].as_str().unwrap().to_owned())
@@ -205,23 +205,23 @@ async fn topics_are_listed_once_whoever_wants_them() {
 
 #[tokio::test]
 async fn messages_reach_clients_on_all_shards() {
-    let broker = usual().await;
+    let broker = start_with_clients().await;
     broker.shards.lock().unwrap().sent.clear();
-    let (status, said) = broker
+    let (status, response) = broker
         .json(
             "POST",
             "/publish",
             r#"{"topic": "all/x", "payload": "one-of-all"}"#,
         )
         .await;
-    assert_eq!((status, said["id"].as_str().unwrap().len()), (200, 16));
+    assert_eq!((status, response["id"].as_str().unwrap().len()), (200, 16));
     let bulk = json!([{"topic": "own/1", "payload": "Zmlyc3Q=", "payload_encoding": "base64"},
         {"topic": "own/2", "payload": "second", "qos": 1}]);
-    let (status, said) = broker
+    let (status, response) = broker
         .json("POST", "/publish/bulk", &bulk.to_string())
         .await;
-    assert_eq!((status, said.as_array().unwrap().len()), (200, 2));
-    assert_ne!(said[0], said[1]);
+    assert_eq!((status, response.as_array().unwrap().len()), (200, 2));
+    assert_ne!(response[0], response[1]);
     let sent = broker.shards.lock().unwrap().sent.clone();
     let sent = String::from_utf8_lossy(&sent).into_owned();
     for (payload, count) in [("one-of-all", 10), ("first", 1), ("second", 1)] {
@@ -230,8 +230,8 @@ async fn messages_reach_clients_on_all_shards() {
 }
 
 #[tokio::test]
-async fn retained_messages_are_listed_shown_and_forgotten() {
-    let broker = usual().await;
+async fn retained_messages_are_listed_shown_and_deleted() {
+    let broker = start_with_clients().await;
     let topics: Vec<_> = (10..20).map(|number| format!("kept/{number}")).collect();
     for topic in &topics {
         let body = json!({"topic": topic, "payload": topic, "retain": true}).to_string();
@@ -265,8 +265,8 @@ async fn retained_messages_are_listed_shown_and_forgotten() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_is_told_with_a_code() {
-    let broker = usual().await;
+async fn invalid_requests_get_an_error_code() {
+    let broker = start_with_clients().await;
     let long = format!(r#"{{"topic": "a", "payload": "{}"}}"#, "x".repeat(10_000));
     for (method, path, body, status, code) in [
         ("GET", "/clients?limit=0", "", 400, "BAD_REQUEST"),
@@ -303,8 +303,8 @@ async fn what_is_wrong_is_told_with_a_code() {
 }
 
 #[tokio::test]
-async fn nodes_listeners_and_figures_are_shown() {
-    let broker = usual().await;
+async fn nodes_listeners_and_metrics_are_shown() {
+    let broker = start_with_clients().await;
     let nodes = broker.get("/nodes").await;
     let node = broker.get("/nodes/skein@here").await;
     assert_eq!(nodes[0]["node"], node["node"]);
@@ -337,7 +337,7 @@ async fn nodes_listeners_and_figures_are_shown() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_shard_is_told_and_holds_nobody_up() {
+async fn an_unresponsive_shard_times_out_with_503() {
     let broker = start(Shards::new(2), &[1]).await;
     let silent = (503, "SERVICE_UNAVAILABLE".to_owned());
     for path in [
@@ -353,8 +353,8 @@ async fn a_silent_shard_is_told_and_holds_nobody_up() {
 }
 
 #[tokio::test]
-async fn a_broker_alone_keeps_its_clients() {
-    let broker = usual().await;
+async fn a_standalone_broker_rejects_cluster_operations() {
+    let broker = start_with_clients().await;
     let status = broker.get("/load_rebalance/status").await;
     assert_eq!(status, json!({"status": "disabled"}));
     let own = "/load_rebalance/skein@here";

@@ -1,4 +1,4 @@
-//! The committed description of the API is that of the code. `SKEIN_WRITE_REFERENCE=1` writes it anew.
+//! Checks that `openapi.json` and the guide match the code. `SKEIN_WRITE_REFERENCE=1` regenerates the former.
 #![allow(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -13,22 +13,22 @@ use broker_history::Sample;
 use serde_json::Value;
 use shard_engine::Cause;
 
-/// A line for each operation and each form, so that a change shows in one.
-fn written(value: &Value, depth: u32) -> String {
-    let (between, end) = if depth > 0 { (",\n", "\n") } else { (",", "") };
+/// Formats JSON with one line per operation and per schema, which keeps diffs small.
+fn format_json(value: &Value, depth: u32) -> String {
+    let (separator, end) = if depth > 0 { (",\n", "\n") } else { (",", "") };
     match value {
         Value::Object(fields) => {
-            // However the map orders them.
+            // Sort the keys, whichever order the map has.
             let fields: BTreeMap<_, _> = fields.iter().collect();
             let field = |(name, value): (&String, &Value)| {
                 let name = Value::from(name.as_str());
-                format!("{name}:{}", written(value, depth.saturating_sub(1)))
+                format!("{name}:{}", format_json(value, depth.saturating_sub(1)))
             };
             let fields: Vec<_> = fields.into_iter().map(field).collect();
-            format!("{{{end}{}{end}}}", fields.join(between))
+            format!("{{{end}{}{end}}}", fields.join(separator))
         }
         Value::Array(items) => {
-            let items: Vec<_> = items.iter().map(|item| written(item, 0)).collect();
+            let items: Vec<_> = items.iter().map(|item| format_json(item, 0)).collect();
             format!("[{}]", items.join(","))
         }
         Value::Bool(_) | Value::Null | Value::Number(_) | Value::String(_) => value.to_string(),
@@ -36,16 +36,16 @@ fn written(value: &Value, depth: u32) -> String {
 }
 
 #[test]
-fn the_document_is_that_of_the_code() {
+fn the_committed_document_matches_the_code() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("openapi.json");
-    let made = written(&serde_json::to_value(document()).unwrap(), 3) + "\n";
+    let generated = format_json(&serde_json::to_value(document()).unwrap(), 3) + "\n";
     if std::env::var("SKEIN_WRITE_REFERENCE").is_ok() {
-        std::fs::write(&path, &made).unwrap();
+        std::fs::write(&path, &generated).unwrap();
     }
     let committed = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
-        made == committed,
-        "write it anew: SKEIN_WRITE_REFERENCE=1 cargo test -p broker-api document::"
+        generated == committed,
+        "regenerate it: SKEIN_WRITE_REFERENCE=1 cargo test -p broker-api document::"
     );
 }
 
@@ -78,7 +78,7 @@ fn the_guide_names_every_series_of_the_history() {
 }
 
 #[test]
-fn the_guide_explains_every_trouble_of_clients() {
+fn the_guide_explains_every_client_diagnostic() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guide/operating.md");
     let guide = std::fs::read_to_string(path).unwrap();
     for cause in Cause::ALL {

@@ -1,4 +1,4 @@
-//! What clients may not, as it is remembered.
+//! Audit entries for client requests that were denied.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,16 +66,16 @@ impl From<&DenialEvent> for Denial {
     }
 }
 
-/// Remembers what it hears, as long as there is anything to be heard.
-pub(super) async fn write(files: LogFiles, mut heard: broadcast::Receiver<Arc<DenialEvent>>) {
+/// Appends each denial to the log until the channel closes.
+pub(super) async fn write(files: LogFiles, mut events: broadcast::Receiver<Arc<DenialEvent>>) {
     loop {
-        let event = match heard.recv().await {
+        let event = match events.recv().await {
             Ok(event) => event,
-            // They are in the log.
+            // The missed denials are still in the broker's log.
             Err(RecvError::Lagged(_)) => continue,
             Err(RecvError::Closed) => return,
         };
-        if let Err(error) = files.note(&Denial::from(&*event)).await {
+        if let Err(error) = files.record(&Denial::from(&*event)).await {
             warn!(code = "denial_not_written", %error, "Could not write a denial to the audit log; it appears only in the broker's log");
         }
     }

@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 pub(crate) use self::lockout::Lockout;
 use self::lockout::LockoutSettings;
 pub(crate) use self::setup::{LINK_LIFETIME, SetupLinks};
-use super::keys::{Caller, HASHED, KeyLine, KeyProblem, Keys, Role, hash};
+use super::keys::{Caller, HASH_PREFIX, KeyError, KeyLine, Keys, Role, hash};
 use super::scopes::{Scope, Scopes};
 use crate::request::Problem;
 
@@ -27,7 +27,7 @@ use crate::request::Problem;
 pub struct Accounts {
     pub(crate) users: BTreeMap<String, User>,
     pub(crate) stored_keys: BTreeMap<String, StoredKey>,
-    /// Those of them that are enabled.
+    /// The enabled keys of `stored_keys`.
     pub(crate) keys: Keys,
     /// The names of the users and keys that come from a run-time change, and not from a file or the environment.
     pub(crate) replicated: BTreeSet<String>,
@@ -74,7 +74,7 @@ impl Accounts {
     ///
     /// # Errors
     ///
-    /// The first document that is no user or no key.
+    /// Names the first document that is not a valid user or key.
     pub fn read(config: &Config) -> Result<Self, AccountError> {
         let dashboard = &config.dashboard;
         let mut accounts = Self {
@@ -88,15 +88,19 @@ impl Accounts {
         for (name, document) in &dashboard.users.0 {
             let user: User = parse(document)?;
             let password = Password::new(&user.password_hash);
-            password.map_err(|cause| refused(document, &format!("`password_hash`: {cause}")))?;
+            password.map_err(|cause| {
+                invalid_document(document, &format!("`password_hash`: {cause}"))
+            })?;
             accounts.users.insert(name.clone(), user);
         }
         for (name, document) in &config.api.keys.0 {
             let key: StoredKey = parse(document)?;
-            let line = key.line(name).map_err(|cause| refused(document, &cause))?;
+            let line = key
+                .line(name)
+                .map_err(|cause| invalid_document(document, &cause))?;
             if key.enable {
                 let added = accounts.keys.add(line);
-                added.map_err(|cause| refused(document, &cause))?;
+                added.map_err(|cause| invalid_document(document, &cause))?;
             }
             accounts.stored_keys.insert(name.clone(), key);
         }
@@ -121,8 +125,8 @@ impl Accounts {
         self.stored_keys.contains_key(name)
     }
 
-    /// A user who logged in earlier, with today's role, unless the password has changed.
-    pub(crate) fn is_still(&self, before: &Caller) -> Option<Caller> {
+    /// An authenticated user with its current role; `None` if it is deleted or has another password.
+    pub(crate) fn revalidate(&self, before: &Caller) -> Option<Caller> {
         let now = self.users.get(&*before.name)?.caller(&before.name);
         now.has_secret_of(before).then_some(now)
     }
@@ -143,7 +147,7 @@ impl User {
         Caller::user(name, role, hash(self.password_hash.as_bytes()))
     }
 
-    /// The same user with another password, and with all its logins ended.
+    /// Sets the password hash and invalidates all of the user's tokens.
     pub(crate) fn with_password(self, password_hash: String) -> Result<Self, Problem> {
         Ok(Self {
             password_hash,
@@ -154,7 +158,7 @@ impl User {
     }
 }
 
-/// The expiry of a key that has none.
+/// The `expired_at` of a key that never expires.
 const NEVER: &str = "infinity";
 
 /// A document of `api.keys`.
@@ -185,7 +189,7 @@ impl Default for StoredKey {
 }
 
 impl StoredKey {
-    /// The key, or which field is wrong.
+    /// Validates the document. An error names the invalid field.
     pub(crate) fn line(&self, name: &str) -> Result<KeyLine, String> {
         let role = self
             .role
@@ -199,10 +203,10 @@ impl StoredKey {
         let until = Some(&*self.expired_at).filter(|until| *until != NEVER);
         let line = KeyLine::hashed(name, &self.secret_hash, (role, scopes), until);
         line.map_err(|cause| {
-            if cause == KeyProblem::Until {
+            if cause == KeyError::Expiry {
                 format!("`expired_at` is neither a time such as 2027-01-31T12:00:00Z nor `{NEVER}`")
-            } else if cause == KeyProblem::Secret {
-                format!("`secret_hash` must be `{HASHED}` and 64 hexadecimal digits")
+            } else if cause == KeyError::Secret {
+                format!("`secret_hash` must be `{HASH_PREFIX}` and 64 hexadecimal digits")
             } else {
                 format!("`scopes`: {cause}")
             }
@@ -211,10 +215,10 @@ impl StoredKey {
 }
 
 fn parse<T: DeserializeOwned>(document: &Document) -> Result<T, AccountError> {
-    T::deserialize(&document.value).map_err(|cause| refused(document, &cause))
+    T::deserialize(&document.value).map_err(|cause| invalid_document(document, &cause))
 }
 
-fn refused(document: &Document, cause: &dyn fmt::Display) -> AccountError {
+fn invalid_document(document: &Document, cause: &dyn fmt::Display) -> AccountError {
     AccountError {
         path: document.path.clone(),
         cause: cause.to_string(),
@@ -232,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_document_that_is_no_account_is_named_with_its_cause() {
+    fn an_invalid_account_is_reported_with_its_path_and_cause() {
         let hashed = format!("sha256${}", "0".repeat(64));
         for (variable, document, cause) in [
             (

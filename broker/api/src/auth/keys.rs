@@ -1,7 +1,7 @@
-//! API keys: who may ask, and for what. One a line: `name:secret[:role[:scopes][:until]]`.
+//! API keys and the key file, which has one `name:secret[:role[:scopes][:until]]` per line.
 //!
-//! Kept are hashes only. One round of SHA-256 is enough for secrets that are made by chance, as [`KeyLine::new`]
-//! does, and costs nothing for each request.
+//! Only hashes are kept in memory. One round of SHA-256 is enough for random secrets such as those of [`KeyLine::new`], and cheap
+//! enough for every request.
 
 mod caller;
 
@@ -21,29 +21,29 @@ pub(crate) use self::caller::Caller;
 use super::scopes::{Scope, Scopes};
 use crate::request::time;
 
-/// What stands before a hash in place of a secret.
-pub(crate) const HASHED: &str = "sha256$";
+/// Marks a hash in the secret field.
+pub(crate) const HASH_PREFIX: &str = "sha256$";
 
-/// Characters of a secret that [`KeyLine::new`] makes.
-pub(crate) const RANDOM_CHARACTERS: usize = 43;
+/// Length of the secrets that [`KeyLine::new`] generates.
+pub(crate) const GENERATED_SECRET_LENGTH: usize = 43;
 
-/// What a key is good for.
+/// The role of an API key or user.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// Everything.
+    /// Full access.
     #[default]
     Administrator,
-    /// Publishing messages, and nothing else.
+    /// May only publish messages.
     Publisher,
-    /// Looking at everything.
+    /// Read-only access.
     Viewer,
 }
 
 impl Role {
-    /// All of them, by name.
+    /// All roles, in alphabetical order.
     pub const ALL: [Self; 3] = [Self::Administrator, Self::Publisher, Self::Viewer];
 
-    /// The role in a word.
+    /// The name used in key files and in the API.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -55,20 +55,20 @@ impl Role {
 }
 
 impl FromStr for Role {
-    type Err = KeyProblem;
+    type Err = KeyError;
 
-    fn from_str(name: &str) -> Result<Self, KeyProblem> {
+    fn from_str(name: &str) -> Result<Self, KeyError> {
         let role = Self::ALL.into_iter().find(|role| role.name() == name);
-        role.ok_or(KeyProblem::Role)
+        role.ok_or(KeyError::Role)
     }
 }
 
-/// Why a line is no key.
+/// Why an API key definition is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum KeyProblem {
+pub enum KeyError {
     /// Two lines have the same name.
     #[error("another line has the same name")]
-    Again,
+    DuplicateName,
     /// ` #` in a plain secret, which could also start a comment.
     #[error(
         "` #` after a plain secret is ambiguous: move the comment to its own line, or add the role before it"
@@ -77,36 +77,36 @@ pub enum KeyProblem {
     /// The name is empty.
     #[error("expected a name before the first colon")]
     Name,
-    /// A key that may only publish is limited to something else.
+    /// A publisher key has a scope other than `publish`.
     #[error("a publisher can have only the scope publish")]
     Publisher,
-    /// There is no such role.
+    /// The role is unknown.
     #[error("the role must be administrator, publisher or viewer")]
     Role,
-    /// There is no such part of the API.
+    /// A scope is unknown.
     #[error(
         "the role must be followed by scopes such as monitoring,publish, or by a time such as 2027-01-31T12:00:00Z"
     )]
     Scope,
-    /// The secret is empty, or what stands in its place is no hash.
+    /// The secret is empty, or its hash is malformed.
     #[error("expected a secret after the first colon, or a hash as `skein keys make` prints it")]
     Secret,
-    /// The end is no time.
+    /// The expiry is not a valid time.
     #[error("the last field is not a time such as 2027-01-31T12:00:00Z")]
-    Until,
+    Expiry,
 }
 
-/// A key without its name. It never shows more than the role.
+/// The secret hash and permissions of a key. It has no `Debug`, so the hash can't be logged.
 #[derive(Clone)]
 struct Key {
     hash: [u8; 32],
     role: Role,
     scopes: Scopes,
-    /// Not from then on; `None`: for ever.
-    until: Option<UnixMillis>,
+    /// When the key expires; `None` for never.
+    expires_at: Option<UnixMillis>,
 }
 
-/// A key as a line of the file.
+/// A named key: one line of a key file.
 #[derive(Clone)]
 pub struct KeyLine {
     name: Box<str>,
@@ -114,51 +114,51 @@ pub struct KeyLine {
 }
 
 impl KeyLine {
-    /// A new key, and the secret that opens with it; `chance` is what nobody else knows.
+    /// Generates a key and its secret from `random`, which must be cryptographically random.
     ///
     /// # Errors
     ///
-    /// [`KeyProblem::Name`] if the name has a colon or more than one line, begins with `#` or is empty;
-    /// [`KeyProblem::Publisher`]; [`KeyProblem::Until`].
+    /// [`KeyError::Name`] if the name is empty, starts with `#`, or has a colon, a line break or surrounding whitespace;
+    /// [`KeyError::Publisher`]; [`KeyError::Expiry`].
     pub fn new(
         name: &str,
         (role, scopes): (Role, Scopes),
-        until: Option<&str>,
+        expires_at: Option<&str>,
         random: [u8; 32],
-    ) -> Result<(Self, String), KeyProblem> {
+    ) -> Result<(Self, String), KeyError> {
         if name.is_empty()
             || name.starts_with('#')
             || name.contains([':', '\n', '\r'])
             || name.trim() != name
         {
-            return Err(KeyProblem::Name);
+            return Err(KeyError::Name);
         }
         let secret = URL_SAFE_NO_PAD.encode(random);
         let key = Key {
             hash: hash(secret.as_bytes()),
             role,
-            scopes: suiting(role, scopes)?,
-            until: until.map(end).transpose()?,
+            scopes: check_scopes(role, scopes)?,
+            expires_at: expires_at.map(parse_expiry).transpose()?,
         };
         let name = name.into();
         Ok((Self { name, key }, secret))
     }
 
-    /// A key of which the hash is known.
+    /// Builds a key from the hash of its secret.
     pub(crate) fn hashed(
         name: &str,
         hash: &str,
         (role, scopes): (Role, Scopes),
-        until: Option<&str>,
-    ) -> Result<Self, KeyProblem> {
+        expires_at: Option<&str>,
+    ) -> Result<Self, KeyError> {
         let key = Key {
             hash: hash
-                .strip_prefix(HASHED)
+                .strip_prefix(HASH_PREFIX)
                 .and_then(from_hex)
-                .ok_or(KeyProblem::Secret)?,
+                .ok_or(KeyError::Secret)?,
             role,
-            scopes: suiting(role, scopes)?,
-            until: until.map(end).transpose()?,
+            scopes: check_scopes(role, scopes)?,
+            expires_at: expires_at.map(parse_expiry).transpose()?,
         };
         let name = name.into();
         Ok(Self { name, key })
@@ -166,29 +166,29 @@ impl KeyLine {
 }
 
 impl FromStr for KeyLine {
-    type Err = KeyProblem;
+    type Err = KeyError;
 
-    fn from_str(line: &str) -> Result<Self, KeyProblem> {
-        // Times have colons.
+    fn from_str(line: &str) -> Result<Self, KeyError> {
+        // The expiry contains colons itself.
         let mut fields = line.splitn(4, ':');
         let name = fields.next().filter(|name| !name.is_empty());
-        let name = name.ok_or(KeyProblem::Name)?;
+        let name = name.ok_or(KeyError::Name)?;
         let secret = fields.next().filter(|secret| !secret.is_empty());
-        let secret = secret.ok_or(KeyProblem::Secret)?;
-        let hash = match secret.strip_prefix(HASHED) {
-            Some(hex) => from_hex(hex).ok_or(KeyProblem::Secret)?,
+        let secret = secret.ok_or(KeyError::Secret)?;
+        let hash = match secret.strip_prefix(HASH_PREFIX) {
+            Some(hex) => from_hex(hex).ok_or(KeyError::Secret)?,
             None => hash(secret.as_bytes()),
         };
         let role = fields.next().filter(|role| !role.is_empty());
         let role = role.map_or(Ok(Role::default()), str::parse)?;
-        let (scopes, until) = match fields.next() {
+        let (scopes, expires_at) = match fields.next() {
             None => (None, None),
-            // Scopes never begin like that.
-            Some(until) if until.starts_with(|first: char| first.is_ascii_digit()) => {
-                (None, Some(until))
+            // No scope name starts with a digit.
+            Some(expires_at) if expires_at.starts_with(|first: char| first.is_ascii_digit()) => {
+                (None, Some(expires_at))
             }
             Some(rest) => match rest.split_once(':') {
-                Some((scopes, until)) => (Some(scopes), Some(until)),
+                Some((scopes, expires_at)) => (Some(scopes), Some(expires_at)),
                 None => (Some(rest), None),
             },
         };
@@ -198,37 +198,36 @@ impl FromStr for KeyLine {
             key: Key {
                 hash,
                 role,
-                scopes: suiting(role, scopes.unwrap_or_default())?,
-                until: until.map(end).transpose()?,
+                scopes: check_scopes(role, scopes.unwrap_or_default())?,
+                expires_at: expires_at.map(parse_expiry).transpose()?,
             },
         })
     }
 }
 
 /// A line without its trailing comment. Names and plain secrets may contain ` #` themselves.
-fn without_comment(line: &str) -> Result<&str, KeyProblem> {
+fn without_comment(line: &str) -> Result<&str, KeyError> {
     let name = line.find(':').unwrap_or(line.len());
     let Some(at) = wire_text::comment_starts(line).find(|at| *at > name) else {
         return Ok(line);
     };
     let fields = &line[name + 1..at];
-    if fields.contains(':') || fields.starts_with(HASHED) {
+    if fields.contains(':') || fields.starts_with(HASH_PREFIX) {
         Ok(line[..at].trim_end())
     } else {
-        Err(KeyProblem::Comment)
+        Err(KeyError::Comment)
     }
 }
 
-/// When a key ends.
-fn end(text: &str) -> Result<UnixMillis, KeyProblem> {
-    time::parse(text).ok_or(KeyProblem::Until)
+fn parse_expiry(text: &str) -> Result<UnixMillis, KeyError> {
+    time::parse(text).ok_or(KeyError::Expiry)
 }
 
-/// The scopes, if a key with that role can make use of them.
-fn suiting(role: Role, scopes: Scopes) -> Result<Scopes, KeyProblem> {
-    let is_vain = |scope| scope != Scope::Publish;
-    if role == Role::Publisher && !scopes.are_all() && scopes.iter().any(is_vain) {
-        return Err(KeyProblem::Publisher);
+/// Rejects scopes that the role can't use.
+fn check_scopes(role: Role, scopes: Scopes) -> Result<Scopes, KeyError> {
+    let is_unusable = |scope| scope != Scope::Publish;
+    if role == Role::Publisher && !scopes.is_unrestricted() && scopes.iter().any(is_unusable) {
+        return Err(KeyError::Publisher);
     }
     Ok(scopes)
 }
@@ -236,19 +235,24 @@ fn suiting(role: Role, scopes: Scopes) -> Result<Scopes, KeyProblem> {
 /// The line, with a hash in place of the secret.
 impl fmt::Display for KeyLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{HASHED}{}", self.name, hex::encode(self.key.hash))?;
+        write!(
+            f,
+            "{}:{HASH_PREFIX}{}",
+            self.name,
+            hex::encode(self.key.hash)
+        )?;
         write!(f, ":{}", self.key.role.name())?;
-        if !self.key.scopes.are_all() {
+        if !self.key.scopes.is_unrestricted() {
             write!(f, ":{}", self.key.scopes)?;
         }
-        match self.key.until {
-            Some(until) => write!(f, ":{}", time::whole(until)),
+        match self.key.expires_at {
+            Some(expires_at) => write!(f, ":{}", time::seconds_text(expires_at)),
             None => Ok(()),
         }
     }
 }
 
-/// Who may ask.
+/// A set of API keys, by name.
 #[derive(Clone, Default)]
 pub struct Keys(BTreeMap<Box<str>, Key>);
 
@@ -259,12 +263,12 @@ impl fmt::Debug for Keys {
 }
 
 impl Keys {
-    /// Reads a file of keys. Empty lines and those that begin with `#` say nothing.
+    /// Parses a key file, skipping empty lines and lines that start with `#`.
     ///
     /// # Errors
     ///
-    /// The number of the first line that is no key, and why.
-    pub fn parse(text: &str) -> Result<Self, (usize, KeyProblem)> {
+    /// The number of the first invalid line, and the cause.
+    pub fn parse(text: &str) -> Result<Self, (usize, KeyError)> {
         let mut keys = Self::default();
         for (number, line) in wire_text::lines(text) {
             let key = without_comment(line).and_then(str::parse);
@@ -278,34 +282,34 @@ impl Keys {
     ///
     /// # Errors
     ///
-    /// [`KeyProblem::Again`]; nothing has changed.
-    pub fn add(&mut self, line: KeyLine) -> Result<(), KeyProblem> {
+    /// [`KeyError::DuplicateName`], which leaves the set unchanged.
+    pub fn add(&mut self, line: KeyLine) -> Result<(), KeyError> {
         if self.0.contains_key(&line.name) {
-            return Err(KeyProblem::Again);
+            return Err(KeyError::DuplicateName);
         }
         self.0.insert(line.name, line.key);
         Ok(())
     }
 
-    /// How many there are.
+    /// The number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Whether the set has no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Who opens with this name and secret, if the key is good.
-    pub(crate) fn open(&self, name: &str, secret: &str, now: UnixMillis) -> Option<Caller> {
+    /// The caller for these credentials; `None` if they are wrong or the key has expired.
+    pub(crate) fn authenticate(&self, name: &str, secret: &str, now: UnixMillis) -> Option<Caller> {
         let hash = hash(secret.as_bytes());
         let (name, key) = self.0.get_key_value(name)?;
-        let is_right = bool::from(key.hash.ct_eq(&hash));
-        let is_good = is_right && key.until.is_none_or(|until| now < until);
-        is_good.then(|| Caller {
+        let is_correct = bool::from(key.hash.ct_eq(&hash));
+        let is_valid = is_correct && key.expires_at.is_none_or(|expires_at| now < expires_at);
+        is_valid.then(|| Caller {
             name: name.clone(),
             role: key.role,
             scopes: key.scopes,
@@ -315,11 +319,12 @@ impl Keys {
         })
     }
 
-    /// Who has opened before, as the key is now, if it has the same secret and is still good.
-    pub(crate) fn is_still(&self, before: &Caller, now: UnixMillis) -> Option<Caller> {
+    /// An authenticated key with its current permissions; `None` if it is deleted, has expired or has another secret.
+    pub(crate) fn revalidate(&self, before: &Caller, now: UnixMillis) -> Option<Caller> {
         let key = self.0.get(&before.name)?;
-        let is_good = key.hash == before.hash && key.until.is_none_or(|until| now < until);
-        is_good.then(|| Caller {
+        let is_valid =
+            key.hash == before.hash && key.expires_at.is_none_or(|expires_at| now < expires_at);
+        is_valid.then(|| Caller {
             role: key.role,
             scopes: key.scopes,
             ..before.clone()
@@ -327,8 +332,8 @@ impl Keys {
     }
 }
 
-/// Name and secret in an `Authorization` header.
-pub(crate) fn name_and_secret(authorization: &str) -> Option<(String, String)> {
+/// The name and secret in an `Authorization: Basic` header.
+pub(crate) fn basic_credentials(authorization: &str) -> Option<(String, String)> {
     let (scheme, encoded) = authorization.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;
@@ -338,12 +343,12 @@ pub(crate) fn name_and_secret(authorization: &str) -> Option<(String, String)> {
     Some((name.to_owned(), secret.to_owned()))
 }
 
-/// The keys that are good now; all clones change together.
+/// A shared, replaceable set of API keys.
 #[derive(Clone, Debug, Default)]
 pub struct KeyRing(Arc<RwLock<Keys>>);
 
 impl KeyRing {
-    /// Has these be good from now on, and no others.
+    /// Replaces all keys, for every clone of this ring.
     pub fn replace(&self, keys: Keys) {
         *write_locked(&self.0) = keys;
     }
@@ -353,14 +358,14 @@ impl KeyRing {
         read_locked(&self.0).0.contains_key(name)
     }
 
-    /// As [`Keys::open`].
-    pub(crate) fn open(&self, name: &str, secret: &str, now: UnixMillis) -> Option<Caller> {
-        read_locked(&self.0).open(name, secret, now)
+    /// See [`Keys::authenticate`].
+    pub(crate) fn authenticate(&self, name: &str, secret: &str, now: UnixMillis) -> Option<Caller> {
+        read_locked(&self.0).authenticate(name, secret, now)
     }
 
-    /// As [`Keys::is_still`].
-    pub(crate) fn is_still(&self, before: &Caller, now: UnixMillis) -> Option<Caller> {
-        read_locked(&self.0).is_still(before, now)
+    /// See [`Keys::revalidate`].
+    pub(crate) fn revalidate(&self, before: &Caller, now: UnixMillis) -> Option<Caller> {
+        read_locked(&self.0).revalidate(before, now)
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::accounts::{Accounts, SetupLinks};
 use crate::request::time;
 
-/// The accounts and access lists in force. Whoever applies a configuration sets them; clones are the same.
+/// The current accounts and access lists, set whenever a configuration is applied. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct LiveConfig(Arc<Shared>);
 
@@ -22,12 +22,12 @@ struct Shared {
 }
 
 impl LiveConfig {
-    /// Puts these users and API keys in force.
+    /// Replaces the users and API keys.
     pub fn set_accounts(&self, accounts: Accounts) {
         *write_locked(&self.0.accounts) = Arc::new(accounts);
     }
 
-    /// Says which authenticators and ACL sources are in force.
+    /// Replaces the settings of the authenticators and ACL sources.
     pub fn set_access_lists(&self, lists: AccessLists) {
         *write_locked(&self.0.access_lists) = Arc::new(lists);
     }

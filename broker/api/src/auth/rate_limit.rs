@@ -1,4 +1,4 @@
-//! How fast requests may come, and guesses at secrets.
+//! Rate limits for requests and for failed authentication attempts.
 
 use core::hash::BuildHasher as _;
 use core::net::IpAddr;
@@ -13,31 +13,31 @@ use tokio::time::Instant;
 
 use crate::request::{ErrorCode, Problem};
 
-/// Time for which a request that comes too early is held. Longer: it is refused.
+/// The longest that a request is delayed. One that would wait longer is rejected.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Places for those who send wrong secrets. Several may share one, and then have fewer tries.
-const GUESSERS: usize = 4096;
+/// Number of token buckets for failed attempts. Callers whose hashes collide share a bucket, and so get fewer attempts.
+const FAILURE_BUCKETS: usize = 4096;
 
-/// Ten tries at once, and one more every ten seconds: each costs ten.
-const GUESSES: Rate = Rate::per_second(1, 100);
-const GUESS_COST: u64 = 10;
+/// With a cost of ten per failure: a burst of ten, then one every ten seconds.
+const FAILURE_RATE: Rate = Rate::per_second(1, 100);
+const FAILURE_COST: u64 = 10;
 
-/// Who has asked how much lately.
+/// The token buckets of the API's callers.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
     start: Instant,
-    /// For each key; none: as fast as they come.
+    /// The request rate per caller; `None` for unlimited.
     rate: Option<Rate>,
-    /// By the names of keys, so there are no more than those.
-    askers: Mutex<BTreeMap<Box<str>, Limiter>>,
+    /// Keyed by authenticated name, which bounds its size.
+    requests: Mutex<BTreeMap<Box<str>, Limiter>>,
     hasher: RandomState,
-    /// By address and name.
-    guessers: Mutex<Vec<Limiter>>,
+    /// Indexed by a hash of address and name.
+    failures: Mutex<Vec<Limiter>>,
 }
 
-fn too_many(what: &str) -> Problem {
-    Problem::new(ErrorCode::TooManyRequests, what)
+fn too_many(message: &str) -> Problem {
+    Problem::new(ErrorCode::TooManyRequests, message)
 }
 
 impl RateLimiter {
@@ -45,25 +45,26 @@ impl RateLimiter {
         Self {
             start: Instant::now(),
             rate,
-            askers: Mutex::default(),
+            requests: Mutex::default(),
             hasher: RandomState::new(),
-            guessers: Mutex::new(vec![Limiter::new(); GUESSERS]),
+            failures: Mutex::new(vec![Limiter::new(); FAILURE_BUCKETS]),
         }
     }
 
-    /// The time by a clock that is never set.
+    /// The monotonic time.
     pub(crate) fn now(&self) -> wire_message::Instant {
         wire_message::Instant::ZERO + self.start.elapsed()
     }
 
-    /// Holds a request until it is its turn. One after the other is slowed down, many at once are refused.
-    pub(crate) async fn turn(&self, asker: &str) -> Result<(), Problem> {
+    /// Delays a request until the caller's rate allows it. Sequential requests are throttled; an excess of concurrent ones is
+    /// rejected.
+    pub(crate) async fn acquire(&self, caller: &str) -> Result<(), Problem> {
         let Some(rate) = self.rate else { return Ok(()) };
         let deadline = self.now() + WAIT_MAX;
         loop {
             let charge = {
-                let mut askers = locked(&self.askers);
-                let limiter = askers.entry(asker.into()).or_default();
+                let mut requests = locked(&self.requests);
+                let limiter = requests.entry(caller.into()).or_default();
                 limiter.charge(1, rate, self.now())
             };
             match charge {
@@ -79,24 +80,24 @@ impl RateLimiter {
         }
     }
 
-    /// Looks at a secret with `look`, unless too many wrong ones have come for this name from there.
-    pub(crate) fn guess<T>(
+    /// Runs `verify`, unless this name has had too many failed attempts from this address.
+    pub(crate) fn attempt<T>(
         &self,
         address: Option<IpAddr>,
         name: &str,
-        look: impl FnOnce() -> Option<T>,
+        verify: impl FnOnce() -> Option<T>,
     ) -> Result<Option<T>, Problem> {
         let hash = self.hasher.hash_one((address, name));
-        let place = usize::try_from(hash % GUESSERS as u64).unwrap_or_default();
-        let mut guessers = locked(&self.guessers);
-        let mut limiter = guessers[place];
-        if limiter.charge(GUESS_COST, GUESSES, self.now()) != Charge::Passed {
+        let bucket = usize::try_from(hash % FAILURE_BUCKETS as u64).unwrap_or_default();
+        let mut failures = locked(&self.failures);
+        let mut limiter = failures[bucket];
+        if limiter.charge(FAILURE_COST, FAILURE_RATE, self.now()) != Charge::Passed {
             return Err(too_many("too many wrong secrets: wait ten seconds"));
         }
-        let found = look();
-        // Only wrong ones are paid for.
+        let found = verify();
+        // Only failures are charged.
         if found.is_none() {
-            guessers[place] = limiter;
+            failures[bucket] = limiter;
         }
         Ok(found)
     }
@@ -109,46 +110,47 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn one_after_the_other_is_slowed_down_and_many_at_once_are_refused() {
+    async fn sequential_requests_are_throttled_and_bursts_rejected() {
         let rate = Rate::per_second(10, 10);
         let limiter = RateLimiter::new(Some(rate));
         let start = Instant::now();
         for _ in 0..30 {
-            assert!(limiter.turn("ada").await.is_ok());
+            assert!(limiter.acquire("ada").await.is_ok());
         }
         let took = start.elapsed();
         assert!(
             took >= Duration::from_secs(2) && took < Duration::from_secs(3),
             "{took:?}"
         );
-        assert!(limiter.turn("bob").await.is_ok());
+        assert!(limiter.acquire("bob").await.is_ok());
         let limiter = Arc::new(limiter);
-        let turn = |_| {
+        let acquire = |_| {
             let limiter = Arc::clone(&limiter);
-            tokio::spawn(async move { limiter.turn("ada").await.is_ok() })
+            tokio::spawn(async move { limiter.acquire("ada").await.is_ok() })
         };
-        let crowd: Vec<_> = (0..100).map(turn).collect();
+        let tasks: Vec<_> = (0..100).map(acquire).collect();
         let mut served = 0;
-        for turn in crowd {
-            served += usize::from(turn.await.expect("it ends"));
+        for task in tasks {
+            served += usize::from(task.await.expect("the task does not panic"));
         }
-        // Those that find their turn within a second.
+        // As many as the rate allows in one second.
         assert!((9..=11).contains(&served), "{served}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn wrong_secrets_are_few_and_right_ones_cost_nothing() {
+    async fn only_failed_attempts_count_towards_the_limit() {
         let limiter = RateLimiter::new(None);
-        let guess = |name: &str, secret: bool| limiter.guess(None, name, || secret.then_some(()));
+        let attempt =
+            |name: &str, secret: bool| limiter.attempt(None, name, || secret.then_some(()));
         for _ in 0..100 {
-            assert_eq!(guess("ada", true).ok(), Some(Some(())));
+            assert_eq!(attempt("ada", true).ok(), Some(Some(())));
         }
         for _ in 0..10 {
-            assert_eq!(guess("ada", false).ok(), Some(None));
+            assert_eq!(attempt("ada", false).ok(), Some(None));
         }
-        // Even the right one, or guessing could go on.
-        assert!(guess("ada", true).is_err());
+        // The correct secret is rejected too, or guessing could continue.
+        assert!(attempt("ada", true).is_err());
         tokio::time::sleep(Duration::from_secs(10)).await;
-        assert!(guess("ada", true).is_ok());
+        assert!(attempt("ada", true).is_ok());
     }
 }

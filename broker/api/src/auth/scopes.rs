@@ -1,37 +1,37 @@
-//! Parts of the API that a key can be limited to, under the names that files of keys have elsewhere.
+//! Scopes, which limit a key to parts of the API. Their names are those of EMQX's key files.
 
 use core::fmt;
 use core::str::FromStr;
 
-use super::keys::KeyProblem;
+use super::keys::KeyError;
 
 /// A part of the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Who knows clients, and what they may do.
+    /// Authentication and authorization of clients.
     AccessControl,
-    /// Who wanted which change.
+    /// The audit log.
     Audit,
     /// The nodes of a cluster.
     ClusterOperations,
-    /// Clients, what they want, and messages that are kept for them.
+    /// Clients, subscriptions, bans, and retained and delayed messages.
     Connections,
     /// Rules, schemas and bridges.
     DataIntegration,
     /// Gateways and their clients.
     Gateways,
-    /// Nothing here.
+    /// Grants nothing; accepted for compatibility.
     License,
-    /// How the broker is and was.
+    /// Metrics, alarms and traces.
     Monitoring,
     /// Publishing messages.
     Publish,
-    /// The broker itself.
+    /// Configuration, listeners and backups.
     System,
 }
 
-/// What every key may ask for, as far as its role goes. There is nothing behind the first.
-const COMMON: &[&str] = &[
+/// Routes that need no scope; the role still applies. The empty path stands for a request that matches no route.
+const UNSCOPED: &[&str] = &[
     "",
     "/api-docs",
     "/api/v5/api_key_scopes",
@@ -41,8 +41,8 @@ const COMMON: &[&str] = &[
     "/api/v5/openapi.json",
 ];
 
-/// What belongs to which part, with all that is below it.
-const PARTS: &[(&str, Scope)] = &[
+/// The scope of each path prefix.
+const PREFIXES: &[(&str, Scope)] = &[
     ("/api/v5/actions", Scope::DataIntegration),
     ("/api/v5/actions_probe", Scope::DataIntegration),
     ("/api/v5/alarms", Scope::Monitoring),
@@ -98,7 +98,7 @@ const PARTS: &[(&str, Scope)] = &[
 ];
 
 impl Scope {
-    /// All of them, by name.
+    /// All scopes, in alphabetical order.
     pub const ALL: [Self; 10] = [
         Self::AccessControl,
         Self::Audit,
@@ -112,7 +112,7 @@ impl Scope {
         Self::System,
     ];
 
-    /// The part in a word.
+    /// The name used in key files and in the API.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -129,7 +129,7 @@ impl Scope {
         }
     }
 
-    /// What belongs to it.
+    /// A description of what the scope covers.
     #[must_use]
     pub const fn about(self) -> &'static str {
         match self {
@@ -150,16 +150,16 @@ impl Scope {
         }
     }
 
-    /// What a path belongs to; `None`: nothing, or it is for every key.
+    /// The scope that a path belongs to, if any.
     pub(crate) fn of(path: &str) -> Option<Self> {
-        let is_below = |part: &str| {
-            let rest = path.strip_prefix(part);
+        let is_below = |prefix: &str| {
+            let rest = path.strip_prefix(prefix);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
         if path == "/api/v5/load_rebalance/availability_check" {
             return None;
         }
-        let found = PARTS.iter().find(|(part, _)| is_below(part));
+        let found = PREFIXES.iter().find(|(prefix, _)| is_below(prefix));
         found.map(|(_, scope)| *scope)
     }
 
@@ -169,61 +169,60 @@ impl Scope {
 }
 
 impl FromStr for Scope {
-    type Err = KeyProblem;
+    type Err = KeyError;
 
-    fn from_str(name: &str) -> Result<Self, KeyProblem> {
+    fn from_str(name: &str) -> Result<Self, KeyError> {
         let scope = Self::ALL.into_iter().find(|scope| scope.name() == name);
-        scope.ok_or(KeyProblem::Scope)
+        scope.ok_or(KeyError::Scope)
     }
 }
 
-/// The parts of the API that a key is for. The default is for all, also for those that come later.
+/// The scopes of a key. The default is unrestricted, which includes future scopes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scopes(Option<u16>);
 
 impl Scopes {
-    /// Whether a key is for all parts.
+    /// Whether the key has no scope restriction.
     #[must_use]
-    pub const fn are_all(self) -> bool {
+    pub const fn is_unrestricted(self) -> bool {
         self.0.is_none()
     }
 
-    /// Whether a key is for this part.
     pub(crate) fn contains(self, scope: Scope) -> bool {
         self.iter().any(|own| own == scope)
     }
 
-    /// The parts, by name.
+    /// The granted scopes, in alphabetical order.
     pub fn iter(self) -> impl Iterator<Item = Scope> {
         let all = Scope::ALL.into_iter();
         all.filter(move |scope| self.0.is_none_or(|bits| bits & scope.bit() != 0))
     }
 
-    /// Why such a key may not ask for a path, if it may not.
-    pub(crate) fn refuse(self, path: &str) -> Option<String> {
+    /// The error message if these scopes do not cover `path`.
+    pub(crate) fn refusal(self, path: &str) -> Option<String> {
         let scope = Scope::of(path);
-        if self.are_all() || COMMON.contains(&path) {
+        if self.is_unrestricted() || UNSCOPED.contains(&path) {
             return None;
         }
-        let is_meant = scope.is_some_and(|scope| self.contains(scope));
-        let belongs = scope.map_or("no scope", Scope::name);
-        (!is_meant).then(|| {
+        let is_granted = scope.is_some_and(|scope| self.contains(scope));
+        let required = scope.map_or("no scope", Scope::name);
+        (!is_granted).then(|| {
             format!(
-                "a key with the scopes {self} may not make this request, which belongs to {belongs}"
+                "a key with the scopes {self} may not make this request, which belongs to {required}"
             )
         })
     }
 }
 
 impl FromIterator<Scope> for Scopes {
-    /// None at all: the key is for all parts.
+    /// An empty list means unrestricted.
     fn from_iter<I: IntoIterator<Item = Scope>>(scopes: I) -> Self {
         let bits = scopes.into_iter().fold(0, |bits, scope| bits | scope.bit());
         Self((bits != 0).then_some(bits))
     }
 }
 
-/// Names with commas between them.
+/// A comma-separated list of names.
 impl fmt::Display for Scopes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.iter().map(Scope::name).collect();
@@ -232,9 +231,9 @@ impl fmt::Display for Scopes {
 }
 
 impl FromStr for Scopes {
-    type Err = KeyProblem;
+    type Err = KeyError;
 
-    fn from_str(text: &str) -> Result<Self, KeyProblem> {
+    fn from_str(text: &str) -> Result<Self, KeyError> {
         let scopes = text.split(',').map(|name| name.trim().parse::<Scope>());
         scopes.collect()
     }
@@ -245,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_belongs_to_one_part_with_all_below_it() {
+    fn a_scope_covers_all_paths_below_its_prefixes() {
         for (path, scope) in [
             ("/api/v5/monitor/nodes/{node}", Some(Scope::Monitoring)),
             ("/api/v5/monitor_current", Some(Scope::Monitoring)),
@@ -261,16 +260,16 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_for_what_it_names_and_nothing_that_is_new() {
+    fn a_scoped_key_is_denied_other_and_unknown_paths() {
         let scopes: Scopes = "publish, audit".parse().expect("valid");
         assert_eq!(scopes.to_string(), "audit,publish");
-        assert_eq!(scopes.refuse("/api/v5/audit"), None);
-        assert_eq!(scopes.refuse(""), None, "there is nothing there");
+        assert_eq!(scopes.refusal("/api/v5/audit"), None);
+        assert_eq!(scopes.refusal(""), None, "an unmatched path needs no scope");
         for path in ["/api/v5/clients", "/metrics", "/api/v5/new"] {
-            assert!(scopes.refuse(path).is_some(), "{path}");
-            assert_eq!(Scopes::default().refuse(path), None, "{path}");
+            assert!(scopes.refusal(path).is_some(), "{path}");
+            assert_eq!(Scopes::default().refusal(path), None, "{path}");
         }
-        assert_eq!("publish,all".parse::<Scopes>(), Err(KeyProblem::Scope));
+        assert_eq!("publish,all".parse::<Scopes>(), Err(KeyError::Scope));
         let none = core::iter::empty::<Scope>();
         assert_eq!(none.collect::<Scopes>(), Scopes::default());
     }

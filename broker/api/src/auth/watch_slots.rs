@@ -1,38 +1,38 @@
-//! Places among those who watch clients: keys that may change nothing leave some to those that may.
+//! Limits on the concurrent `/watch` streams of viewers, which reserve capacity for administrators.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use broker_control::locked;
 
-/// Clients, addresses and topics that one such key can watch at once. More: refused.
-const KEY_PLACES_MAX: usize = 4;
+/// Maximum number of streams per viewer. More are rejected.
+const SLOTS_PER_KEY_MAX: usize = 4;
 
-/// The same for all of them together, which is half of all that can be watched. More: refused.
-const PLACES_MAX: usize = 8;
+/// Maximum for all viewers together, half of the broker's capacity. More are rejected.
+const SLOTS_MAX: usize = 8;
 
-/// Who has how many places, by the names of keys. Clones are the same.
+/// The number of slots in use, by caller name. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WatchSlots(Arc<Mutex<BTreeMap<Box<str>, usize>>>);
 
-/// A place that is free again when this goes.
+/// A slot that is released on drop.
 #[derive(Debug)]
 pub(crate) struct WatchSlot {
-    of: WatchSlots,
+    pool: WatchSlots,
     key: Box<str>,
 }
 
 impl WatchSlots {
-    /// A place for a key; `None`: it has as many as it can have, or there is none left.
+    /// Acquires a slot; `None` if either limit is reached.
     pub(crate) fn take(&self, key: &str) -> Option<WatchSlot> {
         let mut taken = locked(&self.0);
         let own = taken.get(key).copied().unwrap_or(0);
-        if own >= KEY_PLACES_MAX || taken.values().sum::<usize>() >= PLACES_MAX {
+        if own >= SLOTS_PER_KEY_MAX || taken.values().sum::<usize>() >= SLOTS_MAX {
             return None;
         }
         taken.insert(key.into(), own + 1);
         Some(WatchSlot {
-            of: self.clone(),
+            pool: self.clone(),
             key: key.into(),
         })
     }
@@ -40,7 +40,7 @@ impl WatchSlots {
 
 impl Drop for WatchSlot {
     fn drop(&mut self) {
-        let mut taken = locked(&self.of.0);
+        let mut taken = locked(&self.pool.0);
         if let Some(own) = taken.get_mut(&self.key) {
             *own -= 1;
             if *own == 0 {
@@ -55,10 +55,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_takes_all_places_and_each_is_free_again() {
-        let places = WatchSlots::default();
+    fn slots_are_limited_and_released_on_drop() {
+        let slots = WatchSlots::default();
         let many = |key| {
-            let all: Vec<_> = (0..20).map_while(|_| places.take(key)).collect();
+            let all: Vec<_> = (0..20).map_while(|_| slots.take(key)).collect();
             all
         };
         let ann = many("ann");
@@ -67,6 +67,6 @@ mod tests {
         drop(ann);
         assert_eq!(many("cid").len(), 4);
         drop(bob);
-        assert!(locked(&places.0).is_empty());
+        assert!(locked(&slots.0).is_empty());
     }
 }

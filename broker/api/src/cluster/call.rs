@@ -15,18 +15,18 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::merge::Merge;
-use super::{ascii, report};
+use super::{escape_non_ascii, report};
 use crate::auth::{Caller, Scope};
 use crate::request::{ErrorCode, Problem};
 
-/// Bytes of one node's answer that is combined with others. Full: the node is reported as failed.
-pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
+/// Size limit of a node's response that is merged with others. Full: the node is reported as failed.
+pub(super) const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
-/// How long a node may take for its part of an answer.
-const PART_TIME: Duration = Duration::from_secs(5);
+/// Timeout for each node of a fan-out.
+const FAN_OUT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a node may take for a request that is only for it, such as a backup.
-const FORWARD_TIME: Duration = Duration::from_mins(10);
+/// Timeout for a request that is forwarded to one node, such as a backup.
+const FORWARD_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The header with the caller, as JSON.
 const CALLER: &str = "skein-caller";
@@ -71,7 +71,7 @@ impl Query {
     /// The decoded value of a parameter.
     pub(super) fn get(&self, name: &str) -> Option<String> {
         let pairs =
-            extract::Query::<Vec<(String, String)>>::try_from_uri(&self.behind("/")).ok()?;
+            extract::Query::<Vec<(String, String)>>::try_from_uri(&self.to_uri("/")).ok()?;
         pairs
             .0
             .into_iter()
@@ -90,7 +90,7 @@ impl Query {
         self
     }
 
-    pub(super) fn behind(&self, path: &str) -> Uri {
+    pub(super) fn to_uri(&self, path: &str) -> Uri {
         let separator = if self.0.is_empty() { "" } else { "?" };
         format!("{path}{separator}{}", self.0.join("&"))
             .parse()
@@ -98,11 +98,11 @@ impl Query {
     }
 }
 
-/// A node that requests can be for.
+/// A node that a request can be sent to.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub(super) name: String,
-    /// Its ID as text, which orders the nodes alike on all of them.
+    /// The node ID as text, which gives the same order on every node.
     pub(super) key: String,
     /// `None` for this node.
     id: Option<NodeId>,
@@ -137,21 +137,21 @@ impl Target {
         [own].into_iter().chain(others).collect()
     }
 
-    /// Has this node alone answer a request.
+    /// Sends a request to this target only.
     pub(super) async fn forward(
         &self,
         broker: &BrokerHandle,
         request: Request,
         next: Next,
     ) -> Result<Response, Problem> {
-        let sent = self.send(broker, request, next, FORWARD_TIME).await;
+        let sent = self.send(broker, request, next, FORWARD_TIMEOUT).await;
         sent.map_err(|reason| {
             self.fail(reason);
             Problem::unavailable("the node did not answer")
         })
     }
 
-    /// Names it in the reply.
+    /// Reports this target as failed in the response.
     pub(super) fn fail(&self, reason: String) {
         let node = self.name.clone();
         report([NodeFailure { node, reason }]);
@@ -172,11 +172,14 @@ impl Target {
         }
         let (mut parts, body) = request.into_parts();
         let caller = parts.extensions.get::<Caller>().map(|caller| {
-            let scopes = caller.scopes.iter().filter(|_| !caller.scopes.are_all());
+            let scopes = caller
+                .scopes
+                .iter()
+                .filter(|_| !caller.scopes.is_unrestricted());
             let scopes: Vec<_> = scopes.map(Scope::name).collect();
             json!([caller.name, caller.role.name(), scopes, caller.is_user])
         });
-        let caller = HeaderValue::try_from(ascii(&json!(caller).to_string()))
+        let caller = HeaderValue::try_from(escape_non_ascii(&json!(caller).to_string()))
             .map_err(|error| error.to_string())?;
         let headers = core::mem::take(&mut parts.headers);
         for name in [header::ACCEPT, header::CONTENT_TYPE] {
@@ -197,37 +200,41 @@ impl Target {
         parts.version = axum::http::Version::HTTP_11;
         let response = timeout(time, broker.ask_node(id, Request::from_parts(parts, body))).await;
         let mut response = response
-            .map_err(|_| late())?
+            .map_err(|_| timed_out())?
             .map_err(|error| error.to_string())?;
         response.headers_mut().remove(header::TRANSFER_ENCODING);
         Ok(response)
     }
 }
 
-fn late() -> String {
+fn timed_out() -> String {
     "it did not answer in time".to_owned()
 }
 
-/// One node's whole answer.
+/// The buffered response of one node.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct NodeResponse {
     pub(super) status: StatusCode,
     /// Null if there is no body.
     pub(super) json: Value,
 }
 
-impl Answer {
+impl NodeResponse {
     pub(super) async fn read(response: Response) -> Result<Self, String> {
         let status = response.status();
-        let bytes = timeout(PART_TIME, to_bytes(response.into_body(), ANSWER_BYTES_MAX)).await;
+        let bytes = timeout(
+            FAN_OUT_TIMEOUT,
+            to_bytes(response.into_body(), RESPONSE_BYTES_MAX),
+        )
+        .await;
         let bytes = bytes
-            .map_err(|_| late())?
+            .map_err(|_| timed_out())?
             .map_err(|error| error.to_string())?;
         let json = serde_json::from_slice(&bytes).unwrap_or_default();
         Ok(Self { status, json })
     }
 
-    /// Why it is no success.
+    /// The error message, or else the status.
     pub(super) fn reason(&self) -> String {
         let message = self.json["message"].as_str();
         message.map_or_else(|| self.status.to_string(), str::to_owned)
@@ -241,10 +248,10 @@ impl Answer {
     }
 }
 
-/// A request that can be sent again and again.
+/// A buffered request that can be sent more than once.
 pub(super) struct Call {
     broker: BrokerHandle,
-    /// This node first.
+    /// The local node comes first.
     pub(super) targets: Vec<Target>,
     pub(super) query: Query,
     parts: Parts,
@@ -280,7 +287,7 @@ impl Call {
 
     fn request(&self, query: &Query) -> Request {
         let mut request = Request::from_parts(self.parts.clone(), Body::from(self.body.clone()));
-        *request.uri_mut() = query.behind(self.parts.uri.path());
+        *request.uri_mut() = query.to_uri(self.parts.uri.path());
         request
     }
 
@@ -289,28 +296,28 @@ impl Call {
         self.next.clone().run(self.request(&self.query)).await
     }
 
-    /// A node's response, of which the body may still be coming.
+    /// Sends the request to a node, without reading the response body.
     pub(super) async fn open(&self, target: &Target, query: &Query) -> Result<Response, String> {
         target
             .send(
                 &self.broker,
                 self.request(query),
                 self.next.clone(),
-                PART_TIME,
+                FAN_OUT_TIMEOUT,
             )
             .await
     }
 
-    /// A node's answer; `None` if it gave none, which is reported.
-    pub(super) async fn ask(&self, target: &Target, query: &Query) -> Option<Answer> {
-        let answer = async { Answer::read(self.open(target, query).await?).await };
+    /// Reads a node's response. On failure it reports the node and returns `None`.
+    pub(super) async fn fetch(&self, target: &Target, query: &Query) -> Option<NodeResponse> {
+        let answer = async { NodeResponse::read(self.open(target, query).await?).await };
         answer.await.map_err(|reason| target.fail(reason)).ok()
     }
 
-    /// The successes of the other nodes. Their errors are reported, but for 404 if that is `expected`.
-    async fn ask_others(&self, is_missing_expected: bool) -> Vec<Answer> {
+    /// The successful responses of the other nodes. Errors are reported, except 404 if `is_missing_expected`.
+    async fn fetch_others(&self, is_missing_expected: bool) -> Vec<NodeResponse> {
         let others = &self.targets[1..];
-        let answers = join_all(others.iter().map(|target| self.ask(target, &self.query))).await;
+        let answers = join_all(others.iter().map(|target| self.fetch(target, &self.query))).await;
         let mut successes = Vec::new();
         for (target, answer) in others.iter().zip(answers) {
             match answer {
@@ -324,49 +331,49 @@ impl Call {
         successes
     }
 
-    /// The response of the one node that has the thing; this node's 404 if none has.
+    /// The response of the node that has the resource, or else the local 404.
     pub(super) async fn find(&self) -> Response {
         let local = self.local().await;
         if local.status() != StatusCode::NOT_FOUND {
             return local;
         }
         let others = &self.targets[1..];
-        let answers = join_all(others.iter().map(|target| self.ask(target, &self.query))).await;
+        let answers = join_all(others.iter().map(|target| self.fetch(target, &self.query))).await;
         let mut answers = answers.into_iter().flatten();
         let found = answers.find(|answer| answer.status != StatusCode::NOT_FOUND);
-        found.map_or(local, Answer::into_response)
+        found.map_or(local, NodeResponse::into_response)
     }
 
-    /// Has every node do something, unless this one refuses. A node that lacks the thing is no failure.
+    /// Applies a change on every node, unless the local node rejects it. A 404 does not count as a failure.
     pub(super) async fn broadcast(&self, merge: Merge) -> Response {
         let local = self.local().await;
         if local.status().is_success() {
             return self
-                .combine(local, self.ask_others(true).await, merge)
+                .combine(local, self.fetch_others(true).await, merge)
                 .await;
         }
         if local.status() != StatusCode::NOT_FOUND {
             return local;
         }
-        let mut others = self.ask_others(true).await;
+        let mut others = self.fetch_others(true).await;
         match others.pop() {
             Some(first) => self.combine(first.into_response(), others, merge).await,
             None => local,
         }
     }
 
-    /// Combines what all nodes say, unless this one refuses.
+    /// Merges the responses of all nodes, unless the local node rejects the request.
     pub(super) async fn gather(&self, merge: Merge) -> Response {
         let local = self.local().await;
         if !local.status().is_success() {
             return local;
         }
-        self.combine(local, self.ask_others(false).await, merge)
+        self.combine(local, self.fetch_others(false).await, merge)
             .await
     }
 
-    async fn combine(&self, first: Response, others: Vec<Answer>, merge: Merge) -> Response {
-        match Answer::read(first).await {
+    async fn combine(&self, first: Response, others: Vec<NodeResponse>, merge: Merge) -> Response {
+        match NodeResponse::read(first).await {
             Ok(mut answer) => {
                 merge.apply(&mut answer.json, others.into_iter().map(|other| other.json));
                 answer.into_response()

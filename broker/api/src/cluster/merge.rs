@@ -1,11 +1,11 @@
-//! Combining the JSON answers of several nodes.
+//! Merging the JSON responses of several nodes.
 
 use core::cmp::Reverse;
 
 use broker_integration::limits::ERRORS_MAX;
 use serde_json::{Value, json};
 
-/// Figures of which the cluster has the highest, not the sum: all nodes have the same retained messages.
+/// Metrics that are merged by maximum instead of by sum. Retained messages, for example, are replicated to all nodes.
 const HIGHEST: [&str; 7] = [
     "interval",
     "retained.count",
@@ -16,26 +16,26 @@ const HIGHEST: [&str; 7] = [
     "node_uptime",
 ];
 
-/// How answers are combined into the first.
+/// How the other responses are merged into the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Merge {
-    /// The others add nothing.
+    /// The others are ignored.
     First,
-    /// Objects of figures are added up, and arrays with a row for each node are joined.
-    Figures,
-    /// The steps of the same time are added up.
+    /// Objects of metrics are summed, and arrays with a row per node are concatenated.
+    Metrics,
+    /// Samples with the same timestamp are summed.
     History,
     /// Each node's own row, which is its first, replaces what this node knows of it.
     Nodes,
-    /// `metrics` are added up and `node_...` arrays are joined, in one thing or in a list of things.
+    /// `metrics` are summed and `node_...` arrays are concatenated, for one resource or a list of them.
     Status,
-    /// The slowest subscribers of all.
+    /// The slowest subscribers across all nodes.
     Slowest,
-    /// The newest errors of all.
+    /// The newest errors across all nodes.
     Errors,
-    /// The sizes of a trace, or of all, by node.
+    /// The log sizes by node, for one trace or a list of them.
     Traces,
-    /// The present from the node with the session, and the troubles of all.
+    /// The current state from the node that has the session, and the diagnostics of all nodes.
     Why,
 }
 
@@ -44,8 +44,8 @@ impl Merge {
         for mut other in others {
             match self {
                 Self::First => {}
-                Self::Figures if first.is_array() => join(first, other),
-                Self::Figures => add(first, other),
+                Self::Metrics if first.is_array() => join(first, other),
+                Self::Metrics => add(first, other),
                 Self::History => {
                     by_identity(first, other, &["time_stamp"], add);
                     sort(first, |step| step["time_stamp"].as_u64(), usize::MAX);
@@ -114,7 +114,7 @@ fn add(sum: &mut Value, more: Value) {
     }
 }
 
-/// Combines two things, or the rows of two lists that agree in the fields `identity`.
+/// Merges two objects, or those rows of two lists that are equal in the `identity` fields.
 fn by_identity(
     first: &mut Value,
     other: Value,
@@ -130,10 +130,10 @@ fn by_identity(
                     .collect::<Value>()
                     .to_string()
             };
-            let places: std::collections::BTreeMap<_, _> = rows.iter().map(key).zip(0..).collect();
+            let indexes: std::collections::BTreeMap<_, _> = rows.iter().map(key).zip(0..).collect();
             for other in others {
-                match places.get(&key(&other)) {
-                    Some(place) => combine(&mut rows[*place], other),
+                match indexes.get(&key(&other)) {
+                    Some(index) => combine(&mut rows[*index], other),
                     None => rows.push(other),
                 }
             }
@@ -142,14 +142,14 @@ fn by_identity(
     }
 }
 
-fn status(thing: &mut Value, other: Value) {
-    let (Value::Object(thing), Value::Object(other)) = (thing, other) else {
+fn status(resource: &mut Value, other: Value) {
+    let (Value::Object(resource), Value::Object(other)) = (resource, other) else {
         return;
     };
     for (name, other) in other {
-        let Some(own) = thing.get_mut(&name) else {
+        let Some(own) = resource.get_mut(&name) else {
             if name == "status_reason" {
-                thing.insert(name, other);
+                resource.insert(name, other);
             }
             continue;
         };
@@ -182,7 +182,7 @@ fn why(why: &mut Value, mut other: Value) {
     join(&mut why["troubles"], other["troubles"].take());
     sort(
         &mut why["troubles"],
-        |trouble| Reverse(trouble["last_at"].to_string()),
+        |diagnostic| Reverse(diagnostic["last_at"].to_string()),
         usize::MAX,
     );
 }
@@ -197,15 +197,15 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_added_up_but_for_what_is_replicated() {
+    fn metrics_are_summed_unless_replicated() {
         let (one, other) = (
             json!({"a": 1, "rate": 0.5, "retained.count": 7}),
             json!({"a": 2, "b": 1, "rate": 1, "retained.count": 6}),
         );
         let sum = json!({"a": 3, "b": 1, "rate": 1.5, "retained.count": 7});
-        assert_eq!(merged(Merge::Figures, one.clone(), other.clone()), sum);
+        assert_eq!(merged(Merge::Metrics, one.clone(), other.clone()), sum);
         assert_eq!(
-            merged(Merge::Figures, json!([one]), json!([other])),
+            merged(Merge::Metrics, json!([one]), json!([other])),
             json!([one, other])
         );
     }
@@ -223,14 +223,14 @@ mod tests {
 
     #[test]
     fn statuses_that_differ_are_inconsistent() {
-        let thing = |name, status, node| json!({"name": name, "status": status, "node_status": [node], "metrics": {"n": 1}, "size": 1});
-        let things = merged(
+        let resource = |name, status, node| json!({"name": name, "status": status, "node_status": [node], "metrics": {"n": 1}, "size": 1});
+        let resources = merged(
             Merge::Status,
-            json!([thing("a", "connected", 1)]),
-            json!([thing("b", "x", 2), thing("a", "disconnected", 2)]),
+            json!([resource("a", "connected", 1)]),
+            json!([resource("b", "x", 2), resource("a", "disconnected", 2)]),
         );
         let both = json!({"name": "a", "status": "inconsistent", "node_status": [1, 2], "metrics": {"n": 2}, "size": 1});
-        assert_eq!(things, json!([both, thing("b", "x", 2)]));
+        assert_eq!(resources, json!([both, resource("b", "x", 2)]));
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Lists in pages: the rows of one node after those of the other, in the order of the node IDs.
+//! Pagination across a cluster: the nodes' lists are concatenated in the order of their IDs.
 //!
-//! A cursor is `<node ID>.<that node's cursor>`, so any node can continue it, and it survives nodes that come and go.
+//! A cursor is `<node ID>.<that node's cursor>`, so any node can continue from it, and it survives membership changes.
 
 use axum::Json;
 use axum::response::{IntoResponse as _, Response};
@@ -8,11 +8,11 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::call::{Call, Query, Target};
-use crate::request::{Cursor, Problem, Span};
+use crate::request::{Cursor, PageSpec, Problem};
 
 /// A page of one node.
 #[derive(Debug, Default)]
-struct Part {
+struct NodePage {
     rows: Vec<Value>,
     has_more: bool,
     cursor: Option<String>,
@@ -25,7 +25,7 @@ enum Start<'a> {
     Page(usize),
 }
 
-/// The lists of several nodes, by their places in the order.
+/// The lists of several nodes, indexed in node order.
 trait Lists: Sync {
     /// `None` if the node has failed.
     fn read(
@@ -33,7 +33,7 @@ trait Lists: Sync {
         node: usize,
         start: Start<'_>,
         limit: usize,
-    ) -> impl Future<Output = Option<Part>> + Send;
+    ) -> impl Future<Output = Option<NodePage>> + Send;
 }
 
 struct Nodes<'a> {
@@ -44,13 +44,13 @@ struct Nodes<'a> {
 }
 
 impl Lists for Nodes<'_> {
-    async fn read(&self, node: usize, start: Start<'_>, limit: usize) -> Option<Part> {
+    async fn read(&self, node: usize, start: Start<'_>, limit: usize) -> Option<NodePage> {
         let query = self.query.clone().with("limit", limit);
         let query = match start {
             Start::Cursor(cursor) => query.with("cursor", cursor),
             Start::Page(page) => query.with("page", page),
         };
-        let answer = self.call.ask(self.targets[node], &query).await?;
+        let answer = self.call.fetch(self.targets[node], &query).await?;
         if !answer.status.is_success() {
             self.targets[node].fail(answer.reason());
             return None;
@@ -59,13 +59,13 @@ impl Lists for Nodes<'_> {
     }
 }
 
-fn part(mut page: Value) -> Part {
+fn part(mut page: Value) -> NodePage {
     let rows = page
         .get_mut("data")
         .and_then(Value::as_array_mut)
         .map(core::mem::take);
     let meta = &page["meta"];
-    Part {
+    NodePage {
         rows: rows.unwrap_or_default(),
         has_more: meta["hasnext"] == true,
         cursor: meta["cursor"].as_str().map(str::to_owned),
@@ -80,9 +80,9 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
     let mut query = call.query.clone();
     let cursor = has_cursor.then(|| query.take("cursor")).flatten();
     let (page, limit) = (number(&mut query, "page")?, number(&mut query, "limit")?);
-    let span = Span::<Cursor>::new(None, page, limit)?;
+    let paging = PageSpec::<Cursor>::new(None, page, limit)?;
     let own = &call.targets[0];
-    // A cursor without a node is one of this node alone.
+    // A cursor without a node ID refers to the local node.
     let (key, inner) = cursor.as_deref().map_or(("", ""), |cursor| {
         cursor.split_once('.').unwrap_or((&own.key, cursor))
     });
@@ -98,7 +98,7 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
     let mut targets: Vec<_> = call.targets.iter().collect();
     targets.sort_by_key(|target| &target.key);
     let probe = query.clone().with("limit", 1);
-    let answers = join_all(targets.iter().map(|target| call.ask(target, &probe))).await;
+    let answers = join_all(targets.iter().map(|target| call.fetch(target, &probe))).await;
     let mut firsts = Vec::new();
     for (target, answer) in targets.iter().zip(answers) {
         firsts.push(match answer {
@@ -106,9 +106,9 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
             Some(answer) if target.key == own.key => return Ok(answer.into_response()),
             failed => {
                 failed.inspect(|answer| target.fail(answer.reason()));
-                Part {
+                NodePage {
                     count: Some(0),
-                    ..Part::default()
+                    ..NodePage::default()
                 }
             }
         });
@@ -124,17 +124,17 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
     let (rows, next) = fill(
         &nodes,
         &firsts,
-        (first, inner, span.skip as usize),
-        span.limit,
+        (first, inner, paging.skip as usize),
+        paging.limit,
     )
     .await;
-    let mut meta = json!({"limit": span.limit, "hasnext": next.is_some()});
+    let mut meta = json!({"limit": paging.limit, "hasnext": next.is_some()});
     let next = next
         .filter(|_| has_cursor)
         .and_then(|(node, inner)| Some(format!("{}.{}", nodes.targets[node].key, inner?)));
     let count: Option<usize> = firsts.iter().map(|part| part.count).sum();
     for (name, value) in [
-        ("page", json!(span.page.filter(|_| cursor.is_none()))),
+        ("page", json!(paging.page.filter(|_| cursor.is_none()))),
         ("cursor", json!(next)),
         ("count", json!(count)),
     ] {
@@ -152,30 +152,31 @@ fn number<T: core::str::FromStr>(query: &mut Query, name: &str) -> Result<Option
     })
 }
 
-/// Reads `limit` rows from a node and its cursor on, after `skip` rows. `firsts` has each node's first row. Also returns the node
-/// with the next row, if there may be one, and its cursor for it if it has given one.
+/// Reads `limit` rows, starting `skip` rows after a node's cursor. `firsts` holds each node's first row.
+///
+/// If more rows may follow, it also returns the node that has the next one, with its cursor if that is known.
 async fn fill(
     lists: &impl Lists,
-    firsts: &[Part],
+    firsts: &[NodePage],
     (first, mut cursor, mut skip): (usize, Option<&str>, usize),
     limit: usize,
 ) -> (Vec<Value>, Option<(usize, Option<String>)>) {
     let mut rows = Vec::new();
     for (node, probe) in firsts.iter().enumerate().skip(first) {
-        let (cursor, wanted) = (cursor.take(), limit - rows.len());
+        let (cursor, remaining) = (cursor.take(), limit - rows.len());
         if probe.rows.is_empty() && !probe.has_more {
             continue;
         }
-        if wanted == 0 {
+        if remaining == 0 {
             return (rows, Some((node, Some(String::new()))));
         }
         let part = match (cursor, probe.count) {
-            (Some(cursor), _) => lists.read(node, Start::Cursor(cursor), wanted).await,
+            (Some(cursor), _) => lists.read(node, Start::Cursor(cursor), remaining).await,
             (None, Some(count)) if count <= skip => {
                 skip -= count;
                 continue;
             }
-            (None, _) => window(lists, node, &mut skip, wanted).await,
+            (None, _) => window(lists, node, &mut skip, remaining).await,
         };
         let part = part.unwrap_or_default();
         rows.extend(part.rows);
@@ -186,8 +187,14 @@ async fn fill(
     (rows, None)
 }
 
-/// `size` rows of a node after `skip` of them, from the one or two pages that have them. Lowers `skip` by the rows passed over.
-async fn window(lists: &impl Lists, node: usize, skip: &mut usize, size: usize) -> Option<Part> {
+/// Reads `size` rows of a node at offset `skip`, from the one or two pages that contain them. Subtracts the skipped rows from
+/// `skip`.
+async fn window(
+    lists: &impl Lists,
+    node: usize,
+    skip: &mut usize,
+    size: usize,
+) -> Option<NodePage> {
     let (before, offset) = (*skip / size, *skip % size);
     let mut part = lists.read(node, Start::Page(before + 1), size).await?;
     if part.rows.is_empty() && before > 0 {
@@ -203,9 +210,9 @@ async fn window(lists: &impl Lists, node: usize, skip: &mut usize, size: usize) 
         *skip -= count;
         return None;
     }
-    let passed = offset.min(part.rows.len());
-    *skip = offset - passed;
-    part.rows.drain(..passed);
+    let skipped = offset.min(part.rows.len());
+    *skip = offset - skipped;
+    part.rows.drain(..skipped);
     if offset > 0 && part.has_more {
         let next = lists.read(node, Start::Page(before + 2), size).await?;
         (part.has_more, part.cursor) = (next.has_more || next.rows.len() > offset, None);
@@ -218,11 +225,12 @@ async fn window(lists: &impl Lists, node: usize, skip: &mut usize, size: usize) 
 mod tests {
     use super::*;
 
-    /// Nodes with so many rows, which are numbered through. As with shards, a full page claims that there is more.
+    /// Row counts per node, and whether totals are reported. Rows are numbered consecutively. As with shards, a full page reports
+    /// more rows.
     struct Fake(Vec<usize>, bool);
 
     impl Lists for Fake {
-        async fn read(&self, node: usize, start: Start<'_>, limit: usize) -> Option<Part> {
+        async fn read(&self, node: usize, start: Start<'_>, limit: usize) -> Option<NodePage> {
             let from = match start {
                 Start::Cursor(cursor) => cursor.parse().unwrap(),
                 Start::Page(page) => (page - 1) * limit,
@@ -232,7 +240,7 @@ mod tests {
                 .take(limit)
                 .map(|row| json!(base + row))
                 .collect();
-            Some(Part {
+            Some(NodePage {
                 has_more: rows.len() == limit,
                 cursor: (rows.len() == limit).then(|| (from + limit).to_string()),
                 count: self.1.then_some(self.0[node]),

@@ -5,7 +5,7 @@ use axum::http::Method;
 use super::call::Query;
 use super::merge::Merge;
 
-/// How a request spreads in a cluster.
+/// How a request is distributed in a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FanOut {
     /// Not at all: it is about this node, or about something that is replicated.
@@ -14,11 +14,11 @@ pub(super) enum FanOut {
     NamedInPath,
     /// To the node that has the client.
     Owner,
-    /// A change of what each node has for itself.
+    /// A change to node-local state, sent to all nodes.
     Everywhere(Merge),
     /// A query of all nodes.
     Gather(Merge),
-    /// A list in pages, one node after the other.
+    /// A paginated list, read node by node.
     Pages { has_cursor: bool },
     /// A download from each node, one after the other.
     Files,
@@ -37,7 +37,7 @@ pub(super) fn fan_out(method: &Method, path: &str, query: &Query) -> FanOut {
         | ["monitor" | "monitor_current", "nodes", "{node}"]
         | ["mqtt", "delayed", "messages", "{node}", _] => FanOut::NamedInPath,
         _ if is_get => query_fan_out(&segments, query),
-        ["actions", _, "dead_letters", ..] => FanOut::Everywhere(Merge::Figures),
+        ["actions", _, "dead_letters", ..] => FanOut::Everywhere(Merge::Metrics),
         ["trace", ..] => FanOut::Everywhere(Merge::Traces),
         ["clients", "kickout", "bulk"]
         | ["alarms" | "slow_subscriptions"]
@@ -51,14 +51,14 @@ pub(super) fn fan_out(method: &Method, path: &str, query: &Query) -> FanOut {
 
 fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
     match segments {
-        // Every node knows which nodes want one topic.
+        // Every node knows which nodes subscribe to a given topic.
         ["topics"] if query.get("topic").is_some() => FanOut::Local,
         ["clients" | "clients_v2" | "subscriptions" | "topics"]
         | ["actions", _, "dead_letters"]
         | ["mqtt", "delayed", "messages"] => FanOut::Pages { has_cursor: true },
         ["alarms"] | ["gateways", _, "clients"] => FanOut::Pages { has_cursor: false },
         ["metrics" | "stats" | "monitor_current"] | ["gateways", _, "metrics"] => {
-            FanOut::Gather(Merge::Figures)
+            FanOut::Gather(Merge::Metrics)
         }
         ["monitor"] => FanOut::Gather(Merge::History),
         ["nodes"] => FanOut::Gather(Merge::Nodes),

@@ -1,4 +1,4 @@
-//! Streamed answers of all nodes as one.
+//! Merging the streamed responses of all nodes.
 
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::http::response::Parts;
@@ -7,9 +7,10 @@ use axum::response::Response;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt as _, stream};
 
-use super::call::{Answer, Call};
+use super::call::{Call, NodeResponse};
 
-/// The head of the first success and the bodies of all; this node's response if it refuses, or if no node has the thing.
+/// The head of the first successful response, and all successful bodies. Fails with the local response if that is an error other
+/// than 404, or if no node has the resource.
 async fn open(call: &Call) -> Result<(Parts, Vec<BodyDataStream>), Response> {
     let local = call.local().await;
     if !local.status().is_success() && local.status() != StatusCode::NOT_FOUND {
@@ -23,7 +24,7 @@ async fn open(call: &Call) -> Result<(Parts, Vec<BodyDataStream>), Response> {
             Ok(response) if response.status().is_success() => successes.push(response),
             Ok(response) if response.status() == StatusCode::NOT_FOUND => {}
             Ok(response) => target.fail(
-                Answer::read(response)
+                NodeResponse::read(response)
                     .await
                     .map_or_else(|reason| reason, |it| it.reason()),
             ),
@@ -43,7 +44,7 @@ async fn open(call: &Call) -> Result<(Parts, Vec<BodyDataStream>), Response> {
     Ok((parts, bodies.map(Body::into_data_stream).collect()))
 }
 
-/// One body after the other. If one breaks off, so does the whole.
+/// Concatenates the bodies. An error in one aborts the response.
 pub(super) async fn concatenate(call: &Call) -> Response {
     match open(call).await {
         Ok((parts, bodies)) => {
@@ -53,7 +54,7 @@ pub(super) async fn concatenate(call: &Call) -> Response {
     }
 }
 
-/// The lines of all bodies as they come. If one breaks off, so does the whole.
+/// Interleaves the lines of all bodies as they arrive. An error in one aborts the response.
 pub(super) async fn interleave(call: &Call) -> Response {
     match open(call).await {
         Ok((parts, bodies)) => Response::from_parts(

@@ -14,8 +14,8 @@ use super::ApiAuth;
 use crate::auth::Caller;
 use crate::request::{ErrorCode, Problem, time};
 
-/// How long a stream goes on after its caller was revoked.
-const STREAM_CHECK: Duration = Duration::from_secs(1);
+/// The longest that a stream continues after its caller is revoked.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The route whose response can stream for days.
 const WATCH: &str = "/api/v5/watch";
@@ -57,19 +57,19 @@ pub(crate) async fn enforce_revocation(
 
 impl ApiAuth {
     /// The same key or user with the rights that it has now; `None` if it is revoked.
-    pub(super) fn current(&self, caller: &Caller) -> Option<Caller> {
+    pub(super) fn revalidate(&self, caller: &Caller) -> Option<Caller> {
         let (accounts, now) = (self.live.accounts(), time::now());
         if caller.is_user {
-            return accounts.is_still(caller);
+            return accounts.revalidate(caller);
         }
-        let in_file = self.keys.is_still(caller, now);
-        in_file.or_else(|| accounts.keys.is_still(caller, now))
+        let in_file = self.keys.revalidate(caller, now);
+        in_file.or_else(|| accounts.keys.revalidate(caller, now))
     }
 
     /// Refuses a caller that was revoked, or whose rights have changed, since it was authenticated.
     pub(crate) fn confirm(&self, caller: &Caller) -> Result<(), Problem> {
         let is_same = |now: Caller| (now.role, now.scopes) == (caller.role, caller.scopes);
-        if caller.is_vouched_for() || self.current(caller).is_some_and(is_same) {
+        if caller.is_vouched_for() || self.revalidate(caller).is_some_and(is_same) {
             return Ok(());
         }
         let message = "the API key or user is revoked, changed or unknown on this node";
@@ -83,7 +83,7 @@ impl ApiAuth {
         }
         let revoked = async move {
             while self.confirm(&caller).is_ok() {
-                sleep(STREAM_CHECK).await;
+                sleep(RECHECK_INTERVAL).await;
             }
         };
         response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))

@@ -1,4 +1,4 @@
-//! Why a request is refused: `{code, message}`, the code from a catalogue.
+//! Error responses, `{code, message}`, and the catalogue of their codes.
 
 use axum::Json;
 use axum::http::{StatusCode, header};
@@ -15,22 +15,22 @@ macro_rules! catalogue {
         }
 
         impl ErrorCode {
-            /// All of them, by name.
+            /// All error codes.
             pub const ALL: &[Self] = &[$(Self::$code),+];
 
-            /// The code as it stands in answers.
+            /// The code as it appears in responses.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$code => $name,)+ }
             }
 
-            /// What it means.
+            /// A description of the error.
             #[must_use]
             pub const fn about(self) -> &'static str {
                 match self { $(Self::$code => concat!($($about),+).trim_ascii(),)+ }
             }
 
-            /// The status of an answer that has it.
+            /// The HTTP status that goes with the code.
             #[must_use]
             pub fn status_code(self) -> u16 {
                 self.status().as_u16()
@@ -116,7 +116,7 @@ impl Problem {
         Self::new(ErrorCode::ServiceUnavailable, message)
     }
 
-    pub(crate) fn silent_shard() -> Self {
+    pub(crate) fn shard_timeout() -> Self {
         Self::unavailable("a shard did not respond within a second")
     }
 }
@@ -135,10 +135,12 @@ impl IntoResponse for Problem {
             let seconds = header::HeaderValue::from_static("10");
             response.headers_mut().insert(header::RETRY_AFTER, seconds);
         }
-        // Whoever logs in has a page for that and needs no dialogue of the browser's.
+        // A failed login gets no challenge, which would open the browser's dialog over the login page.
         if code == ErrorCode::BadApiKeyOrSecret {
-            let how = header::HeaderValue::from_static("Basic realm=\"skein\"");
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, how);
+            let challenge = header::HeaderValue::from_static("Basic realm=\"skein\"");
+            response
+                .headers_mut()
+                .insert(header::WWW_AUTHENTICATE, challenge);
         }
         response
     }
@@ -162,9 +164,9 @@ pub(crate) async fn error_codes() -> Json<Vec<CatalogueEntry>> {
 }
 
 /// Runs blocking work, such as hashing a password, off the control thread.
-pub(crate) async fn work<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    task: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| Problem::unavailable(error.to_string()))?
+    let result = tokio::task::spawn_blocking(task).await;
+    result.map_err(|error| Problem::unavailable(error.to_string()))?
 }

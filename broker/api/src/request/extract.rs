@@ -1,4 +1,4 @@
-//! Parameters, names and bodies, whose mistakes are told like all others.
+//! Extractors for queries, path parameters and bodies that fail with the API's error format.
 
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
@@ -10,10 +10,10 @@ use serde::de::DeserializeOwned;
 use super::error::{ErrorCode, Problem};
 use super::subjects::{Audited, Subjects};
 
-/// What stands before every path.
+/// The prefix of all routes.
 pub(crate) const BASE: &str = "/api/v5";
 
-/// The parameters behind the `?`.
+/// The query parameters.
 pub(crate) struct Parameters<T>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Parameters<T> {
@@ -26,10 +26,10 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Parameters<T> {
     }
 }
 
-/// What the path names, decoded: one thing, or several in their order.
-pub(crate) struct Named<T = String>(pub(crate) T);
+/// The decoded path parameter, or a tuple of several.
+pub(crate) struct PathParams<T = String>(pub(crate) T);
 
-impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Named<T> {
+impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathParams<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
@@ -39,17 +39,17 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Named<T
     }
 }
 
-/// Why a body can't be used, from the status that goes with that.
-pub(crate) fn unread(status: StatusCode, why: String) -> Problem {
+/// Converts the rejection of a request body into an API error.
+pub(crate) fn body_error(status: StatusCode, message: String) -> Problem {
     let code = match status {
         StatusCode::PAYLOAD_TOO_LARGE => ErrorCode::ExceedLimit,
         StatusCode::UNSUPPORTED_MEDIA_TYPE => ErrorCode::UnsupportedMediaType,
         _ => ErrorCode::BadRequest,
     };
-    Problem::new(code, why)
+    Problem::new(code, message)
 }
 
-/// A JSON body. What it names is remembered with the change that it is for.
+/// A JSON body. The resources that it names are added to the request's audit entry.
 pub(crate) struct Body<T>(pub(crate) T);
 
 impl<T: Audited + DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
@@ -59,10 +59,10 @@ impl<T: Audited + DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
         let subjects = request.extensions().get::<Subjects>().cloned();
         let body = Json::from_request(request, state).await;
         let Json(body) = body.map_err(|rejection: JsonRejection| {
-            unread(rejection.status(), rejection.body_text())
+            body_error(rejection.status(), rejection.body_text())
         })?;
         if let Some(subjects) = subjects {
-            subjects.note(&body);
+            subjects.record(&body);
         }
         Ok(Self(body))
     }

@@ -1,4 +1,4 @@
-//! Lines in two files of bounded size, of which the older one goes when the newer is full.
+//! A size-bounded log in two files: when the current one is full, it replaces the older one.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-/// Where the two files are.
+/// The paths and size limit of a rotating log.
 #[derive(Clone, Debug)]
 pub(crate) struct LogFiles {
     new: PathBuf,
     old: PathBuf,
-    /// Bytes of each of the two.
+    /// Size limit of each file.
     bytes_max: u64,
 }
 
 impl LogFiles {
-    /// Those of this name; together they have `bytes_max` at the most, and one line more.
+    /// The log called `name`. Together its files exceed `bytes_max` by at most one line.
     pub(crate) fn new(folder: &Path, name: &str, bytes_max: u64) -> Self {
         Self {
             new: folder.join(format!("{name}.log")),
@@ -26,7 +26,7 @@ impl LogFiles {
         }
     }
 
-    /// Appends whole lines. Nobody but the broker's user may read them.
+    /// Appends complete lines. The files are readable only by the broker's user.
     pub(crate) fn append(&self, lines: &[u8]) -> io::Result<()> {
         let mut options = File::options();
         let options = options.append(true).create(true).mode(0o600);
@@ -37,13 +37,13 @@ impl LogFiles {
             file = options.open(&self.new)?;
             length = 0;
         }
-        // A part of them would spoil the next line, too.
+        // Undo a partial write, which would corrupt the next line too.
         file.write_all(lines)
             .inspect_err(|_| _ = file.set_len(length))
     }
 
-    /// Appends an entry as a line of JSON, and waits for that without holding anybody up.
-    pub(crate) async fn note(&self, entry: &(impl Serialize + Sync)) -> io::Result<()> {
+    /// Appends an entry as a line of JSON, on a blocking thread.
+    pub(crate) async fn record(&self, entry: &(impl Serialize + Sync)) -> io::Result<()> {
         let mut line = serde_json::to_vec(entry).unwrap_or_default();
         line.push(b'\n');
         let files = self.clone();
@@ -51,13 +51,13 @@ impl LogFiles {
         written.await.unwrap_or(Ok(()))
     }
 
-    /// Bytes of both.
+    /// The total size in bytes.
     pub(crate) fn size(&self) -> u64 {
         let size = |path: &Path| fs::metadata(path).map_or(0, |found| found.len());
         size(&self.old) + size(&self.new)
     }
 
-    /// At most `bytes_max` bytes from `position` on, counted through both files; empty at the end.
+    /// Reads up to `bytes_max` bytes at `position` in the concatenation of both files; empty at the end.
     pub(crate) fn read(&self, position: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
         let mut start = position;
         for path in [&self.old, &self.new] {
@@ -79,7 +79,7 @@ impl LogFiles {
         Ok(Vec::new())
     }
 
-    /// Removes both.
+    /// Removes both files.
     pub(crate) fn remove(&self) -> io::Result<()> {
         for path in [&self.old, &self.new] {
             remove(path)?;
@@ -88,7 +88,7 @@ impl LogFiles {
     }
 }
 
-/// Removes a file, if there is one.
+/// Removes a file if it exists.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn the_newest_lines_stay_within_bounds() {
-        let folder = tempfile::tempdir().expect("there is a place");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let files = LogFiles::new(folder.path(), "a", 100);
         assert_eq!(
             (files.size(), files.read(0, 10).expect("readable")),
@@ -111,7 +111,7 @@ mod tests {
         for number in 0..100 {
             files
                 .append(format!("line {number:03}\n").as_bytes())
-                .expect("there is room");
+                .expect("writable");
             assert!(files.size() <= 100);
         }
         let (mut all, mut position) = (Vec::new(), 0);
@@ -129,8 +129,8 @@ mod tests {
             "{text}"
         );
         assert!(text.lines().all(|line| line.len() == 8), "{text}");
-        files.remove().expect("they can go");
-        files.remove().expect("they have gone");
+        files.remove().expect("the files are removable");
+        files.remove().expect("removal is idempotent");
         assert_eq!(files.size(), 0);
     }
 }

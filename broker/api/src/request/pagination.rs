@@ -1,4 +1,4 @@
-//! Lists that come in pages, gathered from the shards one after the other, a bounded part at a time.
+//! Pagination of lists that are read shard by shard, in bounded batches.
 
 mod by_name;
 
@@ -15,16 +15,16 @@ use super::error::Problem;
 
 pub(crate) use by_name::{NamesQuery, page_by_name};
 
-/// Rows of a page if nobody says otherwise.
-const LIMIT: usize = 100;
+/// Default page size.
+const DEFAULT_LIMIT: usize = 100;
 
-/// Rows of a page at the most. More: refused.
+/// Maximum page size. A larger one is rejected.
 const LIMIT_MAX: usize = 10_000;
 
 /// Rows that [`gather_if`] fetches in one step.
 const SCAN_ROWS: usize = 1000;
 
-/// A place in a list that spans shards, as text.
+/// A position in a list that spans shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub(crate) shard: ShardId,
@@ -32,7 +32,7 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    /// Where a shard's part begins.
+    /// The start of a shard's rows.
     pub(crate) fn of(shard: ShardId) -> Self {
         let cursor = ListCursor::default();
         Self { shard, cursor }
@@ -67,17 +67,17 @@ impl FromStr for Cursor {
     }
 }
 
-/// Which page is wanted.
+/// The start and size of a requested page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Span<C = Cursor> {
+pub(crate) struct PageSpec<C = Cursor> {
     pub(crate) from: C,
     pub(crate) skip: u32,
     pub(crate) limit: usize,
     pub(crate) page: Option<u32>,
 }
 
-impl Span {
-    /// One page with everything.
+impl PageSpec {
+    /// A single page with all rows.
     pub(crate) fn everything() -> Self {
         Self {
             from: Cursor::default(),
@@ -88,14 +88,14 @@ impl Span {
     }
 }
 
-impl<C: Default + FromStr<Err = Problem>> Span<C> {
-    /// A page from what a request says of it.
+impl<C: Default + FromStr<Err = Problem>> PageSpec<C> {
+    /// Validates the pagination parameters of a request.
     pub(crate) fn new(
         cursor: Option<&str>,
         page: Option<u32>,
         limit: Option<usize>,
     ) -> Result<Self, Problem> {
-        let limit = limit.unwrap_or(LIMIT);
+        let limit = limit.unwrap_or(DEFAULT_LIMIT);
         if !(1..=LIMIT_MAX).contains(&limit) {
             let message = format!("`limit` is not between 1 and {LIMIT_MAX}");
             return Err(Problem::bad_request(message));
@@ -116,8 +116,8 @@ impl<C: Default + FromStr<Err = Problem>> Span<C> {
     }
 }
 
-impl<C: fmt::Display> Span<C> {
-    /// What is said of the page, if the next one begins at `next`.
+impl<C: fmt::Display> PageSpec<C> {
+    /// The page's metadata, given the cursor of the next page.
     pub(crate) fn meta(&self, next: Option<C>) -> PageMeta {
         PageMeta {
             page: self.page,
@@ -129,19 +129,19 @@ impl<C: fmt::Display> Span<C> {
     }
 }
 
-/// A page of a list that is at hand whole.
+/// Paginates a list that is already in memory.
 pub(crate) fn page_of<T>(
     all: Vec<T>,
     page: Option<u32>,
     limit: Option<usize>,
 ) -> Result<(Vec<T>, PageMeta), Problem> {
-    let span = Span::<Cursor>::new(None, page, limit)?;
-    let (count, skip) = (all.len(), span.skip as usize);
-    let rows: Vec<_> = all.into_iter().skip(skip).take(span.limit).collect();
+    let paging = PageSpec::<Cursor>::new(None, page, limit)?;
+    let (count, skip) = (all.len(), paging.skip as usize);
+    let rows: Vec<_> = all.into_iter().skip(skip).take(paging.limit).collect();
     let meta = PageMeta {
         hasnext: skip.saturating_add(rows.len()) < count,
         count: Some(count as u64),
-        ..span.meta(None)
+        ..paging.meta(None)
     };
     Ok((rows, meta))
 }
@@ -164,96 +164,99 @@ pub(crate) struct PageMeta {
     pub(crate) count: Option<u64>,
 }
 
-/// Gathers a page. `ask` makes the question for a part, `answer` takes it out of a reply.
+/// Reads a page from the shards. `to_query` builds the query for a batch, and `from_reply` extracts its rows.
 pub(crate) async fn gather<F: Clone, T>(
     broker: &BrokerHandle,
-    span: Span,
+    paging: PageSpec,
     filter: F,
-    ask: fn(PageRequest<F>) -> AdminQuery,
-    answer: fn(AdminReply) -> Option<ListPage<T>>,
+    to_query: fn(PageRequest<F>) -> AdminQuery,
+    from_reply: fn(AdminReply) -> Option<ListPage<T>>,
 ) -> Result<(Vec<T>, PageMeta), Problem> {
     let mut rows = Vec::new();
-    let (mut skip, mut next) = (span.skip, None);
-    let shards = broker.shards().skip(span.from.shard.index());
+    let (mut skip, mut next) = (paging.skip, None);
+    let shards = broker.shards().skip(paging.from.shard.index());
     'shards: for shard in shards {
-        let mut place = Some(if shard == span.from.shard {
-            span.from.cursor
+        let mut position = Some(if shard == paging.from.shard {
+            paging.from.cursor
         } else {
             ListCursor::default()
         });
-        while let Some(from) = place {
-            if rows.len() >= span.limit {
+        while let Some(from) = position {
+            if rows.len() >= paging.limit {
                 next = Some(Cursor {
                     shard,
                     cursor: from,
                 });
                 break 'shards;
             }
-            let wanted = PageRequest {
+            let request = PageRequest {
                 from,
                 skip,
-                rows_max: span.limit - rows.len(),
+                rows_max: paging.limit - rows.len(),
                 filter: filter.clone(),
             };
-            let part = broker.inquire(shard, ask(wanted)).await.and_then(answer);
-            let part = part.ok_or_else(Problem::silent_shard)?;
-            rows.extend(part.rows);
-            skip = skip.saturating_sub(part.skipped);
-            place = part.next;
+            let batch = broker
+                .inquire(shard, to_query(request))
+                .await
+                .and_then(from_reply);
+            let batch = batch.ok_or_else(Problem::shard_timeout)?;
+            rows.extend(batch.rows);
+            skip = skip.saturating_sub(batch.skipped);
+            position = batch.next;
         }
     }
-    Ok((rows, span.meta(next)))
+    Ok((rows, paging.meta(next)))
 }
 
 /// Gathers a page of the rows that `keep` accepts, for conditions that shards can't evaluate. Pages have no cursor.
 pub(crate) async fn gather_if<F: Clone, T>(
     broker: &BrokerHandle,
-    span: Span,
+    paging: PageSpec,
     (filter, keep): (F, impl Fn(&T) -> bool),
-    ask: fn(PageRequest<F>) -> AdminQuery,
-    answer: fn(AdminReply) -> Option<ListPage<T>>,
+    to_query: fn(PageRequest<F>) -> AdminQuery,
+    from_reply: fn(AdminReply) -> Option<ListPage<T>>,
 ) -> Result<(Vec<T>, PageMeta), Problem> {
-    if span.page.is_none() {
+    if paging.page.is_none() {
         return Err(Problem::bad_request(
             "this filter can't be combined with `cursor`; use `page`",
         ));
     }
-    let (mut rows, mut skip) = (Vec::new(), span.skip as usize);
+    let (mut rows, mut skip) = (Vec::new(), paging.skip as usize);
     let mut next = Some(Cursor::default());
-    while let Some(from) = next.filter(|_| rows.len() <= span.limit) {
-        let step = Span {
+    while let Some(from) = next.filter(|_| rows.len() <= paging.limit) {
+        let step = PageSpec {
             from,
             limit: SCAN_ROWS,
-            ..Span::everything()
+            ..PageSpec::everything()
         };
-        let (mut found, meta) = gather(broker, step, filter.clone(), ask, answer).await?;
+        let (mut found, meta) = gather(broker, step, filter.clone(), to_query, from_reply).await?;
         found.retain(&keep);
         let skipped = skip.min(found.len());
         skip -= skipped;
         rows.extend(found.into_iter().skip(skipped));
         next = meta.cursor.as_deref().map(str::parse).transpose()?;
     }
-    let hasnext = rows.len() > span.limit;
-    rows.truncate(span.limit);
+    let hasnext = rows.len() > paging.limit;
+    rows.truncate(paging.limit);
     Ok((
         rows,
         PageMeta {
             hasnext,
-            ..span.meta(None)
+            ..paging.meta(None)
         },
     ))
 }
 
-/// Has the shards do something, one after the other, until one of them says that it had to; whether one did.
-pub(crate) async fn done(
+/// Sends a command to one shard after another until one applies it. Returns whether any did.
+pub(crate) async fn apply_on_owner(
     broker: &BrokerHandle,
-    want: impl Fn() -> AdminQuery,
+    command: impl Fn() -> AdminQuery,
 ) -> Result<bool, Problem> {
     for shard in broker.shards() {
-        match broker.inquire(shard, want()).await {
+        match broker.inquire(shard, command()).await {
             Some(AdminReply::Done(true)) => return Ok(true),
             Some(_) => {}
-            None => return Err(Problem::silent_shard()),
+            None => return Err(Problem::shard_timeout()),
         }
     }
     Ok(false)
@@ -282,19 +285,19 @@ mod tests {
 
     #[test]
     fn pages_are_counted_from_one() {
-        let span = |cursor, page, limit| Span::<Cursor>::new(cursor, page, limit);
-        let first = span(None, None, None).expect("valid");
+        let paging = |cursor, page, limit| PageSpec::<Cursor>::new(cursor, page, limit);
+        let first = paging(None, None, None).expect("valid");
         assert_eq!((first.skip, first.limit, first.page), (0, 100, Some(1)));
-        assert_eq!(span(None, Some(1), None), Ok(first));
-        let third = span(None, Some(3), Some(10)).expect("valid");
+        assert_eq!(paging(None, Some(1), None), Ok(first));
+        let third = paging(None, Some(3), Some(10)).expect("valid");
         assert_eq!((third.skip, third.limit), (20, 10));
-        let further = span(Some("1-2-3"), None, Some(10)).expect("valid");
+        let further = paging(Some("1-2-3"), None, Some(10)).expect("valid");
         assert_eq!((further.skip, further.page), (0, None));
         for wrong in [
-            span(None, Some(0), None),
-            span(None, None, Some(0)),
-            span(None, None, Some(10_001)),
-            span(Some("0-0-0"), Some(1), None),
+            paging(None, Some(0), None),
+            paging(None, None, Some(0)),
+            paging(None, None, Some(10_001)),
+            paging(Some("0-0-0"), Some(1), None),
         ] {
             assert!(wrong.is_err());
         }

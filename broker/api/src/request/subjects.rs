@@ -1,4 +1,4 @@
-//! What a change is about beyond its path: names, and what is no secret.
+//! The names of the resources in a request body, for the audit log.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -6,22 +6,22 @@ use std::sync::{Arc, Mutex};
 use broker_control::locked;
 use serde_json::Value;
 
-/// Bytes of names that are remembered of one change. Full: the others are counted, or a few changes would push all others out.
+/// Bytes of names per audit entry. Full: the rest are only counted, so that a few requests can't evict all other entries.
 const BYTES_MAX: usize = 1024;
 
-/// What the body of a request names. Clones are the same.
+/// Collects the names for one request. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Subjects(Arc<Mutex<Names>>);
+pub(crate) struct Subjects(Arc<Mutex<AuditNames>>);
 
-/// Names, and how many more there were.
+/// The recorded names, and the number that were omitted.
 #[derive(Debug, Default)]
-pub(crate) struct Names {
+pub(crate) struct AuditNames {
     pub(crate) all: Vec<String>,
     pub(crate) more: u64,
     bytes: usize,
 }
 
-impl Names {
+impl AuditNames {
     pub(crate) fn add(&mut self, name: &str) {
         self.bytes = self.bytes.saturating_add(name.len());
         if self.bytes <= BYTES_MAX {
@@ -33,41 +33,41 @@ impl Names {
 }
 
 impl Subjects {
-    /// Takes note of what a body names.
-    pub(crate) fn note(&self, body: &impl Audited) {
-        body.name(&mut locked(&self.0));
+    /// Records the names in a body.
+    pub(crate) fn record(&self, body: &impl Audited) {
+        body.audit(&mut locked(&self.0));
     }
 
-    /// What it has named.
-    pub(crate) fn take(&self) -> Names {
+    /// Takes the recorded names.
+    pub(crate) fn take(&self) -> AuditNames {
         core::mem::take(&mut *locked(&self.0))
     }
 }
 
-/// The body of a request that can say what it is about.
+/// A request body that lists its resources for the audit log.
 pub(crate) trait Audited {
-    /// Names that, unless the path says it all. Never anything that could be a secret.
-    fn name(&self, _names: &mut Names) {}
+    /// Adds the names that the path does not contain. Must never add a value that could be a secret.
+    fn audit(&self, _names: &mut AuditNames) {}
 }
 
-/// Client ids.
+/// Client IDs.
 impl Audited for String {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(self);
     }
 }
 
 impl<T: Audited> Audited for Vec<T> {
-    fn name(&self, names: &mut Names) {
-        for one in self {
-            one.name(names);
+    fn audit(&self, names: &mut AuditNames) {
+        for item in self {
+            item.audit(names);
         }
     }
 }
 
 /// Keys of the configuration.
 impl Audited for BTreeMap<String, Value> {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         for key in self.keys() {
             names.add(key);
         }
@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn many_names_are_counted() {
         let subjects = Subjects::default();
-        subjects.note(&vec!["c".repeat(500); 5]);
+        subjects.record(&vec!["c".repeat(500); 5]);
         let names = subjects.take();
         assert_eq!((names.all.len(), names.more), (2, 3));
     }

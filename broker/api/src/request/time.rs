@@ -1,4 +1,4 @@
-//! The time, and times as text: RFC 3339 with milliseconds and offset.
+//! The wall clock, and RFC 3339 formatting and parsing.
 
 use core::time::Duration;
 
@@ -13,17 +13,17 @@ pub(crate) use broker_control::wall_time as now;
 /// for "never".
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
-/// As in `2026-02-28T23:59:59.125+00:00`; empty after the year 9999.
+/// Formats a time like `2026-02-28T23:59:59.125+00:00`; empty after the year 9999.
 #[must_use]
 pub fn text(time: UnixMillis) -> String {
-    match whole(time).strip_suffix('Z') {
+    match seconds_text(time).strip_suffix('Z') {
         Some(whole) => format!("{whole}.{:03}+00:00", time.0 % 1000),
         None => String::new(),
     }
 }
 
-/// The same to the second, as [`parse`] reads it.
-pub(crate) fn whole(UnixMillis(millis): UnixMillis) -> String {
+/// Formats a time in whole seconds, like `2026-02-28T23:59:59Z`.
+pub(crate) fn seconds_text(UnixMillis(millis): UnixMillis) -> String {
     let whole = EPOCH.checked_add(Duration::from_secs(millis / 1000));
     whole.map_or_else(|_| String::new(), |whole| format!("{whole}Z"))
 }
@@ -52,7 +52,7 @@ fn offset_minutes(zone: &str) -> Option<i64> {
         return Some(0);
     }
     let sign = match zone.as_bytes().first()? {
-        // That is what becomes of a plus in the address of a request.
+        // An unescaped `+` in a query string is decoded as a space.
         b'+' | b' ' => 1,
         b'-' => -1,
         _ => return None,
@@ -66,8 +66,11 @@ fn offset_minutes(zone: &str) -> Option<i64> {
     Some(sign * (number(hours, 24)? * 60 + number(minutes, 60)?))
 }
 
-/// A time that a request names, if it does; also as milliseconds since 1970.
-pub(crate) fn wanted(name: &str, text: Option<&str>) -> Result<Option<UnixMillis>, Problem> {
+/// Parses the optional parameter `name` as RFC 3339 or as milliseconds since 1970.
+pub(crate) fn parse_parameter(
+    name: &str,
+    text: Option<&str>,
+) -> Result<Option<UnixMillis>, Problem> {
     let wrong = || {
         Problem::bad_request(format!(
             "`{name}` is not a time such as 2027-01-31T12:00:00Z"
@@ -98,11 +101,11 @@ mod tests {
         assert_eq!(parse("2026-02-28 23:59:59Z"), time);
         assert_eq!(parse("2026-03-01"), Some(UnixMillis(1_772_323_200_000)));
         let never = "9999-12-31T23:59:59Z";
-        assert_eq!(parse(never).map(whole).as_deref(), Some(never));
+        assert_eq!(parse(never).map(seconds_text).as_deref(), Some(never));
     }
 
     #[test]
-    fn what_is_shown_is_read_and_so_is_the_same_time_elsewhere() {
+    fn formatted_times_and_offsets_are_parsed() {
         let time = UnixMillis(1_772_323_199_125);
         for text in [
             &*text(time),
@@ -112,9 +115,9 @@ mod tests {
         ] {
             assert_eq!(parse(text), Some(time), "{text}");
         }
-        let short = wanted("until", Some("2026-02-28T23:59:59.1Z"));
+        let short = parse_parameter("until", Some("2026-02-28T23:59:59.1Z"));
         assert_eq!(short, Ok(Some(UnixMillis(1_772_323_199_100))));
-        assert_eq!(wanted("until", Some("7")), Ok(Some(UnixMillis(7))));
+        assert_eq!(parse_parameter("until", Some("7")), Ok(Some(UnixMillis(7))));
         for text in [
             "2026-02-28T23:59:59",
             "2026-02-28T23:59:59.Z",
@@ -125,7 +128,7 @@ mod tests {
             "1970-01-01T00:00:00+01:00",
             "-1",
         ] {
-            assert!(wanted("until", Some(text)).is_err(), "{text}");
+            assert!(parse_parameter("until", Some(text)).is_err(), "{text}");
         }
     }
 }

@@ -1,11 +1,11 @@
-//! The description of the API as a page for people. It is made whole here, so a browser runs nothing for it.
+//! The API reference as an HTML page. It is rendered on the server and needs no scripts.
 
 use core::fmt::Write as _;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-/// What a browser is told of the page.
+/// The response headers of the page.
 pub(crate) const HEADERS: [(&str, &str); 2] = [
     ("content-type", "text/html; charset=utf-8"),
     (
@@ -16,17 +16,17 @@ pub(crate) const HEADERS: [(&str, &str); 2] = [
 
 const STYLE: &str = include_str!("reference.css");
 
-/// What stands before the name of a form that the document describes once.
-const FORMS: &str = "#/components/schemas/";
+/// The prefix of a reference to a named schema.
+const SCHEMA_PREFIX: &str = "#/components/schemas/";
 
-/// Everything that an `OpenAPI` document says, as HTML.
+/// Renders an `OpenAPI` document as HTML.
 pub(crate) fn page(document: &Value) -> String {
-    let mut subjects = BTreeMap::<&str, String>::new();
+    let mut sections = BTreeMap::<&str, String>::new();
     for (path, methods) in fields(&document["paths"]) {
         for (method, operation) in fields(methods) {
-            let subject = operation["tags"][0].as_str().unwrap_or("Others");
-            let text = subjects.entry(subject).or_default();
-            describe(text, method, path, operation);
+            let tag = operation["tags"][0].as_str().unwrap_or("Others");
+            let text = sections.entry(tag).or_default();
+            render_operation(text, method, path, operation);
         }
     }
     let (title, base) = (&document["info"]["title"], &document["servers"][0]["url"]);
@@ -39,33 +39,30 @@ pub(crate) fn page(document: &Value) -> String {
         escaped(&document["info"]["description"]),
         escaped(&document["info"]["version"]),
     );
-    for subject in subjects.keys().chain([&"Forms"]) {
-        let place = subject.replace(' ', "-");
-        add(
-            &mut page,
-            format_args!("<a href=\"#{place}\">{subject}</a>"),
-        );
+    for tag in sections.keys().chain([&"Forms"]) {
+        let anchor = tag.replace(' ', "-");
+        add(&mut page, format_args!("<a href=\"#{anchor}\">{tag}</a>"));
     }
     page += "</nav>\n";
-    for (subject, text) in &subjects {
-        let place = subject.replace(' ', "-");
+    for (tag, text) in &sections {
+        let anchor = tag.replace(' ', "-");
         add(
             &mut page,
-            format_args!("<h2 id=\"{place}\">{subject}</h2>\n{text}"),
+            format_args!("<h2 id=\"{anchor}\">{tag}</h2>\n{text}"),
         );
     }
     page += "<h2 id=\"Forms\">Forms</h2>\n";
-    for (name, form) in fields(&document["components"]["schemas"]) {
+    for (name, schema) in fields(&document["components"]["schemas"]) {
         add(
             &mut page,
             format_args!("<h3 id=\"form-{name}\">{name}</h3>\n"),
         );
-        shape(&mut page, form);
+        render_schema(&mut page, schema);
     }
     page + "</body>\n</html>\n"
 }
 
-/// Adds to a text, which takes everything.
+/// Appends formatted text. Writing to a `String` can't fail.
 fn add(text: &mut String, more: core::fmt::Arguments<'_>) {
     _ = text.write_fmt(more);
 }
@@ -78,7 +75,7 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-/// A text of the document as HTML: what stands between backticks is code.
+/// Escapes a string for HTML, and turns backticks into `<code>` elements.
 fn escaped(text: &Value) -> String {
     let text = text.as_str().unwrap_or_default();
     let text = text.replace('&', "&amp;").replace('<', "&lt;");
@@ -90,17 +87,17 @@ fn escaped(text: &Value) -> String {
     parts
 }
 
-fn describe(text: &mut String, method: &str, path: &str, operation: &Value) {
+fn render_operation(text: &mut String, method: &str, path: &str, operation: &Value) {
     let method = method.to_uppercase();
     let heading = format_args!("<h3><b>{method}</b> {path}</h3>\n");
     add(text, heading);
-    for about in ["summary", "description"] {
-        if !operation[about].is_null() {
+    for description in ["summary", "description"] {
+        if !operation[description].is_null() {
             add(
                 text,
                 format_args!(
                     "<p>{}.</p>\n",
-                    escaped(&operation[about]).trim_end_matches('.')
+                    escaped(&operation[description]).trim_end_matches('.')
                 ),
             );
         }
@@ -124,75 +121,87 @@ fn describe(text: &mut String, method: &str, path: &str, operation: &Value) {
     }
     let body = content(&operation["requestBody"]);
     if let Some(body) = body {
-        add(text, format_args!("<p>Body: {}</p>\n", kind(body)));
+        add(text, format_args!("<p>Body: {}</p>\n", type_summary(body)));
     }
-    for (status, answer) in fields(&operation["responses"]).filter(|it| it.0 != "default") {
-        let about = content(answer).map_or_else(|| escaped(&answer["description"]), kind);
-        add(text, format_args!("<p>Response {status}: {about}</p>\n"));
+    for (status, response) in fields(&operation["responses"]).filter(|it| it.0 != "default") {
+        let description =
+            content(response).map_or_else(|| escaped(&response["description"]), type_summary);
+        add(
+            text,
+            format_args!("<p>Response {status}: {description}</p>\n"),
+        );
     }
 }
 
-/// The form of a body, whatever its media type.
+/// The schema of a body's first media type.
 fn content(body: &Value) -> Option<&Value> {
     fields(&body["content"])
         .next()
         .map(|(_, content)| &content["schema"])
 }
 
-fn row(text: &mut String, name: &Value, form: &Value, about: &Value) {
-    let (name, about) = (escaped(name), escaped(about));
+fn row(text: &mut String, name: &Value, schema: &Value, description: &Value) {
+    let (name, description) = (escaped(name), escaped(description));
     let line = format_args!(
-        "<tr><td><code>{name}</code></td><td>{}</td><td>{about}</td></tr>\n",
-        kind(form)
+        "<tr><td><code>{name}</code></td><td>{}</td><td>{description}</td></tr>\n",
+        type_summary(schema)
     );
     add(text, line);
 }
 
-/// What a form has in it.
-fn shape(text: &mut String, form: &Value) {
-    if !form["description"].is_null() {
+/// Renders the description and fields of a schema.
+fn render_schema(text: &mut String, schema: &Value) {
+    if !schema["description"].is_null() {
         add(
             text,
-            format_args!("<p>{}</p>\n", escaped(&form["description"])),
+            format_args!("<p>{}</p>\n", escaped(&schema["description"])),
         );
     }
-    let parts: Vec<_> = items(&form["allOf"]).chain(items(&form["oneOf"])).collect();
-    if form["properties"].is_object() {
+    let parts: Vec<_> = items(&schema["allOf"])
+        .chain(items(&schema["oneOf"]))
+        .collect();
+    if schema["properties"].is_object() {
         *text += "<table>\n";
-        for (name, field) in fields(&form["properties"]) {
+        for (name, field) in fields(&schema["properties"]) {
             row(text, &name.as_str().into(), field, &field["description"]);
         }
         *text += "</table>\n";
     } else if parts.iter().any(|part| part["properties"].is_object()) {
         for part in parts {
-            shape(text, part);
+            render_schema(text, part);
         }
     } else {
-        add(text, format_args!("<p>{}</p>\n", kind(form)));
+        add(text, format_args!("<p>{}</p>\n", type_summary(schema)));
     }
 }
 
-/// A form in a few words.
-fn kind(form: &Value) -> String {
-    if let Some(name) = form["$ref"].as_str().and_then(|it| it.strip_prefix(FORMS)) {
+/// A short description of a schema's type.
+fn type_summary(schema: &Value) -> String {
+    if let Some(name) = schema["$ref"]
+        .as_str()
+        .and_then(|it| it.strip_prefix(SCHEMA_PREFIX))
+    {
         return format!("<a href=\"#form-{name}\">{name}</a>");
     }
-    if form["enum"].is_array() {
-        let words = items(&form["enum"]).map(|word| format!("<code>{}</code>", escaped(word)));
+    if schema["enum"].is_array() {
+        let words = items(&schema["enum"]).map(|word| format!("<code>{}</code>", escaped(word)));
         return words.collect::<Vec<_>>().join(" or ");
     }
-    for (choice, between) in [("oneOf", " or "), ("allOf", " with ")] {
-        if form[choice].is_array() {
-            let parts = items(&form[choice]).filter(|part| part["type"] != "null");
-            return parts.map(kind).collect::<Vec<_>>().join(between);
+    for (choice, separator) in [("oneOf", " or "), ("allOf", " with ")] {
+        if schema[choice].is_array() {
+            let parts = items(&schema[choice]).filter(|part| part["type"] != "null");
+            return parts.map(type_summary).collect::<Vec<_>>().join(separator);
         }
     }
-    let types = items(&form["type"]).chain([&form["type"]]);
+    let types = items(&schema["type"]).chain([&schema["type"]]);
     let word = types.filter_map(Value::as_str).find(|word| *word != "null");
     let mut text = match word {
-        Some("array") => format!("list of {}", kind(&form["items"])),
-        Some("object") if form["additionalProperties"].is_object() => {
-            format!("object of {}", kind(&form["additionalProperties"]))
+        Some("array") => format!("list of {}", type_summary(&schema["items"])),
+        Some("object") if schema["additionalProperties"].is_object() => {
+            format!(
+                "object of {}",
+                type_summary(&schema["additionalProperties"])
+            )
         }
         word => word.unwrap_or("anything").to_owned(),
     };
@@ -201,9 +210,9 @@ fn kind(form: &Value) -> String {
         ("maximum", "to"),
         ("default", "usually"),
     ] {
-        // A number that can't be negative needs no word for that.
-        if !form[bound].is_null() && form[bound] != 0 {
-            add(&mut text, format_args!(" {words} {}", form[bound]));
+        // Omit the minimum of unsigned numbers.
+        if !schema[bound].is_null() && schema[bound] != 0 {
+            add(&mut text, format_args!(" {words} {}", schema[bound]));
         }
     }
     text
@@ -240,12 +249,12 @@ mod tests {
     }
 
     #[test]
-    fn what_the_document_says_is_text() {
+    fn descriptions_are_escaped_and_schemas_summarized() {
         assert_eq!(
             escaped(&"`a<b>` & \"c\"".into()),
             "<code>a&lt;b></code> &amp; &quot;c&quot;"
         );
-        let form = serde_json::json!({"type": ["integer", "null"], "minimum": 0, "maximum": 9, "default": 3});
-        assert_eq!(kind(&form), "integer to 9 usually 3");
+        let schema = serde_json::json!({"type": ["integer", "null"], "minimum": 0, "maximum": 9, "default": 3});
+        assert_eq!(type_summary(&schema), "integer to 9 usually 3");
     }
 }

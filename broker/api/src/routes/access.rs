@@ -164,9 +164,9 @@ impl Entries {
     }
 
     /// Moves an entry to `front`, `rear`, `before:ID` or `after:ID`.
-    fn move_to(&mut self, id: &str, place: &str) -> Result<(), Problem> {
+    fn move_to(&mut self, id: &str, target: &str) -> Result<(), Problem> {
         let entry = self.all.remove(self.position(id)?);
-        let position = match place.split_once(':').unwrap_or((place, "")) {
+        let position = match target.split_once(':').unwrap_or((target, "")) {
             ("front", "") => 0,
             ("rear", "") => self.all.len(),
             ("before", other) if other != id => self.position(other)?,

@@ -15,11 +15,11 @@ use super::context::Context;
 use super::node::configs;
 use crate::request::Problem;
 
-/// Where the documents are in the configuration.
+/// The configuration keys of the account collections.
 pub(crate) const USERS: &str = "dashboard.users";
 pub(crate) const KEYS: &str = "api.keys";
 
-/// Characters of a description. More: refused.
+/// Maximum length of a description.
 const DESCRIPTION_CHARACTERS_MAX: usize = 256;
 
 fn check_description(field: &str, text: &str) -> Result<(), Problem> {

@@ -1,4 +1,4 @@
-//! Clients: who they are, what they have subscribed to, and their end.
+//! `/clients`: listing, inspecting and kicking clients.
 
 pub(crate) mod messages;
 mod query;
@@ -26,7 +26,9 @@ use utoipa::{PartialSchema, ToSchema};
 use self::query::ClientsQuery;
 use self::subscriptions::Subscription;
 use super::cluster::nodes;
-use crate::request::{Body, ErrorCode, Named, PageMeta, Problem, Span, done, gather, time};
+use crate::request::{
+    Body, ErrorCode, PageMeta, PageSpec, PathParams, Problem, apply_on_owner, gather, time,
+};
 
 /// A session and its client
 #[derive(Serialize, ToSchema)]
@@ -195,7 +197,7 @@ pub(crate) struct ClientsPage {
     meta: PageMeta,
 }
 
-/// What is shown of a client.
+/// A client with all or only the selected fields.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Row {
@@ -214,7 +216,7 @@ impl ToSchema for Row {
 }
 
 impl PartialSchema for Row {
-    /// That of a client, of which any field may be missing.
+    /// The schema of a client, with every field optional.
     fn schema() -> RefOr<Schema> {
         let mut schema = Client::schema();
         if let RefOr::T(Schema::AllOf(parts)) = &mut schema {
@@ -233,7 +235,7 @@ impl PartialSchema for Row {
 }
 
 impl Row {
-    /// A client with some fields only, if such are named.
+    /// Selects the comma-separated `fields`, if given.
     fn new(client: Client, fields: Option<&str>) -> Self {
         let Some(fields) = fields.filter(|fields| *fields != "all") else {
             return Self::All(Box::new(client));
@@ -272,8 +274,8 @@ pub(crate) async fn list_clients_v2(
 }
 
 pub(crate) fn clients(reply: AdminReply) -> Option<ListPage<ClientView>> {
-    if let AdminReply::Clients(part) = reply {
-        Some(part)
+    if let AdminReply::Clients(page) = reply {
+        Some(page)
     } else {
         None
     }
@@ -283,20 +285,20 @@ pub(crate) fn clients(reply: AdminReply) -> Option<ListPage<ClientView>> {
 #[utoipa::path(get, path = "/clients/{clientid}", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = Client)))]
 pub(crate) async fn show_client(
     broker: BrokerHandle,
-    Named(client): Named,
+    PathParams(client): PathParams,
 ) -> Result<Json<Client>, Problem> {
     let view = find(&broker, &client).await?;
     Ok(Json(Client::new(&broker.node().name, view)))
 }
 
-/// The session of a client, wherever it lives.
+/// Finds a client's session on any shard.
 pub(crate) async fn find(broker: &BrokerHandle, client: &str) -> Result<ClientView, Problem> {
     let filter = ClientFilter {
         client: Some(client.into()),
         ..ClientFilter::default()
     };
-    let span = Span::new(None, None, Some(1))?;
-    let (views, _) = gather(broker, span, filter, AdminQuery::Clients, clients).await?;
+    let paging = PageSpec::new(None, None, Some(1))?;
+    let (views, _) = gather(broker, paging, filter, AdminQuery::Clients, clients).await?;
     views.into_iter().next().ok_or_else(no_client)
 }
 
@@ -311,9 +313,9 @@ pub(crate) fn no_client() -> Problem {
 #[utoipa::path(delete, path = "/clients/{clientid}", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "The session has ended")))]
 pub(crate) async fn kick_client(
     broker: BrokerHandle,
-    Named(client): Named,
+    PathParams(client): PathParams,
 ) -> Result<StatusCode, Problem> {
-    let has_ended = done(&broker, || AdminQuery::End(client.as_str().into())).await?;
+    let has_ended = apply_on_owner(&broker, || AdminQuery::End(client.as_str().into())).await?;
     has_ended
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(no_client)
@@ -328,7 +330,7 @@ pub(crate) async fn kick_clients(
     Body(clients): Body<Vec<String>>,
 ) -> Result<StatusCode, Problem> {
     for client in clients {
-        done(&broker, || AdminQuery::End(client.as_str().into())).await?;
+        apply_on_owner(&broker, || AdminQuery::End(client.as_str().into())).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -337,25 +339,25 @@ pub(crate) async fn kick_clients(
 ///
 /// Otherwise a backend's decision is cached for `authorization.cache.ttl`, or until a relevant rule changes. In a cluster, all nodes clear
 /// their caches.
-#[utoipa::path(delete, path = "/authorization/cache", tag = "Clients", responses((status = 204, description = "Cleared")))]
-pub(crate) async fn forget_rights(broker: BrokerHandle) -> Result<StatusCode, Problem> {
+#[utoipa::path(delete, path = "/authorization/cache", operation_id = "forget_rights", tag = "Clients", responses((status = 204, description = "Cleared")))]
+pub(crate) async fn clear_acl_cache(broker: BrokerHandle) -> Result<StatusCode, Problem> {
     let is_done = broker.clear_rights().await;
     is_done
         .then_some(StatusCode::NO_CONTENT)
-        .ok_or_else(Problem::silent_shard)
+        .ok_or_else(Problem::shard_timeout)
 }
 
 /// Clear the authorization cache of one client
-#[utoipa::path(delete, path = "/clients/{clientid}/authorization/cache", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "Cleared")))]
-pub(crate) async fn forget_rights_of(
+#[utoipa::path(delete, path = "/clients/{clientid}/authorization/cache", operation_id = "forget_rights_of", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "Cleared")))]
+pub(crate) async fn clear_client_acl_cache(
     broker: BrokerHandle,
-    Named(client): Named,
+    PathParams(client): PathParams,
 ) -> Result<StatusCode, Problem> {
-    // What servers have said is not kept by clients.
+    // The backends' caches are not indexed by client, so they are cleared entirely.
     broker.forget_rights();
-    let forget = || AdminQuery::ForgetRights(Some(client.as_str().into()));
-    let is_here = done(&broker, forget).await?;
-    is_here
+    let command = || AdminQuery::ForgetRights(Some(client.as_str().into()));
+    let is_found = apply_on_owner(&broker, command).await?;
+    is_found
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(no_client)
 }
@@ -364,13 +366,13 @@ pub(crate) async fn forget_rights_of(
 #[utoipa::path(get, path = "/clients/{clientid}/subscriptions", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = [Subscription])))]
 pub(crate) async fn list_client_subscriptions(
     broker: BrokerHandle,
-    Named(client): Named,
+    PathParams(client): PathParams,
 ) -> Result<Json<Vec<Subscription>>, Problem> {
     find(&broker, &client).await?;
     let filter = SubscriptionFilter {
         client: Some(client.into()),
         ..SubscriptionFilter::default()
     };
-    let (data, _) = subscriptions::read(&broker, Span::everything(), filter).await?;
+    let (data, _) = subscriptions::read(&broker, PageSpec::everything(), filter).await?;
     Ok(Json(data))
 }

@@ -19,7 +19,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Settings whose secrets are masked already, without what else the caller's role must not see.
+    /// Hides what the caller's role must not see. Secrets must be masked already.
     pub(crate) fn visible(&self, settings: Value) -> Value {
         if self.caller.role == Role::Administrator {
             settings

@@ -12,7 +12,7 @@ use super::context::Context;
 use super::node::configs;
 use crate::request::{ErrorCode, Problem};
 
-/// Changes documents in the name of whoever sent the request. Hold [`Integration::edit`] from reading one to changing it.
+/// Changes documents on behalf of the caller. Hold [`Integration::edit`] from reading a document until it is written.
 pub(crate) struct Documents {
     pub(crate) integration: Integration,
     pub(crate) context: Context,
@@ -46,7 +46,7 @@ impl Documents {
         self.set(format!("{section}.{name}"), document).await
     }
 
-    /// The same for the value at `key`, such as a list of documents.
+    /// Like [`Self::put`], for any value at `key`, such as a list of documents.
     pub(crate) async fn set(&self, key: String, document: &Value) -> Result<(), Problem> {
         let change = ConfigChange {
             values: BTreeMap::from([(key, Some(document.to_string()))]),
@@ -60,7 +60,7 @@ impl Documents {
         }
     }
 
-    /// Deletes it, also if the configuration file defines it.
+    /// Deletes a document, even one that the configuration file defines.
     pub(crate) async fn delete(&self, section: &str, name: &str) -> Result<(), Problem> {
         self.put(section, name, &Value::Null).await
     }

@@ -19,12 +19,12 @@ use utoipa_axum::routes;
 use super::context::Context;
 use super::node::configs::{self, section};
 use crate::auth::Scope;
-use crate::request::{Body, ErrorCode, Named, Problem};
+use crate::request::{Body, ErrorCode, PathParams, Problem};
 
-/// Configuration keys with their new values as JSON text; `None` takes a change back.
+/// Configuration keys with their new values as JSON text; `None` resets a run-time change.
 type Changes = BTreeMap<String, Option<String>>;
 
-/// What answers add to the settings, and keys of EMQX that have no counterpart.
+/// Read-only response fields, and EMQX keys that have no counterpart.
 const IGNORED: [&str; 8] = [
     "acceptors",
     "current_connections",
@@ -47,7 +47,7 @@ pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
         .merge(listeners::routes())
 }
 
-/// The gateway that a path names, and who asks.
+/// Extracts the gateway that the path names, and the caller.
 struct Gateway {
     kind: &'static GatewayKind,
     number: usize,
@@ -112,8 +112,8 @@ impl Gateway {
         ])
     }
 
-    /// Refuses a key that lacks a further scope.
-    fn needs(&self, scope: Scope, purpose: &str) -> Result<(), Problem> {
+    /// Rejects a caller that lacks an additional scope.
+    fn require_scope(&self, scope: Scope, purpose: &str) -> Result<(), Problem> {
         if self.context.caller.scopes.contains(scope) {
             return Ok(());
         }
@@ -121,10 +121,10 @@ impl Gateway {
         Err(Problem::new(ErrorCode::ApiKeyNotAllow, message))
     }
 
-    /// Puts changes of settings in force.
+    /// Applies changes to the gateway's settings.
     async fn change(&self, changes: Changes) -> Result<StatusCode, Problem> {
         // Settings open ports and name files of the broker.
-        self.needs(Scope::System, "changing a gateway's settings")?;
+        self.require_scope(Scope::System, "changing a gateway's settings")?;
         if !changes.is_empty() {
             configs::set(&self.context, changes).await?;
         }
@@ -132,19 +132,19 @@ impl Gateway {
     }
 }
 
-/// Adds the values of `wanted` that differ from `current`, each under its own key below `key`.
-fn differences(key: &str, current: &Value, wanted: &Value, changes: &mut Changes) {
-    match wanted {
+/// Adds the values of `requested` that differ from `current`, each under its own key below `key`.
+fn differences(key: &str, current: &Value, requested: &Value, changes: &mut Changes) {
+    match requested {
         Value::Object(fields) => {
             for (name, value) in fields {
                 let key = format!("{key}.{}", Value::from(name.as_str()));
                 differences(&key, &current[name], value, changes);
             }
         }
-        _ if wanted == current => {}
+        _ if requested == current => {}
         Value::Null => _ = changes.insert(key.to_owned(), None),
         Value::Array(_) | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
-            changes.insert(key.to_owned(), Some(wanted.to_string()));
+            changes.insert(key.to_owned(), Some(requested.to_string()));
         }
     }
 }
@@ -210,7 +210,7 @@ async fn change_gateway(
 #[utoipa::path(put, path = "/gateways/{name}/enable/{enable}", tag = "Gateways", params(("name" = String, Path,), ("enable" = bool, Path,)), responses((status = 204, description = "It is started or stopped")))]
 async fn enable_gateway(
     gateway: Gateway,
-    Named((_, enable)): Named<(String, bool)>,
+    PathParams((_, enable)): PathParams<(String, bool)>,
 ) -> Result<StatusCode, Problem> {
     if gateway.settings().is_null() {
         return Err(Problem::not_found("the gateway is not configured"));

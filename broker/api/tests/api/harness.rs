@@ -1,4 +1,4 @@
-//! A control side with the API over loopback, and engines behind it.
+//! A control plane that serves the API over loopback, backed by real engines.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -24,27 +24,32 @@ use wire_mqtt::{Connect, Version};
 const KEYS: &str = "ada:one\nvic:two:viewer\npat:three:publisher\nold:four:viewer:1970-01-01T00:00:00Z\n\
                     liz:0123456789012345678901234567890123456789012:viewer";
 
-/// And one for each part of the API.
+/// [`KEYS`], plus one key for each scope.
 fn keys() -> String {
     let scopes = Scope::ALL.map(Scope::name);
     let scopes = scopes.map(|name| format!("{name}:five:administrator:{name}\n"));
     format!("{KEYS}\n{}", scopes.concat())
 }
 
-/// Who could be asked about clients.
+/// Two authenticators and two ACL sources.
 fn providers() -> Providers {
     let mut providers = Providers::default();
-    let (clients, rights) = (Purpose::Authentication, Purpose::Authorization);
-    providers.add(clients, "jwt", "authentication[0]", true);
-    providers.add(clients, "password_based:http", "authentication[1]", false);
-    providers.add(rights, "file", "authorization.sources[0]", true);
-    providers.add(rights, "file", "authorization.sources[1]", true);
+    let (authentication, authorization) = (Purpose::Authentication, Purpose::Authorization);
+    providers.add(authentication, "jwt", "authentication[0]", true);
+    providers.add(
+        authentication,
+        "password_based:http",
+        "authentication[1]",
+        false,
+    );
+    providers.add(authorization, "file", "authorization.sources[0]", true);
+    providers.add(authorization, "file", "authorization.sources[1]", true);
     providers
 }
 
 pub(crate) struct Broker {
     pub(crate) control: Control,
-    /// Gone with it.
+    /// Deleted on drop.
     _folder: tempfile::TempDir,
     pub(crate) shards: Arc<Mutex<Shards>>,
 }
@@ -101,7 +106,7 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
             alarms: Some(AlarmLimits {
                 cpu: 101,
                 memory: 101,
-                // However few.
+                // Always raises the alarm.
                 open_files: 0,
                 store_latency: Duration::MAX,
                 certificate_expiry: Duration::ZERO,
@@ -127,7 +132,7 @@ fn listener() -> BoundListener {
 }
 
 /// Two shards with clients on both.
-pub(crate) async fn usual() -> Broker {
+pub(crate) async fn start_with_clients() -> Broker {
     let mut shards = Shards::new(2);
     for number in 0..10 {
         let id = format!("c/{number}");
@@ -141,7 +146,7 @@ pub(crate) async fn usual() -> Broker {
 }
 
 impl Broker {
-    /// Status code and body; `pair` is name and secret of a key.
+    /// Returns the status and body. `pair` is the `name:secret` of a key.
     pub(crate) async fn request(
         &self,
         pair: &str,
@@ -156,7 +161,7 @@ impl Broker {
         self.request_as(&header, method, path, body).await
     }
 
-    /// The same with any `Authorization`.
+    /// Like [`Self::request`], with any `Authorization` header.
     pub(crate) async fn request_as(
         &self,
         header: &str,
@@ -175,9 +180,9 @@ impl Broker {
              content-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}"
         );
         stream.write_all(text.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
         (head[9..12].parse().unwrap(), body.to_owned())
     }
 

@@ -1,12 +1,12 @@
-//! Keys that are for parts of the API.
+//! Tests of keys with scopes.
 
 use broker_api::{Scope, document};
 use serde_json::{Value, json};
 
-use super::harness::usual;
+use super::harness::start_with_clients;
 
-/// What needs no key, or any.
-const COMMON: [&str; 8] = [
+/// Routes that need no scope.
+const UNSCOPED: [&str; 8] = [
     "/api_key_scopes",
     "/current_user",
     "/error_codes",
@@ -17,7 +17,7 @@ const COMMON: [&str; 8] = [
     "/status",
 ];
 
-/// What only keys without scopes may use: it hands out access to everything.
+/// Routes that can grant full access, and so need a key without scopes.
 const ACCOUNTS: [&str; 6] = [
     "/api_key",
     "/api_key/{name}",
@@ -28,8 +28,8 @@ const ACCOUNTS: [&str; 6] = [
 ];
 
 #[tokio::test]
-async fn a_key_opens_its_part_of_the_api_and_no_other() {
-    let broker = usual().await;
+async fn a_scoped_key_reaches_only_its_routes() {
+    let broker = start_with_clients().await;
     let document = serde_json::to_value(document()).unwrap();
     let mut used = Vec::new();
     for (path, methods) in document["paths"].as_object().unwrap() {
@@ -38,21 +38,21 @@ async fn a_key_opens_its_part_of_the_api_and_no_other() {
             let is_account = ACCOUNTS.contains(&path.as_str());
             assert_eq!(
                 scope.is_none(),
-                is_account || COMMON.contains(&path.as_str()),
+                is_account || UNSCOPED.contains(&path.as_str()),
                 "{path}"
             );
             used.extend(scope);
             for known in Scope::ALL.map(Scope::name) {
                 let (method, path) = (method.to_uppercase(), format!("/api/v5{path}"));
                 let pair = format!("{known}:five");
-                // Whatever is asked for with that, there is no such thing.
+                // The path parameters and the body name nothing that exists.
                 let (status, body) = broker.request(&pair, &method, &path, "!").await;
                 let is_open = !is_account && scope.is_none_or(|scope| scope == known);
-                let question = format!("{method} {path} with {known}: {status} {body}");
-                assert_eq!(status == 403, !is_open, "{question}");
+                let context = format!("{method} {path} with {known}: {status} {body}");
+                assert_eq!(status == 403, !is_open, "{context}");
                 if !is_open {
                     let problem: Value = serde_json::from_str(&body).unwrap();
-                    assert_eq!(problem["code"], "API_KEY_NOT_ALLOW", "{question}");
+                    assert_eq!(problem["code"], "API_KEY_NOT_ALLOW", "{context}");
                 }
             }
         }
@@ -63,8 +63,8 @@ async fn a_key_opens_its_part_of_the_api_and_no_other() {
 }
 
 #[tokio::test]
-async fn scopes_are_listed_and_go_with_tokens() {
-    let broker = usual().await;
+async fn scopes_are_listed_and_apply_to_tokens() {
+    let broker = start_with_clients().await;
     let scopes = broker.get("/api_key_scopes").await;
     assert_eq!(scopes.as_array().unwrap().len(), Scope::ALL.len());
     for (method, path, status) in [
@@ -78,9 +78,9 @@ async fn scopes_are_listed_and_go_with_tokens() {
         assert_eq!(found.0, status, "{path}: {}", found.1);
     }
     let login = r#"{"username": "monitoring", "password": "five"}"#;
-    let pass = broker.json("POST", "/login", login).await.1;
-    assert_eq!(pass["scopes"], json!(["monitoring"]));
-    let header = format!("Bearer {}", pass["token"].as_str().unwrap());
+    let issued = broker.json("POST", "/login", login).await.1;
+    assert_eq!(issued["scopes"], json!(["monitoring"]));
+    let header = format!("Bearer {}", issued["token"].as_str().unwrap());
     for (path, status) in [("/api/v5/stats", 200), ("/api/v5/clients", 403)] {
         let found = broker.request_as(&header, "GET", path, "").await;
         assert_eq!(found.0, status, "{path}");

@@ -1,4 +1,4 @@
-//! Real engines behind the mailboxes of a control side, with rings that deliver at once.
+//! Real engines behind the control plane's mailboxes, with rings that deliver immediately.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -20,8 +20,8 @@ const CLOCK: WallClock = WallClock::new(UnixMillis(1_700_000_000_000));
 pub(crate) struct Shards {
     engines: Vec<Engine>,
     out: Outputs,
-    told: Vec<(ShardId, shard_engine::ControlOutput)>,
-    /// Bytes that clients got, all together.
+    control_outputs: Vec<(ShardId, shard_engine::ControlOutput)>,
+    /// All bytes sent to clients.
     pub(crate) sent: Vec<u8>,
 }
 
@@ -30,7 +30,7 @@ impl Shards {
         let epochs = Arc::new(Epochs::new(count));
         let shards = (0..=u8::MAX).take(count).map(ShardId);
         let engine = |shard: ShardId| {
-            let place = ShardInfo {
+            let info = ShardInfo {
                 shard,
                 shards: count,
                 seed: SEED,
@@ -39,12 +39,12 @@ impl Shards {
                 store: None,
                 chance: u64::from(shard.0),
             };
-            Engine::new(Arc::new(Settings::default()), place, Instant::ZERO)
+            Engine::new(Arc::new(Settings::default()), info, Instant::ZERO)
         };
         let mut all = Self {
             engines: shards.clone().map(engine).collect(),
             out: Outputs::default(),
-            told: Vec::new(),
+            control_outputs: Vec::new(),
             sent: Vec::new(),
         };
         for from in shards.clone() {
@@ -55,7 +55,7 @@ impl Shards {
         all
     }
 
-    /// A client connects on its home shard and subscribes.
+    /// Connects a client on its home shard, and subscribes it to `filters`.
     pub(crate) fn client(&mut self, connect: &Connect<'_>, filters: &[&str]) {
         let home = ClientId::home(connect.client_id, self.engines.len(), SEED);
         let peer = "10.0.0.7:4000".parse().expect("valid");
@@ -77,7 +77,7 @@ impl Shards {
         for packet in packets {
             let mut bytes = Vec::new();
             packet.encode(connect.version, &mut bytes).expect("valid");
-            // One that waits for another shard is fed again once that has answered.
+            // A parked packet is fed again after the other shard has replied.
             loop {
                 let engine = &mut self.engines[home.index()];
                 let read = engine.received(connection, &bytes, Instant::ZERO, &mut self.out);
@@ -95,10 +95,10 @@ impl Shards {
         self.settle(shard);
     }
 
-    /// Does what the engines want, as far as these tests need it.
+    /// Processes the engines' outputs until none are left, ignoring those that these tests do not need.
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "nothing is stored and nobody is slow"
+        reason = "these tests have no store and no slow clients"
     )]
     fn settle(&mut self, from: ShardId) {
         let mut waiting = VecDeque::from([(from, std::mem::take(&mut self.out))]);
@@ -119,11 +119,14 @@ impl Shards {
                 let (to, input) = match action {
                     Output::Answer { to, answer } => (to, Input::Answer { from, answer }),
                     Output::Push { to, entry } => {
-                        assert!(!matches!(entry, RingMessage::Adopt(_)), "clients come home");
+                        assert!(
+                            !matches!(entry, RingMessage::Adopt(_)),
+                            "no handover occurs"
+                        );
                         (to, Input::Entry { from, entry })
                     }
                     Output::Control(output) => {
-                        self.told.push((from, *output));
+                        self.control_outputs.push((from, *output));
                         continue;
                     }
                     Output::Send { range, .. } => {
@@ -140,22 +143,22 @@ impl Shards {
         }
     }
 
-    /// Has the shards answer, all but those that are `silent`.
+    /// Serves control requests on all shards except the `silent` ones.
     pub(crate) fn serve(shards: &Arc<Mutex<Self>>, silent: &'static [u8]) -> Mailboxes {
-        let count = shards.lock().expect("nobody panicked").engines.len();
-        let (to_shards, mut asked) = mpsc::channel(16);
+        let count = shards.lock().expect("not poisoned").engines.len();
+        let (to_shards, mut requests) = mpsc::channel(16);
         let (answer, from_shards) = mpsc::unbounded_channel();
         let shards = Arc::clone(shards);
         tokio::spawn(async move {
-            while let Some((shard, input)) = asked.recv().await {
+            while let Some((shard, input)) = requests.recv().await {
                 let ShardId(number) = shard;
                 if silent.contains(&number) {
                     continue;
                 }
-                let mut shards = shards.lock().expect("nobody panicked");
+                let mut shards = shards.lock().expect("not poisoned");
                 shards.input(shard, Input::Control(Box::new(input)));
-                for told in shards.told.drain(..) {
-                    answer.send(told).expect("the control side listens");
+                for output in shards.control_outputs.drain(..) {
+                    answer.send(output).expect("the control plane is running");
                 }
             }
         });

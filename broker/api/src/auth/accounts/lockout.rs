@@ -12,7 +12,7 @@ use wire_message::Instant;
 
 use crate::auth::keys::hash;
 
-/// Pairs of name and address that are remembered. Full: the least suspicious one is forgotten.
+/// Maximum number of tracked pairs of name and address. Full: the least suspicious one is evicted.
 const ENTRIES_MAX: usize = 4096;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,7 +24,7 @@ pub(crate) struct LockoutSettings {
 /// The hash of a name, which may be long, and an address.
 pub(crate) type LoginKey = ([u8; 32], Option<IpAddr>);
 
-/// In the order in which entries are worth keeping.
+/// The field order defines the eviction order: the smallest entry goes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Failures {
     is_user: bool,
@@ -36,7 +36,7 @@ struct Failures {
 #[derive(Debug, Default)]
 pub(crate) struct Lockout(Mutex<BTreeMap<LoginKey, Failures>>);
 
-/// An IPv6 host usually has a whole /64.
+/// The key under which failures are counted. IPv6 addresses are grouped by /64, which one host usually owns.
 pub(crate) fn login_key(name: &str, address: Option<IpAddr>) -> LoginKey {
     let network = address.map(|address| match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -78,7 +78,7 @@ impl Lockout {
         true
     }
 
-    /// Forgets the failures before a successful login.
+    /// Resets the failure count after a successful login.
     pub(crate) fn succeed(&self, login_key: LoginKey) {
         locked(&self.0).remove(&login_key);
     }
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_names_push_no_user_out() {
+    fn unknown_names_do_not_evict_users() {
         let lockout = Lockout::default();
         let attempt = |name: &str| {
             lockout.attempt(

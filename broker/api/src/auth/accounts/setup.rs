@@ -15,7 +15,7 @@ use crate::request::Problem;
 /// How long a link can be used.
 pub(crate) const LINK_LIFETIME: Duration = Duration::from_hours(24);
 
-/// Unused links. Full: the oldest ends.
+/// Maximum number of unused links. Full: the oldest is invalidated.
 const LINKS_MAX: usize = 16;
 
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct Link {
     issuer: Option<Caller>,
 }
 
-/// The unused links. They end with the process.
+/// The unused links, held in memory only.
 #[derive(Debug, Default)]
 pub(crate) struct SetupLinks(Mutex<VecDeque<Link>>);
 
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_expire_and_are_few() {
+    fn links_expire_and_are_limited_in_number() {
         let (links, now) = (SetupLinks::default(), UnixMillis(0));
         let issue = || links.issue(None, now).unwrap().replace("/setup#token=", "");
         let first = issue();

@@ -12,7 +12,7 @@ use super::{Accounts, User, random};
 use crate::auth::keys::Caller;
 use crate::request::Problem;
 
-/// Logged-out tokens that are remembered for a user. Full: all its logins end.
+/// Maximum number of logged-out tokens stored per user. Full: all of its tokens are invalidated.
 const LOGGED_OUT_MAX: usize = 32;
 
 impl Accounts {
@@ -38,7 +38,7 @@ impl Accounts {
         is_valid.then(|| user.caller(name))
     }
 
-    /// What a user's document becomes at the logout of a token; `None` if that is not a valid signed one.
+    /// The user's document with `token` marked as logged out; `None` if it is not a valid signed token.
     pub(crate) fn logged_out(&self, token: &str, now: UnixMillis) -> Option<Result<User, Problem>> {
         self.verify(token, now)?;
         let (name, id) = token.rsplit_once('.')?.0.split_once('.')?;

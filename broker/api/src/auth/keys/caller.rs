@@ -10,9 +10,7 @@ use crate::auth::scopes::Scopes;
 pub(crate) struct Caller {
     /// The name of the key or user.
     pub(crate) name: Box<str>,
-    /// What it is good for.
     pub(crate) role: Role,
-    /// For which parts of the API.
     pub(crate) scopes: Scopes,
     /// Whether it is a dashboard user.
     pub(crate) is_user: bool,

@@ -6,7 +6,7 @@ use core::str::FromStr;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::{LIMIT_MAX, PageMeta, Span};
+use super::{LIMIT_MAX, PageMeta, PageSpec};
 use crate::request::error::Problem;
 
 /// Pagination parameters
@@ -21,7 +21,7 @@ pub(crate) struct NamesQuery {
     limit: Option<usize>,
 }
 
-/// Behind the last name that was shown.
+/// The last name of the previous page.
 #[derive(Clone, Debug, Default)]
 struct NameCursor(Option<Box<str>>);
 
@@ -42,30 +42,30 @@ impl fmt::Display for NameCursor {
 /// Rows with their names.
 type Rows<T> = Vec<(Box<str>, T)>;
 
-/// A page of a list with so many rows, of which `read` gives those behind a name, as many as are wanted at the most.
+/// Paginates a list of `count` rows. `read(after, limit)` returns up to `limit` rows that follow the name `after`.
 pub(crate) fn page_by_name<T>(
     query: &NamesQuery,
     count: usize,
     read: impl Fn(Option<&str>, usize) -> Result<Rows<T>, Problem>,
 ) -> Result<(Rows<T>, PageMeta), Problem> {
-    let span = Span::<NameCursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
-    let (mut behind, mut skip) = (span.from.0.clone(), span.skip as usize);
+    let paging = PageSpec::<NameCursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let (mut after, mut skip) = (paging.from.0.clone(), paging.skip as usize);
     while skip > 0 {
-        let skipped = read(behind.as_deref(), skip.min(LIMIT_MAX))?;
+        let skipped = read(after.as_deref(), skip.min(LIMIT_MAX))?;
         let Some((last, _)) = skipped.last() else {
             break;
         };
-        behind = Some(last.clone());
+        after = Some(last.clone());
         skip -= skipped.len();
     }
-    let mut rows = read(behind.as_deref(), span.limit + 1)?;
-    let has_more = rows.len() > span.limit;
-    rows.truncate(span.limit);
+    let mut rows = read(after.as_deref(), paging.limit + 1)?;
+    let has_more = rows.len() > paging.limit;
+    rows.truncate(paging.limit);
     let last = rows.last().filter(|_| has_more);
     let next = last.map(|(name, _)| NameCursor(Some(name.clone())));
     let meta = PageMeta {
         count: Some(count as u64),
-        ..span.meta(next)
+        ..paging.meta(next)
     };
     Ok((rows, meta))
 }
@@ -77,10 +77,10 @@ mod tests {
     #[test]
     fn pages_follow_each_other_by_number_and_by_name() {
         let names: Vec<String> = (0..7).map(|number| format!("n{number}")).collect();
-        let list = |behind: Option<&str>, limit| {
+        let list = |after: Option<&str>, limit| {
             let rest = names
                 .iter()
-                .filter(|name| behind.is_none_or(|it| name.as_str() > it));
+                .filter(|name| after.is_none_or(|it| name.as_str() > it));
             let rest = rest.take(limit).map(|name| (name.as_str().into(), ()));
             Ok(rest.collect())
         };

@@ -1,4 +1,4 @@
-//! Rules that come and go while the broker runs.
+//! The ACL rules of the built-in database.
 
 mod file;
 mod record;
@@ -14,14 +14,14 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{
-    Audited, Body, ErrorCode, Named, Names, NamesQuery, PageMeta, Parameters, Problem,
-    page_by_name, work,
+    AuditNames, Audited, Body, ErrorCode, NamesQuery, PageMeta, Parameters, PathParams, Problem,
+    page_by_name, run_blocking,
 };
 
 pub use file::is_rules_table;
 pub use record::{OwnRules, RuleRecord};
 
-/// Clients or users whose rules come at once, at the most. More: refused.
+/// Maximum number of clients or users per request.
 const LISTS_MAX: usize = 10_000;
 
 /// A page of ACL rules
@@ -37,10 +37,10 @@ pub(crate) struct RulesPage {
 pub(crate) struct ManyRules(#[serde(deserialize_with = "record::one_or_more")] Vec<OwnRules>);
 
 impl Audited for ManyRules {
-    fn name(&self, names: &mut Names) {
-        // Everybody, before there is no more room.
-        self.0.iter().for_each(|own| own.name_whom(names));
-        self.0.iter().for_each(|own| own.name_rules(names));
+    fn audit(&self, names: &mut AuditNames) {
+        // Owners first, because the audit entry has limited space.
+        self.0.iter().for_each(|own| own.audit_owner(names));
+        self.0.iter().for_each(|own| own.audit_rules(names));
     }
 }
 
@@ -108,7 +108,7 @@ fn no_rules() -> Problem {
     Problem::not_found("there are no such rules")
 }
 
-/// What somebody has sent, if it is for those of that kind.
+/// Validates the rules of a request, whose owner must be of the kind `scope`.
 fn read(scope: RuleScope, own: OwnRules) -> Result<RuleList, Problem> {
     let list = own.into_list().map_err(Problem::bad_request)?;
     if list.0 != scope {
@@ -122,7 +122,7 @@ fn read(scope: RuleScope, own: OwnRules) -> Result<RuleList, Problem> {
     Ok(list)
 }
 
-/// Has a change hold, if these rules matter to anybody.
+/// Applies a change. Fails if no ACL source uses the built-in database.
 async fn change(broker: &BrokerHandle, change: RulesChange) -> Result<StatusCode, Problem> {
     rules(broker).await?;
     let changed = broker.change_rules(change).await?;
@@ -133,14 +133,14 @@ async fn change(broker: &BrokerHandle, change: RulesChange) -> Result<StatusCode
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path, description = "`clients` or `users`"), NamesQuery), responses((status = 200, body = RulesPage)))]
 pub(crate) async fn list_rules(
     broker: BrokerHandle,
-    Named(kind): Named,
+    PathParams(kind): PathParams,
     Parameters(query): Parameters<NamesQuery>,
 ) -> Result<Json<RulesPage>, Problem> {
     let (scope, rules) = (scope(&kind)?, rules(&broker).await?);
-    work(move || {
+    run_blocking(move || {
         let count = rules.dynamic_acl().count(scope);
-        let (data, meta) = page_by_name(&query, count, |behind, limit| {
-            let found = rules.list(scope, behind, limit);
+        let (data, meta) = page_by_name(&query, count, |after, limit| {
+            let found = rules.list(scope, after, limit);
             found.map_err(|error| Problem::unavailable(error.to_string()))
         })?;
         let data = data
@@ -158,7 +158,7 @@ pub(crate) async fn list_rules(
 #[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path,), AddQuery), request_body = [OwnRules], responses((status = 204, description = "Applied")))]
 pub(crate) async fn add_rules(
     broker: BrokerHandle,
-    Named(kind): Named,
+    PathParams(kind): PathParams,
     Parameters(query): Parameters<AddQuery>,
     Body(ManyRules(lists)): Body<ManyRules>,
 ) -> Result<StatusCode, Problem> {
@@ -169,15 +169,15 @@ pub(crate) async fn add_rules(
     }
     let lists = lists.into_iter().map(|own| read(scope, own));
     let lists = lists.collect::<Result<_, _>>()?;
-    let known = query.existing.unwrap_or(Existing::Refuse).into();
-    change(&broker, RulesChange::Set(lists, known)).await
+    let on_existing = query.existing.unwrap_or(Existing::Refuse).into();
+    change(&broker, RulesChange::Set(lists, on_existing)).await
 }
 
 /// Show the ACL rules of a client or a user
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), responses((status = 200, body = OwnRules)))]
 pub(crate) async fn show_rules(
     broker: BrokerHandle,
-    Named((kind, name)): Named<(String, String)>,
+    PathParams((kind, name)): PathParams<(String, String)>,
 ) -> Result<Json<OwnRules>, Problem> {
     let (scope, acl) = (scope(&kind)?, rules(&broker).await?.dynamic_acl());
     match acl.rules(scope, &name) {
@@ -190,11 +190,11 @@ pub(crate) async fn show_rules(
 #[utoipa::path(put, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), request_body = OwnRules, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_rules(
     broker: BrokerHandle,
-    Named((kind, name)): Named<(String, String)>,
+    PathParams((kind, name)): PathParams<(String, String)>,
     Body(own): Body<OwnRules>,
 ) -> Result<StatusCode, Problem> {
     let scope = scope(&kind)?;
-    let list = read(scope, own.or_named(scope, &name))?;
+    let list = read(scope, own.or_owner(scope, &name))?;
     if *list.1 != *name {
         return Err(Problem::bad_request(
             "the names in the path and the body differ",
@@ -207,7 +207,7 @@ pub(crate) async fn replace_rules(
 #[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_rules(
     broker: BrokerHandle,
-    Named((kind, name)): Named<(String, String)>,
+    PathParams((kind, name)): PathParams<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     change(&broker, RulesChange::Remove(scope(&kind)?, name.into())).await
 }
@@ -228,8 +228,8 @@ pub(crate) async fn replace_rules_of_all(
     Body(own): Body<OwnRules>,
 ) -> Result<StatusCode, Problem> {
     let lists = vec![read(RuleScope::All, own)?];
-    let known = query.existing.unwrap_or(Existing::Replace).into();
-    change(&broker, RulesChange::Set(lists, known)).await
+    let on_existing = query.existing.unwrap_or(Existing::Replace).into();
+    change(&broker, RulesChange::Set(lists, on_existing)).await
 }
 
 /// Delete the ACL rules for all clients

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use super::List;
 use super::providers::{AuthenticatorView, show_authenticator};
-use crate::request::{Audited, Body, Named, Names, Problem};
+use crate::request::{AuditNames, Audited, Body, PathParams, Problem};
 use crate::routes::context::Context;
 
 const LIST: List = List::Authenticators;
@@ -22,7 +22,7 @@ pub(crate) struct AuthenticatorId {
 }
 
 impl Audited for AuthenticatorId {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.id);
     }
 }
@@ -36,7 +36,7 @@ pub(crate) async fn create_authenticator(
     Body(settings): Body<BTreeMap<String, Value>>,
 ) -> Result<Json<AuthenticatorView>, Problem> {
     let id = LIST.edit(&context, |all| all.add(settings)).await?;
-    show_authenticator(context, Named(id)).await
+    show_authenticator(context, PathParams(id)).await
 }
 
 /// Replace the settings of an authenticator
@@ -45,7 +45,7 @@ pub(crate) async fn create_authenticator(
 #[utoipa::path(put, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_authenticator(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Body(settings): Body<BTreeMap<String, Value>>,
 ) -> Result<StatusCode, Problem> {
     LIST.edit(&context, |all| all.replace(&id, settings))
@@ -59,7 +59,7 @@ pub(crate) async fn replace_authenticator(
 #[utoipa::path(delete, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_authenticator(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<StatusCode, Problem> {
     LIST.edit(&context, |all| all.remove(&id)).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -69,7 +69,7 @@ pub(crate) async fn delete_authenticator(
 #[utoipa::path(put, path = "/authentication/{id}/position/{position}", tag = "Access", params(("id" = String, Path,), ("position" = String, Path,)), responses((status = 204, description = "Moved")))]
 pub(crate) async fn move_authenticator(
     context: Context,
-    Named((id, position)): Named<(String, String)>,
+    PathParams((id, position)): PathParams<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     LIST.edit(&context, |all| all.move_to(&id, &position))
         .await?;

@@ -1,4 +1,4 @@
-//! Who may not connect.
+//! `/banned`: banned clients.
 
 use axum::Json;
 use axum::http::{StatusCode, Uri};
@@ -9,10 +9,11 @@ use store_model::UnixMillis;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{
-    Audited, Body, ErrorCode, Named, Names, PageMeta, Parameters, Problem, Span, page_of, time,
+    AuditNames, Audited, Body, ErrorCode, PageMeta, PageSpec, Parameters, PathParams, Problem,
+    page_of, time,
 };
 
-/// Largest list of bans, bytes: as many as there may be have room in it. Larger: refused.
+/// Size limit of a bulk request, enough for the maximum number of bans.
 pub(crate) const LIST_BYTES_MAX: usize = 8 << 20;
 
 /// A ban
@@ -115,7 +116,7 @@ impl BansQuery {
 }
 
 impl Audited for BanView {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&format!("{}:{}", self.by, self.who));
         if let Some(until) = &self.until {
             names.add(&format!("until {until}"));
@@ -145,8 +146,8 @@ impl From<Ban> for BanView {
         Self {
             by: ban.by.name().to_owned(),
             who: ban.who.into(),
-            until: ban.until.map(time::whole),
-            at: Some(time::whole(ban.since)),
+            until: ban.until.map(time::seconds_text),
+            at: Some(time::seconds_text(ban.since)),
             author: ban.author.into(),
             reason: ban.reason.into(),
         }
@@ -162,8 +163,8 @@ impl BanView {
         Ok(Ban {
             by: banned_by(&self.by)?,
             who: self.who.into(),
-            until: time::wanted("until", until)?,
-            since: time::wanted("at", self.at.as_deref())?.unwrap_or(now),
+            until: time::parse_parameter("until", until)?,
+            since: time::parse_parameter("at", self.at.as_deref())?.unwrap_or(now),
             author: self.author.into(),
             reason: self.reason.into(),
         })
@@ -200,10 +201,10 @@ pub(crate) async fn list_bans(
     let (bans, meta) = if query.page.is_some() || query.limit.is_some() {
         page_of(bans, query.page, query.limit)?
     } else {
-        let all = Span {
+        let all = PageSpec {
             limit: bans.len().max(1),
             page: Some(1),
-            ..Span::everything()
+            ..PageSpec::everything()
         };
         let mut meta = all.meta(None);
         meta.count = Some(bans.len() as u64);
@@ -216,7 +217,7 @@ pub(crate) async fn list_bans(
 /// Delete all bans, except those in `banned.file`
 #[utoipa::path(delete, path = "/banned", tag = "Bans", responses((status = 204, description = "Lifted")))]
 pub(crate) async fn unban_all(broker: BrokerHandle, uri: Uri) -> Result<StatusCode, Problem> {
-    // Somebody who adds a filter does not mean all bans.
+    // A caller that adds a filter does not intend to lift all bans.
     if uri.query().is_some() {
         return Err(Problem::bad_request(
             "this lifts all bans and takes no filter",
@@ -230,10 +231,10 @@ pub(crate) async fn unban_all(broker: BrokerHandle, uri: Uri) -> Result<StatusCo
 #[utoipa::path(post, path = "/banned", tag = "Bans", request_body = BanView, responses((status = 200, body = BanView)))]
 pub(crate) async fn ban(
     broker: BrokerHandle,
-    Body(wanted): Body<BanView>,
+    Body(request): Body<BanView>,
 ) -> Result<Json<BanView>, Problem> {
     let now = time::now();
-    let ban = wanted.read(now)?;
+    let ban = request.read(now)?;
     broker.ban(vec![ban.clone()], now).await?;
     Ok(Json(ban.into()))
 }
@@ -244,10 +245,10 @@ pub(crate) async fn ban(
 #[utoipa::path(post, path = "/banned/bulk", tag = "Bans", request_body = Vec<BanView>, responses((status = 200, body = ManyBans)))]
 pub(crate) async fn ban_many(
     broker: BrokerHandle,
-    Body(wanted): Body<Vec<BanView>>,
+    Body(request): Body<Vec<BanView>>,
 ) -> Result<Json<ManyBans>, Problem> {
     let now = time::now();
-    let bans = (1..).zip(wanted).map(|(number, ban)| {
+    let bans = (1..).zip(request).map(|(number, ban)| {
         let read = ban.read(now);
         read.map_err(|Problem { message, .. }| {
             Problem::bad_request(format!("ban {number}: {message}"))
@@ -264,11 +265,11 @@ pub(crate) async fn ban_many(
 #[utoipa::path(delete, path = "/banned/{as}/{who}", tag = "Bans", params(("as" = String, Path,), ("who" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn unban(
     broker: BrokerHandle,
-    Named((by, who)): Named<(String, String)>,
+    PathParams((by, who)): PathParams<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    let was_there = broker.unban(banned_by(&by)?, who.into()).await?;
+    let existed = broker.unban(banned_by(&by)?, who.into()).await?;
     let missing = || Problem::not_found("there is no such ban");
-    was_there
+    existed
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(missing)
 }

@@ -1,4 +1,4 @@
-//! Who is asked about clients: authenticators and sources of rules in their order, and what they have said.
+//! Listing authenticators and ACL sources, with their status and metrics.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::List;
-use crate::request::{Named, Problem};
+use crate::request::{PathParams, Problem};
 use crate::routes::context::Context;
 
 /// An authenticator
@@ -164,14 +164,14 @@ pub(crate) struct ResourceMetrics {
 }
 
 impl From<BackendFigures> for ResourceMetrics {
-    fn from(figures: BackendFigures) -> Self {
-        let millis = u64::try_from(figures.time.as_millis()).unwrap_or(u64::MAX);
+    fn from(stats: BackendFigures) -> Self {
+        let millis = u64::try_from(stats.time.as_millis()).unwrap_or(u64::MAX);
         Self {
-            success: figures.answered,
-            failed: figures.failed,
-            dropped: figures.unasked,
-            remembered: figures.remembered,
-            latency: millis.checked_div(figures.answered + figures.failed),
+            success: stats.answered,
+            failed: stats.failed,
+            dropped: stats.unasked,
+            remembered: stats.remembered,
+            latency: millis.checked_div(stats.answered + stats.failed),
         }
     }
 }
@@ -212,12 +212,12 @@ impl SourceView {
 const fn condition(provider: &Provider, backend: Option<&BackendFigures>) -> Condition {
     match backend {
         _ if !provider.is_enabled => Condition::Stopped,
-        Some(figures) if !figures.is_up => Condition::Disconnected,
+        Some(stats) if !stats.is_up => Condition::Disconnected,
         Some(_) | None => Condition::Connected,
     }
 }
 
-/// The one of that name.
+/// Finds a provider and its backend metrics by ID.
 async fn find(
     broker: &BrokerHandle,
     purpose: Purpose,
@@ -246,7 +246,7 @@ pub(crate) async fn list_authenticators(context: Context) -> Json<Vec<Authentica
 #[utoipa::path(get, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = AuthenticatorView)))]
 pub(crate) async fn show_authenticator(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<AuthenticatorView>, Problem> {
     let (provider, _) = find(&context.broker, Purpose::Authentication, &id).await?;
     Ok(Json(AuthenticatorView::new(provider, &context)))
@@ -256,7 +256,7 @@ pub(crate) async fn show_authenticator(
 #[utoipa::path(get, path = "/authentication/{id}/status", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = AuthenticatorStatus)))]
 pub(crate) async fn authenticator_status(
     broker: BrokerHandle,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<AuthenticatorStatus>, Problem> {
     let (provider, backend) = find(&broker, Purpose::Authentication, &id).await?;
     let (counts, rates) = (provider.stats(), provider.rates());
@@ -295,7 +295,7 @@ pub(crate) async fn list_sources(context: Context) -> Json<SourcesView> {
 #[utoipa::path(get, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = SourceView)))]
 pub(crate) async fn show_source(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<SourceView>, Problem> {
     let (provider, _) = find(&context.broker, Purpose::Authorization, &id).await?;
     Ok(Json(SourceView::new(provider, &context)))
@@ -305,7 +305,7 @@ pub(crate) async fn show_source(
 #[utoipa::path(get, path = "/authorization/sources/{id}/status", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = SourceStatus)))]
 pub(crate) async fn source_status(
     broker: BrokerHandle,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<SourceStatus>, Problem> {
     let (provider, backend) = find(&broker, Purpose::Authorization, &id).await?;
     let (counts, rates) = (provider.stats(), provider.rates());

@@ -8,7 +8,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::List;
-use crate::request::{Audited, Body, Named, Names, Problem};
+use crate::request::{AuditNames, Audited, Body, PathParams, Problem};
 use crate::routes::context::Context;
 
 const LIST: List = List::Sources;
@@ -22,7 +22,7 @@ pub(crate) struct AclSourceId {
 }
 
 impl Audited for AclSourceId {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.id);
     }
 }
@@ -57,7 +57,7 @@ pub(crate) async fn create_acl_source(
 #[utoipa::path(put, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_acl_source(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Body(settings): Body<BTreeMap<String, Value>>,
 ) -> Result<StatusCode, Problem> {
     LIST.edit(&context, |all| all.replace(&id, settings))
@@ -71,7 +71,7 @@ pub(crate) async fn replace_acl_source(
 #[utoipa::path(delete, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_acl_source(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<StatusCode, Problem> {
     LIST.edit(&context, |all| all.remove(&id)).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -81,7 +81,7 @@ pub(crate) async fn delete_acl_source(
 #[utoipa::path(post, path = "/authorization/sources/{id}/move", tag = "Access", params(("id" = String, Path,)), request_body = AclSourceMove, responses((status = 204, description = "Moved")))]
 pub(crate) async fn move_acl_source(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Body(AclSourceMove { position }): Body<AclSourceMove>,
 ) -> Result<StatusCode, Problem> {
     LIST.edit(&context, |all| all.move_to(&id, &position))

@@ -1,4 +1,4 @@
-//! "May this client do that?", answered without the client.
+//! Evaluating the ACL for a hypothetical client.
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -10,7 +10,7 @@ use utoipa::{IntoParams, ToSchema};
 use wire_message::{ClientId, FilterRef, TopicRef};
 
 use crate::request::{Parameters, Problem};
-use crate::routes::clients::subscriptions::{quality, unshared};
+use crate::routes::clients::subscriptions::{parse_qos, unshared};
 use crate::routes::node::listeners;
 
 /// A client and its request.
@@ -54,7 +54,7 @@ pub(crate) struct AclVerdict {
 
 impl AclQuery {
     fn acl_request(&self) -> Result<AclRequest, Problem> {
-        let (topic, qos, retain) = (self.topic.as_str(), quality(self.qos)?, self.retain);
+        let (topic, qos, retain) = (self.topic.as_str(), parse_qos(self.qos)?, self.retain);
         let invalid = |why: String| Problem::bad_request(format!("`topic`: {why}"));
         match self.action {
             AclAction::Publish => {

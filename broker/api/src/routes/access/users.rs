@@ -1,4 +1,4 @@
-//! Users who come and go while the broker runs.
+//! The MQTT users of the built-in database.
 
 pub(crate) mod import;
 pub(crate) mod upload;
@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::request::{
-    Audited, Body, ErrorCode, Named, Names, NamesQuery, PageMeta, Parameters, Problem,
-    page_by_name, work,
+    AuditNames, Audited, Body, ErrorCode, NamesQuery, PageMeta, Parameters, PathParams, Problem,
+    page_by_name, run_blocking,
 };
 
-/// The only authenticator whose users can be changed here, as scripts call it.
+/// The ID of the only authenticator whose users the API can change.
 pub(crate) const AUTHENTICATOR: &str = "password_based:built_in_database";
 
 /// A user
@@ -70,9 +70,9 @@ impl Algorithm {
         }
     }
 
-    /// How a new password is kept, if this is asked for, and `usual` is what holds otherwise.
-    fn form(wanted: Option<Self>, usual: HashForm) -> HashForm {
-        wanted.map_or(usual, |algorithm| HashForm {
+    /// The hash settings for a new password: the requested algorithm, or else `default`.
+    fn form(requested: Option<Self>, default: HashForm) -> HashForm {
+        requested.map_or(default, |algorithm| HashForm {
             function: algorithm.name(),
             ..HashForm::default()
         })
@@ -80,7 +80,7 @@ impl Algorithm {
 }
 
 impl Audited for NewUser {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.user_id);
     }
 }
@@ -103,7 +103,7 @@ pub(crate) struct UsersPage<T> {
     meta: PageMeta,
 }
 
-/// The users of that authenticator, and how their passwords are kept.
+/// The user store and hash settings of an authenticator.
 async fn users(
     broker: &BrokerHandle,
     authenticator: &str,
@@ -122,17 +122,17 @@ fn no_user() -> Problem {
     Problem::not_found("there is no such user")
 }
 
-fn unread(error: &io::Error) -> Problem {
+fn read_error(error: &io::Error) -> Problem {
     let message = format!("the users can't be read from the disk: {error}");
     Problem::unavailable(message)
 }
 
-fn unkept(error: &io::Error) -> Problem {
+fn write_error(error: &io::Error) -> Problem {
     let message = format!("the users can't be written to the disk: {error}");
     Problem::unavailable(message)
 }
 
-/// The user that somebody becomes. It takes a while if the password has to be hashed.
+/// Builds the stored user. This blocks if a password must be hashed.
 fn user(imported: &ImportedUser, form: HashForm) -> Result<User, Problem> {
     let salt = random_bytes();
     let salt = salt.map_err(|error| Problem::unavailable(error.to_string()))?;
@@ -140,7 +140,7 @@ fn user(imported: &ImportedUser, form: HashForm) -> Result<User, Problem> {
     user.map_err(|why| Problem::bad_request(format!("{}: {why}", imported.name())))
 }
 
-/// Somebody who comes with a password of his own.
+/// Validates a user with a plaintext password.
 fn imported(name: &str, password: &str, superuser: bool) -> Result<ImportedUser, Problem> {
     let secret = Secret::Plain(password.into());
     ImportedUser::new(name, secret, superuser).map_err(Problem::bad_request)
@@ -151,9 +151,9 @@ fn page<T>(
     query: &NamesQuery,
     view: impl Fn(Box<str>, User) -> T,
 ) -> Result<UsersPage<T>, Problem> {
-    let (found, meta) = page_by_name(query, users.len(), |behind, limit| {
-        let found = users.list(behind, limit);
-        found.map_err(|error| unread(&error))
+    let (found, meta) = page_by_name(query, users.len(), |after, limit| {
+        let found = users.list(after, limit);
+        found.map_err(|error| read_error(&error))
     })?;
     let data = found.into_iter().map(|(name, user)| view(name, user));
     let data = data.collect();
@@ -164,7 +164,7 @@ fn page<T>(
 #[utoipa::path(get, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path, description = "`password_based:built_in_database`"), NamesQuery), responses((status = 200, body = UsersPage<UserView>)))]
 pub(crate) async fn list_users(
     broker: BrokerHandle,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Parameters(query): Parameters<NamesQuery>,
 ) -> Result<Json<UsersPage<UserView>>, Problem> {
     let (users, _) = users(&broker, &id).await?;
@@ -172,26 +172,28 @@ pub(crate) async fn list_users(
         user_id,
         is_superuser: user.superuser,
     };
-    work(move || page(&users, &query, view)).await.map(Json)
+    run_blocking(move || page(&users, &query, view))
+        .await
+        .map(Json)
 }
 
 /// Create a user, which can connect immediately
 #[utoipa::path(post, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path,)), request_body = NewUser, responses((status = 201, body = UserView)))]
 pub(crate) async fn add_user(
     broker: BrokerHandle,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Body(new): Body<NewUser>,
 ) -> Result<(StatusCode, Json<UserView>), Problem> {
     let (users, form) = users(&broker, &id).await?;
     let imported = imported(&new.user_id, &new.password, new.is_superuser)?;
-    let added = work(move || {
+    let added = run_blocking(move || {
         let user = user(&imported, Algorithm::form(new.algorithm, form))?;
         let name: Box<str> = new.user_id.into();
-        let added = users.revise(&name, |known| {
-            let is_new = known.is_none();
+        let added = users.revise(&name, |existing| {
+            let is_new = existing.is_none();
             is_new.then(|| UserChange::Set(name.clone(), user))
         });
-        if !added.map_err(|error| unkept(&error))? {
+        if !added.map_err(|error| write_error(&error))? {
             let message = "the user already exists; use PUT to update it";
             return Err(Problem::new(ErrorCode::AlreadyExists, message));
         }
@@ -207,11 +209,11 @@ pub(crate) async fn add_user(
 #[utoipa::path(get, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), responses((status = 200, body = UserView)))]
 pub(crate) async fn show_user(
     broker: BrokerHandle,
-    Named((id, user_id)): Named<(String, String)>,
+    PathParams((id, user_id)): PathParams<(String, String)>,
 ) -> Result<Json<UserView>, Problem> {
     let (users, _) = users(&broker, &id).await?;
-    let (user_id, user) = work(move || {
-        let user = users.find(&user_id).map_err(|error| unread(&error))?;
+    let (user_id, user) = run_blocking(move || {
+        let user = users.find(&user_id).map_err(|error| read_error(&error))?;
         Ok((user_id, user.ok_or_else(no_user)?))
     })
     .await?;
@@ -227,13 +229,13 @@ pub(crate) async fn show_user(
 #[utoipa::path(put, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), request_body = ChangedUser, responses((status = 200, body = UserView)))]
 pub(crate) async fn change_user(
     broker: BrokerHandle,
-    Named((id, user_id)): Named<(String, String)>,
+    PathParams((id, user_id)): PathParams<(String, String)>,
     Body(changed): Body<ChangedUser>,
 ) -> Result<Json<UserView>, Problem> {
     let (users, form) = users(&broker, &id).await?;
-    let changed = work(move || {
-        let known = users.find(&user_id).map_err(|error| unread(&error))?;
-        known.ok_or_else(no_user)?;
+    let changed = run_blocking(move || {
+        let existing = users.find(&user_id).map_err(|error| read_error(&error))?;
+        existing.ok_or_else(no_user)?;
         let password = match &changed.password {
             Some(password) => {
                 let imported = imported(&user_id, password, false)?;
@@ -244,9 +246,9 @@ pub(crate) async fn change_user(
         };
         let user_id: Box<str> = user_id.into();
         let mut is_superuser = false;
-        // He may have been deleted, or changed, while the password was hashed.
-        let kept = users.revise(&user_id, |known| {
-            let before = known?;
+        // The user may have been deleted or modified while the password was hashed.
+        let stored = users.revise(&user_id, |existing| {
+            let before = existing?;
             is_superuser = changed.is_superuser.unwrap_or(before.superuser);
             let after = User {
                 password: password.unwrap_or(before.password),
@@ -254,7 +256,7 @@ pub(crate) async fn change_user(
             };
             Some(UserChange::Set(user_id.clone(), after))
         });
-        if !kept.map_err(|error| unkept(&error))? {
+        if !stored.map_err(|error| write_error(&error))? {
             return Err(no_user());
         }
         Ok(UserView {
@@ -271,15 +273,15 @@ pub(crate) async fn change_user(
 #[utoipa::path(delete, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_user(
     broker: BrokerHandle,
-    Named((id, user_id)): Named<(String, String)>,
+    PathParams((id, user_id)): PathParams<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     let (users, _) = users(&broker, &id).await?;
-    work(move || {
-        let gone = users.revise(&user_id, |known| {
-            known.map(|_| UserChange::Remove(user_id.as_str().into()))
+    run_blocking(move || {
+        let removed = users.revise(&user_id, |existing| {
+            existing.map(|_| UserChange::Remove(user_id.as_str().into()))
         });
-        let was_there = gone.map_err(|error| unkept(&error))?;
-        was_there.then_some(()).ok_or_else(no_user)
+        let existed = removed.map_err(|error| write_error(&error))?;
+        existed.then_some(()).ok_or_else(no_user)
     })
     .await?;
     Ok(StatusCode::NO_CONTENT)
@@ -289,7 +291,7 @@ pub(crate) async fn delete_user(
 #[utoipa::path(get, path = "/authentication/{id}/export_users", tag = "Users", params(("id" = String, Path,), NamesQuery), responses((status = 200, body = UsersPage<UserRecord>)))]
 pub(crate) async fn export_users(
     broker: BrokerHandle,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Parameters(query): Parameters<NamesQuery>,
 ) -> Result<Json<UsersPage<UserRecord>>, Problem> {
     let (users, _) = users(&broker, &id).await?;
@@ -298,5 +300,7 @@ pub(crate) async fn export_users(
         password_hash: user.password.to_text().to_owned(),
         user_id: name,
     };
-    work(move || page(&users, &query, view)).await.map(Json)
+    run_blocking(move || page(&users, &query, view))
+        .await
+        .map(Json)
 }

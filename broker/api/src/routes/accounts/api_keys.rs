@@ -7,9 +7,9 @@ use utoipa::ToSchema;
 
 use super::users::check_new_name;
 use super::{KEYS, check_description, store};
-use crate::auth::{HASHED, Scope, StoredKey, hash, random};
+use crate::auth::{HASH_PREFIX, Scope, StoredKey, hash, random};
 use crate::middleware::ApiAuth;
-use crate::request::{Audited, Body, Named, Names, Problem, time};
+use crate::request::{AuditNames, Audited, Body, PathParams, Problem, time};
 use crate::routes::context::Context;
 
 /// An API key
@@ -61,7 +61,7 @@ pub(crate) struct ApiKeySettings {
 }
 
 impl Audited for ApiKeySettings {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         if let Some(name) = &self.name {
             names.add(name);
         }
@@ -123,8 +123,8 @@ pub(crate) async fn create_api_key(
     check_new_name(&context.auth, "name", &name)?;
     let secret = hex::encode(random::<24>()?);
     let key = StoredKey {
-        secret_hash: format!("{HASHED}{}", hex::encode(hash(secret.as_bytes()))),
-        created_at: time::whole(time::now()),
+        secret_hash: format!("{HASH_PREFIX}{}", hex::encode(hash(secret.as_bytes()))),
+        created_at: time::seconds_text(time::now()),
         ..StoredKey::default()
     };
     let key = key.changed(&name, settings)?;
@@ -139,7 +139,7 @@ pub(crate) async fn create_api_key(
 #[utoipa::path(get, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), responses((status = 200, body = ApiKey)))]
 pub(crate) async fn show_api_key(
     Extension(auth): Extension<ApiAuth>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<ApiKey>, Problem> {
     Ok(Json(find(&auth, &name)?.view(&name)))
 }
@@ -148,7 +148,7 @@ pub(crate) async fn show_api_key(
 #[utoipa::path(put, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), request_body = ApiKeySettings, responses((status = 200, body = ApiKey)))]
 pub(crate) async fn change_api_key(
     context: Context,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Body(settings): Body<ApiKeySettings>,
 ) -> Result<Json<ApiKey>, Problem> {
     let _editing = context.auth.live.edit().await;
@@ -164,7 +164,7 @@ pub(crate) async fn change_api_key(
 #[utoipa::path(delete, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_api_key(
     context: Context,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     let _editing = context.auth.live.edit().await;
     find(&context.auth, &name)?;

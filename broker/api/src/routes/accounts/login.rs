@@ -1,4 +1,4 @@
-//! Coming and going of those who ask with a token in place of a key.
+//! Login and logout with bearer tokens.
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
@@ -7,12 +7,12 @@ use utoipa::ToSchema;
 
 use super::password::authenticate;
 use super::{USERS, store};
-use crate::auth::{Caller, LASTS, Scope};
+use crate::auth::{Caller, Scope, TOKEN_IDLE_TIMEOUT};
 use crate::middleware::{ApiAuth, Peer, bearer};
 use crate::request::{Audited, Body, ErrorCode, Problem, time};
 use crate::routes::context::Context;
 
-/// Bytes of a body that anybody may send. More: 413.
+/// Size limit of an unauthenticated request body. A larger one gets 413.
 pub(crate) const LOGIN_BYTES_MAX: usize = 4096;
 
 /// Login credentials
@@ -29,7 +29,8 @@ impl Audited for Login {}
 
 /// A bearer token
 #[derive(Serialize, ToSchema)]
-pub(crate) struct Pass {
+#[schema(as = Pass)]
+pub(crate) struct LoginResponse {
     /// To be sent as `Authorization: Bearer ...`
     token: String,
     /// `administrator`, `publisher` or `viewer`
@@ -42,7 +43,7 @@ pub(crate) struct Pass {
     expires_in: u64,
 }
 
-impl Pass {
+impl LoginResponse {
     /// A new token for a user or a key.
     pub(crate) fn issue(auth: &ApiAuth, caller: Caller) -> Result<Self, Problem> {
         let (role, scopes, accounts) = (caller.role.name(), caller.scopes, auth.live.accounts());
@@ -51,13 +52,15 @@ impl Pass {
         } else {
             None
         };
-        let lifetime = signed.as_ref().map_or(LASTS, |_| accounts.token_lifetime);
+        let lifetime = signed
+            .as_ref()
+            .map_or(TOKEN_IDLE_TIMEOUT, |_| accounts.token_lifetime);
         let token = signed.or_else(|| auth.tokens.issue(caller, auth.limiter.now()));
         let none = || Problem::unavailable("the system's random number generator failed");
         Ok(Self {
             token: token.ok_or_else(none)?,
             role,
-            scopes: (!scopes.are_all()).then(|| scopes.iter().map(Scope::name).collect()),
+            scopes: (!scopes.is_unrestricted()).then(|| scopes.iter().map(Scope::name).collect()),
             version: env!("CARGO_PKG_VERSION"),
             expires_in: lifetime.as_secs(),
         })
@@ -68,23 +71,23 @@ impl Pass {
 ///
 /// A user's token lasts for `dashboard.token_expired_time`. A key's token has the key's rights, and ends with the key, an hour
 /// after its last use, or with the broker. A key has at most 100: the next replaces the least recently used.
-#[utoipa::path(post, path = "/login", tag = "Login", request_body = Login, security(()), responses((status = 200, body = Pass)))]
+#[utoipa::path(post, path = "/login", tag = "Login", request_body = Login, security(()), responses((status = 200, body = LoginResponse)))]
 pub(crate) async fn login(
     Extension(auth): Extension<ApiAuth>,
     Peer(address): Peer,
     Body(Login { username, password }): Body<Login>,
-) -> Result<Json<Pass>, Problem> {
+) -> Result<Json<LoginResponse>, Problem> {
     let accounts = auth.live.accounts();
     let is_key = auth.keys.contains(&username) || accounts.has_key(&username);
     let caller = if is_key && !accounts.has_user(&username) {
-        auth.open(address, &username, &password)?
+        auth.authenticate_key(address, &username, &password)?
     } else {
         authenticate(&auth, address, &username, password).await?
     };
     let wrong = || Problem::new(ErrorCode::BadUsernameOrPwd, "wrong user name or password");
     let caller = caller.ok_or_else(wrong)?;
-    auth.limiter.turn(&caller.name).await?;
-    Pass::issue(&auth, caller).map(Json)
+    auth.limiter.acquire(&caller.name).await?;
+    LoginResponse::issue(&auth, caller).map(Json)
 }
 
 /// Revoke the bearer token of this request
@@ -93,7 +96,7 @@ pub(crate) async fn logout(context: Context, headers: HeaderMap) -> Result<Statu
     let token =
         bearer(&headers).ok_or_else(|| Problem::bad_request("the request has no bearer token"))?;
     context.auth.tokens.revoke(token);
-    // A signed token is ended in the user's document.
+    // A signed token is revoked by listing it in the user's document.
     let _editing = context.auth.live.edit().await;
     if let Some(user) = context.auth.live.accounts().logged_out(token, time::now()) {
         store(&context, (USERS, &context.caller.name), Some(&user?)).await?;

@@ -8,12 +8,12 @@ use tokio::sync::Semaphore;
 
 use crate::auth::{Caller, login_key, random};
 use crate::middleware::ApiAuth;
-use crate::request::{ErrorCode, Problem, work};
+use crate::request::{ErrorCode, Problem, run_blocking};
 
-/// Characters of a new password.
+/// Allowed length of a new password.
 const CHARACTERS: RangeInclusive<usize> = 8..=256;
 
-/// Passwords that are hashed at once. Full: the next request waits, and the server bounds its connections.
+/// Limits concurrent hashing. Full: the next request waits; the server's connection limit bounds the waiters.
 static HASHING: Semaphore = Semaphore::const_new(1);
 
 /// The Argon2id hash of a new password, which is in the body's `field`.
@@ -25,7 +25,7 @@ pub(super) async fn hashed(field: &str, password: String) -> Result<String, Prob
         )));
     }
     let salt = random::<16>()?;
-    let hash = slowly(move || hash_password(password.as_bytes(), &salt)).await?;
+    let hash = run_hashing(move || hash_password(password.as_bytes(), &salt)).await?;
     hash.map_err(|error| Problem::bad_request(format!("`{field}`: {error}")))
 }
 
@@ -49,29 +49,29 @@ pub(crate) async fn authenticate(
         return Err(Problem::new(ErrorCode::TooManyRequests, message));
     }
     let stored = user.and_then(|user| Password::new(&user.password_hash).ok());
-    let is_right = slowly(move || {
+    let is_correct = run_hashing(move || {
         let Some(stored) = stored else {
             _ = hash_password(password.as_bytes(), &[0; 16]);
             return false;
         };
         stored.is(password.as_bytes())
     });
-    let is_right = is_right.await?;
-    if is_right {
+    let is_correct = is_correct.await?;
+    if is_correct {
         auth.lockout.succeed(login_key);
     }
-    let caller = user.filter(|_| is_right).map(|user| user.caller(name));
+    let caller = user.filter(|_| is_correct).map(|user| user.caller(name));
     // The password may have changed while it was checked.
-    Ok(caller.and_then(|caller| auth.live.accounts().is_still(&caller)))
+    Ok(caller.and_then(|caller| auth.live.accounts().revalidate(&caller)))
 }
 
-async fn slowly<T: Send + 'static>(
+async fn run_hashing<T: Send + 'static>(
     hash: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let turn = HASHING.acquire().await;
-    work(move || {
-        // Held to the end, also if the client hangs up.
-        let _turn = turn;
+    let permit = HASHING.acquire().await;
+    run_blocking(move || {
+        // Hold the permit until hashing ends, even if the client disconnects.
+        let _permit = permit;
         Ok(hash())
     })
     .await

@@ -5,7 +5,7 @@ use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::login::Pass;
+use super::login::LoginResponse;
 use super::users::check_new_name;
 use super::{USERS, password, store};
 use crate::audit::AuditEntry;
@@ -53,15 +53,15 @@ pub(crate) async fn show_setup(Extension(auth): Extension<ApiAuth>) -> Json<Setu
 /// Create an administrator with a setup link's token, and log in. Needs no key
 ///
 /// An existing user of that name becomes an administrator with the new password. All setup links end.
-#[utoipa::path(post, path = "/setup", tag = "Login", request_body = Setup, security(()), responses((status = 200, body = Pass)))]
+#[utoipa::path(post, path = "/setup", tag = "Login", request_body = Setup, security(()), responses((status = 200, body = LoginResponse)))]
 pub(crate) async fn set_up(
     broker: BrokerHandle,
     Extension(auth): Extension<ApiAuth>,
     Peer(address): Peer,
     Body(setup): Body<Setup>,
-) -> Result<Json<Pass>, Problem> {
+) -> Result<Json<LoginResponse>, Problem> {
     let source_ip = address.map_or_else(String::new, |address| address.to_string());
-    // To its end also if the client hangs up, or a used link would stay valid.
+    // A disconnect must not cancel this, or a used link would stay valid.
     let done = tokio::spawn(redeem(broker, auth, source_ip, setup)).await;
     done.map_err(|error| Problem::unavailable(error.to_string()))?
 }
@@ -71,11 +71,11 @@ async fn redeem(
     auth: ApiAuth,
     source_ip: String,
     setup: Setup,
-) -> Result<Json<Pass>, Problem> {
-    let (_editing, begun) = (auth.live.edit().await, time::now());
+) -> Result<Json<LoginResponse>, Problem> {
+    let (_editing, started) = (auth.live.edit().await, time::now());
     let (links, name) = (auth.live.setup_links(), &*setup.username);
     links.revoke(|issuer| auth.confirm(issuer).is_err());
-    if !links.is_valid(&setup.token, begun) {
+    if !links.is_valid(&setup.token, started) {
         let message = "the link is used or expired; `skein dashboard login` prints another";
         return Err(Problem::new(ErrorCode::BadUsernameOrPwd, message));
     }
@@ -105,11 +105,11 @@ async fn redeem(
         more_names: 0,
         http_status_code: 200,
         operation_result: "success".to_owned(),
-        duration_ms: time::now().0.saturating_sub(begun.0),
+        duration_ms: time::now().0.saturating_sub(started.0),
         created_at: time::now().0,
     };
-    auth.audit.note(Role::Administrator, entry).await;
-    Pass::issue(&auth, user.caller(name)).map(Json)
+    auth.audit.record(Role::Administrator, entry).await;
+    LoginResponse::issue(&auth, user.caller(name)).map(Json)
 }
 
 /// Issue a one-time link that creates an administrator or resets a password

@@ -1,4 +1,4 @@
-//! `/users`: those who log in to the dashboard.
+//! `/users`: dashboard users.
 
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::{USERS, authenticate, check_description, password, store};
 use crate::auth::{Accounts, Caller, Role, User, UserRole};
 use crate::middleware::{ApiAuth, Peer};
-use crate::request::{Audited, Body, ErrorCode, Named, Names, Problem};
+use crate::request::{AuditNames, Audited, Body, ErrorCode, PathParams, Problem};
 use crate::routes::context::Context;
 
 /// A dashboard user
@@ -37,7 +37,7 @@ pub(crate) struct NewDashboardUser {
 }
 
 impl Audited for NewDashboardUser {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.username);
     }
 }
@@ -111,11 +111,11 @@ fn check_not_last(accounts: &Accounts, user: &User) -> Result<(), Problem> {
 
 /// Show the name and role of the user or API key that sends this request
 #[utoipa::path(get, path = "/current_user", tag = "Login", responses((status = 200, body = CurrentUser)))]
-pub(crate) async fn show_current_user(Extension(asker): Extension<Caller>) -> Json<CurrentUser> {
+pub(crate) async fn show_current_user(Extension(caller): Extension<Caller>) -> Json<CurrentUser> {
     Json(CurrentUser {
-        role: asker.role.name(),
-        backend: if asker.is_user { "local" } else { "api_key" },
-        username: asker.name,
+        role: caller.role.name(),
+        backend: if caller.is_user { "local" } else { "api_key" },
+        username: caller.name,
     })
 }
 
@@ -152,7 +152,7 @@ pub(crate) async fn create_dashboard_user(
 #[utoipa::path(put, path = "/users/{username}", tag = "Accounts", params(("username" = String, Path,)), request_body = DashboardUserChange, responses((status = 200, body = DashboardUser)))]
 pub(crate) async fn change_dashboard_user(
     context: Context,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Body(change): Body<DashboardUserChange>,
 ) -> Result<Json<DashboardUser>, Problem> {
     let _editing = context.auth.live.edit().await;
@@ -172,7 +172,7 @@ pub(crate) async fn change_dashboard_user(
 #[utoipa::path(delete, path = "/users/{username}", tag = "Accounts", params(("username" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_dashboard_user(
     context: Context,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     let _editing = context.auth.live.edit().await;
     let accounts = context.auth.live.accounts();
@@ -191,7 +191,7 @@ pub(crate) async fn delete_dashboard_user(
 pub(crate) async fn change_password(
     context: Context,
     Peer(address): Peer,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Body(change): Body<PasswordChange>,
 ) -> Result<StatusCode, Problem> {
     let is_own = context.caller.is_user && *context.caller.name == name;

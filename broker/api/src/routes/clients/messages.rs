@@ -1,4 +1,4 @@
-//! Messages on their way to a client.
+//! The queued and in-flight messages of a client.
 
 use axum::Json;
 use broker_control::BrokerHandle;
@@ -7,7 +7,7 @@ use shard_engine::{AdminQuery, AdminReply, MessageView, MessagesOf};
 use utoipa::ToSchema;
 
 use super::no_client;
-use crate::request::{Named, Problem, time};
+use crate::request::{PathParams, Problem, time};
 
 /// A queued or in-flight message, without its payload
 #[derive(Serialize, ToSchema)]
@@ -57,7 +57,7 @@ async fn read(
                 return Ok(Json(ClientMessages { data }));
             }
             Some(_) => {}
-            None => return Err(Problem::silent_shard()),
+            None => return Err(Problem::shard_timeout()),
         }
     }
     Err(no_client())
@@ -66,10 +66,10 @@ async fn read(
 /// List the next messages in a client's queue
 ///
 /// Messages on disk for an offline client are counted in `mqueue_len`, but not listed.
-#[utoipa::path(get, path = "/clients/{clientid}/mqueue_messages", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = ClientMessages)))]
-pub(crate) async fn list_waiting(
+#[utoipa::path(get, path = "/clients/{clientid}/mqueue_messages", operation_id = "list_waiting", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = ClientMessages)))]
+pub(crate) async fn list_queued(
     broker: BrokerHandle,
-    Named(client): Named,
+    PathParams(client): PathParams,
 ) -> Result<Json<ClientMessages>, Problem> {
     read(&broker, &client, false).await
 }
@@ -78,7 +78,7 @@ pub(crate) async fn list_waiting(
 #[utoipa::path(get, path = "/clients/{clientid}/inflight_messages", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = ClientMessages)))]
 pub(crate) async fn list_inflight(
     broker: BrokerHandle,
-    Named(client): Named,
+    PathParams(client): PathParams,
 ) -> Result<Json<ClientMessages>, Problem> {
     read(&broker, &client, true).await
 }

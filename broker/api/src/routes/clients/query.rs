@@ -12,9 +12,9 @@ use utoipa::{IntoParams, ToSchema};
 use wire_mqtt::Version;
 
 use super::clients;
-use crate::request::{PageMeta, Problem, Span, gather, gather_if, page_of, time};
+use crate::request::{PageMeta, PageSpec, Problem, gather, gather_if, page_of, time};
 
-/// Values of a repeated parameter. More: refused.
+/// Maximum number of values of a repeated parameter.
 const VALUES_MAX: usize = 100;
 
 /// Filters, all of which must match.
@@ -78,17 +78,17 @@ enum ConnectionState {
 impl<S: Sync> FromRequestParts<S> for ClientsQuery {
     type Rejection = Problem;
 
-    /// The query deserializer knows no repeated parameters, so those are read apart.
+    /// The query deserializer does not support repeated parameters, so they are parsed separately.
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
         let pairs = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
         let Query(pairs) = pairs.map_err(|error| Problem::bad_request(error.body_text()))?;
-        let values = |wanted: &str| {
-            let named = pairs.iter().filter(|(name, _)| name == wanted);
+        let values = |parameter: &str| {
+            let named = pairs.iter().filter(|(name, _)| name == parameter);
             let mut values: Vec<_> = named.map(|(_, value)| value.clone()).collect();
             values.sort();
             values.dedup();
             let too_many =
-                || Problem::bad_request(format!("`{wanted}` has more than {VALUES_MAX} values"));
+                || Problem::bad_request(format!("`{parameter}` has more than {VALUES_MAX} values"));
             (values.len() <= VALUES_MAX)
                 .then_some(values)
                 .ok_or_else(too_many)
@@ -109,12 +109,12 @@ impl<S: Sync> FromRequestParts<S> for ClientsQuery {
 }
 
 impl ClientsQuery {
-    /// The page that is asked for.
+    /// Reads the requested page.
     pub(super) async fn gather(
         &self,
         broker: &BrokerHandle,
     ) -> Result<(Vec<ClientView>, PageMeta), Problem> {
-        let span = Span::new(self.cursor.as_deref(), self.page, self.limit)?;
+        let paging = PageSpec::new(self.cursor.as_deref(), self.page, self.limit)?;
         let filter = self.filter()?;
         let has_username = |view: &ClientView| {
             let is_named = |name: &String| view.username.as_deref() == Some(name);
@@ -129,7 +129,7 @@ impl ClientsQuery {
                 };
                 let (views, _) = gather(
                     broker,
-                    Span::everything(),
+                    PageSpec::everything(),
                     filter,
                     AdminQuery::Clients,
                     clients,
@@ -142,22 +142,23 @@ impl ClientsQuery {
         if self.username.len() > 1 {
             return gather_if(
                 broker,
-                span,
+                paging,
                 (filter, has_username),
                 AdminQuery::Clients,
                 clients,
             )
             .await;
         }
-        let wants_all = filter == ClientFilter::default();
-        let (views, mut meta) = gather(broker, span, filter, AdminQuery::Clients, clients).await?;
-        if wants_all {
+        let is_unfiltered = filter == ClientFilter::default();
+        let (views, mut meta) =
+            gather(broker, paging, filter, AdminQuery::Clients, clients).await?;
+        if is_unfiltered {
             meta.count = Some(broker.snapshot().await.gauges().sessions);
         }
         Ok((views, meta))
     }
 
-    /// What shards evaluate: all but parameters with several values.
+    /// The filter for the shards, which omits parameters with several values.
     fn filter(&self) -> Result<ClientFilter, Problem> {
         let only = |values: &[String]| match values {
             [value] => Some(value.as_str().into()),
@@ -175,11 +176,11 @@ impl ClientsQuery {
             connected: self
                 .conn_state
                 .map(|state| state == ConnectionState::Connected),
-            since: time::wanted("gte_connected_at", self.gte_connected_at.as_deref())?,
-            until: time::wanted("lte_connected_at", self.lte_connected_at.as_deref())?,
+            since: time::parse_parameter("gte_connected_at", self.gte_connected_at.as_deref())?,
+            until: time::parse_parameter("lte_connected_at", self.lte_connected_at.as_deref())?,
             created: (
-                time::wanted("gte_created_at", self.gte_created_at.as_deref())?,
-                time::wanted("lte_created_at", self.lte_created_at.as_deref())?,
+                time::parse_parameter("gte_created_at", self.gte_created_at.as_deref())?,
+                time::parse_parameter("lte_created_at", self.lte_created_at.as_deref())?,
             ),
         })
     }

@@ -1,4 +1,4 @@
-//! Subscribers that do not keep up, and those that did not lately.
+//! Current and recent slow subscribers.
 
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -16,16 +16,16 @@ use crate::request::{Body, PageMeta, Parameters, Problem, page_of, time};
 use crate::routes::context::Context;
 use crate::routes::node::configs::{ConfigReport, section};
 
-/// Milliseconds from which on a client is slow that keeps a message waiting, unless somebody says otherwise.
+/// Default message delay from which a subscriber counts as slow.
 const THRESHOLD_MS: u64 = 500;
 
-/// Rows at the most. More: refused.
+/// Maximum number of rows.
 const LIMIT_MAX: usize = 1000;
 
-/// The section of the configuration that says who is kept.
+/// The configuration section for recording slow subscribers.
 const SECTION: &str = "slow_subs";
 
-/// Which subscribers are wanted.
+/// Filters of the slow subscriber list.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -71,38 +71,39 @@ pub(crate) struct SlowSubscriptions {
     meta: PageMeta,
 }
 
-/// The slowest of all shards: those that are slow now, and those that are kept. However many are slow, few are held at a time.
+/// The `count` slowest subscribers of all shards, current or recorded. Truncating after each batch bounds memory.
 async fn slowest(
     broker: &BrokerHandle,
-    than: Option<Duration>,
+    threshold: Option<Duration>,
     count: usize,
 ) -> Result<Vec<SlowView>, Problem> {
     let mut slow: Vec<SlowView> = Vec::new();
-    let now = than.unwrap_or(Duration::from_millis(THRESHOLD_MS));
+    let live_threshold = threshold.unwrap_or(Duration::from_millis(THRESHOLD_MS));
     for shard in broker.shards() {
-        let Some(AdminReply::KeptSlow(kept)) = broker.inquire(shard, AdminQuery::KeptSlow).await
+        let Some(AdminReply::KeptSlow(recorded)) =
+            broker.inquire(shard, AdminQuery::KeptSlow).await
         else {
-            return Err(Problem::silent_shard());
+            return Err(Problem::shard_timeout());
         };
-        let than = than.unwrap_or_default();
-        slow.extend(kept.into_iter().filter(|view| view.waits >= than));
-        let mut place = Some(ListCursor::default());
-        while let Some(from) = place {
-            let asked = AdminQuery::Slow(PageRequest {
+        let threshold = threshold.unwrap_or_default();
+        slow.extend(recorded.into_iter().filter(|view| view.waits >= threshold));
+        let mut position = Some(ListCursor::default());
+        while let Some(from) = position {
+            let query = AdminQuery::Slow(PageRequest {
                 from,
                 skip: 0,
                 rows_max: usize::MAX,
-                filter: now,
+                filter: live_threshold,
             });
-            let Some(AdminReply::Slow(part)) = broker.inquire(shard, asked).await else {
-                return Err(Problem::silent_shard());
+            let Some(AdminReply::Slow(batch)) = broker.inquire(shard, query).await else {
+                return Err(Problem::shard_timeout());
             };
-            slow.extend(part.rows);
+            slow.extend(batch.rows);
             slow.sort_by_key(|view| Reverse(view.waits));
             let mut seen = BTreeSet::new();
             slow.retain(|view| seen.insert((view.client.clone(), view.topic.clone())));
             slow.truncate(count);
-            place = part.next;
+            position = batch.next;
         }
     }
     Ok(slow)
@@ -122,8 +123,8 @@ pub(crate) async fn list_slow(
         let message = format!("`limit` is not between 1 and {LIMIT_MAX}");
         return Err(Problem::bad_request(message));
     }
-    let than = query.threshold.map(Duration::from_millis);
-    let slow = slowest(&broker, than, limit).await?;
+    let threshold = query.threshold.map(Duration::from_millis);
+    let slow = slowest(&broker, threshold, limit).await?;
     let node = broker.node().name;
     let row = |view: SlowView| SlowSubscription {
         clientid: view.client.as_str().to_owned(),
@@ -143,11 +144,11 @@ pub(crate) async fn list_slow(
 }
 
 /// Clear the recorded slow deliveries
-#[utoipa::path(delete, path = "/slow_subscriptions", tag = "Clients", responses((status = 204, description = "Cleared")))]
-pub(crate) async fn forget_slow(broker: BrokerHandle) -> Result<StatusCode, Problem> {
+#[utoipa::path(delete, path = "/slow_subscriptions", operation_id = "forget_slow", tag = "Clients", responses((status = 204, description = "Cleared")))]
+pub(crate) async fn clear_slow(broker: BrokerHandle) -> Result<StatusCode, Problem> {
     for shard in broker.shards() {
-        let forgotten = broker.inquire(shard, AdminQuery::ForgetSlow).await;
-        forgotten.ok_or_else(Problem::silent_shard)?;
+        let cleared = broker.inquire(shard, AdminQuery::ForgetSlow).await;
+        cleared.ok_or_else(Problem::shard_timeout)?;
     }
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,4 +1,4 @@
-//! Subscriptions that operators make and end for clients, which are not told.
+//! Subscribing and unsubscribing on behalf of a client, which is not notified.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -10,8 +10,8 @@ use utoipa::ToSchema;
 use wire_mqtt::ReasonCode;
 
 use super::no_client;
-use super::subscriptions::quality;
-use crate::request::{Audited, Body, Named, Names, Problem};
+use super::subscriptions::parse_qos;
+use crate::request::{AuditNames, Audited, Body, PathParams, Problem};
 
 /// A subscription to make for a client
 #[derive(Deserialize, Serialize, ToSchema)]
@@ -39,7 +39,7 @@ pub(crate) struct SubscribeRequest {
 }
 
 impl Audited for SubscribeRequest {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.topic);
     }
 }
@@ -54,13 +54,13 @@ pub(crate) struct UnsubscribeRequest {
 }
 
 impl Audited for UnsubscribeRequest {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.topic);
     }
 }
 
-/// What the client would be told, by whichever shard it lives on.
-async fn told(
+/// Runs a query on the shard that has the client, and returns its reason code.
+async fn reason_code(
     broker: &BrokerHandle,
     query: impl Fn() -> AdminQuery,
 ) -> Result<ReasonCode, Problem> {
@@ -68,16 +68,16 @@ async fn told(
         match broker.inquire(shard, query()).await {
             Some(AdminReply::Subscribed(Some(code))) => return Ok(code),
             Some(_) => {}
-            None => return Err(Problem::silent_shard()),
+            None => return Err(Problem::shard_timeout()),
         }
     }
     Err(no_client())
 }
 
-async fn make(
+async fn add_subscription(
     broker: &BrokerHandle,
     client: &str,
-    wanted: SubscribeRequest,
+    request: SubscribeRequest,
 ) -> Result<SubscribeRequest, Problem> {
     let flag = |name: &str, value: u8| match value {
         0 => Ok(false),
@@ -85,10 +85,10 @@ async fn make(
         _ => Err(Problem::bad_request(format!("`{name}` is neither 0 nor 1"))),
     };
     let subscription = Subscription {
-        qos: quality(wanted.qos)?,
-        no_local: flag("nl", wanted.nl)?,
-        retain_as_published: flag("rap", wanted.rap)?,
-        retain_handling: match wanted.rh {
+        qos: parse_qos(request.qos)?,
+        no_local: flag("nl", request.nl)?,
+        retain_as_published: flag("rap", request.rap)?,
+        retain_handling: match request.rh {
             0 => RetainHandling::Always,
             1 => RetainHandling::IfNew,
             2 => RetainHandling::Never,
@@ -99,27 +99,31 @@ async fn make(
     let query = || {
         AdminQuery::Subscribe(Box::new(AdminSubscription {
             client: client.into(),
-            filter: wanted.topic.as_str().into(),
+            filter: request.topic.as_str().into(),
             subscription,
         }))
     };
-    let code = told(broker, query).await?;
+    let code = reason_code(broker, query).await?;
     if code.is_error() {
-        let (topic, code) = (&wanted.topic, code.byte());
+        let (topic, code) = (&request.topic, code.byte());
         let message =
             format!("`{topic}`: the subscription is refused with reason code {code:#04x}");
         return Err(Problem::bad_request(message));
     }
-    // What is granted is told by its number.
+    // A successful reason code is the granted QoS.
     Ok(SubscribeRequest {
         qos: code.byte(),
-        ..wanted
+        ..request
     })
 }
 
-async fn end(broker: &BrokerHandle, client: &str, end: UnsubscribeRequest) -> Result<(), Problem> {
-    let query = || AdminQuery::Unsubscribe(client.into(), end.topic.as_str().into());
-    told(broker, query).await.map(drop)
+async fn remove_subscription(
+    broker: &BrokerHandle,
+    client: &str,
+    request: UnsubscribeRequest,
+) -> Result<(), Problem> {
+    let query = || AdminQuery::Unsubscribe(client.into(), request.topic.as_str().into());
+    reason_code(broker, query).await.map(drop)
 }
 
 /// Subscribe on behalf of a connected client
@@ -128,10 +132,10 @@ async fn end(broker: &BrokerHandle, client: &str, end: UnsubscribeRequest) -> Re
 #[utoipa::path(post, path = "/clients/{clientid}/subscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = SubscribeRequest, responses((status = 200, body = SubscribeRequest)))]
 pub(crate) async fn subscribe(
     broker: BrokerHandle,
-    Named(client): Named,
-    Body(wanted): Body<SubscribeRequest>,
+    PathParams(client): PathParams,
+    Body(request): Body<SubscribeRequest>,
 ) -> Result<Json<SubscribeRequest>, Problem> {
-    make(&broker, &client, wanted).await.map(Json)
+    add_subscription(&broker, &client, request).await.map(Json)
 }
 
 /// Make several subscriptions on behalf of a client, in order
@@ -140,14 +144,14 @@ pub(crate) async fn subscribe(
 #[utoipa::path(post, path = "/clients/{clientid}/subscribe/bulk", tag = "Clients", params(("clientid" = String, Path,)), request_body = [SubscribeRequest], responses((status = 200, body = [SubscribeRequest])))]
 pub(crate) async fn subscribe_bulk(
     broker: BrokerHandle,
-    Named(client): Named,
-    Body(wanted): Body<Vec<SubscribeRequest>>,
+    PathParams(client): PathParams,
+    Body(request): Body<Vec<SubscribeRequest>>,
 ) -> Result<Json<Vec<SubscribeRequest>>, Problem> {
-    let mut made = Vec::with_capacity(wanted.len());
-    for wanted in wanted {
-        made.push(make(&broker, &client, wanted).await?);
+    let mut granted = Vec::with_capacity(request.len());
+    for item in request {
+        granted.push(add_subscription(&broker, &client, item).await?);
     }
-    Ok(Json(made))
+    Ok(Json(granted))
 }
 
 /// Remove a subscription of a connected or offline client
@@ -155,10 +159,10 @@ pub(crate) async fn subscribe_bulk(
  client no longer has the subscription")))]
 pub(crate) async fn unsubscribe(
     broker: BrokerHandle,
-    Named(client): Named,
-    Body(unwanted): Body<UnsubscribeRequest>,
+    PathParams(client): PathParams,
+    Body(request): Body<UnsubscribeRequest>,
 ) -> Result<StatusCode, Problem> {
-    end(&broker, &client, unwanted).await?;
+    remove_subscription(&broker, &client, request).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -167,11 +171,11 @@ pub(crate) async fn unsubscribe(
  client no longer has the subscriptions")))]
 pub(crate) async fn unsubscribe_bulk(
     broker: BrokerHandle,
-    Named(client): Named,
-    Body(unwanted): Body<Vec<UnsubscribeRequest>>,
+    PathParams(client): PathParams,
+    Body(request): Body<Vec<UnsubscribeRequest>>,
 ) -> Result<StatusCode, Problem> {
-    for one in unwanted {
-        end(&broker, &client, one).await?;
+    for one in request {
+        remove_subscription(&broker, &client, one).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }

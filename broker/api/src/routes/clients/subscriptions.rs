@@ -7,7 +7,7 @@ use shard_engine::{AdminQuery, AdminReply, ListPage, SubscriptionFilter, Subscri
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{FilterRef, Qos, TopicRef};
 
-use crate::request::{PageMeta, Parameters, Problem, Span, gather, gather_if};
+use crate::request::{PageMeta, PageSpec, Parameters, Problem, gather, gather_if};
 use crate::routes::cluster::nodes;
 
 /// Filters, all of which must match.
@@ -71,12 +71,12 @@ pub(crate) async fn list_subscriptions(
     Parameters(query): Parameters<SubscriptionsQuery>,
 ) -> Result<Json<SubscriptionsPage>, Problem> {
     nodes::check(&broker, query.node.as_deref())?;
-    let span = Span::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let paging = PageSpec::new(query.cursor.as_deref(), query.page, query.limit)?;
     let filter = SubscriptionFilter {
         client: query.clientid.map(String::into_boxed_str),
         filter: query.topic.map(String::into_boxed_str),
         group: query.share_group.map(String::into_boxed_str),
-        qos: query.qos.map(quality).transpose()?,
+        qos: query.qos.map(parse_qos).transpose()?,
     };
     if let Some(topic) = &query.match_topic {
         let topic = TopicRef::new(topic)
@@ -86,7 +86,7 @@ pub(crate) async fn list_subscriptions(
         };
         let (views, meta) = gather_if(
             &broker,
-            span,
+            paging,
             (filter, keep),
             AdminQuery::Subscriptions,
             subscriptions,
@@ -95,9 +95,9 @@ pub(crate) async fn list_subscriptions(
         let data = rows(&broker, views);
         return Ok(Json(SubscriptionsPage { data, meta }));
     }
-    let wants_all = filter == SubscriptionFilter::default();
-    let (data, mut meta) = read(&broker, span, filter).await?;
-    if wants_all {
+    let is_unfiltered = filter == SubscriptionFilter::default();
+    let (data, mut meta) = read(&broker, paging, filter).await?;
+    if is_unfiltered {
         meta.count = Some(broker.snapshot().await.gauges().subscriptions);
     }
     Ok(Json(SubscriptionsPage { data, meta }))
@@ -106,12 +106,12 @@ pub(crate) async fn list_subscriptions(
 /// A page of subscriptions.
 pub(crate) async fn read(
     broker: &BrokerHandle,
-    span: Span,
+    paging: PageSpec,
     filter: SubscriptionFilter,
 ) -> Result<(Vec<Subscription>, PageMeta), Problem> {
     let (views, meta) = gather(
         broker,
-        span,
+        paging,
         filter,
         AdminQuery::Subscriptions,
         subscriptions,
@@ -145,16 +145,15 @@ fn rows(broker: &BrokerHandle, views: Vec<SubscriptionView>) -> Vec<Subscription
     views.into_iter().map(subscription).collect()
 }
 
-/// A quality of service by its number.
-pub(crate) fn quality(number: u8) -> Result<Qos, Problem> {
+pub(crate) fn parse_qos(number: u8) -> Result<Qos, Problem> {
     let all = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
     let qos = all.into_iter().find(|qos| qos.bits() == number);
     qos.ok_or_else(|| Problem::bad_request("`qos` must be 0, 1 or 2"))
 }
 
 pub(crate) fn subscriptions(reply: AdminReply) -> Option<ListPage<SubscriptionView>> {
-    if let AdminReply::Subscriptions(part) = reply {
-        Some(part)
+    if let AdminReply::Subscriptions(page) = reply {
+        Some(page)
     } else {
         None
     }

@@ -1,6 +1,6 @@
-//! Why something did not go as expected for a client: what is so now, and what went wrong lately.
+//! Client diagnostics: the current state and recent problems.
 
-mod present;
+mod state;
 
 use axum::Json;
 use broker_control::BrokerHandle;
@@ -11,9 +11,9 @@ use wire_message::{FilterTarget, TopicName, TopicRef};
 
 use super::find;
 use super::subscriptions::subscriptions;
-use crate::request::{ErrorCode, Named, Parameters, Problem, Span, gather, time};
+use crate::request::{ErrorCode, PageSpec, Parameters, PathParams, Problem, gather, time};
 
-/// What is to be explained.
+/// Filters of the diagnostics.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -58,61 +58,61 @@ pub(crate) struct DiagnosticView {
 }
 
 impl From<Diagnostic> for DiagnosticView {
-    fn from(trouble: Diagnostic) -> Self {
-        let about = trouble.cause.about();
-        let message = match trouble.reason {
+    fn from(diagnostic: Diagnostic) -> Self {
+        let about = diagnostic.cause.about();
+        let message = match diagnostic.reason {
             Some(reason) => format!("{about}: {reason:?}"),
             None => about.to_owned(),
         };
-        let message = match trouble.limit {
+        let message = match diagnostic.limit {
             Some(limit) => format!("{message} (limit: {limit})"),
             None => message,
         };
         Self {
-            kind: trouble.cause.kind(),
-            cause: trouble.cause.name(),
+            kind: diagnostic.cause.kind(),
+            cause: diagnostic.cause.name(),
             message,
-            topic: trouble.topic,
-            reason_code: trouble.reason.map(wire_mqtt::ReasonCode::byte),
-            times: trouble.times,
-            first_at: time::text(trouble.first),
-            last_at: time::text(trouble.last),
+            topic: diagnostic.topic,
+            reason_code: diagnostic.reason.map(wire_mqtt::ReasonCode::byte),
+            times: diagnostic.times,
+            first_at: time::text(diagnostic.first),
+            last_at: time::text(diagnostic.last),
         }
     }
 }
 
-/// Whether a trouble may have to do with a topic. Those about a client as a whole have to do with all.
-fn concerns(trouble: &Diagnostic, topic: TopicRef<'_>) -> bool {
-    trouble.topic.as_deref().is_none_or(|about| {
+/// Whether a diagnostic is relevant to a topic. One without a topic always is.
+fn concerns(diagnostic: &Diagnostic, topic: TopicRef<'_>) -> bool {
+    diagnostic.topic.as_deref().is_none_or(|about| {
         let filter = FilterTarget::parse(about);
         about == topic.as_str() || filter.is_ok_and(|it| it.filter().matches(topic))
     })
 }
 
-/// What went wrong for a client on any shard: it lives on one, but may have knocked at others.
-async fn troubles(
+/// Collects a client's diagnostics from all shards, because connection attempts can fail on any of them.
+async fn diagnostics(
     broker: &BrokerHandle,
     client: &str,
     mount: &str,
 ) -> Result<Vec<Diagnostic>, Problem> {
     let mut all = Vec::new();
     for shard in broker.shards() {
-        let asked = AdminQuery::Troubles(client.into());
-        let Some(AdminReply::Troubles(found)) = broker.inquire(shard, asked).await else {
-            return Err(Problem::silent_shard());
+        let request = AdminQuery::Troubles(client.into());
+        let Some(AdminReply::Troubles(found)) = broker.inquire(shard, request).await else {
+            return Err(Problem::shard_timeout());
         };
         all.extend(found);
     }
-    for trouble in &mut all {
-        let own = trouble
+    for diagnostic in &mut all {
+        let own = diagnostic
             .topic
             .as_deref()
             .and_then(|it| it.strip_prefix(mount));
         if let Some(own) = own.map(Into::into) {
-            trouble.topic = Some(own);
+            diagnostic.topic = Some(own);
         }
     }
-    all.sort_by_key(|trouble| core::cmp::Reverse(trouble.last));
+    all.sort_by_key(|diagnostic| core::cmp::Reverse(diagnostic.last));
     Ok(all)
 }
 
@@ -123,7 +123,7 @@ async fn troubles(
 #[utoipa::path(get, path = "/clients/{clientid}/why", tag = "Clients", params(("clientid" = String, Path,), WhyQuery), responses((status = 200, body = Why)))]
 pub(crate) async fn why(
     broker: BrokerHandle,
-    Named(client): Named,
+    PathParams(client): PathParams,
     Parameters(query): Parameters<WhyQuery>,
 ) -> Result<Json<Why>, Problem> {
     let wrong = |_| Problem::bad_request("`topic` is not a valid topic name");
@@ -139,24 +139,24 @@ pub(crate) async fn why(
         client: Some(client.as_str().into()),
         ..SubscriptionFilter::default()
     };
-    let everything = Span::everything();
-    let asked = gather(
+    let everything = PageSpec::everything();
+    let request = gather(
         &broker,
         everything,
         filter,
         AdminQuery::Subscriptions,
         subscriptions,
     );
-    let (subscribed, _) = asked.await?;
+    let (subscribed, _) = request.await?;
     let mount = view.as_ref().map_or("", |view| &view.mountpoint);
-    let mut troubles = troubles(&broker, &client, mount).await?;
+    let mut diagnostics = diagnostics(&broker, &client, mount).await?;
     if let Some(topic) = topic {
-        troubles.retain(|trouble| concerns(trouble, topic));
+        diagnostics.retain(|diagnostic| concerns(diagnostic, topic));
     }
     Ok(Json(Why {
-        now: present::sentences(view.as_ref(), &subscribed, topic),
+        now: state::sentences(view.as_ref(), &subscribed, topic),
         node: view.is_some().then(|| broker.node().name),
         clientid: client,
-        troubles: troubles.into_iter().map(DiagnosticView::from).collect(),
+        troubles: diagnostics.into_iter().map(DiagnosticView::from).collect(),
     }))
 }

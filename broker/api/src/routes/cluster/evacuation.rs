@@ -1,4 +1,4 @@
-//! A node that gives its clients away.
+//! Node evacuation and rebalancing.
 
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use broker_control::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::request::{Audited, Body, ErrorCode, Named, Problem};
+use crate::request::{Audited, Body, ErrorCode, PathParams, Problem};
 
 /// Options of an evacuation or a rebalance
 #[derive(Deserialize, ToSchema)]
@@ -109,8 +109,8 @@ impl From<EvacuationError> for Problem {
     }
 }
 
-/// Each node gives its own clients away.
-fn is_asked(broker: &BrokerHandle, name: &str) -> Result<(), Problem> {
+/// Rejects any other node's name: a node can only evacuate itself.
+fn check_local_node(broker: &BrokerHandle, name: &str) -> Result<(), Problem> {
     if broker.node().name == name {
         return Ok(());
     }
@@ -119,23 +119,23 @@ fn is_asked(broker: &BrokerHandle, name: &str) -> Result<(), Problem> {
     Err(Problem::not_found(message))
 }
 
-fn begin(
+fn start(
     broker: &BrokerHandle,
     name: &str,
-    wanted: EvacuationRequest,
+    request: EvacuationRequest,
     is_whole: bool,
 ) -> Result<StatusCode, Problem> {
-    is_asked(broker, name)?;
-    if wanted.conn_evict_rate == 0 || wanted.wait_health_check > 3600 {
+    check_local_node(broker, name)?;
+    if request.conn_evict_rate == 0 || request.wait_health_check > 3600 {
         let message = "`conn_evict_rate` must be at least 1, and `wait_health_check` at most 3600";
         return Err(Problem::bad_request(message));
     }
     broker.evacuate(EvacuationOrder {
         is_whole,
-        rate: wanted.conn_evict_rate,
-        wait: Duration::from_secs(wanted.wait_health_check.into()),
-        server_reference: wanted.redirect_to,
-        is_for_good: wanted.permanent,
+        rate: request.conn_evict_rate,
+        wait: Duration::from_secs(request.wait_health_check.into()),
+        server_reference: request.redirect_to,
+        is_for_good: request.permanent,
     })?;
     Ok(StatusCode::OK)
 }
@@ -144,10 +144,10 @@ fn begin(
 #[utoipa::path(post, path = "/load_rebalance/{node}/evacuation/start", tag = "Nodes", params(("node" = String, Path,)), request_body = EvacuationRequest, responses((status = 200, description = "Started")))]
 pub(crate) async fn evacuate(
     broker: BrokerHandle,
-    Named(name): Named,
-    Body(wanted): Body<EvacuationRequest>,
+    PathParams(name): PathParams,
+    Body(request): Body<EvacuationRequest>,
 ) -> Result<StatusCode, Problem> {
-    begin(&broker, &name, wanted, true)
+    start(&broker, &name, request, true)
 }
 
 /// Stop an evacuation. Sessions that have already moved stay on their new nodes
@@ -155,9 +155,9 @@ pub(crate) async fn evacuate(
  the node accepts clients again")))]
 pub(crate) async fn end_evacuation(
     broker: BrokerHandle,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
-    is_asked(&broker, &name)?;
+    check_local_node(&broker, &name)?;
     let nothing = || Problem::not_found("no evacuation or rebalance is in progress on this node");
     broker
         .end_evacuation()
@@ -169,10 +169,10 @@ pub(crate) async fn end_evacuation(
 #[utoipa::path(post, path = "/load_rebalance/{node}/start", tag = "Nodes", params(("node" = String, Path,)), request_body = EvacuationRequest, responses((status = 200, description = "Started")))]
 pub(crate) async fn rebalance(
     broker: BrokerHandle,
-    Named(name): Named,
-    Body(wanted): Body<EvacuationRequest>,
+    PathParams(name): PathParams,
+    Body(request): Body<EvacuationRequest>,
 ) -> Result<StatusCode, Problem> {
-    begin(&broker, &name, wanted, false)
+    start(&broker, &name, request, false)
 }
 
 /// Stop a rebalance; the same as `evacuation/stop`
@@ -180,9 +180,9 @@ pub(crate) async fn rebalance(
  the node accepts clients again")))]
 pub(crate) async fn end_rebalance(
     broker: BrokerHandle,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
-    end_evacuation(broker, Named(name)).await
+    end_evacuation(broker, PathParams(name)).await
 }
 
 /// Show the status of this node's evacuation or rebalance

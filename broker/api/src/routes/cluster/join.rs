@@ -1,11 +1,11 @@
-//! Nodes that are to find each other.
+//! Joining a cluster.
 
 use axum::Json;
 use broker_control::{BrokerHandle, JoinError, Joined};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::request::{Audited, Body, ErrorCode, Names, Problem};
+use crate::request::{AuditNames, Audited, Body, ErrorCode, Problem};
 
 /// The address of another node
 #[derive(Deserialize, ToSchema)]
@@ -17,7 +17,7 @@ pub(crate) struct NodeAddress {
 }
 
 impl Audited for NodeAddress {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.address);
     }
 }
@@ -55,8 +55,8 @@ impl From<JoinError> for Problem {
 #[utoipa::path(post, path = "/cluster/join", tag = "Nodes", request_body = NodeAddress, responses((status = 200, body = JoinedNode)))]
 pub(crate) async fn join_cluster(
     broker: BrokerHandle,
-    Body(wanted): Body<NodeAddress>,
+    Body(request): Body<NodeAddress>,
 ) -> Result<Json<JoinedNode>, Problem> {
-    let joined = broker.join_node(&wanted.address).await?;
+    let joined = broker.join_node(&request.address).await?;
     Ok(Json(joined.into()))
 }

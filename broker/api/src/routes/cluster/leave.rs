@@ -1,9 +1,9 @@
-//! Nodes that leave the cluster, or won't come back to it.
+//! Leaving a cluster, and removing a lost node.
 
 use axum::http::StatusCode;
 use broker_control::{BrokerHandle, DepartureError};
 
-use crate::request::{ErrorCode, Named, Problem};
+use crate::request::{ErrorCode, PathParams, Problem};
 
 impl From<DepartureError> for Problem {
     fn from(error: DepartureError) -> Self {
@@ -32,7 +32,7 @@ pub(crate) async fn leave_cluster(broker: BrokerHandle) -> Result<StatusCode, Pr
  on this node; the others follow shortly")))]
 pub(crate) async fn remove_node(
     broker: BrokerHandle,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     broker.remove_node(&name)?;
     Ok(StatusCode::NO_CONTENT)

@@ -1,4 +1,4 @@
-//! The processes that are one broker.
+//! Node status and cluster membership.
 
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -6,7 +6,7 @@ use broker_control::{Authenticated, BrokerHandle, MemberState, MemberView, Snaps
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::request::{Named, Problem};
+use crate::request::{PathParams, Problem};
 
 /// A node. For one that does not respond, only the name and status are known
 #[derive(Serialize, ToSchema)]
@@ -64,7 +64,7 @@ impl From<&Snapshot> for Node {
         let (load, memory_total) = BrokerHandle::machine();
         Self {
             name: snapshot.node.name.clone(),
-            // It answers, also while it gives its clients away.
+            // A node that responds is running, even during an evacuation.
             status: NodeStatus::Running,
             more: Some(NodeMetrics {
                 version: snapshot.node.version,
@@ -99,8 +99,8 @@ impl From<&MemberView> for Node {
 }
 
 /// Refuses a name that is not this node's. A request for another known node has been forwarded to it.
-pub(crate) fn check(broker: &BrokerHandle, wanted: Option<&str>) -> Result<(), Problem> {
-    if wanted.is_none_or(|wanted| wanted == broker.node().name) {
+pub(crate) fn check(broker: &BrokerHandle, requested: Option<&str>) -> Result<(), Problem> {
+    if requested.is_none_or(|requested| requested == broker.node().name) {
         return Ok(());
     }
     Err(Problem::not_found("no node has this name"))
@@ -110,8 +110,8 @@ async fn nodes(broker: &BrokerHandle) -> Vec<Node> {
     let snapshot = broker.snapshot().await;
     let cluster = broker.cluster();
     let others = cluster.iter().flat_map(|cluster| &cluster.members);
-    let here = core::iter::once(Node::from(&snapshot));
-    here.chain(others.map(Node::from)).collect()
+    let local = core::iter::once(Node::from(&snapshot));
+    local.chain(others.map(Node::from)).collect()
 }
 
 /// The result of a health check
@@ -156,7 +156,7 @@ pub(crate) async fn list_nodes(broker: BrokerHandle) -> Json<Vec<Node>> {
 #[utoipa::path(get, path = "/nodes/{node}", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, body = Node)))]
 pub(crate) async fn show_node(
     broker: BrokerHandle,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<Node>, Problem> {
     let mut nodes = nodes(&broker).await.into_iter();
     let node = nodes.find(|node| node.name == name).map(Json);
@@ -165,7 +165,8 @@ pub(crate) async fn show_node(
 
 /// The cluster as this node sees it
 #[derive(Serialize, ToSchema)]
-pub(crate) struct ClusterShape {
+#[schema(as = ClusterShape)]
+pub(crate) struct ClusterSummary {
     /// Missing for a standalone broker
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<Box<str>>,
@@ -221,17 +222,17 @@ impl From<&MemberView> for Member {
 }
 
 /// Show the cluster, which may consist of one node
-#[utoipa::path(get, path = "/cluster", tag = "Nodes", responses((status = 200, body = ClusterShape)))]
-pub(crate) async fn show_cluster(broker: BrokerHandle) -> Json<ClusterShape> {
+#[utoipa::path(get, path = "/cluster", tag = "Nodes", responses((status = 200, body = ClusterSummary)))]
+pub(crate) async fn show_cluster(broker: BrokerHandle) -> Json<ClusterSummary> {
     let (own, view) = (broker.node().name, broker.cluster());
     let members = view.iter().flat_map(|view| &view.members);
-    let there = members
+    let running = members
         .clone()
         .filter(|member| member.state == MemberState::Up);
-    let there = there.map(|member| member.name.to_string());
-    Json(ClusterShape {
+    let running = running.map(|member| member.name.to_string());
+    Json(ClusterSummary {
         name: view.as_ref().map(|view| view.cluster.clone()),
-        nodes: core::iter::once(own.clone()).chain(there).collect(),
+        nodes: core::iter::once(own.clone()).chain(running).collect(),
         members: members.map(Member::from).collect(),
         configuration: view.as_ref().map(|view| view.configuration.clone()),
         own,

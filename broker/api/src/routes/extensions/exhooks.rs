@@ -14,13 +14,13 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::plugins::order::Position;
-use crate::request::{Audited, Body, Named, Names, Problem};
+use crate::request::{AuditNames, Audited, Body, PathParams, Problem};
 use crate::routes::context::Context;
 use crate::routes::documents::Documents;
 use crate::routes::node::configs::guard;
 
-/// What an answer has besides the settings. A request may carry it back.
-const REPORTED: [&str; 4] = ["hooks", "metrics", "node_metrics", "node_status"];
+/// Read-only response fields, which are ignored in requests.
+const READ_ONLY: [&str; 4] = ["hooks", "metrics", "node_metrics", "node_status"];
 
 pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
@@ -36,7 +36,7 @@ pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
 pub(crate) struct ExhookSettings(Map<String, Value>);
 
 impl Audited for ExhookSettings {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         if let Some(name) = self.0.get("name").and_then(Value::as_str) {
             names.add(name);
         }
@@ -45,7 +45,7 @@ impl Audited for ExhookSettings {
 
 impl ExhookSettings {
     fn into_document(mut self) -> Value {
-        self.0.retain(|key, _| !REPORTED.contains(&key.as_str()));
+        self.0.retain(|key, _| !READ_ONLY.contains(&key.as_str()));
         Value::Object(self.0)
     }
 }
@@ -60,7 +60,7 @@ pub(crate) struct ExhookView(Value);
 #[schema(value_type = Object)]
 pub(crate) struct ExhookHook(Value);
 
-fn with_metrics(mut thing: Value, counts: CallCounts, node: &str) -> Value {
+fn with_metrics(mut object: Value, counts: CallCounts, node: &str) -> Value {
     let CallCounts {
         succeed,
         failed,
@@ -68,9 +68,9 @@ fn with_metrics(mut thing: Value, counts: CallCounts, node: &str) -> Value {
         max_rate,
     } = counts;
     let metrics = json!({"succeed": succeed, "failed": failed, "rate": rate, "max_rate": max_rate});
-    thing["node_metrics"] = json!([{"node": node, "metrics": metrics}]);
-    thing["metrics"] = metrics;
-    thing
+    object["node_metrics"] = json!([{"node": node, "metrics": metrics}]);
+    object["metrics"] = metrics;
+    object
 }
 
 fn hook(name: &str, topics: &[String]) -> Value {
@@ -103,18 +103,18 @@ fn servers(integration: &Integration) -> Vec<Arc<Server>> {
     integration.plugins().extensions().servers.clone()
 }
 
-fn place_of(servers: &[Arc<Server>], name: &str) -> Result<usize, Problem> {
-    let place = servers.iter().position(|it| it.settings.name == name);
+fn index_of(servers: &[Arc<Server>], name: &str) -> Result<usize, Problem> {
+    let index = servers.iter().position(|it| it.settings.name == name);
     let why = || format!("there is no ExHook server `{name}`");
-    place.ok_or_else(|| Problem::not_found(why()))
+    index.ok_or_else(|| Problem::not_found(why()))
 }
 
 fn find(integration: &Integration, name: &str) -> Result<Arc<Server>, Problem> {
     let mut servers = servers(integration);
-    Ok(servers.swap_remove(place_of(&servers, name)?))
+    Ok(servers.swap_remove(index_of(&servers, name)?))
 }
 
-/// Has `change` edit the documents of the servers.
+/// Applies `change` to the server list, and stores the result.
 async fn edit(
     documents: &Documents,
     change: impl FnOnce(&mut Vec<Value>, &[Arc<Server>]) -> Result<(), Problem>,
@@ -151,7 +151,7 @@ pub(crate) async fn create_exhook(
     let name = document["name"].as_str().map(str::to_owned);
     let name = name.ok_or_else(|| Problem::bad_request("a new server needs a `name`"))?;
     edit(&documents, |list, servers| {
-        if place_of(servers, &name).is_ok() {
+        if index_of(servers, &name).is_ok() {
             return Err(Problem::name_taken(format!(
                 "the ExHook server `{name}` exists already"
             )));
@@ -168,7 +168,7 @@ pub(crate) async fn create_exhook(
 pub(crate) async fn show_exhook(
     context: Context,
     Extension(integration): Extension<Integration>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<ExhookView>, Problem> {
     find(&integration, &name).map(|it| Json(view(&it, &context)))
 }
@@ -177,19 +177,19 @@ pub(crate) async fn show_exhook(
 #[utoipa::path(put, path = "/exhooks/{name}", tag = "ExHook", params(("name" = String, Path, description = "The server's name")), request_body = ExhookSettings, responses((status = 200, body = ExhookView)))]
 pub(crate) async fn change_exhook(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Body(settings): Body<ExhookSettings>,
 ) -> Result<Json<ExhookView>, Problem> {
     edit(&documents, |list, servers| {
-        let (place, mut document) = (place_of(servers, &name)?, settings.into_document());
+        let (index, mut document) = (index_of(servers, &name)?, settings.into_document());
         if document.get("name").is_some_and(|other| *other != name) {
             return Err(Problem::bad_request(
                 "the name of a server can't be changed",
             ));
         }
         document["name"] = name.as_str().into();
-        guard::keep_secrets(&mut document, &list[place])?;
-        list[place] = document;
+        guard::keep_secrets(&mut document, &list[index])?;
+        list[index] = document;
         Ok(())
     })
     .await?;
@@ -200,10 +200,10 @@ pub(crate) async fn change_exhook(
 #[utoipa::path(delete, path = "/exhooks/{name}", tag = "ExHook", params(("name" = String, Path, description = "The server's name")), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_exhook(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     edit(&documents, |list, servers| {
-        list.remove(place_of(servers, &name)?);
+        list.remove(index_of(servers, &name)?);
         Ok(())
     })
     .await
@@ -214,7 +214,7 @@ pub(crate) async fn delete_exhook(
 pub(crate) async fn list_exhook_hooks(
     broker: BrokerHandle,
     Extension(integration): Extension<Integration>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<Vec<ExhookHook>>, Problem> {
     let (hooks, node) = (find(&integration, &name)?.hooks(), broker.node().name);
     let hooks = hooks.into_iter();
@@ -227,11 +227,11 @@ pub(crate) async fn list_exhook_hooks(
 #[utoipa::path(post, path = "/exhooks/{name}/move", tag = "ExHook", params(("name" = String, Path, description = "The server's name")), request_body = Position, responses((status = 204, description = "Moved")))]
 pub(crate) async fn move_exhook(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Body(position): Body<Position>,
 ) -> Result<StatusCode, Problem> {
     edit(&documents, |list, servers| {
-        position.apply(list, place_of(servers, &name)?, |it, name| {
+        position.apply(list, index_of(servers, &name)?, |it, name| {
             it["name"] == name
         })
     })

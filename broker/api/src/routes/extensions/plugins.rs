@@ -21,7 +21,7 @@ use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
 use utoipa_axum::routes;
 
 use self::order::Position;
-use crate::request::{Audited, Body, Named, Problem};
+use crate::request::{Audited, Body, PathParams, Problem};
 use crate::routes::context::Context;
 use crate::routes::documents::Documents;
 use crate::routes::node::configs::guard;
@@ -166,7 +166,7 @@ async fn store(documents: &Documents, entries: &[PluginEntry]) -> Result<StatusC
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Has `change` edit the list, in which the plugin `name` has the given place.
+/// Applies `change` to the plugin list, and stores the result. It gets the index of the plugin `name`.
 async fn edit(
     documents: &Documents,
     name: &str,
@@ -175,11 +175,11 @@ async fn edit(
     let _editing = documents.integration.edit().await;
     let installed = find(&documents.integration, name)?;
     let mut entries = entries(&documents.integration);
-    let place = entries
+    let index = entries
         .iter()
         .position(|it| it.name == installed.entry.name);
     let gone = || Problem::not_found(format!("there is no plugin `{name}`"));
-    change(&mut entries, (place.ok_or_else(gone)?, &installed))?;
+    change(&mut entries, (index.ok_or_else(gone)?, &installed))?;
     store(documents, &entries).await
 }
 
@@ -199,7 +199,7 @@ pub(crate) async fn list_plugins(
 pub(crate) async fn show_plugin(
     broker: BrokerHandle,
     Extension(integration): Extension<Integration>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<PluginView>, Problem> {
     let installed = find(&integration, &name)?;
     Ok(Json(PluginView {
@@ -212,16 +212,16 @@ pub(crate) async fn show_plugin(
 #[utoipa::path(put, path = "/plugins/{name}", tag = "Plugins", params(("name" = String, Path, description = "`name` or `name-version`")), request_body = PluginChange, responses((status = 204, description = "Changed")))]
 pub(crate) async fn change_plugin(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Body(change): Body<PluginChange>,
 ) -> Result<StatusCode, Problem> {
-    edit(&documents, &name, |entries, (place, _)| {
-        let (mut entry, change) = (json!(entries[place]), json!(change));
+    edit(&documents, &name, |entries, (index, _)| {
+        let (mut entry, change) = (json!(entries[index]), json!(change));
         let fields = change.as_object().into_iter().flatten();
         for (key, value) in fields.filter(|(_, value)| !value.is_null()) {
             entry[key] = value.clone();
         }
-        entries[place] = PluginEntry::parse(&entry).map_err(Problem::bad_request)?;
+        entries[index] = PluginEntry::parse(&entry).map_err(Problem::bad_request)?;
         Ok(())
     })
     .await
@@ -231,18 +231,18 @@ pub(crate) async fn change_plugin(
 #[utoipa::path(delete, path = "/plugins/{name}", tag = "Plugins", params(("name" = String, Path, description = "`name` or `name-version`")), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn uninstall_plugin(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
-    edit(&documents, &name, |entries, (place, _)| {
-        entries.remove(place);
+    edit(&documents, &name, |entries, (index, _)| {
+        entries.remove(index);
         Ok(())
     })
     .await
 }
 
 async fn enable(documents: &Documents, name: &str, enable: bool) -> Result<StatusCode, Problem> {
-    edit(documents, name, |entries, (place, _)| {
-        entries[place].enable = enable;
+    edit(documents, name, |entries, (index, _)| {
+        entries[index].enable = enable;
         Ok(())
     })
     .await
@@ -254,7 +254,7 @@ async fn enable(documents: &Documents, name: &str, enable: bool) -> Result<Statu
 #[utoipa::path(put, path = "/plugins/{name}/start", tag = "Plugins", params(("name" = String, Path, description = "`name` or `name-version`")), responses((status = 204, description = "Running")))]
 pub(crate) async fn start_plugin(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     enable(&documents, &name, true).await
 }
@@ -263,7 +263,7 @@ pub(crate) async fn start_plugin(
 #[utoipa::path(put, path = "/plugins/{name}/stop", tag = "Plugins", params(("name" = String, Path, description = "`name` or `name-version`")), responses((status = 204, description = "Stopped")))]
 pub(crate) async fn stop_plugin(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     enable(&documents, &name, false).await
 }
@@ -272,14 +272,14 @@ pub(crate) async fn stop_plugin(
 #[utoipa::path(post, path = "/plugins/{name}/move", tag = "Plugins", params(("name" = String, Path, description = "`name` or `name-version`")), request_body = Position, responses((status = 204, description = "Moved")))]
 pub(crate) async fn move_plugin(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Body(position): Body<Position>,
 ) -> Result<StatusCode, Problem> {
-    edit(&documents, &name, |entries, (place, _)| {
+    edit(&documents, &name, |entries, (index, _)| {
         // A plugin's name has no `-`, so what follows one is the version.
-        let is_called =
+        let has_name =
             |it: &PluginEntry, name: &str| name.split('-').next() == Some(it.name.as_str());
-        position.apply(entries, place, is_called)
+        position.apply(entries, index, has_name)
     })
     .await
 }
@@ -289,7 +289,7 @@ pub(crate) async fn move_plugin(
 pub(crate) async fn show_plugin_config(
     context: Context,
     Extension(integration): Extension<Integration>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<Value>, Problem> {
     let installed = find(&integration, &name)?;
     Ok(Json(context.visible(redacted(&config_of(&installed)))))
@@ -306,15 +306,15 @@ fn config_of(installed: &Installed) -> Value {
 #[utoipa::path(put, path = "/plugins/{name}/config", tag = "Plugins", params(("name" = String, Path, description = "`name` or `name-version`")), request_body = Object, responses((status = 204, description = "In force")))]
 pub(crate) async fn configure_plugin(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Body(config): Body<BTreeMap<String, Value>>,
 ) -> Result<StatusCode, Problem> {
-    edit(&documents, &name, |entries, (place, installed)| {
+    edit(&documents, &name, |entries, (index, installed)| {
         let mut config = json!(config);
         guard::keep_secrets(&mut config, &config_of(installed))?;
         let checked = installed.package.complete(&config);
         checked.map_err(Problem::bad_request)?;
-        entries[place].config = config.as_object().map_or_else(Map::new, Map::clone);
+        entries[index].config = config.as_object().map_or_else(Map::new, Map::clone);
         Ok(())
     })
     .await
@@ -324,7 +324,7 @@ pub(crate) async fn configure_plugin(
 #[utoipa::path(get, path = "/plugins/{name}/schema", tag = "Plugins", params(("name" = String, Path, description = "`name` or `name-version`")), responses((status = 200, body = Object)))]
 pub(crate) async fn show_plugin_schema(
     Extension(integration): Extension<Integration>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<Value>, Problem> {
     let installed = find(&integration, &name)?;
     Ok(Json(installed.package.schema().clone()))

@@ -12,7 +12,9 @@ use utoipa_axum::routes;
 
 use super::{Changes, Gateway};
 use crate::auth::Scope;
-use crate::request::{Audited, Body, ErrorCode, Named, Names, NamesQuery, Parameters, Problem};
+use crate::request::{
+    AuditNames, Audited, Body, ErrorCode, NamesQuery, Parameters, PathParams, Problem,
+};
 use crate::routes::access::users::import::{
     self, DigestQuery, ImportRecord, Imported, ImportedUsers,
 };
@@ -43,7 +45,7 @@ pub(super) fn routes() -> OpenApiRouter<BrokerHandle> {
 struct Chain(Value);
 
 impl Audited for Chain {
-    fn name(&self, _: &mut Names) {}
+    fn audit(&self, _: &mut AuditNames) {}
 }
 
 /// The chain in a gateway's `settings` with flat keys: an object if it has one entry, otherwise an array.
@@ -96,10 +98,10 @@ impl Gateway {
         Ok(Json(shown(&self.settings()).unwrap_or_else(|| json!([]))))
     }
 
-    /// What the routes for users take, if the gateway's chain asks the built-in database.
+    /// The arguments for the user handlers, if the gateway authenticates with the built-in database.
     fn database(self) -> Result<(BrokerHandle, String), Problem> {
-        // The database is also MQTT's.
-        self.needs(Scope::AccessControl, "managing users")?;
+        // MQTT listeners share this database.
+        self.require_scope(Scope::AccessControl, "managing users")?;
         let settings = self.settings();
         let mut chain = settings["authentication"].as_array().into_iter().flatten();
         if !chain.any(|entry| entry["backend"] == "built_in_database") {
@@ -163,7 +165,7 @@ async fn list_gateway_users(
     query: Parameters<NamesQuery>,
 ) -> Result<Json<UsersPage<UserView>>, Problem> {
     let (broker, id) = gateway.database()?;
-    users::list_users(broker, Named(id), query).await
+    users::list_users(broker, PathParams(id), query).await
 }
 
 /// Add a user to the built-in database
@@ -173,38 +175,38 @@ async fn add_gateway_user(
     body: Body<NewUser>,
 ) -> Result<(StatusCode, Json<UserView>), Problem> {
     let (broker, id) = gateway.database()?;
-    users::add_user(broker, Named(id), body).await
+    users::add_user(broker, PathParams(id), body).await
 }
 
 /// Show a user of the built-in database
 #[utoipa::path(get, path = "/gateways/{name}/authentication/users/{user_id}", tag = "Gateways", params(("name" = String, Path,), ("user_id" = String, Path,)), responses((status = 200, body = UserView)))]
 async fn show_gateway_user(
     gateway: Gateway,
-    Named((_, user)): Named<(String, String)>,
+    PathParams((_, user)): PathParams<(String, String)>,
 ) -> Result<Json<UserView>, Problem> {
     let (broker, id) = gateway.database()?;
-    users::show_user(broker, Named((id, user))).await
+    users::show_user(broker, PathParams((id, user))).await
 }
 
 /// Change a user of the built-in database
 #[utoipa::path(put, path = "/gateways/{name}/authentication/users/{user_id}", tag = "Gateways", params(("name" = String, Path,), ("user_id" = String, Path,)), request_body = ChangedUser, responses((status = 200, body = UserView)))]
 async fn change_gateway_user(
     gateway: Gateway,
-    Named((_, user)): Named<(String, String)>,
+    PathParams((_, user)): PathParams<(String, String)>,
     body: Body<ChangedUser>,
 ) -> Result<Json<UserView>, Problem> {
     let (broker, id) = gateway.database()?;
-    users::change_user(broker, Named((id, user)), body).await
+    users::change_user(broker, PathParams((id, user)), body).await
 }
 
 /// Delete a user of the built-in database
 #[utoipa::path(delete, path = "/gateways/{name}/authentication/users/{user_id}", tag = "Gateways", params(("name" = String, Path,), ("user_id" = String, Path,)), responses((status = 204, description = "The user is deleted")))]
 async fn delete_gateway_user(
     gateway: Gateway,
-    Named((_, user)): Named<(String, String)>,
+    PathParams((_, user)): PathParams<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     let (broker, id) = gateway.database()?;
-    users::delete_user(broker, Named((id, user))).await
+    users::delete_user(broker, PathParams((id, user))).await
 }
 
 /// Import users into the built-in database, all or none
@@ -215,5 +217,5 @@ async fn import_gateway_users(
     body: ImportedUsers,
 ) -> Result<Json<Imported>, Problem> {
     let (broker, id) = gateway.database()?;
-    import::import_users(broker, Named(id), query, body).await
+    import::import_users(broker, PathParams(id), query, body).await
 }

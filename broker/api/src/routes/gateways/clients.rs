@@ -19,7 +19,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::Gateway;
-use crate::request::{Body, Named, PageMeta, Parameters, Problem, Span, gather, time, unread};
+use crate::request::{
+    Body, PageMeta, PageSpec, Parameters, PathParams, Problem, body_error, gather, time,
+};
 use crate::routes::clients::subscribe::{self, SubscribeRequest, UnsubscribeRequest};
 use crate::routes::clients::subscriptions::Subscription;
 use crate::routes::clients::{self, Client, no_client};
@@ -93,8 +95,8 @@ impl Gateway {
         is_own.then_some(view).ok_or_else(no_client)
     }
 
-    /// Asks the translators of clients, on whichever shard they are.
-    async fn ask(
+    /// Queries the translators of clients on all shards.
+    async fn query_translators(
         &self,
         clients: &[Box<str>],
         command: Option<(Box<str>, Box<str>)>,
@@ -106,7 +108,7 @@ impl Gateway {
                 let query = AdminQuery::Gateway { clients, command };
                 let found = self.context.broker.inquire(shard, query).await;
                 let Some(AdminReply::Gateway(found)) = found else {
-                    return Err(Problem::silent_shard());
+                    return Err(Problem::shard_timeout());
                 };
                 answers.extend(found);
             }
@@ -119,7 +121,10 @@ impl Gateway {
             .iter()
             .map(|view| view.client.as_str().into())
             .collect();
-        let (described, node) = (self.ask(&ids, None).await?, self.context.broker.node().name);
+        let (described, node) = (
+            self.query_translators(&ids, None).await?,
+            self.context.broker.node().name,
+        );
         let row = |view: ClientView| {
             let own = described
                 .get(view.client.as_str())
@@ -144,7 +149,7 @@ impl Gateway {
         self.client(client).await?;
         let command = (name.into(), Value::from(arguments).to_string().into());
         let answer = self
-            .ask(&[client.into()], Some(command))
+            .query_translators(&[client.into()], Some(command))
             .await?
             .remove(client);
         let answer = answer
@@ -164,7 +169,7 @@ async fn list_gateway_clients(
     Parameters(query): Parameters<GatewayClientsQuery>,
 ) -> Result<Json<GatewayClientsPage>, Problem> {
     nodes::check(&gateway.context.broker, query.node.as_deref())?;
-    let span = Span::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let paging = PageSpec::new(query.cursor.as_deref(), query.page, query.limit)?;
     let mut filter = ClientFilter {
         client: query.clientid.or(query.endpoint_name).map(Into::into),
         client_part: query
@@ -174,21 +179,21 @@ async fn list_gateway_clients(
         username: query.username.map(Into::into),
         username_part: query.like_username.map(Into::into),
         address: query.ip_address,
-        since: time::wanted("gte_connected_at", query.gte_connected_at.as_deref())?,
-        until: time::wanted("lte_connected_at", query.lte_connected_at.as_deref())?,
+        since: time::parse_parameter("gte_connected_at", query.gte_connected_at.as_deref())?,
+        until: time::parse_parameter("lte_connected_at", query.lte_connected_at.as_deref())?,
         ..ClientFilter::default()
     };
-    let wants_all = filter == ClientFilter::default();
+    let is_unfiltered = filter == ClientFilter::default();
     filter.listener = Some(format!("{}:", gateway.kind.name).into());
     let (views, mut meta) = gather(
         &gateway.context.broker,
-        span,
+        paging,
         filter,
         AdminQuery::Clients,
         clients::clients,
     )
     .await?;
-    if wants_all {
+    if is_unfiltered {
         let listeners = gateway.listeners(&gateway.settings(), false);
         let counts = listeners
             .iter()
@@ -203,7 +208,7 @@ async fn list_gateway_clients(
 #[utoipa::path(get, path = "/gateways/{name}/clients/{clientid}", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,)), responses((status = 200, body = Object)))]
 async fn show_gateway_client(
     gateway: Gateway,
-    Named((_, client)): Named<(String, String)>,
+    PathParams((_, client)): PathParams<(String, String)>,
 ) -> Result<Json<Map<String, Value>>, Problem> {
     let mut rows = gateway.rows(vec![gateway.client(&client).await?]).await?;
     rows.pop().map(Json).ok_or_else(no_client)
@@ -213,20 +218,20 @@ async fn show_gateway_client(
 #[utoipa::path(delete, path = "/gateways/{name}/clients/{clientid}", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,)), responses((status = 204, description = "The session has ended")))]
 async fn kick_gateway_client(
     gateway: Gateway,
-    Named((_, client)): Named<(String, String)>,
+    PathParams((_, client)): PathParams<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     gateway.client(&client).await?;
-    clients::kick_client(gateway.context.broker, Named(client)).await
+    clients::kick_client(gateway.context.broker, PathParams(client)).await
 }
 
 /// List the subscriptions of a gateway's client
 #[utoipa::path(get, path = "/gateways/{name}/clients/{clientid}/subscriptions", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,)), responses((status = 200, body = [Subscription])))]
 async fn list_gateway_subscriptions(
     gateway: Gateway,
-    Named((_, client)): Named<(String, String)>,
+    PathParams((_, client)): PathParams<(String, String)>,
 ) -> Result<Json<Vec<Subscription>>, Problem> {
     gateway.client(&client).await?;
-    clients::list_client_subscriptions(gateway.context.broker, Named(client)).await
+    clients::list_client_subscriptions(gateway.context.broker, PathParams(client)).await
 }
 
 /// Subscribe for a gateway's client
@@ -235,12 +240,12 @@ async fn list_gateway_subscriptions(
 #[utoipa::path(post, path = "/gateways/{name}/clients/{clientid}/subscriptions", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,)), request_body = SubscribeRequest, responses((status = 201, body = SubscribeRequest)))]
 async fn add_gateway_subscription(
     gateway: Gateway,
-    Named((_, client)): Named<(String, String)>,
+    PathParams((_, client)): PathParams<(String, String)>,
     body: Body<SubscribeRequest>,
 ) -> Result<(StatusCode, Json<SubscribeRequest>), Problem> {
     gateway.client(&client).await?;
-    let made = subscribe::subscribe(gateway.context.broker, Named(client), body).await?;
-    Ok((StatusCode::CREATED, made))
+    let granted = subscribe::subscribe(gateway.context.broker, PathParams(client), body).await?;
+    Ok((StatusCode::CREATED, granted))
 }
 
 /// End a subscription of a gateway's client
@@ -248,12 +253,12 @@ async fn add_gateway_subscription(
  client no longer has the subscription")))]
 async fn delete_gateway_subscription(
     gateway: Gateway,
-    Named((_, client, topic)): Named<(String, String, String)>,
+    PathParams((_, client, topic)): PathParams<(String, String, String)>,
 ) -> Result<StatusCode, Problem> {
     gateway.client(&client).await?;
     subscribe::unsubscribe(
         gateway.context.broker,
-        Named(client),
+        PathParams(client),
         Body(UnsubscribeRequest { topic }),
     )
     .await
@@ -264,7 +269,7 @@ async fn delete_gateway_subscription(
  is no result")))]
 async fn look_up_gateway_client(
     gateway: Gateway,
-    Named((_, client)): Named<(String, String)>,
+    PathParams((_, client)): PathParams<(String, String)>,
     Parameters(arguments): Parameters<Map<String, Value>>,
 ) -> Result<Response, Problem> {
     gateway.command(&client, "lookup", arguments).await
@@ -277,11 +282,11 @@ async fn look_up_gateway_client(
 #[utoipa::path(post, path = "/gateways/{name}/clients/{clientid}/{command}", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,), ("command" = String, Path,)), request_body = Option<Object>, responses((status = 200, body = Value), (status = 204, description = "The command is queued")))]
 async fn command_gateway_client(
     gateway: Gateway,
-    Named((_, client, name)): Named<(String, String, String)>,
+    PathParams((_, client, name)): PathParams<(String, String, String)>,
     Parameters(mut arguments): Parameters<Map<String, Value>>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Problem> {
-    let body = body.map_err(|error| unread(error.status(), error.body_text()))?;
+    let body = body.map_err(|error| body_error(error.status(), error.body_text()))?;
     if !body.is_empty() {
         let members = serde_json::from_slice::<Map<String, Value>>(&body);
         let refused =

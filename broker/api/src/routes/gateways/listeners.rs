@@ -11,7 +11,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::{Changes, Gateway, IGNORED, differences};
-use crate::request::{Body, ErrorCode, Named, Problem};
+use crate::request::{Body, ErrorCode, PathParams, Problem};
 
 pub(super) fn routes() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
@@ -24,14 +24,14 @@ pub(super) fn routes() -> OpenApiRouter<BrokerHandle> {
 }
 
 impl Gateway {
-    /// The listeners in `settings` with their state, and with all their keys if `is_whole`.
-    pub(super) fn listeners(&self, settings: &Value, is_whole: bool) -> Vec<Value> {
+    /// The listeners in `settings` with their state, and with all their keys if `with_settings`.
+    pub(super) fn listeners(&self, settings: &Value, with_settings: bool) -> Vec<Value> {
         let (open, mut all) = (self.context.broker.node().listeners, Vec::new());
         for (kind, named) in settings["listeners"].as_object().into_iter().flatten() {
             for (name, own) in named.as_object().into_iter().flatten() {
                 let id = format!("{}:{kind}:{name}", self.kind.name);
                 let open = open.iter().find(|open| *open.name == *id);
-                let mut shown = if is_whole {
+                let mut shown = if with_settings {
                     own.clone()
                 } else {
                     json!({"bind": own["bind"], "enable": own["enable"]})
@@ -138,7 +138,7 @@ async fn create_gateway_listener(
 #[utoipa::path(get, path = "/gateways/{name}/listeners/{id}", tag = "Gateways", params(("name" = String, Path,), ("id" = String, Path, description = "Such as `stomp:tcp:default`")), responses((status = 200, body = Object)))]
 async fn show_gateway_listener(
     gateway: Gateway,
-    Named((_, id)): Named<(String, String)>,
+    PathParams((_, id)): PathParams<(String, String)>,
 ) -> Result<Json<Value>, Problem> {
     gateway.listener(&id)
 }
@@ -149,7 +149,7 @@ async fn show_gateway_listener(
 #[utoipa::path(put, path = "/gateways/{name}/listeners/{id}", tag = "Gateways", params(("name" = String, Path,), ("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 200, body = Object)))]
 async fn change_gateway_listener(
     gateway: Gateway,
-    Named((_, id)): Named<(String, String)>,
+    PathParams((_, id)): PathParams<(String, String)>,
     Body(body): Body<BTreeMap<String, Value>>,
 ) -> Result<Json<Value>, Problem> {
     _ = gateway.listener(&id)?;
@@ -162,7 +162,7 @@ async fn change_gateway_listener(
 #[utoipa::path(delete, path = "/gateways/{name}/listeners/{id}", tag = "Gateways", params(("name" = String, Path,), ("id" = String, Path,)), responses((status = 204, description = "It is deleted")))]
 async fn delete_gateway_listener(
     gateway: Gateway,
-    Named((_, id)): Named<(String, String)>,
+    PathParams((_, id)): PathParams<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     _ = gateway.listener(&id)?;
     let key = broker_config::Changes::key(&gateway.listener_key(&id)?.0).unwrap_or_default();

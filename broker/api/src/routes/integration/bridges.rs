@@ -13,15 +13,15 @@ use tokio::time::{Instant, sleep};
 use utoipa::ToSchema;
 
 pub(crate) use self::paths::routes;
-use crate::request::{Audited, Names, Problem};
+use crate::request::{AuditNames, Audited, Problem};
 use crate::routes::documents::Documents;
 use crate::routes::node::configs::guard;
 
-/// How long the response to a change waits for the first status, and how often it looks.
+/// How long the response to a change waits for the first status, and the polling interval.
 const STATUS_WAIT: Duration = Duration::from_secs(1);
 const STATUS_POLL: Duration = Duration::from_millis(10);
 
-/// What a response has beside the settings. A request may send these back.
+/// Read-only response fields, which are ignored in requests.
 const READ_ONLY: [&str; 7] = [
     "actions",
     "last_failure",
@@ -47,7 +47,7 @@ pub(crate) struct BridgeSettings {
 }
 
 impl Audited for BridgeSettings {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         if !self.name.is_empty() {
             names.add(&format!("{}:{}", self.kind, self.name));
         }
@@ -197,7 +197,7 @@ impl Request {
             let message = format!("the {user} uses the {} `{id}`", self.role.name());
             return Err(Problem::bad_request(message));
         }
-        let (section, name) = self.place(id);
+        let (section, name) = self.section_and_name(id);
         self.documents.delete(&section, name).await
     }
 
@@ -215,12 +215,12 @@ impl Request {
     }
 
     async fn put(&self, id: &str, document: &Value) -> Result<(), Problem> {
-        let (section, name) = self.place(id);
+        let (section, name) = self.section_and_name(id);
         self.documents.put(&section, name, document).await
     }
 
     /// The section of the configuration that has `id`, and its name there.
-    fn place<'a>(&self, id: &'a str) -> (String, &'a str) {
+    fn section_and_name<'a>(&self, id: &'a str) -> (String, &'a str) {
         let (kind, name) = id.split_once(':').unwrap_or_default();
         (format!("{}.{kind}", self.role.section()), name)
     }

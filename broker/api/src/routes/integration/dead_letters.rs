@@ -22,7 +22,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::request::{Named, PageMeta, Parameters, Problem, Span, time};
+use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, time};
 use crate::routes::documents::Documents;
 
 /// A message that an action could not deliver
@@ -99,7 +99,7 @@ impl FromRequestParts<BrokerHandle> for Queue {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, broker: &BrokerHandle) -> Result<Self, Problem> {
-        let Named::<String>(id) = Named::from_request_parts(parts, broker).await?;
+        let PathParams::<String>(id) = PathParams::from_request_parts(parts, broker).await?;
         let documents = Documents::from_request_parts(parts, broker).await?;
         let letters = documents.integration.dead_letters(&id);
         Ok(Self {
@@ -183,9 +183,9 @@ async fn list_dead_letters(
     queue: Queue,
     Parameters(query): Parameters<PageQuery>,
 ) -> Result<Json<DeadLetterPage>, Problem> {
-    let span = Span::<Start>::new(query.cursor.as_deref(), query.page, query.limit)?;
-    let (mut from, mut skip, mut data) = (span.from.0, span.skip as usize, Vec::new());
-    while data.len() <= span.limit {
+    let paging = PageSpec::<Start>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let (mut from, mut skip, mut data) = (paging.from.0, paging.skip as usize, Vec::new());
+    while data.len() <= paging.limit {
         let letters = queue.letters.read(from).await;
         let letters = letters.map_err(Problem::unavailable)?;
         let Some(last) = letters.last() else { break };
@@ -193,9 +193,9 @@ async fn list_dead_letters(
         data.extend(letters.iter().skip(skip).map(|letter| queue.row(letter)));
         skip = skip.saturating_sub(letters.len());
     }
-    let mut meta = span.meta(data.get(span.limit).map(|next| Start(next.id)));
+    let mut meta = paging.meta(data.get(paging.limit).map(|next| Start(next.id)));
     meta.count = Some(queue.letters.count());
-    data.truncate(span.limit);
+    data.truncate(paging.limit);
     Ok(Json(DeadLetterPage { data, meta }))
 }
 

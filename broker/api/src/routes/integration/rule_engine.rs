@@ -17,7 +17,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use wire_message::TopicRef;
 
-use crate::request::{Audited, Body, Named, Names, PageMeta, Parameters, Problem, page_of, time};
+use crate::request::{
+    AuditNames, Audited, Body, PageMeta, Parameters, PathParams, Problem, page_of, time,
+};
 use crate::routes::documents::Documents;
 
 const SECTION: &str = "rule_engine.rules";
@@ -67,7 +69,7 @@ pub(crate) struct SqlRuleRequest {
 }
 
 impl Audited for SqlRuleRequest {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         if let Some(id) = &self.id {
             names.add(id);
         }
@@ -76,7 +78,7 @@ impl Audited for SqlRuleRequest {
 
 impl SqlRuleRequest {
     /// The document of `former` with these fields in place of its own.
-    fn over(self, former: Option<&RuleDefinition>) -> Value {
+    fn apply_to(self, former: Option<&RuleDefinition>) -> Value {
         let mut document = former.map_or_else(|| json!({}), |former| json!(former));
         let now = json!(time::now().0);
         let created_at = former.and_then(|former| former.metadata.get("created_at"));
@@ -188,28 +190,28 @@ pub(crate) struct SqlRuleQuery {
 impl SqlRuleQuery {
     fn selects(&self, rule: &ManagedRule) -> bool {
         let inputs = rule.rule.inputs();
-        let holds = |wanted: &Option<String>, test: &dyn Fn(&str) -> bool| {
-            wanted.as_deref().is_none_or(test)
+        let passes = |filter: &Option<String>, test: &dyn Fn(&str) -> bool| {
+            filter.as_deref().is_none_or(test)
         };
         self.enable
             .is_none_or(|enable| enable == rule.definition.enable)
-            && holds(&self.from, &|from| {
+            && passes(&self.from, &|from| {
                 inputs.items().iter().any(|item| item == from)
             })
-            && holds(&self.like_id, &|part| rule.id.contains(part))
-            && holds(&self.like_from, &|part| {
+            && passes(&self.like_id, &|part| rule.id.contains(part))
+            && passes(&self.like_from, &|part| {
                 inputs.items().iter().any(|item| item.contains(part))
             })
-            && holds(&self.like_description, &|part| {
+            && passes(&self.like_description, &|part| {
                 rule.definition.description.contains(part)
             })
-            && holds(&self.match_from, &|topic| {
+            && passes(&self.match_from, &|topic| {
                 TopicRef::new(topic).is_ok_and(|topic| inputs.matches(topic))
             })
-            && holds(&self.action, &|action| {
+            && passes(&self.action, &|action| {
                 rule.bridge_actions().any(|name| name == action)
             })
-            && holds(&self.source, &|source| {
+            && passes(&self.source, &|source| {
                 inputs.sources().iter().any(|name| name == source)
             })
     }
@@ -259,7 +261,7 @@ pub(crate) async fn create_sql_rule(
             "the rule `{id}` exists already"
         )));
     }
-    documents.put(SECTION, &id, &request.over(None)).await?;
+    documents.put(SECTION, &id, &request.apply_to(None)).await?;
     Ok((
         StatusCode::CREATED,
         Json(SqlRule::from(&*find(integration, &id)?)),
@@ -270,7 +272,7 @@ pub(crate) async fn create_sql_rule(
 #[utoipa::path(get, path = "/rules/{id}", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), responses((status = 200, body = SqlRule)))]
 pub(crate) async fn show_sql_rule(
     Extension(integration): Extension<Integration>,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<SqlRule>, Problem> {
     Ok(Json(SqlRule::from(&*find(&integration, &id)?)))
 }
@@ -281,7 +283,7 @@ pub(crate) async fn show_sql_rule(
 #[utoipa::path(put, path = "/rules/{id}", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), request_body = SqlRuleRequest, responses((status = 200, body = SqlRule)))]
 pub(crate) async fn change_sql_rule(
     documents: Documents,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Body(request): Body<SqlRuleRequest>,
 ) -> Result<Json<SqlRule>, Problem> {
     let integration = &documents.integration;
@@ -291,7 +293,7 @@ pub(crate) async fn change_sql_rule(
         return Err(Problem::bad_request("the ID of a rule can't be changed"));
     }
     documents
-        .put(SECTION, &id, &request.over(Some(&former.definition)))
+        .put(SECTION, &id, &request.apply_to(Some(&former.definition)))
         .await?;
     Ok(Json(SqlRule::from(&*find(integration, &id)?)))
 }
@@ -300,7 +302,7 @@ pub(crate) async fn change_sql_rule(
 #[utoipa::path(delete, path = "/rules/{id}", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_sql_rule(
     documents: Documents,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<StatusCode, Problem> {
     let _editing = documents.integration.edit().await;
     find(&documents.integration, &id)?;

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::request::{Audited, Body, Named, Names, Problem};
+use crate::request::{AuditNames, Audited, Body, PathParams, Problem};
 use crate::routes::documents::Documents;
 
 const SECTION: &str = "schema_registry.schemas";
@@ -36,7 +36,7 @@ pub(crate) struct PayloadSchema {
 }
 
 impl Audited for PayloadSchema {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         if let Some(name) = &self.name {
             names.add(name);
         }
@@ -118,7 +118,7 @@ pub(crate) async fn create_schema(
 #[utoipa::path(get, path = "/schema_registry/{name}", tag = "Rules", params(("name" = String, Path, description = "The schema's name")), responses((status = 200, body = PayloadSchema)))]
 pub(crate) async fn show_schema(
     Extension(integration): Extension<Integration>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<PayloadSchema>, Problem> {
     find(&integration, &name).map(Json)
 }
@@ -129,7 +129,7 @@ pub(crate) async fn show_schema(
 #[utoipa::path(put, path = "/schema_registry/{name}", tag = "Rules", params(("name" = String, Path, description = "The schema's name")), request_body = PayloadSchema, responses((status = 200, body = PayloadSchema)))]
 pub(crate) async fn change_schema(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Body(schema): Body<PayloadSchema>,
 ) -> Result<Json<PayloadSchema>, Problem> {
     find(&documents.integration, &name)?;
@@ -151,7 +151,7 @@ pub(crate) async fn change_schema(
 #[utoipa::path(delete, path = "/schema_registry/{name}", tag = "Rules", params(("name" = String, Path, description = "The schema's name")), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_schema(
     documents: Documents,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     let _editing = documents.integration.edit().await;
     find(&documents.integration, &name)?;

@@ -1,4 +1,4 @@
-//! Messages that are published later.
+//! Delayed messages.
 
 use core::fmt;
 use core::str::FromStr;
@@ -14,9 +14,9 @@ use shard_engine::{AdminQuery, AdminReply, DelayedId, DelayedView};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{Instant, ShardId};
 
-use crate::request::{Named, PageMeta, Parameters, Problem, Span, time};
+use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, time};
 
-/// Which delayed messages are wanted.
+/// Pagination parameters.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -56,7 +56,7 @@ pub(crate) struct DelayedPage {
     meta: PageMeta,
 }
 
-/// A message of a shard, as text; also the place behind it in the list.
+/// The ID of a delayed message, which is also the cursor that follows it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Id {
     shard: ShardId,
@@ -64,7 +64,7 @@ struct Id {
 }
 
 impl Id {
-    /// The place behind which the message stands.
+    /// The cursor immediately before this message.
     fn before(self) -> Self {
         let DelayedId { due, number } = self.message;
         let message = match number.checked_sub(1) {
@@ -116,12 +116,12 @@ impl DelayedMessage {
     }
 }
 
-/// The next messages of a shard.
-async fn part(broker: &BrokerHandle, behind: Id) -> Result<Vec<DelayedView>, Problem> {
-    let query = AdminQuery::Delayed(behind.message);
-    match broker.inquire(behind.shard, query).await {
+/// Reads the next batch from a shard.
+async fn read_batch(broker: &BrokerHandle, after: Id) -> Result<Vec<DelayedView>, Problem> {
+    let query = AdminQuery::Delayed(after.message);
+    match broker.inquire(after.shard, query).await {
         Some(AdminReply::Delayed(views)) => Ok(views),
-        Some(_) | None => Err(Problem::silent_shard()),
+        Some(_) | None => Err(Problem::shard_timeout()),
     }
 }
 
@@ -133,27 +133,27 @@ pub(crate) async fn list_delayed(
     broker: BrokerHandle,
     Parameters(query): Parameters<DelayedQuery>,
 ) -> Result<Json<DelayedPage>, Problem> {
-    let span = Span::<Id>::new(query.cursor.as_deref(), query.page, query.limit)?;
-    let (mut data, mut skip, mut next) = (Vec::new(), span.skip, None);
+    let paging = PageSpec::<Id>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let (mut data, mut skip, mut next) = (Vec::new(), paging.skip, None);
     let node = broker.node().name;
-    'shards: for shard in broker.shards().skip(span.from.shard.index()) {
+    'shards: for shard in broker.shards().skip(paging.from.shard.index()) {
         let begin = Id {
             shard,
             ..Id::default()
         };
-        let mut behind = if shard == span.from.shard {
-            span.from
+        let mut after = if shard == paging.from.shard {
+            paging.from
         } else {
             begin
         };
         loop {
-            let views = part(&broker, behind).await?;
+            let views = read_batch(&broker, after).await?;
             for view in &views {
-                if data.len() >= span.limit {
-                    next = Some(behind);
+                if data.len() >= paging.limit {
+                    next = Some(after);
                     break 'shards;
                 }
-                behind.message = view.id;
+                after.message = view.id;
                 if skip > 0 {
                     skip -= 1;
                 } else {
@@ -165,16 +165,16 @@ pub(crate) async fn list_delayed(
             }
         }
     }
-    let mut meta = span.meta(next);
+    let mut meta = paging.meta(next);
     meta.count = Some(broker.snapshot().await.gauges().delayed);
     Ok(Json(DelayedPage { data, meta }))
 }
 
-/// What names a message, if the node is the one that is asked.
+/// Parses a message ID, and checks that it belongs to this node.
 fn id(broker: &BrokerHandle, node: &str, text: &str) -> Result<Id, Problem> {
     let id: Id = text.parse()?;
-    let is_here = broker.node().name == node && broker.shards().any(|shard| shard == id.shard);
-    is_here.then_some(id).ok_or_else(no_message)
+    let is_local = broker.node().name == node && broker.shards().any(|shard| shard == id.shard);
+    is_local.then_some(id).ok_or_else(no_message)
 }
 
 fn no_message() -> Problem {
@@ -186,10 +186,10 @@ fn no_message() -> Problem {
 #[utoipa::path(get, path = "/mqtt/delayed/messages/{node}/{msgid}", tag = "Delayed messages", params(("node" = String, Path,), ("msgid" = String, Path,)), responses((status = 200, body = DelayedMessage)))]
 pub(crate) async fn show_delayed(
     broker: BrokerHandle,
-    Named((node, text)): Named<(String, String)>,
+    PathParams((node, text)): PathParams<(String, String)>,
 ) -> Result<Json<DelayedMessage>, Problem> {
     let id = id(&broker, &node, &text)?;
-    let views = part(&broker, id.before()).await?;
+    let views = read_batch(&broker, id.before()).await?;
     let view = views.first().filter(|view| view.id == id.message);
     let view = view.ok_or_else(no_message)?;
     let payload = STANDARD.encode(view.message.payload());
@@ -203,7 +203,7 @@ pub(crate) async fn show_delayed(
 #[utoipa::path(delete, path = "/mqtt/delayed/messages/{node}/{msgid}", tag = "Delayed messages", params(("node" = String, Path,), ("msgid" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn cancel_delayed(
     broker: BrokerHandle,
-    Named((node, text)): Named<(String, String)>,
+    PathParams((node, text)): PathParams<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     let id = id(&broker, &node, &text)?;
     match broker
@@ -212,6 +212,6 @@ pub(crate) async fn cancel_delayed(
     {
         Some(AdminReply::Done(true)) => Ok(StatusCode::NO_CONTENT),
         Some(_) => Err(no_message()),
-        None => Err(Problem::silent_shard()),
+        None => Err(Problem::shard_timeout()),
     }
 }

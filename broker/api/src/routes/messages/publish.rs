@@ -1,4 +1,4 @@
-//! Messages published in the broker's name.
+//! Publishing messages through the API.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,12 +14,12 @@ use wire_message::{ShardId, TopicName, TopicRef, check_text};
 use wire_mqtt::{PayloadFormat, PublishProperties, UserProperties};
 
 use crate::request::{Audited, Body, Problem};
-use crate::routes::clients::subscriptions::quality;
+use crate::routes::clients::subscriptions::parse_qos;
 
-/// Messages given to a shard at once.
-const POSTINGS_MAX: usize = 64;
+/// Maximum number of messages per batch to a shard.
+const BATCH_MAX: usize = 64;
 
-/// What holds for the topics of clients, and so for those of messages that come through here.
+/// The topic limits of MQTT clients, which also apply to the API.
 #[derive(Clone, Copy)]
 struct TopicLimits {
     levels_max: usize,
@@ -119,9 +119,9 @@ pub(crate) async fn publish(
     Body(message): Body<Message>,
 ) -> Result<Json<Published>, Problem> {
     let request = publish_request(message, TopicLimits::new(&broker))?;
-    let published = post(&broker, vec![request]).await?;
+    let published = publish_all(&broker, vec![request]).await?;
     let published = published.into_iter().next();
-    published.map(Json).ok_or_else(Problem::silent_shard)
+    published.map(Json).ok_or_else(Problem::shard_timeout)
 }
 
 /// Publish several messages in order
@@ -133,18 +133,18 @@ pub(crate) async fn publish_bulk(
     Body(messages): Body<Vec<Message>>,
 ) -> Result<Json<Vec<Published>>, Problem> {
     let limits = TopicLimits::new(&broker);
-    let requests = messages.into_iter().enumerate().map(|(place, message)| {
+    let requests = messages.into_iter().enumerate().map(|(index, message)| {
         publish_request(message, limits).map_err(|problem| Problem {
-            message: format!("message {place}: {}", problem.message),
+            message: format!("message {index}: {}", problem.message),
             ..problem
         })
     });
     let requests = requests.collect::<Result<Vec<_>, _>>()?;
-    post(&broker, requests).await.map(Json)
+    publish_all(&broker, requests).await.map(Json)
 }
 
-/// Has one shard publish everything, which keeps the order; its engine routes to all others.
-async fn post(
+/// Publishes all messages through one shard, which preserves their order and routes them to the others.
+async fn publish_all(
     broker: &BrokerHandle,
     requests: Vec<PublishRequest>,
 ) -> Result<Vec<Published>, Problem> {
@@ -154,8 +154,8 @@ async fn post(
     let mut published = Vec::with_capacity(count);
     let mut requests = requests.into_iter().peekable();
     while requests.peek().is_some() {
-        let batch: Vec<_> = requests.by_ref().take(POSTINGS_MAX).collect();
-        let (wanted, before) = (batch.len(), published.len());
+        let batch: Vec<_> = requests.by_ref().take(BATCH_MAX).collect();
+        let (batch_size, before) = (batch.len(), published.len());
         for (id, request) in (first..).skip(before).zip(&batch) {
             let id = format!("{id:016X}");
             let topic = request.topic.as_str();
@@ -168,21 +168,23 @@ async fn post(
             published.push(Published { id });
         }
         let reply = broker.inquire(ShardId(0), AdminQuery::Publish(batch)).await;
-        let (taken, full) = match reply {
-            Some(AdminReply::Published(taken)) => (taken, "the publish queue".to_owned()),
-            Some(AdminReply::BufferFull(taken, name)) => (taken, format!("the buffer of `{name}`")),
-            Some(_) | None => return Err(Problem::silent_shard()),
+        let (accepted, full) = match reply {
+            Some(AdminReply::Published(accepted)) => (accepted, "the publish queue".to_owned()),
+            Some(AdminReply::BufferFull(accepted, name)) => {
+                (accepted, format!("the buffer of `{name}`"))
+            }
+            Some(_) | None => return Err(Problem::shard_timeout()),
         };
-        if taken < wanted {
-            let taken = before + taken;
-            let message = format!("{full} is full: {taken} of {count} messages were accepted");
+        if accepted < batch_size {
+            let accepted = before + accepted;
+            let message = format!("{full} is full: {accepted} of {count} messages were accepted");
             return Err(Problem::unavailable(message));
         }
     }
     Ok(published)
 }
 
-/// A message as the engine takes it, if everything in it can be sent to clients.
+/// Validates a message and converts it for the engine.
 fn publish_request(message: Message, limits: TopicLimits) -> Result<PublishRequest, Problem> {
     let topic = TopicName::try_from(message.topic.as_str());
     let topic = topic.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))?;
@@ -197,7 +199,7 @@ fn publish_request(message: Message, limits: TopicLimits) -> Result<PublishReque
         topic,
         payload: payload.into(),
         properties: message.properties.encode()?,
-        qos: quality(message.qos)?,
+        qos: parse_qos(message.qos)?,
         retain: message.retain,
         expiry_s: message.properties.message_expiry_interval,
     })
@@ -253,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_needs_little_and_may_have_everything() {
+    fn minimal_and_complete_messages_are_accepted() {
         let least = read(r#"{"topic": "a/b", "payload": "x"}"#).expect("valid");
         assert_eq!((&*least.payload, &*least.properties), (&b"x"[..], &[][..]));
         let most = read(
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_client_could_publish_or_get_is_refused() {
+    fn invalid_messages_are_rejected() {
         for (json, word) in [
             (r#"{"topic": "a/+", "payload": ""}"#, "topic"),
             (r#"{"topic": "", "payload": ""}"#, "topic"),

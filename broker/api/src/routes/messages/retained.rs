@@ -14,9 +14,9 @@ use shard_topics::RetainedCursor;
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{ShardId, TopicFilter, TopicName};
 
-use crate::request::{Named, PageMeta, Parameters, Problem, Span, done, time};
+use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, apply_on_owner, time};
 
-/// Which retained messages are wanted.
+/// Pagination parameters and the topic filter.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -67,7 +67,7 @@ pub(crate) struct RetainedMessagesPage {
     meta: PageMeta,
 }
 
-/// Behind a topic of a shard, or, if that is empty, before all of them.
+/// The position after `topic` on a shard, or the shard's start if `topic` is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Cursor {
     shard: ShardId,
@@ -101,10 +101,10 @@ pub(crate) async fn list_retained(
     broker: BrokerHandle,
     Parameters(query): Parameters<RetainedMessagesQuery>,
 ) -> Result<Json<RetainedMessagesPage>, Problem> {
-    let span = Span::<Cursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let paging = PageSpec::<Cursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
     let filter = filter(query.topic.as_deref().unwrap_or("#"))?;
-    let (data, next) = gather(&broker, &span, &filter).await?;
-    let mut meta = span.meta(next);
+    let (data, next) = gather(&broker, &paging, &filter).await?;
+    let mut meta = paging.meta(next);
     if query.topic.is_none() {
         meta.count = Some(broker.snapshot().await.gauges().retained);
     }
@@ -113,40 +113,40 @@ pub(crate) async fn list_retained(
 
 async fn gather(
     broker: &BrokerHandle,
-    span: &Span<Cursor>,
+    paging: &PageSpec<Cursor>,
     filter: &TopicFilter,
 ) -> Result<(Vec<RetainedMessage>, Option<Cursor>), Problem> {
     let mut data = Vec::new();
-    let mut skip = span.skip;
-    let first = span.from.shard;
+    let mut skip = paging.skip;
+    let first = paging.from.shard;
     for shard in broker.shards().skip(first.index()) {
-        if data.len() >= span.limit {
+        if data.len() >= paging.limit {
             let topic = String::new();
             return Ok((data, Some(Cursor { shard, topic })));
         }
-        let has_begun = shard == first && !span.from.topic.is_empty();
-        let mut after = has_begun.then(|| RetainedCursor::behind(&span.from.topic));
+        let has_begun = shard == first && !paging.from.topic.is_empty();
+        let mut after = has_begun.then(|| RetainedCursor::behind(&paging.from.topic));
         loop {
-            let part = part(broker, shard, filter.clone(), after).await?;
-            let mut rows = part.rows.iter();
+            let batch = read_batch(broker, shard, filter.clone(), after).await?;
+            let mut rows = batch.rows.iter();
             for row in &mut rows {
                 if skip > 0 {
                     skip -= 1;
                     continue;
                 }
                 data.push(RetainedMessage::new(row));
-                if data.len() >= span.limit {
+                if data.len() >= paging.limit {
                     break;
                 }
             }
-            let is_more = part.next.is_some() || rows.len() > 0;
-            if data.len() >= span.limit && is_more {
+            let is_more = batch.next.is_some() || rows.len() > 0;
+            if data.len() >= paging.limit && is_more {
                 let topic = data
                     .last()
                     .map_or_else(String::new, |row| row.topic.clone());
                 return Ok((data, Some(Cursor { shard, topic })));
             }
-            after = part.next;
+            after = batch.next;
             if after.is_none() {
                 break;
             }
@@ -155,7 +155,7 @@ async fn gather(
     Ok((data, None))
 }
 
-async fn part(
+async fn read_batch(
     broker: &BrokerHandle,
     shard: ShardId,
     filter: TopicFilter,
@@ -163,8 +163,8 @@ async fn part(
 ) -> Result<shard_engine::RetainedPage, Problem> {
     let query = AdminQuery::Retained(RetainedQuery { filter, after });
     match broker.inquire(shard, query).await {
-        Some(AdminReply::Retained(part)) => Ok(part),
-        Some(_) | None => Err(Problem::silent_shard()),
+        Some(AdminReply::Retained(batch)) => Ok(batch),
+        Some(_) | None => Err(Problem::shard_timeout()),
     }
 }
 
@@ -187,13 +187,13 @@ fn no_message() -> Problem {
 #[utoipa::path(get, path = "/mqtt/retainer/message/{topic}", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 200, body = RetainedMessage)))]
 pub(crate) async fn show_retained(
     broker: BrokerHandle,
-    Named(topic): Named,
+    PathParams(topic): PathParams,
 ) -> Result<Json<RetainedMessage>, Problem> {
     name(&topic)?;
     let filter = filter(&topic)?;
     for shard in broker.shards() {
-        let part = part(&broker, shard, filter.clone(), None).await?;
-        if let Some(view) = part.rows.first() {
+        let batch = read_batch(&broker, shard, filter.clone(), None).await?;
+        if let Some(view) = batch.rows.first() {
             let payload = STANDARD.encode(view.message.payload());
             return Ok(Json(RetainedMessage {
                 payload: Some(payload),
@@ -207,58 +207,59 @@ pub(crate) async fn show_retained(
 /// Delete a retained message
 ///
 /// Subscribers are not notified.
-#[utoipa::path(delete, path = "/mqtt/retainer/message/{topic}", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 204, description = "Deleted")))]
-pub(crate) async fn forget_retained(
+#[utoipa::path(delete, path = "/mqtt/retainer/message/{topic}", operation_id = "forget_retained", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_retained(
     broker: BrokerHandle,
-    Named(topic): Named,
+    PathParams(topic): PathParams,
 ) -> Result<StatusCode, Problem> {
     let topic = name(&topic)?;
-    let is_gone = done(&broker, || AdminQuery::Forget(topic.clone())).await?;
-    is_gone
+    let is_deleted = apply_on_owner(&broker, || AdminQuery::Forget(topic.clone())).await?;
+    is_deleted
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(no_message)
 }
 
-/// Which retained messages are to be forgotten.
+/// Selects the retained messages to delete.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct ForgetQuery {
+pub(crate) struct DeleteQuery {
     /// Topic filter of the messages to delete; `#` for all
     topic: String,
 }
 
 /// The number of deleted messages
 #[derive(Serialize, ToSchema)]
-pub(crate) struct Forgotten {
+#[schema(as = Forgotten)]
+pub(crate) struct DeletedCount {
     count: u64,
 }
 
 /// Delete all retained messages that match a topic filter
 ///
 /// Subscribers are not notified.
-#[utoipa::path(delete, path = "/mqtt/retainer/messages", tag = "Retained messages", params(ForgetQuery), responses((status = 200, body = Forgotten)))]
-pub(crate) async fn forget_matching(
+#[utoipa::path(delete, path = "/mqtt/retainer/messages", operation_id = "forget_matching", tag = "Retained messages", params(DeleteQuery), responses((status = 200, body = DeletedCount)))]
+pub(crate) async fn delete_matching(
     broker: BrokerHandle,
-    Parameters(query): Parameters<ForgetQuery>,
-) -> Result<Json<Forgotten>, Problem> {
+    Parameters(query): Parameters<DeleteQuery>,
+) -> Result<Json<DeletedCount>, Problem> {
     let (filter, mut count) = (filter(&query.topic)?, 0);
     for shard in broker.shards() {
         let mut after = None;
         loop {
-            let part = part(&broker, shard, filter.clone(), after).await?;
-            for view in part.rows {
+            let batch = read_batch(&broker, shard, filter.clone(), after).await?;
+            for view in batch.rows {
                 let topic = name(view.message.topic().as_str())?;
                 match broker.inquire(shard, AdminQuery::Forget(topic)).await {
-                    Some(AdminReply::Done(is_gone)) => count += u64::from(is_gone),
-                    Some(_) | None => return Err(Problem::silent_shard()),
+                    Some(AdminReply::Done(is_deleted)) => count += u64::from(is_deleted),
+                    Some(_) | None => return Err(Problem::shard_timeout()),
                 }
             }
-            after = part.next;
+            after = batch.next;
             if after.is_none() {
                 break;
             }
         }
     }
-    Ok(Json(Forgotten { count }))
+    Ok(Json(DeletedCount { count }))
 }

@@ -1,4 +1,4 @@
-//! Topic filters that somebody wants: where messages go.
+//! `/topics`: the topic filters that have subscribers.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +9,9 @@ use shard_engine::{AdminQuery, AdminReply, PageRequest};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::ShardId;
 
-use crate::request::{Cursor, Named, PageMeta, Parameters, Problem, Span};
+use crate::request::{Cursor, PageMeta, PageSpec, Parameters, PathParams, Problem};
 
-/// Which topic filters are wanted.
+/// Pagination parameters and the topic filter.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -52,12 +52,12 @@ pub(crate) async fn list_topics(
     broker: BrokerHandle,
     Parameters(query): Parameters<TopicsQuery>,
 ) -> Result<Json<TopicsPage>, Problem> {
-    let span = Span::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let paging = PageSpec::new(query.cursor.as_deref(), query.page, query.limit)?;
     if let Some(topic) = query.topic {
-        let (data, meta) = (find(&broker, &topic).await?, span.meta(None));
+        let (data, meta) = (find(&broker, &topic).await?, paging.meta(None));
         return Ok(Json(TopicsPage { data, meta }));
     }
-    let (topics, meta) = read(&broker, span).await?;
+    let (topics, meta) = read(&broker, paging).await?;
     let node = broker.node().name;
     let topic = |topic| Topic {
         topic,
@@ -73,7 +73,7 @@ pub(crate) async fn list_topics(
 #[utoipa::path(get, path = "/topics/{topic}", tag = "Subscriptions", params(("topic" = String, Path,)), responses((status = 200, body = [Topic])))]
 pub(crate) async fn show_topic(
     broker: BrokerHandle,
-    Named(topic): Named,
+    PathParams(topic): PathParams,
 ) -> Result<Json<Vec<Topic>>, Problem> {
     let found = find(&broker, &topic).await?;
     if found.is_empty() {
@@ -83,30 +83,30 @@ pub(crate) async fn show_topic(
     Ok(Json(found))
 }
 
-/// A row for each node that wants a topic filter, the one that is asked first.
+/// One row for each node with subscribers to a topic filter, the local node first.
 async fn find(broker: &BrokerHandle, topic: &str) -> Result<Vec<Topic>, Problem> {
-    let (mut is_here, mut far) = (false, BTreeSet::new());
+    let (mut is_local, mut remote) = (false, BTreeSet::new());
     let cluster = broker.cluster();
     for shard in broker.shards() {
-        let wanted = wants(broker, shard, vec![topic.into()]).await?;
-        is_here |= wanted.contains(&true);
+        let flags = has_subscribers(broker, shard, vec![topic.into()]).await?;
+        is_local |= flags.contains(&true);
         if cluster.is_some() {
             let found = broker
                 .inquire(shard, AdminQuery::WantedFar(topic.into()))
                 .await;
             let Some(AdminReply::WantedFar(nodes)) = found else {
-                return Err(Problem::silent_shard());
+                return Err(Problem::shard_timeout());
             };
-            far.extend(nodes.iter().map(|node| usize::from(node.0)));
+            remote.extend(nodes.iter().map(|node| usize::from(node.0)));
         }
     }
-    let here = is_here.then(|| broker.node().name);
-    // Nodes are numbered in the order in which they are listed.
+    let local = is_local.then(|| broker.node().name);
+    // A node's number is its index in the member list.
     let members = cluster.map(|cluster| cluster.members).unwrap_or_default();
-    let far = far.into_iter().filter_map(|number| members.get(number));
-    let nodes = here
+    let remote = remote.into_iter().filter_map(|number| members.get(number));
+    let nodes = local
         .into_iter()
-        .chain(far.map(|node| node.name.to_string()));
+        .chain(remote.map(|node| node.name.to_string()));
     let row = |node| Topic {
         topic: topic.into(),
         node,
@@ -114,50 +114,55 @@ async fn find(broker: &BrokerHandle, topic: &str) -> Result<Vec<Topic>, Problem>
     Ok(nodes.map(row).collect())
 }
 
-async fn wants(
+async fn has_subscribers(
     broker: &BrokerHandle,
     shard: ShardId,
     topics: Vec<Box<str>>,
 ) -> Result<Vec<bool>, Problem> {
     let found = broker.inquire(shard, AdminQuery::Wants(topics)).await;
-    let Some(AdminReply::Wants(wants)) = found else {
-        return Err(Problem::silent_shard());
+    let Some(AdminReply::Wants(flags)) = found else {
+        return Err(Problem::shard_timeout());
     };
-    Ok(wants)
+    Ok(flags)
 }
 
-/// A page of topic filters. One that several shards want is listed by the first of them.
-async fn read(broker: &BrokerHandle, span: Span) -> Result<(Vec<Box<str>>, PageMeta), Problem> {
-    let (mut rows, mut skip) = (Vec::new(), span.skip as usize);
-    // Whoever makes up a cursor may name a shard that there is not.
-    let is_there = |from: &Cursor| broker.shards().any(|shard| shard == from.shard);
-    let mut place = Some(span.from).filter(is_there);
-    while let Some(Cursor { shard, cursor }) = place.filter(|_| rows.len() < span.limit) {
-        let wanted = PageRequest {
+/// Reads a page of topic filters. A filter on several shards is listed only for the first.
+async fn read(
+    broker: &BrokerHandle,
+    paging: PageSpec,
+) -> Result<(Vec<Box<str>>, PageMeta), Problem> {
+    let (mut rows, mut skip) = (Vec::new(), paging.skip as usize);
+    // A forged cursor may name a shard that does not exist.
+    let exists = |from: &Cursor| broker.shards().any(|shard| shard == from.shard);
+    let mut position = Some(paging.from).filter(exists);
+    while let Some(Cursor { shard, cursor }) = position.filter(|_| rows.len() < paging.limit) {
+        let request = PageRequest {
             from: cursor,
             skip: 0,
-            rows_max: skip.saturating_add(span.limit - rows.len()),
+            rows_max: skip.saturating_add(paging.limit - rows.len()),
             filter: (),
         };
-        let found = broker.inquire(shard, AdminQuery::Topics(wanted)).await;
+        let found = broker.inquire(shard, AdminQuery::Topics(request)).await;
         let Some(AdminReply::Topics(page)) = found else {
-            return Err(Problem::silent_shard());
+            return Err(Problem::shard_timeout());
         };
         let mut new = page.rows;
         for before in broker.shards().take_while(|before| *before < shard) {
             if new.is_empty() {
                 break;
             }
-            let mut known = wants(broker, before, new.clone()).await?.into_iter();
+            let mut known = has_subscribers(broker, before, new.clone())
+                .await?
+                .into_iter();
             new.retain(|_| !known.next().unwrap_or_default());
         }
         let skipped = skip.min(new.len());
         skip -= skipped;
         rows.extend(new.into_iter().skip(skipped));
-        place = match page.next {
+        position = match page.next {
             Some(cursor) => Some(Cursor { shard, cursor }),
             None => broker.shards().find(|next| *next > shard).map(Cursor::of),
         };
     }
-    Ok((rows, span.meta(place)))
+    Ok((rows, paging.meta(position)))
 }

@@ -1,4 +1,4 @@
-//! What is and was the matter.
+//! `/alarms`: active and past alarms.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{PageMeta, Parameters, Problem, page_of, time};
 
-/// Which alarms are wanted.
+/// Pagination parameters and the state filter.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -89,8 +89,8 @@ pub(crate) async fn list_alarms(
 }
 
 /// Delete the history of cleared alarms
-#[utoipa::path(delete, path = "/alarms", tag = "Alarms", responses((status = 204, description = "Deleted")))]
-pub(crate) async fn forget_alarms(broker: BrokerHandle) -> StatusCode {
+#[utoipa::path(delete, path = "/alarms", operation_id = "forget_alarms", tag = "Alarms", responses((status = 204, description = "Deleted")))]
+pub(crate) async fn clear_alarms(broker: BrokerHandle) -> StatusCode {
     broker.forget_past_alarms();
     StatusCode::NO_CONTENT
 }

@@ -1,4 +1,4 @@
-//! Counters and gauges as JSON, under the names that `$SYS` topics have with slashes.
+//! Counters and gauges as JSON. Their names are those of the `$SYS` topics, with dots for slashes.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use broker_control::{BrokerHandle, metrics as exposition};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::request::{Named, Parameters, Problem};
+use crate::request::{Parameters, PathParams, Problem};
 use crate::routes::cluster::nodes;
 
 const GRAFANA_DASHBOARD: &str =
     include_str!("../../../../docs/observability/grafana-dashboard.json");
 
-/// How figures are wanted.
+/// Options of the metrics routes.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -42,26 +42,26 @@ pub(crate) enum Metrics {
 pub(crate) struct NodeMetrics {
     node: String,
     #[serde(flatten)]
-    figures: BTreeMap<&'static str, u64>,
+    values: BTreeMap<&'static str, u64>,
 }
 
-/// All shards that answer, added up. If one does not, nothing is told: counters never fall.
-async fn figures(
+/// Sums the metrics of all shards. Fails if one does not respond, so that counters never appear to decrease.
+async fn collect(
     broker: &BrokerHandle,
     query: &MetricsQuery,
     read: fn(&broker_control::Snapshot) -> BTreeMap<&'static str, u64>,
 ) -> Result<Json<Metrics>, Problem> {
     let snapshot = broker.snapshot().await;
     if snapshot.shards.iter().any(Option::is_none) {
-        return Err(Problem::silent_shard());
+        return Err(Problem::shard_timeout());
     }
-    let figures = read(&snapshot);
+    let values = read(&snapshot);
     Ok(Json(if query.aggregate {
-        Metrics::Sum(figures)
+        Metrics::Sum(values)
     } else {
         Metrics::Nodes(vec![NodeMetrics {
             node: snapshot.node.name,
-            figures,
+            values,
         }])
     }))
 }
@@ -72,7 +72,7 @@ pub(crate) async fn metrics(
     broker: BrokerHandle,
     Parameters(query): Parameters<MetricsQuery>,
 ) -> Result<Json<Metrics>, Problem> {
-    let read = figures(&broker, &query, |snapshot| {
+    let read = collect(&broker, &query, |snapshot| {
         let counters = snapshot.counters();
         counters.iter().map(|(name, _, it)| (name, it)).collect()
     });
@@ -85,7 +85,7 @@ pub(crate) async fn stats(
     broker: BrokerHandle,
     Parameters(query): Parameters<MetricsQuery>,
 ) -> Result<Json<Metrics>, Problem> {
-    let read = figures(&broker, &query, |snapshot| {
+    let read = collect(&broker, &query, |snapshot| {
         let gauges = snapshot.gauges();
         let gauges = gauges.iter().chain(snapshot.most.highest());
         gauges.map(|(name, _, it)| (name, it)).collect()
@@ -124,7 +124,7 @@ pub(crate) async fn grafana_dashboard() -> impl IntoResponse {
 #[utoipa::path(get, path = "/nodes/{node}/metrics", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Metrics)))]
 pub(crate) async fn node_metrics(
     broker: BrokerHandle,
-    Named(node): Named,
+    PathParams(node): PathParams,
 ) -> Result<Json<Metrics>, Problem> {
     nodes::check(&broker, Some(&node))?;
     metrics(broker, Parameters(MetricsQuery { aggregate: true })).await
@@ -134,7 +134,7 @@ pub(crate) async fn node_metrics(
 #[utoipa::path(get, path = "/nodes/{node}/stats", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Metrics)))]
 pub(crate) async fn node_stats(
     broker: BrokerHandle,
-    Named(node): Named,
+    PathParams(node): PathParams,
 ) -> Result<Json<Metrics>, Problem> {
     nodes::check(&broker, Some(&node))?;
     stats(broker, Parameters(MetricsQuery { aggregate: true })).await

@@ -1,4 +1,4 @@
-//! What happened: seven days in steps, and the last seconds.
+//! `/monitor`: seven days of metric history, and the current rates.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -8,12 +8,12 @@ use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::request::{Named, Parameters, Problem};
+use crate::request::{Parameters, PathParams, Problem};
 
-/// Seconds that are told if nobody says otherwise: all that is remembered.
+/// The default time range, which is the whole history.
 const LATEST_S: u64 = 7 * 24 * 3600;
 
-/// Which part is wanted.
+/// The time range of the history.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -32,7 +32,7 @@ pub(crate) struct Step {
     /// Length of the interval in seconds
     interval: u64,
     #[serde(flatten)]
-    figures: BTreeMap<&'static str, u64>,
+    metrics: BTreeMap<&'static str, u64>,
 }
 
 /// Current metrics. Rates are per second
@@ -67,24 +67,26 @@ fn steps(broker: &BrokerHandle, query: &MonitorQuery) -> Result<Json<Vec<Step>>,
     if latest == 0 {
         return Err(Problem::bad_request("`latest` must be at least 1 second"));
     }
-    let stretch = broker.history(Duration::from_secs(latest));
+    let history = broker.history(Duration::from_secs(latest));
     let step = |past: broker_history::Past| Step {
         time_stamp: past.start_s * 1000,
-        interval: stretch.step_s,
-        figures: past.sample.iter().collect(),
+        interval: history.step_s,
+        metrics: past.sample.iter().collect(),
     };
-    Ok(Json(stretch.steps.into_iter().map(step).collect()))
+    Ok(Json(history.steps.into_iter().map(step).collect()))
 }
 
 async fn current(broker: &BrokerHandle) -> Result<Json<Current>, Problem> {
     let snapshot = broker.snapshot().await;
     if snapshot.shards.iter().any(Option::is_none) {
-        return Err(Problem::silent_shard());
+        return Err(Problem::shard_timeout());
     }
     let gauges = snapshot.gauges();
-    let (latest, covers) = broker.latest().unwrap_or_default();
-    let covers_ms = u64::try_from(covers.as_millis()).unwrap_or(u64::MAX).max(1);
-    let rate = |count: u64| count.saturating_mul(1000) / covers_ms;
+    let (latest, interval) = broker.latest().unwrap_or_default();
+    let interval_ms = u64::try_from(interval.as_millis())
+        .unwrap_or(u64::MAX)
+        .max(1);
+    let rate = |count: u64| count.saturating_mul(1000) / interval_ms;
     Ok(Json(Current {
         connections: gauges.sessions,
         live_connections: gauges.live_connections,
@@ -99,7 +101,7 @@ async fn current(broker: &BrokerHandle) -> Result<Json<Current>, Problem> {
         dropped_msg_rate: rate(latest.dropped),
         received_bytes_rate: rate(latest.received_bytes),
         sent_bytes_rate: rate(latest.sent_bytes),
-        cpu_use: latest.cpu_ms * 100 / covers_ms,
+        cpu_use: latest.cpu_ms * 100 / interval_ms,
         memory_used: snapshot.process.resident_bytes,
     }))
 }
@@ -119,7 +121,7 @@ pub(crate) async fn monitor(
 #[utoipa::path(get, path = "/monitor/nodes/{node}", tag = "Figures", params(("node" = String, Path,), MonitorQuery), responses((status = 200, body = [Step])))]
 pub(crate) async fn monitor_node(
     broker: BrokerHandle,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Parameters(query): Parameters<MonitorQuery>,
 ) -> Result<Json<Vec<Step>>, Problem> {
     crate::routes::cluster::nodes::check(&broker, Some(&name))?;
@@ -138,7 +140,7 @@ pub(crate) async fn monitor_current(broker: BrokerHandle) -> Result<Json<Current
 #[utoipa::path(get, path = "/monitor_current/nodes/{node}", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Current)))]
 pub(crate) async fn monitor_current_node(
     broker: BrokerHandle,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<Current>, Problem> {
     crate::routes::cluster::nodes::check(&broker, Some(&name))?;
     current(&broker).await

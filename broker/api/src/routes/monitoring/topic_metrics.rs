@@ -1,4 +1,4 @@
-//! How many messages there are on single topics.
+//! Message counters for selected topic filters.
 
 use core::array::from_fn;
 use std::collections::BTreeMap;
@@ -18,12 +18,12 @@ use utoipa::ToSchema;
 use wire_message::TopicFilter;
 
 use super::traces::filter;
-use crate::request::{Audited, Body, ErrorCode, Named, Names, Problem, time};
+use crate::request::{AuditNames, Audited, Body, ErrorCode, PathParams, Problem, time};
 
-/// Topics that can be counted at once: each message is compared with all. Full: the next is refused.
+/// Maximum number of filters, since every message is matched against all of them. Full: the next is rejected.
 const TOPICS_MAX: usize = 64;
 
-/// The file that outlasts the process, one filter a line.
+/// The file that persists the filters, one per line.
 const FILE: &str = "counted-topics";
 
 /// A topic filter to collect metrics for
@@ -35,7 +35,7 @@ pub(crate) struct CountedTopic {
 }
 
 impl Audited for CountedTopic {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.topic);
     }
 }
@@ -51,7 +51,7 @@ pub(crate) struct CountsChange {
 }
 
 impl Audited for CountsChange {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(self.topic.as_deref().unwrap_or("#"));
     }
 }
@@ -69,39 +69,39 @@ pub(crate) struct TopicMetrics {
     metrics: BTreeMap<String, u64>,
 }
 
-/// Since when a filter is counted.
+/// When counting for a filter started or was reset.
 #[derive(Clone, Copy, Debug)]
-struct Since {
-    begun: UnixMillis,
+struct Baseline {
+    created: UnixMillis,
     reset: Option<UnixMillis>,
-    /// What there was then.
+    /// The counts at that time.
     before: TopicCounts,
 }
 
-/// All filters that are counted. Clones are the same.
+/// The filters that have topic metrics. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct TopicCounter(Arc<Inner>);
 
 struct Inner {
     broker: BrokerHandle,
     file: Option<PathBuf>,
-    all: Mutex<BTreeMap<TopicFilter, Since>>,
+    all: Mutex<BTreeMap<TopicFilter, Baseline>>,
 }
 
 impl TopicCounter {
-    /// Goes on with those of an earlier process, on the current runtime.
+    /// Loads the persisted filters, and resumes counting on the current runtime.
     pub(crate) fn open(broker: BrokerHandle, folder: Option<&Path>) -> Self {
         let file = folder.map(|folder| folder.join(FILE));
         let text = file.as_deref().map(read).unwrap_or_default();
         let filters = text.lines().filter_map(|line| filter(line).ok());
-        let since = Since {
-            begun: time::now(),
+        let baseline = Baseline {
+            created: time::now(),
             reset: None,
             before: TopicCounts::default(),
         };
         let all: BTreeMap<_, _> = filters
             .take(TOPICS_MAX)
-            .map(|filter| (filter, since))
+            .map(|filter| (filter, baseline))
             .collect();
         let filters = all.keys().cloned().collect();
         let counter = Self(Arc::new(Inner {
@@ -113,8 +113,8 @@ impl TopicCounter {
         counter
     }
 
-    /// Has these be counted, now and after a restart.
-    async fn apply(&self, all: MutexGuard<'_, BTreeMap<TopicFilter, Since>>) {
+    /// Sends the filters to the shards, and persists them.
+    async fn apply(&self, all: MutexGuard<'_, BTreeMap<TopicFilter, Baseline>>) {
         let filters: Vec<_> = all.keys().cloned().collect();
         let lines: Vec<_> = filters
             .iter()
@@ -131,13 +131,13 @@ impl TopicCounter {
         }
     }
 
-    /// What there was since the broker started, all shards together.
+    /// The counts since the broker started, summed over all shards.
     async fn counts(&self) -> Result<BTreeMap<TopicFilter, TopicCounts>, Problem> {
         let mut sums = BTreeMap::<_, TopicCounts>::new();
         for shard in self.0.broker.shards() {
             let found = self.0.broker.inquire(shard, AdminQuery::TopicCounts).await;
             let Some(AdminReply::TopicCounts(counts)) = found else {
-                return Err(Problem::silent_shard());
+                return Err(Problem::shard_timeout());
             };
             for (filter, more) in counts {
                 let sum = sums.entry(filter).or_default();
@@ -151,20 +151,20 @@ impl TopicCounter {
     async fn list(&self) -> Result<Vec<TopicMetrics>, Problem> {
         let counts = self.counts().await?;
         let all = self.0.all.lock().await;
-        let view = |(filter, since): (&TopicFilter, &Since)| {
+        let view = |(filter, baseline): (&TopicFilter, &Baseline)| {
             let now = counts.get(filter).copied().unwrap_or_default();
             TopicMetrics {
                 topic: filter.as_str().to_owned(),
-                create_time: time::text(since.begun),
-                reset_time: since.reset.map(time::text),
-                metrics: metrics(&since.before, &now),
+                create_time: time::text(baseline.created),
+                reset_time: baseline.reset.map(time::text),
+                metrics: metrics(&baseline.before, &now),
             }
         };
         Ok(all.iter().map(view).collect())
     }
 }
 
-/// What an earlier process has left. Without it nothing is counted until somebody wants that again.
+/// Reads the persisted filters. If that fails, nothing is counted until they are added again.
 fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
@@ -175,7 +175,7 @@ fn read(file: &Path) -> String {
     })
 }
 
-/// What came between two counts, by name.
+/// The differences between two counts, by metric name.
 fn metrics(before: &TopicCounts, now: &TopicCounts) -> BTreeMap<String, u64> {
     let directions = [
         ("in", before.received, now.received),
@@ -210,9 +210,9 @@ pub(crate) async fn list_counts(
 #[utoipa::path(post, path = "/mqtt/topic_metrics", tag = "Figures", request_body = CountedTopic, responses((status = 204, description = "Created")))]
 pub(crate) async fn count_topic(
     Extension(counter): Extension<TopicCounter>,
-    Body(wanted): Body<CountedTopic>,
+    Body(request): Body<CountedTopic>,
 ) -> Result<StatusCode, Problem> {
-    let filter = filter(&wanted.topic)?;
+    let filter = filter(&request.topic)?;
     let mut all = counter.0.all.lock().await;
     if all.contains_key(&filter) {
         return Err(Problem::new(
@@ -224,12 +224,12 @@ pub(crate) async fn count_topic(
         let message = format!("{TOPICS_MAX} topic filters are counted: delete one first");
         return Err(Problem::new(ErrorCode::ExceedLimit, message));
     }
-    let since = Since {
-        begun: time::now(),
+    let baseline = Baseline {
+        created: time::now(),
         reset: None,
         before: TopicCounts::default(),
     };
-    all.insert(filter, since);
+    all.insert(filter, baseline);
     counter.apply(all).await;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -238,21 +238,21 @@ pub(crate) async fn count_topic(
 #[utoipa::path(put, path = "/mqtt/topic_metrics", tag = "Figures", request_body = CountsChange, responses((status = 204, description = "Reset")))]
 pub(crate) async fn reset_counts(
     Extension(counter): Extension<TopicCounter>,
-    Body(wanted): Body<CountsChange>,
+    Body(request): Body<CountsChange>,
 ) -> Result<StatusCode, Problem> {
-    if wanted.action != "reset" {
+    if request.action != "reset" {
         return Err(Problem::bad_request("`action` must be `reset`"));
     }
-    let one = wanted.topic.as_deref().map(filter).transpose()?;
+    let one = request.topic.as_deref().map(filter).transpose()?;
     let counts = counter.counts().await?;
     let mut all = counter.0.all.lock().await;
     if one.as_ref().is_some_and(|one| !all.contains_key(one)) {
         return Err(missing());
     }
-    let is_meant = |filter: &TopicFilter| one.as_ref().is_none_or(|one| one == filter);
-    for (filter, since) in all.iter_mut().filter(|(filter, _)| is_meant(filter)) {
-        since.reset = Some(time::now());
-        since.before = counts.get(filter).copied().unwrap_or_default();
+    let is_selected = |filter: &TopicFilter| one.as_ref().is_none_or(|one| one == filter);
+    for (filter, baseline) in all.iter_mut().filter(|(filter, _)| is_selected(filter)) {
+        baseline.reset = Some(time::now());
+        baseline.before = counts.get(filter).copied().unwrap_or_default();
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -261,7 +261,7 @@ pub(crate) async fn reset_counts(
 #[utoipa::path(get, path = "/mqtt/topic_metrics/{topic}", tag = "Figures", params(("topic" = String, Path,)), responses((status = 200, body = TopicMetrics)))]
 pub(crate) async fn show_counts(
     Extension(counter): Extension<TopicCounter>,
-    Named(topic): Named,
+    PathParams(topic): PathParams,
 ) -> Result<Json<TopicMetrics>, Problem> {
     let mut all = counter.list().await?.into_iter();
     all.find(|it| it.topic == topic)
@@ -270,10 +270,10 @@ pub(crate) async fn show_counts(
 }
 
 /// Stop collecting metrics for a topic filter
-#[utoipa::path(delete, path = "/mqtt/topic_metrics/{topic}", tag = "Figures", params(("topic" = String, Path,)), responses((status = 204, description = "Deleted")))]
-pub(crate) async fn forget_topic(
+#[utoipa::path(delete, path = "/mqtt/topic_metrics/{topic}", operation_id = "forget_topic", tag = "Figures", params(("topic" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_topic_metrics(
     Extension(counter): Extension<TopicCounter>,
-    Named(topic): Named,
+    PathParams(topic): PathParams,
 ) -> Result<StatusCode, Problem> {
     let filter = filter(&topic)?;
     let mut all = counter.0.all.lock().await;

@@ -1,4 +1,4 @@
-//! Traces: packets that are written down, for whoever wants to read them later.
+//! `/trace`: recording packets to files.
 
 mod spec;
 mod store;
@@ -16,15 +16,15 @@ use utoipa::{IntoParams, ToSchema};
 pub(crate) use self::spec::filter;
 use self::spec::{Trace, TraceSpec};
 pub(crate) use self::store::Traces;
-use crate::request::{Body as Wanted, Named, Parameters, Problem};
+use crate::request::{Body as JsonBody, Parameters, PathParams, Problem};
 
-/// Bytes that are read at once for a download.
-const PART_BYTES: usize = 256 << 10;
+/// Chunk size of a download.
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// Bytes of one answer with a part of a log. More: refused.
+/// Maximum number of log bytes per response.
 const LOG_PART_BYTES_MAX: usize = 4 << 20;
 
-/// Which part of a log is wanted.
+/// The byte range to read from a trace log.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -40,14 +40,15 @@ pub(crate) struct LogQuery {
 /// A part of a trace's log
 #[derive(Serialize, ToSchema)]
 pub(crate) struct LogPart {
-    meta: LogPlace,
+    meta: LogPosition,
     /// The log lines
     items: String,
 }
 
 /// The end position of a part of a log
 #[derive(Serialize, ToSchema)]
-struct LogPlace {
+#[schema(as = LogPlace)]
+struct LogPosition {
     /// Offset of the next part. While the trace runs, its oldest lines may be dropped, which shifts offsets
     position: u64,
     /// Size of this part in bytes; 0: no more data for now
@@ -68,7 +69,7 @@ pub(crate) async fn list_traces(
 #[utoipa::path(post, path = "/trace", tag = "Traces", request_body = TraceSpec, responses((status = 200, body = Trace)))]
 pub(crate) async fn start_trace(
     Extension(traces): Extension<Traces>,
-    Wanted(spec): Wanted<TraceSpec>,
+    JsonBody(spec): JsonBody<TraceSpec>,
 ) -> Result<Json<Trace>, Problem> {
     traces.add(spec).await.map(Json)
 }
@@ -88,7 +89,7 @@ pub(crate) async fn delete_traces(
 #[utoipa::path(delete, path = "/trace/{name}", tag = "Traces", params(("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_trace(
     Extension(traces): Extension<Traces>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     traces.delete(&name).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -98,7 +99,7 @@ pub(crate) async fn delete_trace(
 #[utoipa::path(put, path = "/trace/{name}/stop", tag = "Traces", params(("name" = String, Path,)), responses((status = 200, body = Trace)))]
 pub(crate) async fn stop_trace(
     Extension(traces): Extension<Traces>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<Trace>, Problem> {
     traces.stop(&name).await.map(Json)
 }
@@ -107,21 +108,21 @@ pub(crate) async fn stop_trace(
 #[utoipa::path(get, path = "/trace/{name}/download", tag = "Traces", params(("name" = String, Path,)), responses((status = 200, body = String, content_type = "text/plain")))]
 pub(crate) async fn download_trace(
     Extension(traces): Extension<Traces>,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Response, Problem> {
-    let first = traces.read(&name, 0, PART_BYTES).await?;
+    let first = traces.read(&name, 0, CHUNK_BYTES).await?;
     let file = format!("attachment; filename=\"{name}.log\"");
-    let parts = stream::unfold((first, 0), move |(part, position)| {
+    let chunks = stream::unfold((first, 0), move |(chunk, position)| {
         let (traces, name) = (traces.clone(), name.clone());
         async move {
-            if part.is_empty() {
+            if chunk.is_empty() {
                 return None;
             }
-            let position = position + part.len() as u64;
-            // One that is deleted meanwhile ends there.
-            let next = traces.read(&name, position, PART_BYTES).await;
+            let position = position + chunk.len() as u64;
+            // If the trace is deleted meanwhile, the download ends here.
+            let next = traces.read(&name, position, CHUNK_BYTES).await;
             Some((
-                Ok::<_, Infallible>(part),
+                Ok::<_, Infallible>(chunk),
                 (next.unwrap_or_default(), position),
             ))
         }
@@ -130,14 +131,14 @@ pub(crate) async fn download_trace(
         (header::CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
         (header::CONTENT_DISPOSITION, file),
     ];
-    Ok((head, Body::from_stream(parts)).into_response())
+    Ok((head, Body::from_stream(chunks)).into_response())
 }
 
 /// Read a part of a trace's log
 #[utoipa::path(get, path = "/trace/{name}/log", tag = "Traces", params(("name" = String, Path,), LogQuery), responses((status = 200, body = LogPart)))]
 pub(crate) async fn read_trace(
     Extension(traces): Extension<Traces>,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Parameters(query): Parameters<LogQuery>,
 ) -> Result<Json<LogPart>, Problem> {
     let bytes = query.bytes.unwrap_or(1000);
@@ -145,16 +146,16 @@ pub(crate) async fn read_trace(
         let message = format!("`bytes` is not between 1 and {LOG_PART_BYTES_MAX}");
         return Err(Problem::bad_request(message));
     }
-    let mut part = traces.read(&name, query.position, bytes).await?;
-    // Whole lines, unless one is longer than what was asked for.
-    if let Some(end) = part.iter().rposition(|byte| *byte == b'\n') {
-        part.truncate(end + 1);
+    let mut chunk = traces.read(&name, query.position, bytes).await?;
+    // Return complete lines, unless the first is longer than the requested size.
+    if let Some(end) = chunk.iter().rposition(|byte| *byte == b'\n') {
+        chunk.truncate(end + 1);
     }
     Ok(Json(LogPart {
-        meta: LogPlace {
-            position: query.position + part.len() as u64,
-            bytes: part.len(),
+        meta: LogPosition {
+            position: query.position + chunk.len() as u64,
+            bytes: chunk.len(),
         },
-        items: String::from_utf8_lossy(&part).into_owned(),
+        items: String::from_utf8_lossy(&chunk).into_owned(),
     }))
 }

@@ -1,4 +1,4 @@
-//! Watching a client: its packets as they come and go, for as long as somebody reads.
+//! `/watch`: a live stream of packets.
 
 mod packet;
 
@@ -17,21 +17,21 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use utoipa::IntoParams;
 
-use self::packet::SeenPacket;
+use self::packet::TracedPacket;
 pub use self::packet::packet_line;
-pub(crate) use self::packet::{PayloadForm, packets};
+pub(crate) use self::packet::{PayloadEncoding, packets};
 use super::traces::filter;
 use crate::auth::{Role, WatchSlot};
 use crate::request::{Parameters, Problem};
 use crate::routes::context::Context;
 
-/// Time after which an answer ends if nobody says otherwise, seconds.
+/// Default duration of a stream.
 const DURATION_S: u32 = 3600;
 
-/// Bytes of a payload that are shown.
+/// Number of payload bytes shown per packet.
 const PAYLOAD_BYTES: usize = 256;
 
-/// Whom to watch, and how.
+/// The target and options of a stream.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -55,12 +55,12 @@ pub(crate) struct WatchQuery {
 ///
 /// The response is a stream with one JSON object per line for each packet sent or received. Keys with the role `viewer` can run four
 /// watches at once.
-#[utoipa::path(get, path = "/watch", tag = "Clients", params(WatchQuery), responses((status = 200, body = SeenPacket, content_type = "application/x-ndjson")))]
+#[utoipa::path(get, path = "/watch", tag = "Clients", params(WatchQuery), responses((status = 200, body = TracedPacket, content_type = "application/x-ndjson")))]
 pub(crate) async fn watch(
     context: Context,
     Parameters(query): Parameters<WatchQuery>,
 ) -> Result<Response, Problem> {
-    let watched = match (query.clientid, query.ip_address, query.topic) {
+    let target = match (query.clientid, query.ip_address, query.topic) {
         (Some(client), None, None) => TraceTarget::Client(client.into()),
         (None, Some(address), None) => TraceTarget::Address(address),
         (None, None, Some(topic)) => TraceTarget::Topic(filter(&topic)?),
@@ -69,7 +69,7 @@ pub(crate) async fn watch(
             return Err(Problem::bad_request(message));
         }
     };
-    let place = match context.caller.role {
+    let slot = match context.caller.role {
         Role::Administrator => None,
         Role::Publisher | Role::Viewer => {
             let message = "the limit of concurrent watches for this role is reached";
@@ -83,40 +83,43 @@ pub(crate) async fn watch(
             )
         }
     };
-    let events = context.broker.watch(watched).await.ok_or_else(|| {
+    let events = context.broker.watch(target).await.ok_or_else(|| {
         let message = "the limit of concurrent watches is reached";
         Problem::unavailable(message)
     })?;
     let duration = query.duration.unwrap_or(DURATION_S);
     let end = Instant::now() + Duration::from_secs(duration.into());
-    let form = if query.payload {
-        PayloadForm::Text
+    let encoding = if query.payload {
+        PayloadEncoding::Text
     } else {
-        PayloadForm::Hidden
+        PayloadEncoding::Hidden
     };
-    let lines = stream::unfold(tell(events, place, end, form), |mut lines| async move {
-        let told = lines.recv().await?;
-        Some((Ok::<_, Infallible>(told), lines))
-    });
+    let lines = stream::unfold(
+        stream_lines(events, slot, end, encoding),
+        |mut lines| async move {
+            let output = lines.recv().await?;
+            Some((Ok::<_, Infallible>(output), lines))
+        },
+    );
     let kind = [(header::CONTENT_TYPE, "application/x-ndjson")];
     Ok((kind, Body::from_stream(lines)).into_response())
 }
 
-/// Puts what is seen into lines, until whoever reads them has gone or the time is over: then the place is free, also if he has
-/// only stopped reading.
-fn tell(
+/// Streams events as JSON lines until the client disconnects or `end` is reached. The slot is then released, even if the client has
+/// stopped reading.
+fn stream_lines(
     mut events: TraceEvents,
-    place: Option<WatchSlot>,
+    slot: Option<WatchSlot>,
     end: Instant,
-    form: PayloadForm,
+    encoding: PayloadEncoding,
 ) -> mpsc::Receiver<String> {
-    let (lines, told) = mpsc::channel(1);
+    let (lines, output) = mpsc::channel(1);
     tokio::spawn(async move {
-        let _place = place;
-        let telling = async {
+        let _slot = slot;
+        let forwarding = async {
             while let Some(event) = events.recv().await {
                 let mut text = String::new();
-                for packet in packets(&event, form, PAYLOAD_BYTES) {
+                for packet in packets(&event, encoding, PAYLOAD_BYTES) {
                     text += &serde_json::to_string(&packet).unwrap_or_default();
                     text.push('\n');
                 }
@@ -126,12 +129,12 @@ fn tell(
             }
         };
         tokio::select! {
-            () = telling => {}
+            () = forwarding => {}
             () = lines.closed() => {}
             () = sleep_until(end) => {}
         }
     });
-    told
+    output
 }
 
 #[cfg(test)]
@@ -139,10 +142,10 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_stops_reading_leaves_his_place_in_time() {
+    async fn a_stalled_reader_is_unsubscribed_at_the_deadline() {
         let (sender, events) = TraceEvents::channel();
         let end = Instant::now() + Duration::from_secs(5);
-        let lines = tell(events, None, end, PayloadForm::Hidden);
+        let lines = stream_lines(events, None, end, PayloadEncoding::Hidden);
         sleep_until(end - Duration::from_secs(1)).await;
         assert!(!sender.is_closed());
         sleep_until(end + Duration::from_secs(1)).await;

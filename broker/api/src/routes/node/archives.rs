@@ -1,4 +1,4 @@
-//! Archives of what is stored: made while the broker runs, and read in at its next start.
+//! Backup archives, which are created online and restored at the next start.
 
 use axum::Json;
 use axum::body::Body as AnyBody;
@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{
-    Audited, Body, ErrorCode, Named, Names, PageMeta, Parameters, Problem, page_of, time,
+    AuditNames, Audited, Body, ErrorCode, PageMeta, Parameters, PathParams, Problem, page_of, time,
 };
 
-/// Bytes of an archive that are read at once.
-const PART_BYTES: u64 = 1 << 20;
+/// Chunk size of a download.
+const CHUNK_BYTES: u64 = 1 << 20;
 
 /// An archive
 #[derive(Serialize, ToSchema)]
@@ -47,7 +47,7 @@ pub(crate) struct ArchivesPage {
     meta: PageMeta,
 }
 
-/// Which page is wanted.
+/// Pagination parameters.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -62,14 +62,15 @@ pub(crate) struct ArchivesQuery {
 
 /// The archive to restore
 #[derive(Deserialize, ToSchema)]
-pub(crate) struct ChosenArchive {
+#[schema(as = ChosenArchive)]
+pub(crate) struct RestoreRequest {
     filename: String,
     /// Replace all run-time settings with those of the archive instead of merging them by key
     replace: Option<bool>,
 }
 
-impl Audited for ChosenArchive {
-    fn name(&self, names: &mut Names) {
+impl Audited for RestoreRequest {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.filename);
     }
 }
@@ -125,20 +126,20 @@ pub(crate) async fn list_archives(
 #[utoipa::path(get, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 200, body = String, content_type = "application/octet-stream")))]
 pub(crate) async fn read_archive(
     broker: BrokerHandle,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Response, Problem> {
-    let first = broker.read_archive(name.clone(), 0, PART_BYTES).await?;
+    let first = broker.read_archive(name.clone(), 0, CHUNK_BYTES).await?;
     let file = format!("attachment; filename=\"{name}\"");
-    // An error breaks the answer off, so that nobody takes a part for the whole.
-    let parts = stream::try_unfold((first, 0), move |(part, position)| {
+    // An error aborts the response, so that a truncated archive does not look complete.
+    let chunks = stream::try_unfold((first, 0), move |(chunk, position)| {
         let (broker, name) = (broker.clone(), name.clone());
         async move {
-            if part.is_empty() {
+            if chunk.is_empty() {
                 return Ok(None);
             }
-            let position = position + part.len() as u64;
-            let next = broker.read_archive(name, position, PART_BYTES).await?;
-            Ok::<_, ArchiveError>(Some((part, (next, position))))
+            let position = position + chunk.len() as u64;
+            let next = broker.read_archive(name, position, CHUNK_BYTES).await?;
+            Ok::<_, ArchiveError>(Some((chunk, (next, position))))
         }
     });
     let kind = "application/octet-stream".to_owned();
@@ -146,14 +147,14 @@ pub(crate) async fn read_archive(
         (header::CONTENT_TYPE, kind),
         (header::CONTENT_DISPOSITION, file),
     ];
-    Ok((head, AnyBody::from_stream(parts)).into_response())
+    Ok((head, AnyBody::from_stream(chunks)).into_response())
 }
 
 /// Delete an archive
 #[utoipa::path(delete, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_archive(
     broker: BrokerHandle,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     broker.delete_archive(name).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -163,23 +164,23 @@ pub(crate) async fn delete_archive(
 ///
 /// A running broker can't restore, because its sessions are in use. The archive is verified now; the result of the restore is logged at the
 /// next start. Its sessions, retained messages and settings replace those of the same name.
-#[utoipa::path(post, path = "/data/import", tag = "Archives", request_body = ChosenArchive, responses((status = 202, body = ImportReport)))]
-pub(crate) async fn choose_archive(
+#[utoipa::path(post, path = "/data/import", operation_id = "choose_archive", tag = "Archives", request_body = RestoreRequest, responses((status = 202, body = ImportReport)))]
+pub(crate) async fn schedule_restore(
     broker: BrokerHandle,
-    Body(chosen): Body<ChosenArchive>,
+    Body(request): Body<RestoreRequest>,
 ) -> Result<(StatusCode, Json<ImportReport>), Problem> {
-    let replace = chosen.replace.unwrap_or_default();
-    broker.choose_archive(chosen.filename, replace).await?;
+    let replace = request.replace.unwrap_or_default();
+    broker.choose_archive(request.filename, replace).await?;
     let message = "the archive will be restored at the broker's next start";
     Ok((StatusCode::ACCEPTED, Json(ImportReport { message })))
 }
 
 /// Cancel a scheduled restore
-#[utoipa::path(delete, path = "/data/import", tag = "Archives", responses((status = 204, description = "Cancelled")))]
-pub(crate) async fn forget_chosen_archive(broker: BrokerHandle) -> Result<StatusCode, Problem> {
-    let was_chosen = broker.forget_chosen_archive().await?;
+#[utoipa::path(delete, path = "/data/import", operation_id = "forget_chosen_archive", tag = "Archives", responses((status = 204, description = "Cancelled")))]
+pub(crate) async fn cancel_restore(broker: BrokerHandle) -> Result<StatusCode, Problem> {
+    let was_scheduled = broker.forget_chosen_archive().await?;
     let nothing = || Problem::not_found("no restore is scheduled");
-    was_chosen
+    was_scheduled
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(nothing)
 }

@@ -1,4 +1,4 @@
-//! The configuration: what holds, who said so, and changes that hold at once.
+//! Reading the effective configuration with its origins, and changing it at run time.
 
 pub(crate) mod guard;
 pub(crate) mod history;
@@ -61,7 +61,7 @@ impl From<&Effective> for ConfigValue {
     fn from(Effective { path, text, origin }: &Effective) -> Self {
         Self {
             key: path.clone(),
-            // What is JSON already is given as such: numbers, switches, quoted text.
+            // Numbers, booleans and quoted strings are valid JSON, and keep their type.
             value: serde_json::from_str(text).unwrap_or_else(|_| text.as_str().into()),
             origin: match origin {
                 Origin::Change { by, at } => ConfigOrigin::Change {
@@ -81,7 +81,7 @@ impl From<&Effective> for ConfigValue {
     }
 }
 
-/// How values are to be changed.
+/// Options of a configuration change.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -98,9 +98,8 @@ pub(crate) struct ConfigReport {
     message: String,
 }
 
-/// What the body of a request has to become of values: their keys, made from how it calls them, and what they are to be
-/// as text, or `None` to take changes back.
-pub(crate) fn wanted(
+/// Converts a request body into JSON texts by configuration key. `key` maps a field name to its key; `null` becomes `None`, a reset.
+pub(crate) fn changes_from_body(
     body: BTreeMap<String, Value>,
     key: impl Fn(String) -> String,
 ) -> Result<BTreeMap<String, Option<String>>, Problem> {
@@ -114,13 +113,13 @@ pub(crate) fn wanted(
         .collect())
 }
 
-/// Changes values, all of them or none; `None` takes a change back.
+/// Changes values atomically. `None` resets a run-time change.
 pub(crate) async fn change(
     context: &Context,
     values: BTreeMap<String, Option<String>>,
     is_trial: bool,
 ) -> Result<Json<ConfigReport>, Problem> {
-    if !context.caller.scopes.are_all()
+    if !context.caller.scopes.is_unrestricted()
         && values
             .iter()
             .any(|(key, value)| touches_accounts(key, value.as_deref()))
@@ -136,12 +135,12 @@ pub(crate) async fn change(
     commit(context, change).await
 }
 
-/// Makes a change in the name of the caller, for the nodes that the request is for.
+/// Commits a change on behalf of the caller, for the cluster or for the node that the request names.
 pub(crate) async fn commit(
     context: &Context,
     change: ConfigChange,
 ) -> Result<Json<ConfigReport>, Problem> {
-    // The body of a request can arrive long after its credentials.
+    // The caller may have been revoked while the request waited for a lock.
     context.auth.confirm(&context.caller)?;
     for (key, text) in &change.values {
         let value = text.as_deref().map(serde_json::from_str).transpose();
@@ -150,7 +149,7 @@ pub(crate) async fn commit(
     }
     let change = ConfigChange {
         by: context.caller.name.to_string(),
-        at: time::whole(time::now()),
+        at: time::seconds_text(time::now()),
         // A viewer that changed its own account on one node would keep it there when it is deleted.
         is_node_only: cluster::is_node_only() && context.caller.role == Role::Administrator,
         ..change
@@ -168,14 +167,14 @@ pub(crate) async fn commit(
     }
 }
 
-/// The same for routes in EMQX's shapes, where a refused value is a bad request.
+/// Like [`change`], for EMQX-compatible routes, where a rejected value gets 400.
 pub(crate) async fn set(
     context: &Context,
     values: BTreeMap<String, Option<String>>,
 ) -> Result<(), Problem> {
     match change(context, values, false).await {
         Err(problem) if problem.code == ErrorCode::UpdateFailed => {
-            // What is in force at once would fail before any start.
+            // These settings apply immediately, so the mention of a restart would mislead.
             let cause = problem
                 .message
                 .strip_prefix("the broker could not start again: ");
@@ -200,7 +199,7 @@ fn touches_accounts(key: &str, value: Option<&str>) -> bool {
         })
 }
 
-/// What has changed, or why nothing has.
+/// Converts the result of a reload into a response.
 pub(crate) fn report(changed: Result<String, String>) -> Result<Json<ConfigReport>, Problem> {
     let report = changed.map(|message| Json(ConfigReport { message }));
     report.map_err(|why| Problem::new(ErrorCode::UpdateFailed, why))
@@ -216,8 +215,8 @@ fn visible(context: &Context, value: &Effective) -> Effective {
     }
 }
 
-/// Every value that holds, as far as it is for whoever asks.
-fn shown(context: &Context) -> Vec<ConfigValue> {
+/// All effective values, masked for the caller.
+fn visible_values(context: &Context) -> Vec<ConfigValue> {
     let config = context.broker.config();
     let values = config.iter().map(|value| visible(context, value));
     values.map(|value| ConfigValue::from(&value)).collect()
@@ -226,7 +225,7 @@ fn shown(context: &Context) -> Vec<ConfigValue> {
 /// List all effective configuration values with their origins
 #[utoipa::path(get, path = "/configs", tag = "Configuration", responses((status = 200, body = [ConfigValue])))]
 pub(crate) async fn list_config(context: Context) -> Json<Vec<ConfigValue>> {
-    Json(shown(&context))
+    Json(visible_values(&context))
 }
 
 /// Change configuration values
@@ -239,6 +238,6 @@ pub(crate) async fn change_config(
     Parameters(query): Parameters<ConfigQuery>,
     Body(values): Body<BTreeMap<String, Value>>,
 ) -> Result<Json<ConfigReport>, Problem> {
-    let values = wanted(values, |key| key)?;
+    let values = changes_from_body(values, |key| key)?;
     change(&context, values, query.dry_run).await
 }

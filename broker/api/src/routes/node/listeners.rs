@@ -1,4 +1,4 @@
-//! Where clients connect.
+//! `/listeners`: the MQTT listeners.
 
 pub(crate) mod create;
 
@@ -15,10 +15,10 @@ use shard_runtime::BoundListener;
 use utoipa::ToSchema;
 
 use super::configs::{self, ConfigReport};
-use crate::request::{Body, ErrorCode, Named, Problem};
+use crate::request::{Body, ErrorCode, PathParams, Problem};
 use crate::routes::context::Context;
 
-/// The listener that there is before anybody writes a configuration.
+/// The listener that exists without any configuration.
 const BUILT_IN: &str = "tcp:default";
 
 /// A listener
@@ -69,7 +69,7 @@ struct TlsMode {
 }
 
 impl Listener {
-    /// One that is open, on a machine whose kernel could encrypt, or not.
+    /// Describes a running listener. `kernel_available` says whether the kernel supports TLS offload.
     fn open(listener: BoundListener, kernel_available: bool) -> Self {
         let (kind, name) = listener.name.split_once(':').unwrap_or_default();
         Self {
@@ -92,7 +92,7 @@ impl Listener {
     }
 }
 
-/// All listeners that there are: the open ones, then those that the configuration names besides.
+/// The running listeners, followed by those that are only configured.
 fn all(broker: &BrokerHandle) -> Vec<Listener> {
     let node = broker.node();
     let open = node.listeners.into_iter();
@@ -101,7 +101,7 @@ fn all(broker: &BrokerHandle) -> Vec<Listener> {
         .map(|listener| Listener::open(listener, node.kernel_tls))
         .collect();
     let config = broker.config();
-    for (kind, name, value) in config.iter().filter_map(switch) {
+    for (kind, name, value) in config.iter().filter_map(enable_setting) {
         let id = format!("{kind}:{name}");
         if all.iter().any(|listener| *listener.id == id) {
             continue;
@@ -146,12 +146,12 @@ pub(crate) fn setting<'a>(config: &'a [Effective], id: &str, name: &str) -> Opti
     Some(value.text.trim_matches('"'))
 }
 
-/// The kind and name of a listener, if that is the value that says whether it is to be open.
-fn switch(value: &Effective) -> Option<(&str, &str, &Effective)> {
+/// The kind and name of a listener, if `value` is its `enable` setting.
+fn enable_setting(value: &Effective) -> Option<(&str, &str, &Effective)> {
     let listener = value.path.strip_prefix("listeners.")?;
     let (kind, name) = listener.strip_suffix(".enable")?.split_once('.')?;
     let plain = name.trim_matches('"');
-    // A name with a dot stands between quotes; without them, the switch is of something deeper.
+    // A name with a dot is quoted. An unquoted dot means that this `enable` belongs to a subsection.
     (plain.len() < name.len() || !plain.contains('.')).then_some((kind, plain, value))
 }
 
@@ -159,7 +159,7 @@ fn no_listener() -> Problem {
     Problem::not_found("no listener has this ID")
 }
 
-/// The key below which a listener's values stand.
+/// The configuration key of a listener.
 fn key(id: &str) -> Result<String, Problem> {
     let (kind, name) = id.split_once(':').ok_or_else(no_listener)?;
     Ok(format!("listeners.{kind}.\"{name}\""))
@@ -177,7 +177,7 @@ pub(crate) async fn list_listeners(broker: BrokerHandle) -> Json<Vec<Listener>> 
 #[utoipa::path(get, path = "/listeners/{id}", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = Listener)))]
 pub(crate) async fn show_listener(
     broker: BrokerHandle,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<Listener>, Problem> {
     let listener = all(&broker)
         .into_iter()
@@ -192,11 +192,11 @@ pub(crate) async fn show_listener(
 #[utoipa::path(put, path = "/listeners/{id}", tag = "Listeners", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn change_listener(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Body(values): Body<BTreeMap<String, Value>>,
 ) -> Result<Json<ConfigReport>, Problem> {
     let key = key(&id)?;
-    let values = configs::wanted(values, |name| format!("{key}.{name}"))?;
+    let values = configs::changes_from_body(values, |name| format!("{key}.{name}"))?;
     configs::change(&context, values, false).await
 }
 
@@ -206,18 +206,21 @@ pub(crate) async fn change_listener(
 #[utoipa::path(delete, path = "/listeners/{id}", tag = "Listeners", params(("id" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_listener(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<StatusCode, Problem> {
     let config = context.broker.config();
-    let is_meant = |(kind, name, _): &(&str, &str, &Effective)| format!("{kind}:{name}") == id;
-    let switch = config.iter().filter_map(switch).find(is_meant);
-    let (.., switch) = switch.ok_or_else(no_listener)?;
-    let own = switch.path.strip_suffix("enable").unwrap_or_default();
+    let is_target = |(kind, name, _): &(&str, &str, &Effective)| format!("{kind}:{name}") == id;
+    let enable_setting = config.iter().filter_map(enable_setting).find(is_target);
+    let (.., enable_setting) = enable_setting.ok_or_else(no_listener)?;
+    let own = enable_setting
+        .path
+        .strip_suffix("enable")
+        .unwrap_or_default();
     let mut values = config.iter().filter(|value| value.path.starts_with(own));
-    let is_kept = id == BUILT_IN
+    let is_static = id == BUILT_IN
         || values
             .any(|value| matches!(value.origin, Origin::File { .. } | Origin::Variable { .. }));
-    if is_kept {
+    if is_static {
         let why = "this listener is built in, or defined by the configuration file or the environment: stop it instead";
         return Err(Problem::new(ErrorCode::UpdateFailed, why));
     }
@@ -226,8 +229,12 @@ pub(crate) async fn delete_listener(
     removed.map(|_| StatusCode::NO_CONTENT)
 }
 
-/// Has a listener that there is be open, or not.
-async fn set(context: &Context, id: &str, is_open: bool) -> Result<Json<ConfigReport>, Problem> {
+/// Enables or disables an existing listener.
+async fn set_enabled(
+    context: &Context,
+    id: &str,
+    is_enabled: bool,
+) -> Result<Json<ConfigReport>, Problem> {
     let is_known = all(&context.broker)
         .iter()
         .any(|listener| *listener.id == *id);
@@ -235,7 +242,7 @@ async fn set(context: &Context, id: &str, is_open: bool) -> Result<Json<ConfigRe
         return Err(no_listener());
     }
     let key = key(id)?;
-    let values = BTreeMap::from([(format!("{key}.enable"), Some(is_open.to_string()))]);
+    let values = BTreeMap::from([(format!("{key}.enable"), Some(is_enabled.to_string()))]);
     configs::change(context, values, false).await
 }
 
@@ -245,9 +252,9 @@ async fn set(context: &Context, id: &str, is_open: bool) -> Result<Json<ConfigRe
 #[utoipa::path(post, path = "/listeners/{id}/start", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn start_listener(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<ConfigReport>, Problem> {
-    set(&context, &id, true).await
+    set_enabled(&context, &id, true).await
 }
 
 /// Stop a listener
@@ -256,20 +263,20 @@ pub(crate) async fn start_listener(
 #[utoipa::path(post, path = "/listeners/{id}/stop", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn stop_listener(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<ConfigReport>, Problem> {
-    set(&context, &id, false).await
+    set_enabled(&context, &id, false).await
 }
 
 /// Restart a listener
 #[utoipa::path(post, path = "/listeners/{id}/restart", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn restart_listener(
     context: Context,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<ConfigReport>, Problem> {
     let open = context.broker.node().listeners;
     if !open.iter().any(|listener| *listener.name == *id) {
-        return set(&context, &id, true).await;
+        return set_enabled(&context, &id, true).await;
     }
     configs::report(context.broker.restart_listener(id.into()).await)
 }
@@ -284,8 +291,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listener_says_who_makes_the_records_of_tls() {
-        for (name, is_told) in [
+    fn only_tls_listeners_report_a_tls_mode() {
+        for (name, is_shown) in [
             ("ssl:a", true),
             ("wss:a", true),
             ("quic:a", false),
@@ -300,14 +307,14 @@ mod tests {
             let mode = json!({"records_by": "broker", "kernel_available": true});
             assert_eq!(
                 shown["status"].get("tls"),
-                is_told.then_some(&mode),
+                is_shown.then_some(&mode),
                 "{name}"
             );
         }
     }
 
     #[test]
-    fn listeners_are_found_by_their_switches() {
+    fn listeners_are_found_by_their_enable_setting() {
         for (path, expected) in [
             ("listeners.tcp.default.enable", Some(("tcp", "default"))),
             ("listeners.ws.\"a.b\".enable", Some(("ws", "a.b"))),
@@ -320,7 +327,7 @@ mod tests {
                 text: "true".to_owned(),
                 origin: Origin::Default,
             };
-            let found = switch(&value).map(|(kind, name, _)| (kind, name));
+            let found = enable_setting(&value).map(|(kind, name, _)| (kind, name));
             assert_eq!(found, expected, "{path}");
         }
     }

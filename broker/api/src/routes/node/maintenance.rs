@@ -1,4 +1,4 @@
-//! The broker as a process: the level of its log, its configuration read again, copies of its store.
+//! Log level, configuration reload and store checkpoints.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::configs::{self, ConfigReport};
-use crate::request::{Audited, Body, ErrorCode, Names, Problem};
+use crate::request::{AuditNames, Audited, Body, ErrorCode, Problem};
 
 /// The log level
 #[derive(Deserialize, Serialize, ToSchema)]
@@ -22,20 +22,22 @@ impl Audited for LogLevel {}
 /// A checkpoint to create
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct WantedCopy {
+#[schema(as = WantedCopy)]
+pub(crate) struct CheckpointRequest {
     /// Up to 64 letters, digits, dots, dashes and underscores
     name: String,
 }
 
-impl Audited for WantedCopy {
-    fn name(&self, names: &mut Names) {
+impl Audited for CheckpointRequest {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.name);
     }
 }
 
 /// A checkpoint
 #[derive(Serialize, ToSchema)]
-pub(crate) struct StoreCopy {
+#[schema(as = StoreCopy)]
+pub(crate) struct CheckpointView {
     /// Its directory on the broker's machine
     path: String,
     /// Size of its files in bytes
@@ -68,9 +70,9 @@ pub(crate) async fn show_log_level(broker: BrokerHandle) -> Json<LogLevel> {
 #[utoipa::path(put, path = "/log/level", tag = "Configuration", request_body = LogLevel, responses((status = 200, body = LogLevel)))]
 pub(crate) async fn change_log_level(
     broker: BrokerHandle,
-    Body(wanted): Body<LogLevel>,
+    Body(request): Body<LogLevel>,
 ) -> Result<Json<LogLevel>, Problem> {
-    let changed = broker.set_log_level(wanted.level.trim());
+    let changed = broker.set_log_level(request.level.trim());
     changed.map_err(Problem::bad_request)?;
     Ok(show_log_level(broker).await)
 }
@@ -82,16 +84,16 @@ pub(crate) async fn reload_config(broker: BrokerHandle) -> Result<Json<ConfigRep
 }
 
 /// Create a checkpoint of all stored data
-#[utoipa::path(put, path = "/store/checkpoints", tag = "Archives", request_body = WantedCopy, responses((status = 201, body = StoreCopy)))]
-pub(crate) async fn copy_store(
+#[utoipa::path(put, path = "/store/checkpoints", operation_id = "copy_store", tag = "Archives", request_body = CheckpointRequest, responses((status = 201, body = CheckpointView)))]
+pub(crate) async fn create_checkpoint(
     broker: BrokerHandle,
-    Body(wanted): Body<WantedCopy>,
-) -> Result<(StatusCode, Json<StoreCopy>), Problem> {
-    let copy = broker.copy_store(wanted.name).await?;
-    let copy = StoreCopy {
-        path: copy.path.display().to_string(),
-        bytes: copy.bytes,
-        records: copy.records,
+    Body(request): Body<CheckpointRequest>,
+) -> Result<(StatusCode, Json<CheckpointView>), Problem> {
+    let checkpoint = broker.copy_store(request.name).await?;
+    let checkpoint = CheckpointView {
+        path: checkpoint.path.display().to_string(),
+        bytes: checkpoint.bytes,
+        records: checkpoint.records,
     };
-    Ok((StatusCode::CREATED, Json(copy)))
+    Ok((StatusCode::CREATED, Json(checkpoint)))
 }

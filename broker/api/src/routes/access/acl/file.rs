@@ -1,4 +1,4 @@
-//! Rules as a file: JSON, or a table with a rule in each line.
+//! ACL rule files: JSON, or CSV with one rule per row.
 
 use std::vec;
 
@@ -13,13 +13,13 @@ use utoipa::ToSchema;
 
 use super::record::{OwnRules, RuleRecord};
 
-/// Mistakes that are told at once. More: what follows is not looked at.
-const MISTAKES_MAX: usize = 10;
+/// The number of errors after which parsing stops.
+const ERRORS_MAX: usize = 10;
 
-/// Bytes behind which a part of a file ends.
-const PART_BYTES: usize = 256 << 10;
+/// Approximate chunk size of an export.
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// What a table can say. The first two say whose rule it is: everybody's if both are empty.
+/// The CSV columns. The first two name the owner; if both are empty, the rule is for all clients.
 const COLUMNS: [Column; 12] = [
     Column::new("clientid", Cells::Text).or(&["client"]),
     Column::new("username", Cells::Text).or(&["user", "user_id"]),
@@ -38,13 +38,13 @@ const COLUMNS: [Column; 12] = [
 const NULL_OWNER: &str = "`username` or `clientid` is null: name the owner, or leave the field out \
     if the rules are for all clients";
 
-/// Those without which there is no rule.
+/// The mandatory columns.
 const REQUIRED: [&str; 3] = ["permission", "action", "topic"];
 
 /// The format of a file of ACL rules
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum FileForm {
+pub(crate) enum FileFormat {
     /// CSV, with one rule per row
     Csv,
     /// A list of clients and users with their rules
@@ -52,18 +52,18 @@ pub(crate) enum FileForm {
     Json,
 }
 
-/// What has been read of a file.
+/// The results of parsing a file so far.
 #[derive(Debug, Default)]
-struct Reading {
+struct Parser {
     lists: Vec<OwnRules>,
     /// See [`DynamicRule::weight`].
     weight: usize,
-    /// Each with its line.
-    mistakes: Vec<String>,
+    /// Messages with their line numbers.
+    errors: Vec<String>,
     warnings: Vec<String>,
 }
 
-/// A client, a user, or all, with rules that nobody has looked at.
+/// An owner and its unparsed rules.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entry<'a> {
@@ -89,40 +89,43 @@ pub fn is_rules_table(text: &str) -> bool {
     Table::has_header(text, &COLUMNS)
 }
 
-/// Whose rules a file has, in its order, and warnings with their lines. An owner may be there several times.
+/// Parses a file into rule lists, in file order, and warnings. An owner may occur more than once.
 ///
 /// # Errors
 ///
-/// The first mistakes, each with its line and what is wrong there.
-pub(super) fn read(form: FileForm, bytes: &[u8]) -> Result<(Vec<OwnRules>, Vec<String>), String> {
+/// The first errors, each with its line number.
+pub(super) fn read(
+    format: FileFormat,
+    bytes: &[u8],
+) -> Result<(Vec<OwnRules>, Vec<String>), String> {
     let text = wire_text::decode(bytes).map_err(|error| error.to_string())?;
-    let mut reading = Reading::default();
-    match form {
-        FileForm::Csv => reading.table(&text),
-        FileForm::Json => reading.json(&text),
+    let mut parser = Parser::default();
+    match format {
+        FileFormat::Csv => parser.table(&text),
+        FileFormat::Json => parser.json(&text),
     }
-    if reading.mistakes.is_empty() {
-        Ok((reading.lists, reading.warnings))
+    if parser.errors.is_empty() {
+        Ok((parser.lists, parser.warnings))
     } else {
-        Err(reading.mistakes.join("; "))
+        Err(parser.errors.join("; "))
     }
 }
 
-impl Reading {
+impl Parser {
     fn table(&mut self, text: &str) {
         let mut table = match Table::open(text, &COLUMNS, &REQUIRED) {
             Ok(table) => table,
-            Err(error) => return self.note(error.line, &error.message),
+            Err(error) => return self.add_error(error.line, &error.message),
         };
         // With one such column only, an empty cell is more likely a missing name.
         let has_one_owner = table.has("clientid") != table.has("username");
-        while !self.is_over()
+        while !self.should_stop()
             && let Some(row) = table.next()
         {
             let row = match row {
                 Ok(row) => row,
                 Err(error) => {
-                    self.note(error.line, &error.message);
+                    self.add_error(error.line, &error.message);
                     continue;
                 }
             };
@@ -136,9 +139,9 @@ impl Reading {
             match rule(&row) {
                 Ok((own, weight)) => {
                     self.lists.push(own);
-                    self.weigh(weight, || row.line);
+                    self.add_weight(weight, || row.line);
                 }
-                Err(why) => self.note(row.line, &why),
+                Err(why) => self.add_error(row.line, &why),
             }
         }
         let warnings = table.into_warnings();
@@ -149,16 +152,16 @@ impl Reading {
         let entries = if text.trim_start().starts_with('[') {
             serde_json::from_str::<Vec<&RawValue>>(text)
         } else {
-            // One a line, or one alone.
+            // One object per line, or a single object.
             let entries = serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
             entries.collect()
         };
         let entries = match entries {
             Ok(entries) => entries,
-            Err(error) => return self.note(error.line(), &reason(&error)),
+            Err(error) => return self.add_error(error.line(), &reason(&error)),
         };
         for entry in entries {
-            if self.is_over() {
+            if self.should_stop() {
                 break;
             }
             match serde_json::from_str::<Entry<'_>>(entry.get()) {
@@ -172,55 +175,55 @@ impl Reading {
                     };
                     match own {
                         Ok(own) => self.lists.push(own),
-                        Err(why) => self.note(line_of(text, entry), &why),
+                        Err(why) => self.add_error(line_of(text, entry), &why),
                     }
                 }
                 Err(error) => {
                     let line = line_of(text, entry) + error.line().saturating_sub(1);
-                    self.note(line, &reason(&error));
+                    self.add_error(line, &reason(&error));
                 }
             }
         }
     }
 
-    /// The rules of one entry, as far as they are some.
+    /// Returns the valid rules of an entry, and records errors for the others.
     fn rules(&mut self, text: &str, records: &[&RawValue]) -> Vec<DynamicRule> {
         let mut rules = Vec::with_capacity(records.len());
         for record in records {
-            if self.is_over() {
+            if self.should_stop() {
                 break;
             }
             let read = serde_json::from_str::<Value>(record.get());
             let read = read.map_err(|error| reason(&error));
             match read.and_then(|record| DynamicRule::of_record(&record)) {
                 Ok(rule) => {
-                    self.weigh(rule.weight(), || line_of(text, record));
+                    self.add_weight(rule.weight(), || line_of(text, record));
                     rules.push(rule);
                 }
-                Err(why) => self.note(line_of(text, record), &why),
+                Err(why) => self.add_error(line_of(text, record), &why),
             }
         }
         rules
     }
 
-    /// Counts a rule, so that no file takes more memory than all rules may.
-    fn weigh(&mut self, weight: usize, line: impl FnOnce() -> usize) {
+    /// Counts a rule towards the ACL's size limit, which bounds the memory that a file can take.
+    fn add_weight(&mut self, weight: usize, line: impl FnOnce() -> usize) {
         self.weight += weight;
         if self.weight > DynamicAcl::RULES_MAX {
-            self.note(line(), &DynamicAclError::Full.to_string());
+            self.add_error(line(), &DynamicAclError::Full.to_string());
         }
     }
 
-    fn note(&mut self, line: usize, why: &str) {
-        self.mistakes.push(format!("line {line}: {why}"));
+    fn add_error(&mut self, line: usize, why: &str) {
+        self.errors.push(format!("line {line}: {why}"));
     }
 
-    const fn is_over(&self) -> bool {
-        self.mistakes.len() >= MISTAKES_MAX || self.weight > DynamicAcl::RULES_MAX
+    const fn should_stop(&self) -> bool {
+        self.errors.len() >= ERRORS_MAX || self.weight > DynamicAcl::RULES_MAX
     }
 }
 
-/// A rule with whose it is, and its weight.
+/// Parses a row into a rule with its owner, and its weight.
 fn rule(row: &TableRow) -> Result<(OwnRules, usize), String> {
     let fields = row.fields.iter().map(|(name, text)| (*name, text.as_str()));
     let rule =
@@ -231,42 +234,42 @@ fn rule(row: &TableRow) -> Result<(OwnRules, usize), String> {
     Ok((own, weight))
 }
 
-/// What a parser has against a text, without the place.
+/// The message of a JSON error, without its position.
 fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
-    let place = format!(" at line {} column {}", error.line(), error.column());
-    text.strip_suffix(&place).unwrap_or(&text).to_owned()
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    text.strip_suffix(&position).unwrap_or(&text).to_owned()
 }
 
-/// The line in which a part of a text begins.
+/// The line on which `part`, a slice of `text`, starts.
 fn line_of(text: &str, part: &RawValue) -> usize {
-    let place = part.get().as_ptr().addr() - text.as_ptr().addr();
-    text[..place].matches('\n').count() + 1
+    let position = part.get().as_ptr().addr() - text.as_ptr().addr();
+    text[..position].matches('\n').count() + 1
 }
 
-/// All rules of a dynamic ACL as a file, made a part at a time.
+/// Exports a dynamic ACL in chunks.
 #[derive(Debug)]
 pub(super) struct RulesFile {
-    form: FileForm,
+    format: FileFormat,
     acl: DynamicAcl,
     names: vec::IntoIter<(RuleScope, Box<str>)>,
-    /// What stands before the next one.
+    /// The header or separator to write before the next entry.
     before: String,
-    /// What stands behind the last one.
+    /// The text to write after the last entry.
     end: &'static str,
 }
 
 impl RulesFile {
-    pub(super) fn new(form: FileForm, acl: DynamicAcl) -> Self {
+    pub(super) fn new(format: FileFormat, acl: DynamicAcl) -> Self {
         let names = acl.names().map(|(scope, name)| (scope, name.into()));
         let mut names: Vec<(RuleScope, Box<str>)> = names.collect();
         names.sort_unstable();
-        let (before, end) = match form {
-            FileForm::Csv => (COLUMNS.map(|it| it.name).join(",") + "\n", ""),
-            FileForm::Json => ("[\n".to_owned(), "\n]\n"),
+        let (before, end) = match format {
+            FileFormat::Csv => (COLUMNS.map(|it| it.name).join(",") + "\n", ""),
+            FileFormat::Json => ("[\n".to_owned(), "\n]\n"),
         };
         Self {
-            form,
+            format,
             names: names.into_iter(),
             acl,
             before,
@@ -274,22 +277,22 @@ impl RulesFile {
         }
     }
 
-    /// The next part; empty: that was all.
-    pub(super) fn part(&mut self) -> String {
+    /// The next chunk; empty at the end.
+    pub(super) fn next_chunk(&mut self) -> String {
         let mut part = String::new();
-        while part.len() < PART_BYTES {
+        while part.len() < CHUNK_BYTES {
             part += &core::mem::take(&mut self.before);
             let Some((scope, name)) = self.names.next() else {
                 part += core::mem::take(&mut self.end);
                 break;
             };
             let rules = self.acl.rules(scope, &name);
-            match self.form {
-                FileForm::Csv => {
+            match self.format {
+                FileFormat::Csv => {
                     let lines = rules.iter().map(|rule| line(scope, &name, rule));
                     part.extend(lines);
                 }
-                FileForm::Json => {
+                FileFormat::Json => {
                     let own = OwnRules::new(scope, &name, rules);
                     part += &serde_json::to_string(&own).unwrap_or_default();
                     if !self.names.as_slice().is_empty() {
@@ -302,7 +305,7 @@ impl RulesFile {
     }
 }
 
-/// A rule as a line of a table.
+/// Formats a rule as a CSV row.
 fn line(scope: RuleScope, name: &str, rule: &DynamicRule) -> String {
     let record = serde_json::to_value(RuleRecord::from(rule)).unwrap_or_default();
     let values = COLUMNS.map(|Column { name: column, .. }| match (column, scope) {
@@ -312,7 +315,7 @@ fn line(scope: RuleScope, name: &str, rule: &DynamicRule) -> String {
     table_record(&values.each_ref().map(String::as_str)) + "\n"
 }
 
-/// A value of a record in a table.
+/// Formats a JSON value as a CSV cell.
 fn text(value: &Value) -> String {
     match value {
         Value::Array(values) => values.iter().map(text).collect::<Vec<_>>().join(","),

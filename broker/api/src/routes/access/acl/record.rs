@@ -1,4 +1,4 @@
-//! Rules as they come and go over HTTP.
+//! The JSON representation of ACL rules.
 
 use broker_access::{Actions, Condition, DynamicRule, Effect, RuleList, RuleScope};
 use serde::de::{DeserializeOwned, Error as _};
@@ -7,9 +7,9 @@ use serde_json::Value;
 use utoipa::ToSchema;
 use wire_message::check_text;
 
-use crate::request::{Audited, Names};
+use crate::request::{AuditNames, Audited};
 
-/// Longest name, bytes: MQTT has no longer ones.
+/// Maximum length of a name, which is that of an MQTT string.
 const NAME_BYTES_MAX: usize = 65_535;
 
 /// The ACL rules of a client, of a user, or for all clients. The first match decides
@@ -28,13 +28,13 @@ pub struct OwnRules {
 }
 
 impl Audited for OwnRules {
-    fn name(&self, names: &mut Names) {
-        self.name_whom(names);
-        self.name_rules(names);
+    fn audit(&self, names: &mut AuditNames) {
+        self.audit_owner(names);
+        self.audit_rules(names);
     }
 }
 
-/// A rule as it is shown; how one is read stands in [`DynamicRule::of_record`]
+/// The serialized form of a rule. [`DynamicRule::of_record`] parses it.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(description = "An ACL rule. Regular expressions match whole names")]
 #[serde(deny_unknown_fields)]
@@ -109,7 +109,7 @@ fn show_rules<S: Serializer>(rules: &[DynamicRule], to: S) -> Result<S::Ok, S::E
     to.collect_seq(rules.iter().map(RuleRecord::from))
 }
 
-/// A list, or what could be in one alone.
+/// Deserializes a list, or a single item as a list of one.
 pub(super) fn one_or_more<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     from: D,
 ) -> Result<Vec<T>, D::Error> {
@@ -123,7 +123,7 @@ pub(super) fn one_or_more<'de, D: Deserializer<'de>, T: DeserializeOwned>(
 }
 
 impl OwnRules {
-    /// Somebody's rules.
+    /// The rules of one owner.
     #[must_use]
     pub fn new(scope: RuleScope, name: &str, rules: &[DynamicRule]) -> Self {
         let named = |kind| (scope == kind).then(|| name.to_owned());
@@ -134,7 +134,7 @@ impl OwnRules {
         }
     }
 
-    /// The same by whom they name: by one of both, or by none of them if they are for all.
+    /// The rules of a user, of a client, or, if neither is given, of all clients.
     ///
     /// # Errors
     ///
@@ -153,20 +153,20 @@ impl OwnRules {
         Ok(own)
     }
 
-    pub(super) fn name_whom(&self, names: &mut Names) {
+    pub(super) fn audit_owner(&self, names: &mut AuditNames) {
         if let Some(name) = self.username.as_ref().or(self.clientid.as_ref()) {
             names.add(name);
         }
     }
 
-    /// Names the rules, if they can hold.
-    pub(super) fn name_rules(&self, names: &mut Names) {
+    /// Adds the rules to an audit entry, if their owner is valid.
+    pub(super) fn audit_rules(&self, names: &mut AuditNames) {
         let Ok((scope, name, rules)) = self.read() else {
             return;
         };
         for rule in rules {
             let line = rule.line(scope, name);
-            // Whom they are for may stand in the path alone.
+            // The owner may be only in the path, so do not claim that the rule is for all.
             let line = match scope {
                 RuleScope::All if rule.who.is_empty() => line.replacen(" all ", " ", 1),
                 RuleScope::All | RuleScope::Client | RuleScope::User => line,
@@ -175,8 +175,8 @@ impl OwnRules {
         }
     }
 
-    /// The same for one who is named elsewhere, if these name nobody.
-    pub(super) fn or_named(self, scope: RuleScope, name: &str) -> Self {
+    /// Sets the owner, unless the rules already have one.
+    pub(super) fn or_owner(self, scope: RuleScope, name: &str) -> Self {
         if self.username.is_some() || self.clientid.is_some() {
             return self;
         }
@@ -187,17 +187,17 @@ impl OwnRules {
         }
     }
 
-    /// Whose they are, and what they are.
+    /// The owner's kind and name, and the rules.
     ///
     /// # Errors
     ///
-    /// In a sentence without a dot why they can't be.
+    /// Why the owner is invalid, without a final period.
     pub fn read(&self) -> Result<(RuleScope, &str, &[DynamicRule]), String> {
         let (scope, name) = self.scope()?;
         Ok((scope, name, &self.rules))
     }
 
-    /// The same without a copy.
+    /// Like [`Self::read`], but moves the rules out.
     pub(super) fn into_list(self) -> Result<RuleList, String> {
         let (scope, name) = self.scope()?;
         Ok((scope, name.into(), self.rules))
@@ -217,7 +217,7 @@ impl OwnRules {
     }
 }
 
-/// Clients can neither be called nor want what is no text of MQTT.
+/// Checks that a name is a non-empty MQTT string.
 fn check(text: &str) -> Result<(), &'static str> {
     if text.is_empty() {
         Err("is empty")
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_shown_as_they_hold() {
+    fn rules_are_serialized_with_their_defaults() {
         let short = json!({"username": "u", "rules": [
             {"topic": "a/${clientid}/#", "permission": "allow", "action": "all"},
             {"topic": "eq #", "permission": "deny", "action": "subscribe", "qos": 1},
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rule_is_told() {
+    fn invalid_rules_are_rejected_with_the_cause() {
         let rule = |change: Value| {
             let mut rule = json!({"topic": "a", "permission": "allow", "action": "publish"});
             let changes = change.as_object().expect("fields");
@@ -306,7 +306,7 @@ mod tests {
                 .extend(changes.clone());
             json!({"rules": [rule]})
         };
-        for (rules, told) in [
+        for (rules, expected) in [
             (
                 rule(json!({"topic": "a+"})),
                 "the topic `a+` has a wildcard",
@@ -349,8 +349,8 @@ mod tests {
                 "or `username`, not both",
             ),
         ] {
-            let problem = read(rules).expect_err(told);
-            assert!(problem.contains(told), "{problem}");
+            let problem = read(rules).expect_err(expected);
+            assert!(problem.contains(expected), "{problem}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! All rules in one file, out of the broker and into it.
+//! Import and export of all ACL rules as one file.
 
 use axum::Json;
 use axum::body::{Body, Bytes};
@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use tokio::task::{JoinError, spawn_blocking};
 use utoipa::{IntoParams, ToSchema};
 
-use super::file::{FileForm, RulesFile, read};
+use super::file::{FileFormat, RulesFile, read};
 use super::{Existing, ManyRules, OwnRules, rules};
-use crate::request::{ErrorCode, Parameters, Problem, Subjects, unread, work};
+use crate::request::{ErrorCode, Parameters, Problem, Subjects, body_error, run_blocking};
 
-/// Largest file that is taken over, bytes: as many rules as there may be have room in it. More: refused.
+/// Size limit of an import, enough for the maximum number of rules.
 pub(crate) const FILE_BYTES_MAX: usize = 128 << 20;
 
 /// Export options
@@ -26,7 +26,7 @@ pub(crate) const FILE_BYTES_MAX: usize = 128 << 20;
 pub(crate) struct ExportQuery {
     /// File format; default: `json`
     #[param(inline)]
-    format: Option<FileForm>,
+    format: Option<FileFormat>,
 }
 
 /// Import options
@@ -57,23 +57,23 @@ pub(crate) struct ImportedRules {
     warnings: Vec<String>,
 }
 
-/// A file in the body of a request. Whom it names is remembered with the change that it is for.
-pub(crate) struct SentFile {
-    form: FileForm,
+/// An uploaded rule file. Its owners are added to the request's audit entry.
+pub(crate) struct UploadedFile {
+    format: FileFormat,
     bytes: Bytes,
     subjects: Subjects,
 }
 
-impl<S: Send + Sync> FromRequest<S> for SentFile {
+impl<S: Send + Sync> FromRequest<S> for UploadedFile {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
         let kind = request.headers().get(header::CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
         let kind = kind.split(';').next().unwrap_or_default().trim();
-        let form = match &*kind.to_ascii_lowercase() {
-            "application/json" => FileForm::Json,
-            "text/csv" => FileForm::Csv,
+        let format = match &*kind.to_ascii_lowercase() {
+            "application/json" => FileFormat::Json,
+            "text/csv" => FileFormat::Csv,
             _ => {
                 let message = "`content-type` must be `application/json` or `text/csv`";
                 return Err(Problem::new(ErrorCode::UnsupportedMediaType, message));
@@ -81,24 +81,25 @@ impl<S: Send + Sync> FromRequest<S> for SentFile {
         };
         let subjects = request.extensions().get().cloned().unwrap_or_default();
         let bytes = Bytes::from_request(request, state).await;
-        let bytes = bytes.map_err(|rejection| unread(rejection.status(), rejection.body_text()))?;
+        let bytes =
+            bytes.map_err(|rejection| body_error(rejection.status(), rejection.body_text()))?;
         Ok(Self {
-            form,
+            format,
             bytes,
             subjects,
         })
     }
 }
 
-impl SentFile {
-    /// What it says, how many rules that are, and warnings.
+impl UploadedFile {
+    /// Returns the rule lists, the number of rules, and warnings.
     fn read(self) -> Result<(Vec<RuleList>, usize, Vec<String>), Problem> {
-        let (lists, warnings) = read(self.form, &self.bytes).map_err(Problem::bad_request)?;
-        if self.form == FileForm::Csv && lists.is_empty() {
+        let (lists, warnings) = read(self.format, &self.bytes).map_err(Problem::bad_request)?;
+        if self.format == FileFormat::Csv && lists.is_empty() {
             return Err(Problem::bad_request("no rules found below the header"));
         }
         let lists = ManyRules(lists);
-        self.subjects.note(&lists);
+        self.subjects.record(&lists);
         let lists = lists.0.into_iter().map(OwnRules::into_list);
         let lists = lists.collect::<Result<Vec<_>, _>>();
         let lists = lists.map_err(Problem::bad_request)?;
@@ -116,15 +117,15 @@ pub(crate) async fn export_rules(
     Parameters(query): Parameters<ExportQuery>,
 ) -> Result<Response, Problem> {
     let acl = rules(&broker).await?.dynamic_acl();
-    let form = query.format.unwrap_or_default();
-    let file = work(move || Ok(RulesFile::new(form, acl))).await?;
+    let format = query.format.unwrap_or_default();
+    let file = run_blocking(move || Ok(RulesFile::new(format, acl))).await?;
     let parts = stream::try_unfold(file, |mut file| async move {
-        let (part, file) = spawn_blocking(move || (file.part(), file)).await?;
+        let (part, file) = spawn_blocking(move || (file.next_chunk(), file)).await?;
         Ok::<_, JoinError>((!part.is_empty()).then_some((part, file)))
     });
-    let (kind, name) = match form {
-        FileForm::Csv => ("text/csv; charset=utf-8", "rules.csv"),
-        FileForm::Json => ("application/json", "rules.json"),
+    let (kind, name) = match format {
+        FileFormat::Csv => ("text/csv; charset=utf-8", "rules.csv"),
+        FileFormat::Json => ("application/json", "rules.json"),
     };
     let name = format!("attachment; filename=\"{name}\"");
     let head = [
@@ -142,14 +143,14 @@ pub(crate) async fn export_rules(
 pub(crate) async fn import_rules(
     broker: BrokerHandle,
     Parameters(query): Parameters<ImportQuery>,
-    file: SentFile,
+    file: UploadedFile,
 ) -> Result<Json<ImportedRules>, Problem> {
     let rules = rules(&broker).await?;
-    let (lists, total, warnings) = work(move || file.read()).await?;
-    let known = query.existing.map_or(OnExisting::Replace, OnExisting::from);
-    let change = RulesChange::Set(lists, known);
+    let (lists, total, warnings) = run_blocking(move || file.read()).await?;
+    let on_existing = query.existing.map_or(OnExisting::Replace, OnExisting::from);
+    let change = RulesChange::Set(lists, on_existing);
     let difference = if query.dry_run {
-        work(move || rules.try_out(change).map_err(Problem::from)).await?
+        run_blocking(move || rules.try_out(change).map_err(Problem::from)).await?
     } else {
         broker.change_rules(change).await?.unwrap_or_default()
     };

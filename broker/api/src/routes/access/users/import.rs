@@ -1,4 +1,4 @@
-//! Many users at once, as they are exported here and by other brokers.
+//! Bulk import of users from exports of this and other brokers.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +12,18 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
 
-use super::{unkept, upload, user, users};
-use crate::request::{Audited, Body, Named, Names, Parameters, Problem, Subjects, unread, work};
+use super::{upload, user, users, write_error};
+use crate::request::{
+    AuditNames, Audited, Body, Parameters, PathParams, Problem, Subjects, body_error, run_blocking,
+};
 
-/// Users of an import at the most. More: refused.
+/// Maximum number of users per import.
 const IMPORT_MAX: usize = 10_000;
 
-/// Users of an import at the most whose passwords have to be hashed, if that takes 20 ms each. More: refused.
+/// Maximum number of plaintext passwords per import with a slow hash, which takes about 20 ms each.
 const HASHED_MAX: usize = 100;
 
-/// Imports that hash passwords at once. Full: the next one waits. So they never take more than one processor from clients that
-/// connect.
+/// Limits hashing imports to one core, which leaves the others to connecting clients. Full: the next import waits.
 static HASHING: Semaphore = Semaphore::const_new(1);
 
 /// A user with a password or a password hash, in the export format of other brokers too
@@ -53,7 +54,7 @@ impl ImportRecord {
 }
 
 impl Audited for ImportRecord {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.user_id);
     }
 }
@@ -77,9 +78,9 @@ impl<S: Send + Sync> FromRequest<S> for ImportedUsers {
         }
         let subjects = request.extensions().get::<Subjects>().cloned();
         let body = Bytes::from_request(request, state).await;
-        let body = body.map_err(|error| unread(error.status(), error.body_text()))?;
-        let users = work(move || upload::users(&kind, &body)).await?;
-        subjects.unwrap_or_default().note(&users);
+        let body = body.map_err(|error| body_error(error.status(), error.body_text()))?;
+        let users = run_blocking(move || upload::users(&kind, &body)).await?;
+        subjects.unwrap_or_default().record(&users);
         Ok(Self(users))
     }
 }
@@ -132,7 +133,7 @@ enum SaltPosition {
 
 impl DigestQuery {
     /// The configured form, with what the request overrides.
-    fn over(&self, form: HashForm) -> HashForm {
+    fn apply_to(&self, form: HashForm) -> HashForm {
         let function = self.hash_function.map(|function| match function {
             DigestFunction::Md5 => "md5",
             DigestFunction::Sha1 => "sha1",
@@ -160,7 +161,7 @@ impl DigestQuery {
 #[utoipa::path(post, path = "/authentication/{id}/import_users", tag = "Users", params(("id" = String, Path,), DigestQuery), request_body = [ImportRecord], responses((status = 200, body = Imported)))]
 pub(crate) async fn import_users(
     broker: BrokerHandle,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Parameters(digests): Parameters<DigestQuery>,
     ImportedUsers(records): ImportedUsers,
 ) -> Result<Json<Imported>, Problem> {
@@ -176,24 +177,31 @@ pub(crate) async fn import_users(
         let message = format!("more than {HASHED_MAX} passwords to be hashed at once");
         return Err(Problem::bad_request(message));
     }
-    let turn = if plain > 0 {
+    let permit = if plain > 0 {
         HASHING.acquire().await.ok()
     } else {
         None
     };
-    let assumed_hashes = work(move || {
-        // Also if nobody waits for the answer any more, the next one does not begin before.
-        let _turn = turn;
+    let assumed_hashes = run_blocking(move || {
+        // Hold the permit until hashing ends, even if the client disconnects.
+        let _permit = permit;
         let mut assumed = BTreeSet::new();
         let changes = records.iter().map(|record| {
             let imported = record.read()?;
             let is_bare = imported.has_bare_hash();
-            let user = user(&imported, if is_bare { digests.over(form) } else { form })?;
+            let user = user(
+                &imported,
+                if is_bare {
+                    digests.apply_to(form)
+                } else {
+                    form
+                },
+            )?;
             assumed.extend(imported.assumed_hash(&user));
             Ok::<_, Problem>(UserChange::Set(record.user_id.as_str().into(), user))
         });
-        let kept = users.change(&changes.collect::<Result<Vec<_>, _>>()?);
-        kept.map_err(|error| unkept(&error))?;
+        let stored = users.change(&changes.collect::<Result<Vec<_>, _>>()?);
+        stored.map_err(|error| write_error(&error))?;
         Ok(Vec::from_iter(assumed))
     })
     .await?;

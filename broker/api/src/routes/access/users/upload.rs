@@ -31,12 +31,12 @@ pub(crate) fn first_part<'a>(content_type: &str, body: &'a [u8], mark: &[u8]) ->
     let delimiter = format!("\r\n--{}", boundary.trim_matches('"'));
     let (_, mut rest) = split(body, &delimiter.as_bytes()[2..])?;
     loop {
-        let (part, behind) = split(rest, delimiter.as_bytes())?;
+        let (part, tail) = split(rest, delimiter.as_bytes())?;
         let (head, content) = split(part, b"\r\n\r\n")?;
         if split(head, mark).is_some() {
             return Some(content);
         }
-        rest = behind;
+        rest = tail;
     }
 }
 

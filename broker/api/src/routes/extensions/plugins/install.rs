@@ -11,11 +11,11 @@ use broker_plugins::{Folder, Package, PluginEntry, checksum};
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
-use crate::request::{ErrorCode, Named, Problem, Subjects, unread};
+use crate::request::{ErrorCode, PathParams, Problem, Subjects, body_error};
 use crate::routes::access::users::upload::first_part;
 use crate::routes::documents::Documents;
 
-/// Bytes of the form around a package. More: 413.
+/// Size limit of the multipart upload. A larger one gets 413.
 pub(super) const FORM_BYTES_MAX: usize = PACKAGE_BYTES_MAX + (64 << 10);
 
 /// A form with a package
@@ -43,14 +43,14 @@ pub(crate) async fn install_plugin(
             let why = format!("the package has more than {PACKAGE_BYTES_MAX} bytes");
             Problem::new(ErrorCode::ExceedLimit, why)
         }
-        status => unread(status, error.body_text()),
+        status => body_error(status, error.body_text()),
     })?;
     let _editing = documents.integration.edit().await;
     let folder = documents.integration.plugins().folder().clone();
     let package = spawn_blocking(move || receive(&folder, &headers, &form)).await;
     let package = package.map_err(|error| unavailable(&error))??;
     if let Some(Extension(subjects)) = subjects {
-        subjects.note(&vec![package.manifest.id(), package.sha256.clone()]);
+        subjects.record(&vec![package.manifest.id(), package.sha256.clone()]);
     }
     let mut entries = super::entries(&documents.integration);
     let (name, sha256) = (package.manifest.name, package.sha256);
@@ -101,11 +101,11 @@ fn unavailable(error: &impl core::fmt::Display) -> Problem {
     Problem::unavailable(why)
 }
 
-/// A package for another node. It is no part of the public API.
+/// Serves a package to another node. This is not part of the public API.
 pub(super) async fn download(
     Extension(integration): Extension<Integration>,
     peer: Option<Extension<FromNode>>,
-    Named(sha256): Named,
+    PathParams(sha256): PathParams,
 ) -> Result<Vec<u8>, Problem> {
     let unknown = || Problem::not_found("there is no such path");
     let folder = peer.map(|_| integration.plugins().folder().clone());

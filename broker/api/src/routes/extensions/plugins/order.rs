@@ -17,19 +17,19 @@ pub(crate) struct Position {
 impl Audited for Position {}
 
 impl Position {
-    /// Moves the item at `place`.
+    /// Moves the item at `index` to this position.
     pub(crate) fn apply<T>(
         &self,
         items: &mut Vec<T>,
-        place: usize,
-        is_called: impl Fn(&T, &str) -> bool,
+        index: usize,
+        has_name: impl Fn(&T, &str) -> bool,
     ) -> Result<(), Problem> {
-        let item = items.remove(place);
+        let item = items.remove(index);
         let find = |name| {
-            let found = items.iter().position(|item| is_called(item, name));
+            let found = items.iter().position(|item| has_name(item, name));
             found.ok_or_else(|| Problem::bad_request(format!("no other is called `{name}`")))
         };
-        let place = match (self.position.as_str(), self.position.split_once(':')) {
+        let index = match (self.position.as_str(), self.position.split_once(':')) {
             ("front", _) => 0,
             ("rear", _) => items.len(),
             (_, Some(("before", name))) => find(name)?,
@@ -39,7 +39,7 @@ impl Position {
                 return Err(Problem::bad_request(why));
             }
         };
-        items.insert(place, item);
+        items.insert(index, item);
         Ok(())
     }
 }

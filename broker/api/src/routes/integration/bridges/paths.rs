@@ -11,13 +11,13 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::{Bridge, BridgeMetrics, BridgeSettings, Request};
-use crate::request::{Body, Named, Problem};
+use crate::request::{Body, PathParams, Problem};
 use crate::routes::documents::Documents;
 
 /// A request about the role `Role::ALL[ROLE]`.
-struct For<const ROLE: usize>(Request);
+struct RoleRequest<const ROLE: usize>(Request);
 
-impl<const ROLE: usize> FromRequestParts<BrokerHandle> for For<ROLE> {
+impl<const ROLE: usize> FromRequestParts<BrokerHandle> for RoleRequest<ROLE> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, broker: &BrokerHandle) -> Result<Self, Problem> {
@@ -33,41 +33,41 @@ impl<const ROLE: usize> FromRequestParts<BrokerHandle> for For<ROLE> {
 macro_rules! operations {
     ($routes:ident, $role:ident, $all:literal, $one:literal) => {
         fn $routes() -> OpenApiRouter<BrokerHandle> {
-            type Asked = For<{ Role::$role as usize }>;
+            type Extracted = RoleRequest<{ Role::$role as usize }>;
 
             #[utoipa::path(get, path = concat!("/", $all), tag = "Bridges", operation_id = concat!("bridge_list_", $all), summary = concat!("List the ", $all), responses((status = 200, body = [Bridge])))]
-            async fn list(asked: Asked) -> Json<Vec<Bridge>> {
-                Json(asked.0.list())
+            async fn list(request: Extracted) -> Json<Vec<Bridge>> {
+                Json(request.0.list())
             }
 
             #[utoipa::path(post, path = concat!("/", $all), tag = "Bridges", operation_id = concat!("bridge_create_", $all), summary = concat!("Create ", $one), request_body = BridgeSettings, responses((status = 201, body = Bridge)))]
-            async fn create(asked: Asked, Body(body): Body<BridgeSettings>) -> Result<(StatusCode, Json<Bridge>), Problem> {
-                Ok((StatusCode::CREATED, Json(asked.0.create(body).await?)))
+            async fn create(request: Extracted, Body(body): Body<BridgeSettings>) -> Result<(StatusCode, Json<Bridge>), Problem> {
+                Ok((StatusCode::CREATED, Json(request.0.create(body).await?)))
             }
 
             #[utoipa::path(post, path = concat!("/", $all, "_probe"), tag = "Bridges", operation_id = concat!("bridge_probe_", $all), summary = concat!("Test the settings of ", $one, " without saving them"), request_body = BridgeSettings, responses((status = 204, description = "The health checks pass")))]
-            async fn probe(asked: Asked, Body(body): Body<BridgeSettings>) -> Result<StatusCode, Problem> {
-                asked.0.probe(body).await.map(no_content)
+            async fn probe(request: Extracted, Body(body): Body<BridgeSettings>) -> Result<StatusCode, Problem> {
+                request.0.probe(body).await.map(no_content)
             }
 
             #[utoipa::path(get, path = concat!("/", $all, "/{id}"), tag = "Bridges", operation_id = concat!("bridge_show_", $all), summary = concat!("Show ", $one), params(("id" = String, Path, description = "`type:name`")), responses((status = 200, body = Bridge)))]
-            async fn show(asked: Asked, Named(id): Named) -> Result<Json<Bridge>, Problem> {
-                asked.0.show(&id).map(Json)
+            async fn show(request: Extracted, PathParams(id): PathParams) -> Result<Json<Bridge>, Problem> {
+                request.0.show(&id).map(Json)
             }
 
             #[utoipa::path(put, path = concat!("/", $all, "/{id}"), tag = "Bridges", operation_id = concat!("bridge_update_", $all), summary = concat!("Replace the settings of ", $one), params(("id" = String, Path, description = "`type:name`")), request_body = BridgeSettings, responses((status = 200, body = Bridge)))]
-            async fn update(asked: Asked, Named(id): Named, Body(body): Body<BridgeSettings>) -> Result<Json<Bridge>, Problem> {
-                asked.0.update(&id, body).await.map(Json)
+            async fn update(request: Extracted, PathParams(id): PathParams, Body(body): Body<BridgeSettings>) -> Result<Json<Bridge>, Problem> {
+                request.0.update(&id, body).await.map(Json)
             }
 
             #[utoipa::path(delete, path = concat!("/", $all, "/{id}"), tag = "Bridges", operation_id = concat!("bridge_delete_", $all), summary = concat!("Delete ", $one, " that is not in use"), params(("id" = String, Path, description = "`type:name`")), responses((status = 204, description = "Deleted")))]
-            async fn delete(asked: Asked, Named(id): Named) -> Result<StatusCode, Problem> {
-                asked.0.delete(&id).await.map(no_content)
+            async fn delete(request: Extracted, PathParams(id): PathParams) -> Result<StatusCode, Problem> {
+                request.0.delete(&id).await.map(no_content)
             }
 
             #[utoipa::path(put, path = concat!("/", $all, "/{id}/enable/{enable}"), tag = "Bridges", operation_id = concat!("bridge_enable_", $all), summary = concat!("Enable or disable ", $one), params(("id" = String, Path, description = "`type:name`"), ("enable" = bool, Path,)), responses((status = 204, description = "Changed")))]
-            async fn enable(asked: Asked, Named((id, enable)): Named<(String, bool)>) -> Result<StatusCode, Problem> {
-                asked.0.enable(&id, enable).await.map(no_content)
+            async fn enable(request: Extracted, PathParams((id, enable)): PathParams<(String, bool)>) -> Result<StatusCode, Problem> {
+                request.0.enable(&id, enable).await.map(no_content)
             }
 
             OpenApiRouter::new()
@@ -83,16 +83,16 @@ macro_rules! operations {
 macro_rules! metrics {
     ($routes:ident, $role:ident, $all:literal, $one:literal) => {
         fn $routes() -> OpenApiRouter<BrokerHandle> {
-            type Asked = For<{ Role::$role as usize }>;
+            type Extracted = RoleRequest<{ Role::$role as usize }>;
 
             #[utoipa::path(get, path = concat!("/", $all, "/{id}/metrics"), tag = "Bridges", operation_id = concat!("bridge_metrics_", $all), summary = concat!("Show the metrics of ", $one), params(("id" = String, Path, description = "`type:name`")), responses((status = 200, body = BridgeMetrics)))]
-            async fn show(asked: Asked, Named(id): Named) -> Result<Json<BridgeMetrics>, Problem> {
-                asked.0.metrics(&id).map(Json)
+            async fn show(request: Extracted, PathParams(id): PathParams) -> Result<Json<BridgeMetrics>, Problem> {
+                request.0.metrics(&id).map(Json)
             }
 
             #[utoipa::path(put, path = concat!("/", $all, "/{id}/metrics/reset"), tag = "Bridges", operation_id = concat!("bridge_reset_", $all), summary = concat!("Reset the metrics of ", $one), params(("id" = String, Path, description = "`type:name`")), responses((status = 204, description = "Reset")))]
-            async fn reset(asked: Asked, Named(id): Named) -> Result<StatusCode, Problem> {
-                asked.0.reset_metrics(&id).map(no_content)
+            async fn reset(request: Extracted, PathParams(id): PathParams) -> Result<StatusCode, Problem> {
+                request.0.reset_metrics(&id).map(no_content)
             }
 
             OpenApiRouter::new().routes(routes!(show)).routes(routes!(reset))

@@ -9,7 +9,7 @@ use shard_engine::RuleCount;
 use utoipa::ToSchema;
 
 use super::find;
-use crate::request::{Named, Problem};
+use crate::request::{PathParams, Problem};
 
 /// Counts since the start or the last reset
 #[derive(Clone, Serialize, ToSchema)]
@@ -104,7 +104,7 @@ pub(crate) struct SqlRuleError {
 pub(crate) async fn show_rule_metrics(
     broker: BrokerHandle,
     Extension(integration): Extension<Integration>,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<SqlRuleMetrics>, Problem> {
     let metrics = SqlRuleCounts::from(find(&integration, &id)?.state.metrics());
     let node_metrics = vec![SqlRuleNodeMetrics {
@@ -122,7 +122,7 @@ pub(crate) async fn show_rule_metrics(
 #[utoipa::path(put, path = "/rules/{id}/metrics/reset", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), responses((status = 204, description = "Reset")))]
 pub(crate) async fn reset_rule_metrics(
     Extension(integration): Extension<Integration>,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<StatusCode, Problem> {
     find(&integration, &id)?.state.reset();
     Ok(StatusCode::NO_CONTENT)
@@ -132,7 +132,7 @@ pub(crate) async fn reset_rule_metrics(
 #[utoipa::path(get, path = "/rules/{id}/errors", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), responses((status = 200, body = [SqlRuleError])))]
 pub(crate) async fn list_rule_errors(
     Extension(integration): Extension<Integration>,
-    Named(id): Named,
+    PathParams(id): PathParams,
 ) -> Result<Json<Vec<SqlRuleError>>, Problem> {
     let errors = find(&integration, &id)?.state.errors().into_iter();
     Ok(Json(

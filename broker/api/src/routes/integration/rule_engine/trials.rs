@@ -11,9 +11,9 @@ use shard_rules::EventKind;
 use utoipa::ToSchema;
 
 use super::find;
-use crate::request::{Audited, Body, ErrorCode, Named, Problem};
+use crate::request::{Audited, Body, ErrorCode, PathParams, Problem};
 
-/// Seconds of a dry run. More: refused.
+/// Maximum duration of a dry run.
 const SECONDS_MAX: u64 = 30;
 
 /// A statement and an event
@@ -109,7 +109,7 @@ pub(crate) struct DryRunReport {
 #[utoipa::path(post, path = "/rules/{id}/dry_run", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), request_body = DryRunRequest, responses((status = 200, body = DryRunReport)))]
 pub(crate) async fn dry_run_rule(
     Extension(integration): Extension<Integration>,
-    Named(id): Named,
+    PathParams(id): PathParams,
     Body(request): Body<DryRunRequest>,
 ) -> Result<Json<DryRunReport>, Problem> {
     let (rule, seconds) = (find(&integration, &id)?, request.seconds.unwrap_or(5));

@@ -1,4 +1,4 @@
-//! What a trace is to hold, and for how long: as it is kept in its file, and as it is shown.
+//! The target, format and time range of a trace, as stored and as shown.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -11,22 +11,22 @@ use utoipa::openapi::schema::Schema;
 use utoipa::{PartialSchema, ToSchema};
 use wire_message::{TopicFilter, check_text};
 
-use crate::request::{Audited, Names, Problem, time};
-use crate::routes::monitoring::watch::PayloadForm;
+use crate::request::{AuditNames, Audited, Problem, time};
+use crate::routes::monitoring::watch::PayloadEncoding;
 
-/// Bytes of a payload that are written if nobody says otherwise.
+/// Default number of payload bytes recorded per packet.
 const PAYLOAD_BYTES: usize = 1024;
 
-/// The same at the most. More: refused.
+/// Maximum of `payload_limit`.
 const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 
-/// Time after which a trace ends if nobody says otherwise: a day.
-const LASTS_MS: u64 = 24 * 3600 * 1000;
+/// Default duration of a trace: one day.
+const DEFAULT_DURATION_MS: u64 = 24 * 3600 * 1000;
 
-/// Bytes of a rule's name at the most. More: refused.
+/// Maximum length of the `rule` field.
 const RULE_BYTES_MAX: usize = 4096;
 
-/// Characters of a name at the most. It is that of files, too.
+/// Maximum length of a trace name, which is also used for its files.
 const NAME_MAX: usize = 64;
 
 /// The format of a trace's log
@@ -81,7 +81,7 @@ pub(crate) struct TraceSpec {
     #[serde(default)]
     pub(crate) formatter: Formatter,
     #[serde(default)]
-    pub(crate) payload_encode: PayloadForm,
+    pub(crate) payload_encode: PayloadEncoding,
     /// Maximum number of payload bytes to record
     #[serde(default = "payload_bytes")]
     #[schema(default = 1024, maximum = 1_048_576)]
@@ -89,7 +89,7 @@ pub(crate) struct TraceSpec {
 }
 
 impl Audited for TraceSpec {
-    fn name(&self, names: &mut Names) {
+    fn audit(&self, names: &mut AuditNames) {
         names.add(&self.name);
     }
 }
@@ -99,11 +99,11 @@ const fn payload_bytes() -> usize {
 }
 
 impl TraceSpec {
-    /// Whether it can be, but for its times.
+    /// Validates everything except the times.
     pub(crate) fn check(&self) -> Result<(), Problem> {
-        let is_fit = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         let begins = self.name.starts_with(|c: char| c.is_ascii_alphabetic());
-        if !begins || !self.name.chars().all(is_fit) || self.name.len() > NAME_MAX {
+        if !begins || !self.name.chars().all(is_allowed) || self.name.len() > NAME_MAX {
             let message = format!(
                 "`name` must begin with a letter, and have at most {NAME_MAX} letters, digits, - and _"
             );
@@ -113,27 +113,27 @@ impl TraceSpec {
             let message = format!("`payload_limit` is more than {PAYLOAD_BYTES_MAX} bytes");
             return Err(Problem::bad_request(message));
         }
-        self.watched().map(drop)
+        self.target().map(drop)
     }
 
-    /// Whether it can be; the times are written out then.
+    /// Validates the trace, and fills in its start and end.
     pub(crate) fn checked(mut self, now: UnixMillis) -> Result<Self, Problem> {
         self.check()?;
-        let start = time::wanted("start_at", self.start_at.as_deref())?.unwrap_or(now);
-        let end = time::wanted("end_at", self.end_at.as_deref())?;
-        let end = end.unwrap_or(UnixMillis(start.0.saturating_add(LASTS_MS)));
+        let start = time::parse_parameter("start_at", self.start_at.as_deref())?.unwrap_or(now);
+        let end = time::parse_parameter("end_at", self.end_at.as_deref())?;
+        let end = end.unwrap_or(UnixMillis(start.0.saturating_add(DEFAULT_DURATION_MS)));
         if end <= start || end <= now {
             return Err(Problem::bad_request(
                 "`end_at` is in the past, or not after `start_at`",
             ));
         }
-        self.start_at = Some(time::whole(start));
-        self.end_at = Some(time::whole(end));
+        self.start_at = Some(time::seconds_text(start));
+        self.end_at = Some(time::seconds_text(end));
         Ok(self)
     }
 
-    /// Whom or what to watch.
-    pub(crate) fn watched(&self) -> Result<TraceTarget, Problem> {
+    /// The client, address, rule or topic to trace.
+    pub(crate) fn target(&self) -> Result<TraceTarget, Problem> {
         let given = [
             self.clientid.is_some(),
             self.ip_address.is_some(),
@@ -144,7 +144,7 @@ impl TraceSpec {
             let message = "exactly one of `clientid`, `ip_address`, `rule` and `topic` is required";
             return Err(Problem::bad_request(message));
         }
-        let watched = match self.kind {
+        let target = match self.kind {
             TraceType::Clientid => self
                 .clientid
                 .as_deref()
@@ -159,11 +159,11 @@ impl TraceSpec {
                 None => None,
             },
         };
-        watched.ok_or_else(|| Problem::bad_request("`type` does not match the given field"))
+        target.ok_or_else(|| Problem::bad_request("`type` does not match the given field"))
     }
 
-    /// When it begins and ends; a time that is not written out is over.
-    pub(crate) fn span(&self) -> (UnixMillis, UnixMillis) {
+    /// The start and end. A missing time counts as past.
+    pub(crate) fn time_range(&self) -> (UnixMillis, UnixMillis) {
         let read = |text: &Option<String>| {
             text.as_deref()
                 .and_then(time::parse)
@@ -172,15 +172,15 @@ impl TraceSpec {
         (read(&self.start_at), read(&self.end_at))
     }
 
-    /// Has it be over.
+    /// Ends the trace at `now`, unless it has ended already.
     pub(crate) fn end(&mut self, now: UnixMillis) {
-        if now < self.span().1 {
-            self.end_at = Some(time::whole(now));
+        if now < self.time_range().1 {
+            self.end_at = Some(time::seconds_text(now));
         }
     }
 }
 
-/// A rule that somebody wants to watch. Which there are is not known here.
+/// Validates the text of an ACL rule to trace, without checking that the rule exists.
 fn rule(text: &str) -> Result<TraceTarget, Problem> {
     let text = text.trim();
     if text.is_empty() || text.len() > RULE_BYTES_MAX || text.contains(char::is_control) {
@@ -191,21 +191,21 @@ fn rule(text: &str) -> Result<TraceTarget, Problem> {
     Ok(TraceTarget::Rule(text.into()))
 }
 
-/// A topic filter that somebody wants to watch.
+/// Parses the `topic` of a request as a topic filter.
 pub(crate) fn filter(text: &str) -> Result<TopicFilter, Problem> {
     let is_text = text.len() <= u16::MAX.into() && check_text(text.as_bytes()).is_ok();
     let filter = TopicFilter::try_from(text).ok().filter(|_| is_text);
     filter.ok_or_else(|| Problem::bad_request("`topic` is not a valid topic filter"))
 }
 
-/// A trace, with how it is.
+/// A trace with its state and log sizes.
 #[derive(Serialize)]
 pub(crate) struct Trace {
     #[serde(flatten)]
     pub(super) spec: TraceSpec,
     /// `waiting`, `running` or `stopped`
     pub(super) status: &'static str,
-    /// Bytes that are written, by node
+    /// Log size in bytes, by node
     pub(super) log_size: BTreeMap<String, u64>,
 }
 
@@ -216,7 +216,7 @@ impl ToSchema for Trace {
 }
 
 impl PartialSchema for Trace {
-    /// That of what was wanted, with more in it: what is derived for a flattened part allows nothing beside it.
+    /// Extends the schema of [`TraceSpec`] by hand, because the derived one would forbid additional properties.
     fn schema() -> RefOr<Schema> {
         let mut schema = TraceSpec::schema();
         if let RefOr::T(Schema::Object(object)) = &mut schema {
@@ -245,25 +245,28 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_lasts_a_day_unless_told_otherwise() {
+    fn a_trace_lasts_a_day_by_default() {
         let spec = checked(r#"{"name": "a", "type": "clientid", "clientid": "c"}"#);
         let mut spec = spec.expect("valid");
-        assert_eq!(spec.span(), (NOW, UnixMillis(NOW.0 + LASTS_MS)));
+        assert_eq!(
+            spec.time_range(),
+            (NOW, UnixMillis(NOW.0 + DEFAULT_DURATION_MS))
+        );
         assert_eq!(
             (spec.payload_limit, spec.formatter),
             (1024, Formatter::Text)
         );
         spec.end(UnixMillis(NOW.0 + 5000));
-        assert_eq!(spec.span().1, UnixMillis(NOW.0 + 5000));
+        assert_eq!(spec.time_range().1, UnixMillis(NOW.0 + 5000));
         spec.end(UnixMillis(NOW.0 + 9000));
-        assert_eq!(spec.span().1, UnixMillis(NOW.0 + 5000));
-        assert!(matches!(spec.watched(), Ok(TraceTarget::Client(_))));
+        assert_eq!(spec.time_range().1, UnixMillis(NOW.0 + 5000));
+        assert!(matches!(spec.target(), Ok(TraceTarget::Client(_))));
         let spec = checked(r#"{"name": "a", "type": "rule", "rule": " acl:3 "}"#).expect("valid");
-        assert!(matches!(spec.watched(), Ok(TraceTarget::Rule(rule)) if *rule == *"acl:3"));
+        assert!(matches!(spec.target(), Ok(TraceTarget::Rule(rule)) if *rule == *"acl:3"));
     }
 
     #[test]
-    fn what_can_not_be_is_refused() {
+    fn invalid_traces_are_rejected() {
         for wrong in [
             r#"{"name": "../a", "type": "clientid", "clientid": "c"}"#,
             r#"{"name": "", "type": "clientid", "clientid": "c"}"#,

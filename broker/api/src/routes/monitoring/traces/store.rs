@@ -1,4 +1,4 @@
-//! All traces: their files in the data folder, and a task for each that is not over.
+//! Trace storage: files in the data directory, and a recording task for each unfinished trace.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -18,44 +18,44 @@ use super::spec::{Formatter, Trace, TraceSpec};
 use crate::request::{ErrorCode, LogFiles, Problem, remove, time};
 use crate::routes::monitoring::watch::{packet_line, packets};
 
-/// Traces that there may be. Full: the next is refused until one is deleted.
+/// Maximum number of traces. Full: the next is rejected until one is deleted.
 const TRACES_MAX: usize = 30;
 
-/// Bytes of the packets of one. Full: the oldest go.
+/// Size limit of a trace log. Full: the oldest packets are dropped.
 const LOG_BYTES_MAX: u64 = 32 << 20;
 
-/// Time after which what was seen is written, so that it can be read soon.
-const WRITE_EVERY: Duration = Duration::from_secs(1);
+/// The longest that packets are buffered before they become readable.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Bytes that wait for that at the most. More: they are written at once.
-const WAITING_BYTES_MAX: usize = 256 << 10;
+/// Size limit of the buffer. Full: it is flushed immediately.
+const BUFFER_BYTES_MAX: usize = 256 << 10;
 
-/// Pause before a trace that finds no place among those who watch tries again.
+/// Retry interval while the broker's limit of concurrent watches is reached.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// All traces. Clones are the same.
+/// The traces of this node. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Traces(Arc<Inner>);
 
 struct Inner {
     broker: BrokerHandle,
-    /// None: there can't be any.
+    /// `None` without a data directory, which disables traces.
     folder: Option<PathBuf>,
     all: Mutex<BTreeMap<String, StoredTrace>>,
-    /// Held while that changes, with what is on the disk.
+    /// Serializes changes to `all` and to the files.
     changing: tokio::sync::Mutex<()>,
 }
 
 struct StoredTrace {
     spec: TraceSpec,
-    /// Ends its task.
+    /// Stops the recording task.
     stop: Arc<Notify>,
-    /// Writes packets down; none: its time is over.
+    /// The recording task; `None` once the trace has ended.
     task: Option<JoinHandle<()>>,
 }
 
 impl StoredTrace {
-    /// Ends it and gives its task, to be waited for.
+    /// Ends the trace, and returns its task for the caller to await.
     fn stopped(&mut self) -> Option<JoinHandle<()>> {
         self.spec.end(time::now());
         self.stop.notify_one();
@@ -64,7 +64,7 @@ impl StoredTrace {
 }
 
 impl Traces {
-    /// Those that an earlier process has left in this folder; they go on if their time is not over.
+    /// Loads the traces in `folder`, and resumes those that have not ended.
     pub(crate) fn open(broker: BrokerHandle, folder: Option<PathBuf>) -> Self {
         let specs = folder.as_deref().map(read_all).unwrap_or_default();
         let traces = Self(Arc::new(Inner {
@@ -89,7 +89,7 @@ impl Traces {
             .map(|folder| LogFiles::new(folder, name, LOG_BYTES_MAX))
     }
 
-    /// Begins one.
+    /// Creates and starts a trace.
     pub(crate) async fn add(&self, spec: TraceSpec) -> Result<Trace, Problem> {
         let spec = spec.checked(time::now())?;
         let _changing = self.0.changing.lock().await;
@@ -104,13 +104,13 @@ impl Traces {
                 return Err(Problem::new(ErrorCode::ExceedLimit, message));
             }
         }
-        self.keep(spec.clone()).await?;
+        self.persist(spec.clone()).await?;
         self.start(spec.clone());
         self.view(spec)
     }
 
-    /// Writes down what is wanted, so that it outlasts the process.
-    async fn keep(&self, spec: TraceSpec) -> Result<(), Problem> {
+    /// Writes a trace's definition to disk.
+    async fn persist(&self, spec: TraceSpec) -> Result<(), Problem> {
         let folder = self.folder()?.to_owned();
         let written = tokio::task::spawn_blocking(move || {
             fs::create_dir_all(&folder)?;
@@ -129,7 +129,7 @@ impl Traces {
         let files = self
             .files(&name)
             .ok()
-            .filter(|_| time::now() < spec.span().1);
+            .filter(|_| time::now() < spec.time_range().1);
         let task = files.map(|files| {
             let recorder = Recorder {
                 broker: self.0.broker.clone(),
@@ -141,17 +141,17 @@ impl Traces {
         locked(&self.0.all).insert(name, StoredTrace { spec, stop, task });
     }
 
-    /// All, by name.
+    /// All traces, ordered by name.
     pub(crate) fn list(&self) -> Result<Vec<Trace>, Problem> {
         let specs: Vec<_> = locked(&self.0.all)
             .values()
-            .map(|kept| kept.spec.clone())
+            .map(|trace| trace.spec.clone())
             .collect();
         specs.into_iter().map(|spec| self.view(spec)).collect()
     }
 
     fn view(&self, spec: TraceSpec) -> Result<Trace, Problem> {
-        let (now, (start, end)) = (time::now(), spec.span());
+        let (now, (start, end)) = (time::now(), spec.time_range());
         let size = self.files(&spec.name)?.size();
         Ok(Trace {
             status: if end <= now {
@@ -166,28 +166,28 @@ impl Traces {
         })
     }
 
-    /// Ends one; what it has stays.
+    /// Stops a trace and keeps its log.
     pub(crate) async fn stop(&self, name: &str) -> Result<Trace, Problem> {
         let _changing = self.0.changing.lock().await;
         let (spec, task) = {
             let mut all = locked(&self.0.all);
-            let kept = all.get_mut(name).ok_or_else(missing)?;
-            let task = kept.stopped();
-            (kept.spec.clone(), task)
+            let trace = all.get_mut(name).ok_or_else(missing)?;
+            let task = trace.stopped();
+            (trace.spec.clone(), task)
         };
         finished(task).await;
-        self.keep(spec.clone()).await?;
+        self.persist(spec.clone()).await?;
         self.view(spec)
     }
 
-    /// Ends one and removes what it has.
+    /// Stops a trace and deletes its files.
     pub(crate) async fn delete(&self, name: &str) -> Result<(), Problem> {
         let _changing = self.0.changing.lock().await;
         let task = locked(&self.0.all)
             .get_mut(name)
             .ok_or_else(missing)?
             .stopped();
-        // It writes what it still has, which is to go, too.
+        // Wait for the final flush, which would otherwise recreate the log.
         finished(task).await;
         let (folder, files) = (self.folder()?.to_owned(), self.files(name)?);
         let spec = folder.join(format!("{name}.json"));
@@ -200,12 +200,11 @@ impl Traces {
         Ok(())
     }
 
-    /// The names of all.
     pub(crate) fn names(&self) -> Vec<String> {
         locked(&self.0.all).keys().cloned().collect()
     }
 
-    /// A part of what one has; empty at the end.
+    /// Reads a chunk of a trace's log; empty at the end.
     pub(crate) async fn read(
         &self,
         name: &str,
@@ -221,10 +220,10 @@ impl Traces {
     }
 }
 
-/// Waits until a task has written the last of what it has seen.
+/// Waits until a recording task has flushed and exited.
 async fn finished(task: Option<JoinHandle<()>>) {
     if let Some(task) = task {
-        // One that panicked has written nothing more.
+        // A task that panicked writes nothing more either.
         _ = task.await;
     }
 }
@@ -233,22 +232,22 @@ fn missing() -> Problem {
     Problem::not_found("there is no trace of this name")
 }
 
-/// What is wanted of those in a folder. One that can't be read is passed over and named.
+/// Reads the trace definitions in a folder. Unreadable ones are logged and skipped.
 fn read_all(folder: &Path) -> Vec<TraceSpec> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let files = entries.map(|entry| entry.path());
     let specs = files.filter(|path| path.extension().is_some_and(|it| it == "json"));
     let read = |path: PathBuf| {
-        let told = |error: &String| {
+        let log_error = |error: &String| {
             let file = path.display();
             warn!(code = "trace_unreadable", %file, error, "Skipped a trace that could not be read");
         };
-        read(&path).inspect_err(told).ok()
+        read(&path).inspect_err(log_error).ok()
     };
     specs.filter_map(read).take(TRACES_MAX).collect()
 }
 
-/// Reads one as strictly as if somebody had sent it: files are written and removed by its name.
+/// Reads a definition and validates it like a request, because its name is used to write and delete files.
 fn read(path: &Path) -> Result<TraceSpec, String> {
     let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
     let spec: TraceSpec = serde_json::from_str(&text).map_err(|error| error.to_string())?;
@@ -259,7 +258,7 @@ fn read(path: &Path) -> Result<TraceSpec, String> {
     Ok(spec)
 }
 
-/// Writes down what is seen for one trace.
+/// Records the packets of one trace.
 struct Recorder {
     broker: BrokerHandle,
     spec: TraceSpec,
@@ -268,40 +267,40 @@ struct Recorder {
 
 impl Recorder {
     async fn run(self, stop: Arc<Notify>) {
-        let (start, end) = self.spec.span();
+        let (start, end) = self.spec.time_range();
         let left = |until: UnixMillis| Duration::from_millis(until.0.saturating_sub(time::now().0));
-        let over = async {
+        let ended = async {
             tokio::select! {
                 () = stop.notified() => {}
                 () = sleep(left(end)) => {}
             }
         };
-        tokio::pin!(over);
-        let begun = async {
+        tokio::pin!(ended);
+        let started = async {
             sleep(left(start)).await;
             self.events().await
         };
         let mut events = tokio::select! {
-            events = begun => events,
-            () = &mut over => return,
+            events = started => events,
+            () = &mut ended => return,
         };
-        let mut is_over = false;
-        while !is_over {
+        let mut has_ended = false;
+        while !has_ended {
             let mut lines = Vec::new();
-            is_over = tokio::select! {
+            has_ended = tokio::select! {
                 () = self.collect(&mut events, &mut lines) => events.is_closed(),
-                () = &mut over => true,
+                () = &mut ended => true,
             };
-            // Always waited for: who waits for the end may remove the files then.
+            // Never cancelled, so the files can be deleted as soon as this task ends.
             self.write(lines).await;
         }
     }
 
-    /// Waits for a place among those who watch.
+    /// Subscribes to trace events, retrying while the limit of concurrent watches is reached.
     async fn events(&self) -> TraceEvents {
         loop {
-            if let Ok(watched) = self.spec.watched()
-                && let Some(events) = self.broker.watch(watched).await
+            if let Ok(target) = self.spec.target()
+                && let Some(events) = self.broker.watch(target).await
             {
                 return events;
             }
@@ -309,12 +308,12 @@ impl Recorder {
         }
     }
 
-    /// Puts what is seen into lines until it is time to write them.
+    /// Formats events into `lines` until a flush is due.
     async fn collect(&self, events: &mut TraceEvents, lines: &mut Vec<u8>) {
         let Some(first) = events.recv().await else {
             return;
         };
-        let until = Instant::now() + WRITE_EVERY;
+        let until = Instant::now() + FLUSH_INTERVAL;
         let mut next = Some(first);
         while let Some(event) = next {
             for packet in packets(&event, self.spec.payload_encode, self.spec.payload_limit) {
@@ -326,7 +325,7 @@ impl Recorder {
                 lines.extend_from_slice(line.as_bytes());
                 lines.push(b'\n');
             }
-            if lines.len() >= WAITING_BYTES_MAX {
+            if lines.len() >= BUFFER_BYTES_MAX {
                 return;
             }
             next = timeout_at(until, events.recv()).await.ok().flatten();
@@ -351,8 +350,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn traces_of_an_earlier_process_are_found_and_damaged_ones_passed_over() {
-        let folder = tempfile::tempdir().expect("there is a place");
+    fn stored_traces_are_loaded_and_damaged_ones_skipped() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let spec = r#"{"name": "a", "type": "clientid", "clientid": "c", "end_at": "2099-01-01T00:00:00Z"}"#;
         let elsewhere = spec.replace(r#""a""#, r#""../a""#);
         for (file, text) in [
@@ -362,12 +361,12 @@ mod tests {
             ("d.json", &elsewhere),
             ("a.log", "x"),
         ] {
-            fs::write(folder.path().join(file), text).expect("there is room");
+            fs::write(folder.path().join(file), text).expect("writable");
         }
         let found = read_all(folder.path());
         let names: Vec<_> = found.iter().map(|spec| spec.name.as_str()).collect();
         assert_eq!(names, ["a"]);
-        assert!(time::now() < found[0].span().1);
+        assert!(time::now() < found[0].time_range().1);
         assert!(read_all(&folder.path().join("none")).is_empty());
     }
 }

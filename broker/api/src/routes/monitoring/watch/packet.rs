@@ -1,4 +1,4 @@
-//! Packets in words: what an operator sees of a client that is watched.
+//! Decoding traced packets for display.
 
 use core::fmt::Write as _;
 
@@ -14,7 +14,8 @@ use crate::request::time;
 /// The encoding of payloads
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum PayloadForm {
+#[schema(as = PayloadForm)]
+pub(crate) enum PayloadEncoding {
     /// Hexadecimal
     Hex,
     /// Payloads are omitted
@@ -24,7 +25,7 @@ pub(crate) enum PayloadForm {
     Text,
 }
 
-impl PayloadForm {
+impl PayloadEncoding {
     fn show(self, payload: &[u8], bytes_max: usize) -> Option<String> {
         let shown = &payload[..payload.len().min(bytes_max)];
         match self {
@@ -37,7 +38,8 @@ impl PayloadForm {
 
 /// A packet from or to a client
 #[derive(Debug, Default, Serialize, ToSchema)]
-pub(crate) struct SeenPacket {
+#[schema(as = SeenPacket)]
+pub(crate) struct TracedPacket {
     time: String,
     /// Empty before the client's CONNECT is accepted
     clientid: String,
@@ -80,51 +82,54 @@ pub(crate) struct SeenPacket {
     missed: u64,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde wants it so")]
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
 const fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// Every packet of a trace event, in order, with `bytes_max` of payloads at the most. Passwords are never shown.
+/// Decodes the packets of a trace event, in order, with payloads truncated to `bytes_max`. Passwords are never shown.
 pub(crate) fn packets(
     event: &TraceEvent,
-    payload: PayloadForm,
+    payload: PayloadEncoding,
     bytes_max: usize,
-) -> Vec<SeenPacket> {
+) -> Vec<TracedPacket> {
     let (from, reader) = if event.is_from_client {
         ("client", Side::Server)
     } else {
         ("broker", Side::Client)
     };
-    let mut seen = Vec::new();
+    let mut rows = Vec::new();
     let mut rest = &event.packets[..];
     while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
         let (packet, more) = rest.split_at(size as usize);
         rest = more;
-        let mut row = SeenPacket {
+        let mut row = TracedPacket {
             time: time::text(event.at),
             clientid: event.client.to_string(),
             peername: event.peer.to_string(),
             from,
             packet: packet.first().map_or("", |first| name(*first)),
             size: packet.len(),
-            missed: if seen.is_empty() { event.missed } else { 0 },
-            ..SeenPacket::default()
+            missed: if rows.is_empty() { event.missed } else { 0 },
+            ..TracedPacket::default()
         };
         if let Ok(packet) = Packet::decode(packet, event.version, reader) {
             row.describe(&packet, |it| payload.show(it, bytes_max));
         }
-        // An alias may stand for it.
+        // The packet may carry only a topic alias.
         if let Some(topic) = &event.topic {
             row.topic = Some(topic.as_str().to_owned());
         }
-        if let Some(ruling) = &event.acl_trace {
+        if let Some(decision) = &event.acl_trace {
             let texts = |topics: &[Box<str>]| topics.iter().map(ToString::to_string).collect();
-            (row.allowed, row.denied) = (texts(&ruling.allowed), texts(&ruling.denied));
+            (row.allowed, row.denied) = (texts(&decision.allowed), texts(&decision.denied));
         }
-        seen.push(row);
+        rows.push(row);
     }
-    seen
+    rows
 }
 
 fn name(first_byte: u8) -> &'static str {
@@ -148,7 +153,7 @@ fn name(first_byte: u8) -> &'static str {
     }
 }
 
-impl SeenPacket {
+impl TracedPacket {
     fn describe(&mut self, packet: &Packet<'_>, show: impl Fn(&[u8]) -> Option<String>) {
         let id = |id: PacketId| Some(id.value());
         match packet {
@@ -192,17 +197,17 @@ impl SeenPacket {
     }
 }
 
-/// A packet as `/watch` tells it, in a line for people.
+/// Formats a packet from `/watch` as a human-readable line.
 #[must_use]
 pub fn packet_line(packet: &Value) -> String {
-    let word = |name: &str| packet[name].as_str().unwrap_or_default();
+    let field = |name: &str| packet[name].as_str().unwrap_or_default();
     let arrow = if packet["from"] == "client" {
         "->"
     } else {
         "<-"
     };
-    let time = word("time").get(11..23).unwrap_or_default();
-    let mut line = format!("{time} {arrow} {} {}", word("clientid"), word("packet"));
+    let time = field("time").get(11..23).unwrap_or_default();
+    let mut line = format!("{time} {arrow} {} {}", field("clientid"), field("packet"));
     for name in [
         "topic",
         "topic_filters",
@@ -218,7 +223,7 @@ pub fn packet_line(packet: &Value) -> String {
     ] {
         let value = &packet[name];
         if !value.is_null() && *value != false {
-            // A string takes everything.
+            // Writing to a `String` can't fail.
             _ = write!(line, " {name}={value}");
         }
     }

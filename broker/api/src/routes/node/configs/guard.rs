@@ -41,7 +41,7 @@ struct Leaf {
 pub(crate) fn check(context: &Context, key: &str, value: &Value) -> Result<(), Problem> {
     let (scopes, config) = (context.caller.scopes, context.broker.config());
     let key = Changes::key(key).unwrap_or_default();
-    let refusal = if scopes.are_all() {
+    let refusal = if scopes.is_unrestricted() {
         None
     } else if scopes.contains(Scope::System) {
         privileged_file(&config, &key, value)

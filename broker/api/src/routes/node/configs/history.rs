@@ -74,7 +74,7 @@ pub(crate) async fn roll_back_config(
     context: Context,
     Body(rollback): Body<Rollback>,
 ) -> Result<Json<ConfigReport>, Problem> {
-    if !context.caller.scopes.are_all() {
+    if !context.caller.scopes.is_unrestricted() {
         let message = "a key with scopes may not roll back: that can change users and API keys";
         return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
     }

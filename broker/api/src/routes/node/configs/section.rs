@@ -1,21 +1,21 @@
-//! One section of the configuration as an object, as scripts know it.
+//! A configuration section as one nested object.
 
 use std::collections::BTreeMap;
 
 use axum::Json;
 use serde_json::Value;
 
-use super::{ConfigQuery, ConfigReport, ConfigValue, change, shown, wanted};
-use crate::request::{Body, Named, Parameters, Problem};
+use super::{ConfigQuery, ConfigReport, ConfigValue, change, changes_from_body, visible_values};
+use crate::request::{Body, Parameters, PathParams, Problem};
 use crate::routes::context::Context;
 
-/// The place of a value in a tree: of `b."c.d"[0].e`, for example.
-fn place<'a>(mut tree: &'a mut Value, path: &str) -> &'a mut Value {
+/// The entry of `tree` at a path such as `b."c.d"[0].e`, which is created if it is missing.
+fn entry_at<'a>(mut tree: &'a mut Value, path: &str) -> &'a mut Value {
     let mut rest = path;
     while !rest.is_empty() {
         rest = rest.strip_prefix('.').unwrap_or(rest);
         if let Some(item) = rest.strip_prefix('[') {
-            let (number, behind) = item.split_once(']').unwrap_or((item, ""));
+            let (number, tail) = item.split_once(']').unwrap_or((item, ""));
             let number = number.parse().unwrap_or(0);
             if !tree.is_array() {
                 *tree = Value::Array(Vec::new());
@@ -23,44 +23,44 @@ fn place<'a>(mut tree: &'a mut Value, path: &str) -> &'a mut Value {
             let Value::Array(list) = tree else {
                 unreachable!("it was made a list above");
             };
-            // Items come in their order.
+            // List items arrive in index order.
             if number >= list.len() {
                 list.push(Value::Null);
             }
             let newest = list.len() - 1;
             tree = &mut list[number.min(newest)];
-            rest = behind;
+            rest = tail;
         } else {
             let end = match rest.strip_prefix('"') {
                 Some(quoted) => quoted.find('"').map(|end| end + 2),
                 None => rest.find(['.', '[']),
             };
-            let (name, behind) = rest.split_at(end.unwrap_or(rest.len()));
+            let (name, tail) = rest.split_at(end.unwrap_or(rest.len()));
             if !tree.is_object() {
                 *tree = Value::Null;
             }
             tree = &mut tree[name.trim_matches('"')];
-            rest = behind;
+            rest = tail;
         }
     }
     tree
 }
 
-/// All values below a key as one; `None`: there is no such key.
+/// Nests all values below `root`; `None` if there are none.
 pub(super) fn tree(root: &str, values: impl Iterator<Item = ConfigValue>) -> Option<Value> {
     let mut tree = None;
     for ConfigValue { key, value, .. } in values {
         let below = key.strip_prefix(root);
         if let Some(path) = below.filter(|it| it.is_empty() || it.starts_with(['.', '['])) {
-            *place(tree.get_or_insert(Value::Null), path) = value;
+            *entry_at(tree.get_or_insert(Value::Null), path) = value;
         }
     }
     tree
 }
 
-/// A section, for whoever asks.
+/// Reads a section, masked for the caller.
 pub(crate) fn read(context: &Context, name: &str) -> Result<Json<Value>, Problem> {
-    let values = shown(context);
+    let values = visible_values(context);
     let section = tree(name, values.into_iter());
     let missing = || Problem::not_found("the configuration has no such section");
     section.map(Json).ok_or_else(missing)
@@ -73,7 +73,7 @@ pub(crate) async fn write(
     values: BTreeMap<String, Value>,
     is_trial: bool,
 ) -> Result<Json<ConfigReport>, Problem> {
-    let values = wanted(values, |key| format!("{name}.{key}"))?;
+    let values = changes_from_body(values, |key| format!("{name}.{key}"))?;
     change(context, values, is_trial).await
 }
 
@@ -81,7 +81,7 @@ pub(crate) async fn write(
 #[utoipa::path(get, path = "/configs/{section}", tag = "Configuration", params(("section" = String, Path,)), responses((status = 200, body = Value)))]
 pub(crate) async fn show_section(
     context: Context,
-    Named(name): Named,
+    PathParams(name): PathParams,
 ) -> Result<Json<Value>, Problem> {
     read(&context, &name)
 }
@@ -92,7 +92,7 @@ pub(crate) async fn show_section(
 #[utoipa::path(put, path = "/configs/{section}", tag = "Configuration", params(("section" = String, Path,), ConfigQuery), request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn change_section(
     context: Context,
-    Named(name): Named,
+    PathParams(name): PathParams,
     Parameters(query): Parameters<ConfigQuery>,
     Body(values): Body<BTreeMap<String, Value>>,
 ) -> Result<Json<ConfigReport>, Problem> {

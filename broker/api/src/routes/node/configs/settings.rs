@@ -13,7 +13,7 @@ use crate::routes::context::Context;
 
 /// The keys that a route shows and changes.
 struct Group {
-    /// What stands before them, with its dot.
+    /// The prefix of the keys, including its final dot.
     prefix: &'static str,
     /// Empty: all keys below the prefix.
     only: &'static [&'static str],

@@ -9,7 +9,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::{Listener, ListenerStatus, NodeListenerStatus, all, key, show_listener};
-use crate::request::{Body, ErrorCode, Named, Problem};
+use crate::request::{Body, ErrorCode, PathParams, Problem};
 use crate::routes::context::Context;
 use crate::routes::node::configs;
 
@@ -52,9 +52,9 @@ pub(crate) async fn create_listener(
         return Err(Problem::new(ErrorCode::AlreadyExists, message));
     }
     let key = key(&id)?;
-    let values = configs::wanted(values, |name| format!("{key}.{name}"))?;
+    let values = configs::changes_from_body(values, |name| format!("{key}.{name}"))?;
     configs::set(&context, values).await?;
-    show_listener(context.broker, Named(id)).await
+    show_listener(context.broker, PathParams(id)).await
 }
 
 /// Show the listeners' connections, summed by kind

@@ -1,14 +1,14 @@
-//! What is written is read again, and mistakes are told where they are.
+//! Tests of round trips and error positions of rule files.
 
 use std::collections::BTreeMap;
 
 use super::*;
 
-fn read(form: FileForm, text: &str) -> Result<Vec<OwnRules>, String> {
-    super::read(form, text.as_bytes()).map(|(lists, _)| lists)
+fn read(format: FileFormat, text: &str) -> Result<Vec<OwnRules>, String> {
+    super::read(format, text.as_bytes()).map(|(lists, _)| lists)
 }
 
-/// All rules as lines of a file with rules, by whose they are.
+/// The rules in ACL file syntax, with their owners.
 fn lines(lists: &[OwnRules]) -> Vec<String> {
     let read = lists.iter().map(|own| own.read().expect("valid"));
     let lines =
@@ -16,21 +16,21 @@ fn lines(lists: &[OwnRules]) -> Vec<String> {
     lines.collect()
 }
 
-fn acl(form: FileForm, text: &str) -> DynamicAcl {
-    // Somebody may be there several times.
+fn acl(format: FileFormat, text: &str) -> DynamicAcl {
+    // An owner may occur more than once.
     let mut all = BTreeMap::<_, Vec<_>>::new();
-    for own in read(form, text).expect("valid") {
+    for own in read(format, text).expect("valid") {
         let (scope, name, rules) = own.into_list().expect("valid");
         all.entry((scope, name)).or_default().extend(rules);
     }
     let lists = all.into_iter();
     let lists = lists.map(|((scope, name), rules)| (scope, name, rules));
-    DynamicAcl::default().changed(lists).expect("there is room")
+    DynamicAcl::default().changed(lists).expect("within limits")
 }
 
-fn written(form: FileForm, acl: &DynamicAcl) -> String {
-    let mut file = RulesFile::new(form, acl.clone());
-    let parts = core::iter::from_fn(|| Some(file.part()).filter(|part| !part.is_empty()));
+fn export(format: FileFormat, acl: &DynamicAcl) -> String {
+    let mut file = RulesFile::new(format, acl.clone());
+    let parts = core::iter::from_fn(|| Some(file.next_chunk()).filter(|part| !part.is_empty()));
     parts.collect()
 }
 
@@ -50,54 +50,60 @@ const CSV: &str = r#"clientid,username,permission,action,topic,qos,retain,client
 
 #[test]
 fn a_file_is_the_same_when_it_is_read_and_written_again() {
-    let acl = acl(FileForm::Json, JSON);
-    assert_eq!(written(FileForm::Json, &acl), JSON);
-    assert_eq!(written(FileForm::Csv, &acl), CSV);
-    assert_eq!(written(FileForm::Csv, &self::acl(FileForm::Csv, CSV)), CSV);
-    for form in [FileForm::Csv, FileForm::Json] {
-        let nothing = written(form, &DynamicAcl::default());
-        assert_eq!(read(form, &nothing), Ok(Vec::new()), "{nothing}");
+    let acl = acl(FileFormat::Json, JSON);
+    assert_eq!(export(FileFormat::Json, &acl), JSON);
+    assert_eq!(export(FileFormat::Csv, &acl), CSV);
+    assert_eq!(
+        export(FileFormat::Csv, &self::acl(FileFormat::Csv, CSV)),
+        CSV
+    );
+    for format in [FileFormat::Csv, FileFormat::Json] {
+        let nothing = export(format, &DynamicAcl::default());
+        assert_eq!(read(format, &nothing), Ok(Vec::new()), "{nothing}");
     }
 }
 
 #[test]
-fn a_long_file_comes_in_parts() {
+fn a_large_export_is_chunked() {
     let rows = (0..10_000).map(|number| format!("c{number:05},allow,all,topic/{number}\n"));
     let text = "clientid,permission,action,topic\n".to_owned() + &rows.collect::<String>();
-    let acl = acl(FileForm::Csv, &text);
-    let mut file = RulesFile::new(FileForm::Json, acl.clone());
-    let first = file.part();
-    assert!(first.len() >= PART_BYTES && first.len() < PART_BYTES + 1000);
-    let whole = written(FileForm::Json, &acl);
+    let acl = acl(FileFormat::Csv, &text);
+    let mut file = RulesFile::new(FileFormat::Json, acl.clone());
+    let first = file.next_chunk();
+    assert!(first.len() >= CHUNK_BYTES && first.len() < CHUNK_BYTES + 1000);
+    let whole = export(FileFormat::Json, &acl);
     assert!(whole.starts_with(&first) && whole.len() > first.len());
-    let again = self::acl(FileForm::Json, &whole);
-    assert_eq!(written(FileForm::Csv, &again), written(FileForm::Csv, &acl));
+    let again = self::acl(FileFormat::Json, &whole);
+    assert_eq!(
+        export(FileFormat::Csv, &again),
+        export(FileFormat::Csv, &acl)
+    );
 }
 
 #[test]
-fn files_of_others_are_read() {
-    // Other columns in another order, as spreadsheets write them; an object a line; one alone, over several lines.
-    for (form, text) in [
+fn files_from_other_tools_are_parsed() {
+    // Spreadsheet exports with other columns, JSON Lines, and a single multi-line object.
+    for (format, text) in [
         (
-            FileForm::Csv,
+            FileFormat::Csv,
             "\u{feff}topic,action,permission,username\r\n\r\na,publish,allow,u\r\nb,sub,deny,u\r\n",
         ),
         (
-            FileForm::Csv,
+            FileFormat::Csv,
             "ACL\rUser Name;Topic;Action;Permission;Notes\ru;a;Publish;ALLOW;x\r;;;;\ru;b;sub;deny;\r",
         ),
         (
-            FileForm::Json,
+            FileFormat::Json,
             "{\"username\": \"u\", \"rules\": [{\"topic\": \"a\", \"action\": \"publish\", \"permission\": \"allow\"}]}\n\
              {\"username\": \"u\", \"rules\": [{\"topic\": \"b\", \"action\": \"sub\", \"permission\": \"deny\"}]}\n",
         ),
         (
-            FileForm::Json,
+            FileFormat::Json,
             "{\n\"username\": \"u\",\n\"rules\": [\n{\"topic\": \"a\", \"action\": \"publish\", \"permission\": \"allow\"},\n\
              {\"topic\": \"b\", \"action\": \"sub\", \"permission\": \"deny\"}]\n}",
         ),
     ] {
-        let lists = read(form, text).expect(text);
+        let lists = read(format, text).expect(text);
         assert_eq!(
             lines(&lists),
             ["allow user u publish a", "deny user u subscribe b"]
@@ -106,9 +112,9 @@ fn files_of_others_are_read() {
 }
 
 #[test]
-fn mistakes_are_told_with_line_and_field() {
+fn errors_name_the_line_and_field() {
     let head = "username,clientid,permission,action,topic,qos,ipaddr\n";
-    for (rows, told) in [
+    for (rows, expected) in [
         (
             "u,,allow,all,a,,\nu,,yes,all,a,,\n",
             "line 3: `permission` must be",
@@ -130,10 +136,10 @@ fn mistakes_are_told_with_line_and_field() {
         ),
         ("u,,allow,all,\"a,,\n", "line 2: a quote is not closed"),
     ] {
-        let problem = read(FileForm::Csv, &format!("{head}{rows}")).expect_err(rows);
-        assert!(problem.starts_with(told), "{problem}");
+        let problem = read(FileFormat::Csv, &format!("{head}{rows}")).expect_err(rows);
+        assert!(problem.starts_with(expected), "{problem}");
     }
-    for (head, told) in [
+    for (head, expected) in [
         (
             "",
             "line 1: no header row found; the columns are clientid, username",
@@ -148,11 +154,11 @@ fn mistakes_are_told_with_line_and_field() {
             "line 1: the column `qos` occurs twice",
         ),
     ] {
-        let problem = read(FileForm::Csv, head).expect_err(head);
-        assert!(problem.starts_with(told), "{problem}");
+        let problem = read(FileFormat::Csv, head).expect_err(head);
+        assert!(problem.starts_with(expected), "{problem}");
     }
     let rule = r#"{"topic": "a", "permission": "allow", "action": "all"}"#;
-    for (text, told) in [
+    for (text, expected) in [
         (
             format!("[\n{{\"rules\": [{rule},\n{{\"topic\": \"a\"}}]}}]"),
             "line 3: `permission` must be",
@@ -172,28 +178,28 @@ fn mistakes_are_told_with_line_and_field() {
         ("[\n{}\n]".to_owned(), "line 2: missing field `rules`"),
         ("[\n{},\n".to_owned(), "line 3: EOF while parsing"),
     ] {
-        let problem = read(FileForm::Json, &text).expect_err(&text);
-        assert!(problem.starts_with(told), "{problem}");
+        let problem = read(FileFormat::Json, &text).expect_err(&text);
+        assert!(problem.starts_with(expected), "{problem}");
     }
 }
 
 #[test]
 fn an_empty_name_in_the_only_owner_column_gets_a_warning() {
     let text = b"username,permission,action,topic\nu,allow,all,a\n,allow,all,b\n";
-    let (_, warnings) = super::read(FileForm::Csv, text).expect("valid");
+    let (_, warnings) = super::read(FileFormat::Csv, text).expect("valid");
     let expected = "line 3: the name is empty, so this rule is for all clients";
     assert_eq!(warnings, [expected]);
 }
 
 #[test]
-fn mistakes_and_rules_have_bounds() {
+fn errors_and_rules_are_bounded() {
     let head = "permission,action,topic,clientid_re\n";
     let many = head.to_owned() + &"x\n".repeat(100);
-    let problem = read(FileForm::Csv, &many).expect_err("no rules");
-    assert_eq!(problem.matches("; ").count(), MISTAKES_MAX - 1);
-    // Each counts for hundreds of others.
+    let problem = read(FileFormat::Csv, &many).expect_err("no rules");
+    assert_eq!(problem.matches("; ").count(), ERRORS_MAX - 1);
+    // A rule with this regular expression weighs as much as hundreds of plain ones.
     let large = head.to_owned() + &"allow,all,a,\\w+\n".repeat(100_000);
-    let problem = read(FileForm::Csv, &large).expect_err("too much memory");
+    let problem = read(FileFormat::Csv, &large).expect_err("too much memory");
     assert!(
         problem.contains("the rules would exceed the limit of 500000"),
         "{problem}"

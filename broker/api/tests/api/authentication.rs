@@ -1,4 +1,4 @@
-//! Who gets in, and what is remembered of it.
+//! Tests of authentication, roles and the audit log.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::harness::{Broker, start, usual};
+use super::harness::{Broker, start, start_with_clients};
 use super::shards::Shards;
 
-/// The paths of the document with the methods that they have.
+/// The method and path of every documented operation.
 fn operations() -> Vec<(String, String)> {
     let document = serde_json::to_value(document()).unwrap();
     let paths = document["paths"].as_object().unwrap();
@@ -25,8 +25,8 @@ fn operations() -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn without_a_good_key_only_the_state_is_shown() {
-    let broker = usual().await;
+async fn only_public_routes_respond_without_a_valid_key() {
+    let broker = start_with_clients().await;
     let mut paths = operations();
     assert!(paths.len() > 10);
     for (method, path) in [
@@ -44,7 +44,7 @@ async fn without_a_good_key_only_the_state_is_shown() {
         paths.push((method.to_owned(), path.to_owned()));
     }
     for (number, (method, path)) in paths.iter().enumerate() {
-        // Nobody may guess often with the same name.
+        // Failed attempts are limited per name.
         let names = ["", "ada:two", "old:four", "nobody:one"].map(str::to_owned);
         let wrong = names.into_iter().take(if number < 5 { 4 } else { 1 });
         for pair in wrong.chain([format!("nobody{number}:one")]) {
@@ -54,7 +54,7 @@ async fn without_a_good_key_only_the_state_is_shown() {
                     assert_eq!(status, 200, "{body}");
                 }
                 "/api/v5/setup" if method == "GET" => assert_eq!(body, r#"{"required":true}"#),
-                // What is sent there is no name and secret.
+                // The body lacks the credentials.
                 "/api/v5/login" | "/api/v5/setup" => assert_eq!(status, 400, "{body}"),
                 _ => {
                     assert_eq!(status, 401, "{method} {path} with {pair:?}: {body}");
@@ -65,9 +65,9 @@ async fn without_a_good_key_only_the_state_is_shown() {
     }
     assert_eq!(broker.request("", "GET", "/nothing", "").await.0, 404);
     for (path, known) in [("/status", "version"), ("/api/v5/status", "\"node\"")] {
-        for (pair, is_told) in [("", false), ("ada:two", false), ("vic:two", true)] {
+        for (pair, is_shown) in [("", false), ("ada:two", false), ("vic:two", true)] {
             let (status, body) = broker.request(pair, "GET", path, "").await;
-            assert_eq!((status, body.contains(known)), (200, is_told), "{body}");
+            assert_eq!((status, body.contains(known)), (200, is_shown), "{body}");
         }
     }
     for (pair, path) in [("ada:one", "/log/level"), ("vic:two", "/metrics")] {
@@ -77,7 +77,7 @@ async fn without_a_good_key_only_the_state_is_shown() {
 
 #[tokio::test]
 async fn secrets_of_the_configuration_are_for_administrators() {
-    let broker = usual().await;
+    let broker = start_with_clients().await;
     let value = |path: &str, text: &str| Effective {
         path: path.to_owned(),
         text: text.to_owned(),
@@ -104,15 +104,15 @@ async fn secrets_of_the_configuration_are_for_administrators() {
 }
 
 #[tokio::test]
-async fn a_token_stands_for_a_key_until_it_is_given_back() {
-    let broker = usual().await;
+async fn a_token_has_the_rights_of_its_key_until_logout() {
+    let broker = start_with_clients().await;
     let wrong = r#"{"username": "vic", "password": "one"}"#;
     let refused = (401, "BAD_USERNAME_OR_PWD".to_owned());
     assert_eq!(broker.code("POST", "/login", wrong).await, refused);
     let right = r#"{"username": "vic", "password": "two"}"#;
-    let (status, pass) = broker.json("POST", "/login", right).await;
-    assert_eq!((status, &pass["role"]), (200, &json!("viewer")));
-    let header = format!("Bearer {}", pass["token"].as_str().unwrap());
+    let (status, issued) = broker.json("POST", "/login", right).await;
+    assert_eq!((status, &issued["role"]), (200, &json!("viewer")));
+    let header = format!("Bearer {}", issued["token"].as_str().unwrap());
     let clients = "/api/v5/clients";
     for (header, method, path, expected) in [
         (header.as_str(), "GET", clients, 200),
@@ -131,8 +131,8 @@ async fn a_token_stands_for_a_key_until_it_is_given_back() {
 }
 
 #[tokio::test]
-async fn a_secret_made_by_chance_opens_whoever_guesses() {
-    let broker = usual().await;
+async fn guessing_does_not_lock_out_a_generated_secret() {
+    let broker = start_with_clients().await;
     let clients = "/api/v5/clients";
     for status in [[401; 10], [429; 10]].concat() {
         let refused = broker.request("liz:x", "GET", clients, "").await;
@@ -151,7 +151,7 @@ async fn send(broker: &Broker, pair: &str, request: &str) -> TcpStream {
     stream
 }
 
-/// Who wanted what, once it is so much: it is written a moment later.
+/// Polls the audit log, which is written asynchronously, until it has `count` entries.
 async fn changes(broker: &Broker, count: u64) -> Value {
     let mut changes = Value::Null;
     for _ in 0..500 {
@@ -165,8 +165,8 @@ async fn changes(broker: &Broker, count: u64) -> Value {
 }
 
 #[tokio::test]
-async fn a_change_is_remembered_though_whoever_wanted_it_hangs_up() {
-    // The shard never answers, so that there is time to go.
+async fn a_change_is_audited_even_if_the_caller_disconnects() {
+    // The shard never responds, which leaves time to disconnect.
     let broker = start(Shards::new(1), &[0]).await;
     let request = format!("DELETE /api/v5/clients/{}", "c".repeat(5000));
     drop(send(&broker, "ada:one", &request).await);
@@ -176,21 +176,21 @@ async fn a_change_is_remembered_though_whoever_wanted_it_hangs_up() {
         (&change["source"], &change["http_status_code"]),
         (&json!("ada"), &json!(503))
     );
-    // A few requests can't push out all that is remembered.
+    // Truncation keeps a few requests from evicting the whole log.
     assert_eq!(change["http_request"].as_str().unwrap().len(), 1024);
 }
 
 #[tokio::test]
-async fn strangers_send_little() {
-    let broker = usual().await;
+async fn the_login_body_is_limited_in_size() {
+    let broker = start_with_clients().await;
     let login = json!({"username": "ada", "password": "x".repeat(5000)}).to_string();
     let (status, body) = broker.request("", "POST", "/api/v5/login", &login).await;
     assert_eq!(status, 413, "{body}");
 }
 
 #[tokio::test]
-async fn changes_are_remembered_with_who_wanted_them() {
-    let broker = usual().await;
+async fn changes_are_audited_with_their_caller() {
+    let broker = start_with_clients().await;
     assert_eq!(broker.json("DELETE", "/clients/c%2F4", "").await.0, 204);
     let refused = broker
         .request("vic:two", "DELETE", "/api/v5/clients/c%2F5", "")
@@ -199,8 +199,8 @@ async fn changes_are_remembered_with_who_wanted_them() {
     let message = r#"{"topic": "all/x", "payload": "x"}"#;
     assert_eq!(broker.json("POST", "/publish", message).await.0, 200);
     let changes = changes(&broker, 2).await;
-    let row = |place: usize| {
-        let row = &changes["data"][place];
+    let row = |index: usize| {
+        let row = &changes["data"][index];
         (
             row["source"].clone(),
             row["http_status_code"].clone(),
@@ -226,8 +226,8 @@ async fn changes_are_remembered_with_who_wanted_them() {
 }
 
 #[tokio::test]
-async fn what_was_to_change_is_remembered_by_name_and_never_by_value() {
-    let broker = usual().await;
+async fn the_audit_log_has_names_but_no_values() {
+    let broker = start_with_clients().await;
     for (method, path, body) in [
         ("PUT", "/configs?dry_run=true", r#"{"log.level": "debug"}"#),
         ("POST", "/clients/kickout/bulk", r#"["c/1", "c/2"]"#),
@@ -240,8 +240,8 @@ async fn what_was_to_change_is_remembered_by_name_and_never_by_value() {
         broker.json(method, path, body).await;
     }
     let changes = changes(&broker, 3).await;
-    let row = |place: usize| {
-        let row = &changes["data"][place];
+    let row = |index: usize| {
+        let row = &changes["data"][index];
         (row["http_request"].clone(), row["names"].clone())
     };
     let mut rows = [row(0), row(1), row(2)];
@@ -259,10 +259,10 @@ async fn what_was_to_change_is_remembered_by_name_and_never_by_value() {
     assert_eq!(broker.get(earlier).await["meta"]["count"], 0);
 }
 
-/// What they try is remembered apart.
+/// Their requests go to a separate log.
 #[tokio::test]
-async fn who_may_change_nothing_pushes_out_no_change() {
-    let broker = usual().await;
+async fn viewers_cannot_evict_audited_changes() {
+    let broker = start_with_clients().await;
     assert_eq!(broker.json("DELETE", "/clients/c%2F4", "").await.0, 204);
     let long = format!("/api/v5/clients/{}", "x".repeat(1000));
     for _ in 0..1200 {
@@ -274,7 +274,7 @@ async fn who_may_change_nothing_pushes_out_no_change() {
         tried = broker.get("/audit?source=vic").await["meta"]["count"]
             .as_u64()
             .unwrap();
-        // The oldest have gone, and a megabyte is left.
+        // The oldest entries are dropped, leaving at most a megabyte.
         if tried < 1000 && tried > 300 {
             break;
         }
@@ -286,8 +286,8 @@ async fn who_may_change_nothing_pushes_out_no_change() {
 }
 
 #[tokio::test]
-async fn who_may_change_nothing_leaves_places_to_watch_from() {
-    let broker = usual().await;
+async fn viewers_cannot_take_all_watch_slots() {
+    let broker = start_with_clients().await;
     let watch = async |pair: &str| {
         let mut stream = send(&broker, pair, "GET /api/v5/watch?clientid=c").await;
         let mut head = [0; 12];
@@ -302,7 +302,7 @@ async fn who_may_change_nothing_leaves_places_to_watch_from() {
         taken.push(stream);
     }
     assert!(watch("ada:one").await.0.ends_with("200"));
-    // Whoever has gone leaves his place once something is sent to him, or his end is seen.
+    // A slot is released when a write fails or the disconnect is detected.
     drop(taken);
     for _ in 0..500 {
         if watch("vic:two").await.0.ends_with("200") {
@@ -310,12 +310,12 @@ async fn who_may_change_nothing_leaves_places_to_watch_from() {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    unreachable!("no place is free again");
+    unreachable!("no slot was released");
 }
 
 #[tokio::test]
-async fn a_key_is_good_for_what_its_role_says() {
-    let broker = usual().await;
+async fn a_key_is_limited_by_its_role() {
+    let broker = start_with_clients().await;
     let message = r#"{"topic": "all/x", "payload": "x"}"#;
     for (pair, method, path, body, status) in [
         ("vic:two", "GET", "/api/v5/clients", "", 200),

@@ -1,4 +1,4 @@
-//! How the broker is and was, and what its clients do.
+//! Tests of the monitoring and maintenance routes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use broker_control::metrics::{counter_name, gauge_name};
 use serde_json::{Value, json};
 use wire_mqtt::{Connect, Frame, Packet, Side, Version, frame};
 
-use super::harness::{start, usual};
+use super::harness::{start, start_with_clients};
 use super::shards::Shards;
 
-/// What subscribers of `$SYS` got, by topic.
+/// The payloads that `$SYS` subscribers received, by topic.
 fn system_topics(mut sent: &[u8]) -> BTreeMap<String, String> {
     let mut topics = BTreeMap::new();
     while let Ok(Frame::Whole { size }) = frame(sent, u32::MAX) {
@@ -26,9 +26,9 @@ fn system_topics(mut sent: &[u8]) -> BTreeMap<String, String> {
     topics
 }
 
-/// Every counter and gauge is the same number for whoever asks: programs, Prometheus and subscribers.
+/// The JSON API, Prometheus and `$SYS` report the same value for every counter and gauge.
 #[tokio::test(start_paused = true)]
-async fn figures_agree_wherever_they_are_told() {
+async fn metrics_agree_in_all_formats() {
     let mut shards = Shards::new(2);
     for number in 0..10 {
         let id = format!("c/{number}");
@@ -36,7 +36,7 @@ async fn figures_agree_wherever_they_are_told() {
     }
     shards.client(&Connect::new(Version::V5, "watcher"), &["$SYS/#"]);
     let broker = start(shards, &[]).await;
-    // Between two publications nothing moves.
+    // No metric changes between two `$SYS` publications.
     tokio::time::sleep(Duration::from_secs(30)).await;
     let metrics = broker.get("/metrics?aggregate=true").await;
     let stats = broker.get("/stats?aggregate=true").await;
@@ -45,9 +45,9 @@ async fn figures_agree_wherever_they_are_told() {
     tokio::time::sleep(Duration::from_secs(31)).await;
     let sent = broker.shards.lock().unwrap().sent.clone();
     let topics = system_topics(&sent);
-    let mut moved = 0;
-    for (kind, figures) in [("metrics", &metrics), ("stats", &stats)] {
-        for (name, value) in figures.as_object().unwrap() {
+    let mut nonzero = 0;
+    for (kind, values) in [("metrics", &metrics), ("stats", &stats)] {
+        for (name, value) in values.as_object().unwrap() {
             let topic = format!("$SYS/brokers/skein@here/{kind}/{}", name.replace('.', "/"));
             assert_eq!(topics.get(&topic), Some(&value.to_string()), "{topic}");
             let prometheus = if kind == "metrics" {
@@ -57,15 +57,15 @@ async fn figures_agree_wherever_they_are_told() {
             };
             let line = format!("\n{prometheus} {value}\n");
             assert!(page.contains(&line), "{line}");
-            moved += usize::from(*value != 0);
+            nonzero += usize::from(*value != 0);
         }
     }
-    assert!(moved > 20, "figures that are all zero agree by themselves");
+    assert!(nonzero > 20, "too few metrics are nonzero");
 }
 
 #[tokio::test]
-async fn packets_are_written_down_and_read_again() {
-    let broker = usual().await;
+async fn a_trace_records_packets() {
+    let broker = start_with_clients().await;
     let spec = r#"{"name": "t1", "type": "topic", "topic": "all/+", "payload_encode": "hex"}"#;
     let (status, trace) = broker.json("POST", "/trace", spec).await;
     assert_eq!(
@@ -75,7 +75,7 @@ async fn packets_are_written_down_and_read_again() {
     );
     let again = (409, "ALREADY_EXISTS".to_owned());
     assert_eq!(broker.code("POST", "/trace", spec).await, again);
-    // Once the trace has its place among those who watch, it sees what ten clients get.
+    // Once the trace is subscribed, it records the deliveries to ten clients.
     let body = r#"{"topic": "all/x", "payload": "AB"}"#;
     let mut log = Value::Null;
     for _ in 0..500 {
@@ -107,8 +107,8 @@ async fn packets_are_written_down_and_read_again() {
 }
 
 #[tokio::test]
-async fn what_went_wrong_for_a_client_is_told() {
-    let broker = usual().await;
+async fn client_diagnostics_are_shown() {
+    let broker = start_with_clients().await;
     let why = broker.get("/clients/c%2F4/why").await;
     assert!(
         why["now"][0].as_str().unwrap().contains("10.0.0.7:4000"),
@@ -121,9 +121,9 @@ async fn what_went_wrong_for_a_client_is_told() {
         why["now"][0].as_str().unwrap().contains("no session"),
         "{why}"
     );
-    let trouble = &why["troubles"][0];
+    let diagnostic = &why["troubles"][0];
     assert_eq!(
-        (&trouble["cause"], &trouble["kind"]),
+        (&diagnostic["cause"], &diagnostic["kind"]),
         (&json!("kicked"), &json!("disconnect"))
     );
     assert_eq!(
@@ -133,8 +133,8 @@ async fn what_went_wrong_for_a_client_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_happened_is_told() {
-    let broker = usual().await;
+async fn metric_history_is_shown() {
+    let broker = start_with_clients().await;
     let body = r#"{"topic": "all/x", "payload": "x"}"#;
     assert_eq!(broker.json("POST", "/publish", body).await.0, 200);
     tokio::time::sleep(Duration::from_secs(11)).await;
@@ -171,8 +171,8 @@ async fn what_happened_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_the_matter_is_listed() {
-    let broker = usual().await;
+async fn alarms_are_listed() {
+    let broker = start_with_clients().await;
     tokio::time::sleep(Duration::from_secs(11)).await;
     let alarms = broker.get("/alarms").await;
     let alarm = &alarms["data"][0];
@@ -189,7 +189,7 @@ async fn what_is_the_matter_is_listed() {
         json!([])
     );
     assert_eq!(broker.json("DELETE", "/alarms", "").await.0, 204);
-    // What is still the matter can't be forgotten.
+    // An active alarm is not deleted.
     assert_eq!(
         broker.get("/alarms?page=1&limit=5").await["meta"]["count"],
         1
@@ -198,19 +198,19 @@ async fn what_is_the_matter_is_listed() {
 
 #[tokio::test]
 async fn messages_are_counted_by_topic() {
-    let broker = usual().await;
-    let wanted = r#"{"topic": "all/+"}"#;
+    let broker = start_with_clients().await;
+    let request = r#"{"topic": "all/+"}"#;
     let path = "/mqtt/topic_metrics";
-    assert_eq!(broker.json("POST", path, wanted).await.0, 204);
+    assert_eq!(broker.json("POST", path, request).await.0, 204);
     let again = (409, "ALREADY_EXISTS".to_owned());
-    assert_eq!(broker.code("POST", path, wanted).await, again);
+    assert_eq!(broker.code("POST", path, request).await, again);
     let message = r#"{"topic": "all/x", "payload": "x"}"#;
     let sent = async || {
         assert_eq!(broker.json("POST", "/publish", message).await.0, 200);
         let counts = broker.get("/mqtt/topic_metrics/all%2F%2B").await;
         assert_eq!(
             counts["metrics"]["messages.in.count"], 0,
-            "nobody but the broker publishes"
+            "no client publishes"
         );
         counts["metrics"]["messages.out.count"].clone()
     };
@@ -236,11 +236,11 @@ async fn messages_are_counted_by_topic() {
 
 #[tokio::test]
 async fn slow_subscribers_are_listed() {
-    let broker = usual().await;
+    let broker = start_with_clients().await;
     assert_eq!(broker.get("/slow_subscriptions").await["data"], json!([]));
     let message = r#"{"topic": "all/x", "payload": "x", "qos": 1}"#;
     assert_eq!(broker.json("POST", "/publish", message).await.0, 200);
-    // Nobody acknowledges anything here, and no time passes for the shards.
+    // The clients never acknowledge, and the shards' clock stands still.
     let slow = broker.get("/slow_subscriptions?threshold=0&limit=3").await;
     let row = &slow["data"][2];
     assert_eq!(
@@ -257,8 +257,8 @@ async fn slow_subscribers_are_listed() {
 }
 
 #[tokio::test]
-async fn who_is_asked_about_clients_is_listed_in_his_order() {
-    let broker = usual().await;
+async fn authenticators_and_sources_are_listed_in_order() {
+    let broker = start_with_clients().await;
     let all = broker.get("/authentication").await;
     let first =
         json!({"id": "jwt", "mechanism": "jwt", "enable": true, "config": "authentication[0]"});
@@ -299,8 +299,8 @@ async fn who_is_asked_about_clients_is_listed_in_his_order() {
 }
 
 #[tokio::test]
-async fn a_broker_that_keeps_nothing_has_no_archives() {
-    let broker = usual().await;
+async fn a_broker_without_a_store_has_no_archives() {
+    let broker = start_with_clients().await;
     for (method, path, body) in [
         ("POST", "/data/export", ""),
         ("GET", "/data/files", ""),
@@ -315,8 +315,8 @@ async fn a_broker_that_keeps_nothing_has_no_archives() {
 }
 
 #[tokio::test]
-async fn one_node_is_a_cluster_and_tells_of_itself() {
-    let broker = usual().await;
+async fn a_standalone_node_reports_its_own_state() {
+    let broker = start_with_clients().await;
     let cluster = json!({"self": "skein@here", "nodes": ["skein@here"], "members": []});
     assert_eq!(broker.get("/cluster").await, cluster);
     let level = json!({"level": "info"});
@@ -324,21 +324,24 @@ async fn one_node_is_a_cluster_and_tells_of_itself() {
     let changed = broker
         .json("PUT", "/log/level", r#"{"level": "debug"}"#)
         .await;
-    assert_eq!(changed, (200, level), "the harness has one only");
-    let figures = broker.get("/prometheus/stats").await;
-    assert!(figures.as_str().unwrap().contains("\nmqtt_sessions 10\n"));
+    assert_eq!(changed, (200, level), "the harness has a fixed level");
+    let values = broker.get("/prometheus/stats").await;
+    assert!(values.as_str().unwrap().contains("\nmqtt_sessions 10\n"));
     let nothing = (404, "NOT_FOUND".to_owned());
     let copy = broker.code("PUT", "/store/checkpoints", r#"{"name": "a"}"#);
     assert_eq!(copy.await, nothing);
-    // What people ask with a terminal fails in the same form.
-    let (status, said) = broker.request("ada:one", "GET", "/cluster", "").await;
-    let said: Value = serde_json::from_str(&said).unwrap();
-    assert_eq!((status, said["code"].as_str().unwrap()), (404, "NOT_FOUND"));
+    // The routes outside `/api/v5` use the same error format.
+    let (status, response) = broker.request("ada:one", "GET", "/cluster", "").await;
+    let response: Value = serde_json::from_str(&response).unwrap();
+    assert_eq!(
+        (status, response["code"].as_str().unwrap()),
+        (404, "NOT_FOUND")
+    );
 }
 
 #[tokio::test]
 async fn a_section_of_the_configuration_is_one_object() {
-    let broker = usual().await;
+    let broker = start_with_clients().await;
     let value = |path: &str, text: &str, origin| Effective {
         path: path.to_owned(),
         text: text.to_owned(),
@@ -363,13 +366,16 @@ async fn a_section_of_the_configuration_is_one_object() {
     assert_eq!(broker.get("/slow_subscriptions/settings").await, section);
     assert_eq!(broker.code("GET", "/configs/slow", "").await.0, 404);
     for (listener, why) in [
-        // Nobody reads the configuration here, but it was asked for.
+        // The request is accepted, but the harness has no task that applies changes.
         ("new", "shutting down"),
         ("old", "stop it"),
         ("default", "no listener"),
     ] {
         let path = format!("/listeners/tcp:{listener}");
-        let (_, said) = broker.json("DELETE", &path, "").await;
-        assert!(said["message"].as_str().unwrap().contains(why), "{said}");
+        let (_, response) = broker.json("DELETE", &path, "").await;
+        assert!(
+            response["message"].as_str().unwrap().contains(why),
+            "{response}"
+        );
     }
 }

@@ -1,11 +1,11 @@
-//! What is so now and may explain something, in sentences.
+//! Describing a client's current state in sentences.
 
 use shard_engine::{ClientView, SubscriptionView};
 use wire_message::{FilterTarget, Qos, TopicName, TopicRef};
 
 use crate::request::time;
 
-/// What is to be said of a client, and of a topic that it may have wanted to get.
+/// Describes a client, and whether it would receive messages on `topic`.
 pub(super) fn sentences(
     client: Option<&ClientView>,
     subscriptions: &[SubscriptionView],
@@ -15,10 +15,10 @@ pub(super) fn sentences(
         let gone = "This node has no session for this client: it has not connected, or its session has ended.";
         return vec![gone.to_owned()];
     };
-    let mut said = vec![presence(client)];
+    let mut lines = vec![describe_connection(client)];
     if client.queued > 0 {
         let waiting = format!("{} messages are queued for it", client.queued);
-        said.push(match (&client.connection, client.inflight) {
+        lines.push(match (&client.connection, client.inflight) {
             (Ok(_), 1..) => format!(
                 "{waiting}, behind {} that are in flight and unacknowledged.",
                 client.inflight
@@ -27,17 +27,18 @@ pub(super) fn sentences(
         });
     }
     if client.queued >= client.queued_max.into() {
-        said.push("Its queue is full: new messages replace older ones, or are dropped.".to_owned());
+        lines
+            .push("Its queue is full: new messages replace older ones, or are dropped.".to_owned());
     }
     match topic {
-        Some(topic) => said.extend(wishes(client, subscriptions, topic)),
-        None if subscriptions.is_empty() => said.push("It has no subscription.".to_owned()),
+        Some(topic) => lines.extend(describe_matches(client, subscriptions, topic)),
+        None if subscriptions.is_empty() => lines.push("It has no subscription.".to_owned()),
         None => {}
     }
-    said
+    lines
 }
 
-fn presence(client: &ClientView) -> String {
+fn describe_connection(client: &ClientView) -> String {
     match &client.connection {
         Ok(connection) => format!(
             "It has been connected since {}, from {} through {}.",
@@ -52,50 +53,50 @@ fn presence(client: &ClientView) -> String {
     }
 }
 
-/// What its subscriptions say about a topic.
-fn wishes(
+/// Describes the subscriptions that match a topic.
+fn describe_matches(
     client: &ClientView,
     subscriptions: &[SubscriptionView],
     topic: TopicRef<'_>,
 ) -> Vec<String> {
-    // Subscriptions stand there as the broker names them.
+    // Stored filters include the mount point.
     let mounted = format!("{}{topic}", client.mountpoint);
     let Ok(mounted) = TopicName::try_from(mounted.as_str()) else {
         return Vec::new();
     };
-    let fits = |it: &&SubscriptionView| {
+    let is_match = |it: &&SubscriptionView| {
         let target = FilterTarget::parse(&it.filter);
         target.is_ok_and(|target| target.filter().matches(mounted.as_ref()))
     };
-    let mut said: Vec<_> = subscriptions
+    let mut lines: Vec<_> = subscriptions
         .iter()
-        .filter(fits)
-        .map(|it| wish(client, it))
+        .filter(is_match)
+        .map(|it| describe_subscription(client, it))
         .collect();
-    if said.is_empty() {
-        said.push(format!(
+    if lines.is_empty() {
+        lines.push(format!(
             "None of its {} subscriptions matches the topic.",
             subscriptions.len()
         ));
     }
-    said
+    lines
 }
 
-/// What a subscription that matches means for the client.
-fn wish(client: &ClientView, wanted: &SubscriptionView) -> String {
-    let qos = wanted.subscription.qos;
+/// Describes how a matching subscription delivers messages.
+fn describe_subscription(client: &ClientView, view: &SubscriptionView) -> String {
+    let qos = view.subscription.qos;
     let mut text = format!(
         "Its subscription to {} matches, with QoS {}",
-        wanted.filter,
+        view.filter,
         qos.bits()
     );
     if matches!(
-        FilterTarget::parse(&wanted.filter),
+        FilterTarget::parse(&view.filter),
         Ok(FilterTarget::Shared(..))
     ) {
         text += "; each message goes to one member of the group only";
     }
-    if wanted.subscription.no_local {
+    if view.subscription.no_local {
         text += "; it does not get its own messages (No Local)";
     }
     if client.connection.is_err() {
@@ -117,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    fn away() -> ClientView {
+    fn offline_client() -> ClientView {
         ClientView {
             client: ClientId::new("c"),
             username: None,
@@ -149,19 +150,24 @@ mod tests {
         }
     }
 
-    fn said(topic: &str) -> String {
+    fn describe(topic: &str) -> String {
         let subscriptions = [
             subscription("m/a/+", Qos::AtMostOnce),
             subscription("$share/g/m/b", Qos::AtLeastOnce),
         ];
         let topic = TopicName::try_from(topic).expect("valid");
-        sentences(Some(&away()), &subscriptions, Some(topic.as_ref())).join("\n")
+        sentences(
+            Some(&offline_client()),
+            &subscriptions,
+            Some(topic.as_ref()),
+        )
+        .join("\n")
     }
 
     #[test]
-    fn what_explains_silence_is_said() {
+    fn reasons_for_missing_messages_are_described() {
         assert!(sentences(None, &[], None)[0].contains("no session"));
-        let text = said("a/x");
+        let text = describe("a/x");
         assert!(
             text.contains("m/a/+ matches, with QoS 0; messages are not queued"),
             "{text}"
@@ -170,17 +176,17 @@ mod tests {
             text.contains("5 messages are queued") && text.contains("queue is full"),
             "{text}"
         );
-        let text = said("b");
+        let text = describe("b");
         assert!(
             text.contains("one member of the group only; QoS 1 and 2 messages are queued"),
             "{text}"
         );
-        let text = said("m/a/x");
+        let text = describe("m/a/x");
         assert!(
             text.contains("None of its 2 subscriptions matches"),
             "{text}"
         );
-        let text = sentences(Some(&away()), &[], None).join("\n");
+        let text = sentences(Some(&offline_client()), &[], None).join("\n");
         assert!(text.contains("no subscription"), "{text}");
     }
 }

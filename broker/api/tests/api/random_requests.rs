@@ -1,4 +1,4 @@
-//! Requests as the document describes them, and what becomes of them by chance. `FUZZ_SECONDS=60` goes on for so long.
+//! Random requests derived from the `OpenAPI` document. `FUZZ_SECONDS=60` extends the run.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use broker_api::document;
 use serde_json::{Value, json};
 
-use super::harness::usual;
+use super::harness::start_with_clients;
 
-/// Texts that are names, numbers, times or nothing of the kind.
+/// Valid and invalid names, numbers and times.
 const TEXTS: [&str; 20] = [
     "c%2F3",
     "default",
@@ -32,7 +32,7 @@ const TEXTS: [&str; 20] = [
     "skein@here",
 ];
 
-/// Numbers that are the same in every run.
+/// A deterministic random number generator.
 struct Rng(u64);
 
 impl Rng {
@@ -48,8 +48,8 @@ impl Rng {
         TEXTS[self.below(TEXTS.len())]
     }
 
-    /// A value of a form, mostly.
-    fn value(&mut self, document: &Value, form: &Value, depth: usize) -> Value {
+    /// A value that usually conforms to `schema`.
+    fn value(&mut self, document: &Value, schema: &Value, depth: usize) -> Value {
         if depth > 5 || self.below(12) == 0 {
             let others = [
                 json!(null),
@@ -61,7 +61,7 @@ impl Rng {
             ];
             return others[self.below(others.len())].clone();
         }
-        if let Some(name) = form["$ref"].as_str() {
+        if let Some(name) = schema["$ref"].as_str() {
             let name = name.rsplit('/').next().unwrap();
             return self.value(
                 document,
@@ -70,7 +70,7 @@ impl Rng {
             );
         }
         for choice in ["oneOf", "enum", "allOf"] {
-            if let Some(parts) = form[choice].as_array() {
+            if let Some(parts) = schema[choice].as_array() {
                 let part = &parts[self.below(parts.len())];
                 let is_word = choice == "enum";
                 return if is_word {
@@ -80,25 +80,27 @@ impl Rng {
                 };
             }
         }
-        let kind = form["type"].as_str().or_else(|| form["type"][0].as_str());
+        let kind = schema["type"]
+            .as_str()
+            .or_else(|| schema["type"][0].as_str());
         match kind {
             Some("array") => {
                 let items = 0..self.below(4);
                 items
-                    .map(|_| self.value(document, &form["items"], depth + 1))
+                    .map(|_| self.value(document, &schema["items"], depth + 1))
                     .collect()
             }
             Some("boolean") => json!(self.below(2) == 0),
             Some("integer" | "number") => json!([0, 1, 2, 255, 65_536, u64::MAX][self.below(6)]),
             Some("object") => {
                 let mut fields = serde_json::Map::new();
-                for (name, field) in form["properties"].as_object().into_iter().flatten() {
+                for (name, field) in schema["properties"].as_object().into_iter().flatten() {
                     if self.below(6) > 0 {
                         fields.insert(name.clone(), self.value(document, field, depth + 1));
                     }
                 }
-                if form["additionalProperties"].is_object() {
-                    let value = self.value(document, &form["additionalProperties"], depth + 1);
+                if schema["additionalProperties"].is_object() {
+                    let value = self.value(document, &schema["additionalProperties"], depth + 1);
                     fields.insert(self.text().to_owned(), value);
                 }
                 Value::Object(fields)
@@ -107,7 +109,7 @@ impl Rng {
         }
     }
 
-    /// A path with its names and parameters.
+    /// Fills in random path and query parameters.
     fn path(&mut self, path: &str, operation: &Value) -> String {
         let parts = path.split('/').map(|part| {
             if part.starts_with('{') {
@@ -117,12 +119,12 @@ impl Rng {
             }
         });
         let mut path = parts.collect::<Vec<_>>().join("/");
-        let mut between = '?';
+        let mut separator = '?';
         for parameter in operation["parameters"].as_array().into_iter().flatten() {
             if parameter["in"] == "query" && self.below(3) == 0 {
                 let name = parameter["name"].as_str().unwrap();
-                write!(path, "{between}{name}={}", self.text()).unwrap();
-                between = '&';
+                write!(path, "{separator}{name}={}", self.text()).unwrap();
+                separator = '&';
             }
         }
         path
@@ -130,13 +132,13 @@ impl Rng {
 }
 
 #[tokio::test]
-async fn whatever_is_asked_the_answer_is_an_answer() {
-    let broker = usual().await;
+async fn random_requests_get_well_formed_responses() {
+    let broker = start_with_clients().await;
     let document = serde_json::to_value(document()).unwrap();
     let mut operations = Vec::new();
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
-            // That one goes on for as long as somebody reads.
+            // This response streams until the client disconnects.
             if path != "/watch" {
                 operations.push((method.to_uppercase(), path, operation));
             }
@@ -145,31 +147,31 @@ async fn whatever_is_asked_the_answer_is_an_answer() {
     let seconds = std::env::var("FUZZ_SECONDS")
         .ok()
         .and_then(|text| text.parse().ok());
-    let (start, wanted) = (Instant::now(), Duration::from_secs(seconds.unwrap_or(0)));
-    let (mut random, mut asked, mut done) = (Rng(1), 0, 0);
-    while asked < operations.len() * 12 || start.elapsed() < wanted {
-        let (method, path, operation) = &operations[asked % operations.len()];
+    let (start, duration) = (Instant::now(), Duration::from_secs(seconds.unwrap_or(0)));
+    let (mut random, mut sent, mut succeeded) = (Rng(1), 0, 0);
+    while sent < operations.len() * 12 || start.elapsed() < duration {
+        let (method, path, operation) = &operations[sent % operations.len()];
         let path = random.path(path, operation);
         let content = operation["requestBody"]["content"].as_object();
-        let form = content.and_then(|content| content.values().next());
-        let mut body = form.map_or_else(String::new, |form| {
-            random.value(&document, &form["schema"], 0).to_string()
+        let schema = content.and_then(|content| content.values().next());
+        let mut body = schema.map_or_else(String::new, |schema| {
+            random.value(&document, &schema["schema"], 0).to_string()
         });
         if random.below(10) == 0 {
             body.truncate(body.floor_char_boundary(random.below(body.len())));
         }
-        let (status, said) = broker.json(method, &path, &body).await;
-        let question = format!("{method} {path} {body}: {status} {said}");
-        assert!((200..500).contains(&status) || status == 503, "{question}");
-        if status >= 400 && said != "" {
+        let (status, response) = broker.json(method, &path, &body).await;
+        let exchange = format!("{method} {path} {body}: {status} {response}");
+        assert!((200..500).contains(&status) || status == 503, "{exchange}");
+        if status >= 400 && response != "" {
             assert!(
-                said["code"].is_string() && said["message"].is_string(),
-                "{question}"
+                response["code"].is_string() && response["message"].is_string(),
+                "{exchange}"
             );
         }
-        asked += 1;
-        done += usize::from(status < 400);
+        sent += 1;
+        succeeded += usize::from(status < 400);
     }
-    assert!(done * 10 > asked, "{done} of {asked} had an effect");
-    println!("{asked} requests, {done} of them served");
+    assert!(succeeded * 10 > sent, "{succeeded} of {sent} had an effect");
+    println!("{sent} requests, {succeeded} of them served");
 }
