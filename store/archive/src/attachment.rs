@@ -3,7 +3,7 @@
 use crate::ArchiveError;
 use crate::header::take;
 
-/// The tags of the frames; no family's.
+/// Frame tags, distinct from all family tags.
 pub(crate) const ENTRY: u8 = 0xfd;
 pub(crate) const FILE: u8 = 0xfe;
 

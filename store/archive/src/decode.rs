@@ -1,4 +1,4 @@
-//! Archives, read and checked frame by frame.
+//! Decodes and validates an archive frame by frame.
 
 use store_model::{Damage, Family, FormatError, Stored};
 use thiserror::Error;
@@ -9,75 +9,75 @@ use crate::header::{RECORDS_ONLY, families, sum, take};
 use crate::limits::FRAME_BYTES_MAX;
 use crate::{ARCHIVE, Attachment, HEADER_BYTES, Header};
 
-/// Why an archive is not read on. What was read before it is as it was written.
+/// Why decoding stopped. All earlier frames are intact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ArchiveError {
     /// Bytes changed, or a frame was left out, repeated or moved.
     #[error("checksum of frame {frame} does not match")]
     Checksum {
-        /// Which, the header being 0.
+        /// The frame index; 0 is the header.
         frame: u64,
     },
-    /// The records are not as many as the end says.
+    /// A record count differs from that in the end frame.
     #[error("archive says that it has {wanted} records in {}, and has {found}", family.name())]
     Count {
-        /// Of which family.
+        /// The family.
         family: Family,
-        /// As read.
+        /// The number of records read.
         found: u64,
-        /// As the end says.
+        /// The number that the end frame declares.
         wanted: u64,
     },
-    /// A record can't be read although its sums are right.
+    /// A record cannot be decoded although its frame's checksum is valid.
     #[error("frame {frame}: {damage}")]
     Damaged {
-        /// Which.
+        /// The frame index.
         frame: u64,
-        /// What is wrong.
+        /// The decoding error.
         #[source]
         damage: Damage,
     },
-    /// A frame has a length that no record has.
+    /// A frame has an invalid length.
     #[error("frame {frame} has the invalid length {length}")]
     Length {
-        /// Which.
+        /// The frame index.
         frame: u64,
-        /// As it says.
+        /// The declared length.
         length: u32,
     },
-    /// It is no archive.
+    /// The magic bytes are wrong.
     #[error("this is not a Skein archive")]
     Magic,
-    /// The records do not stand in their order.
+    /// The records are out of order.
     #[error("frame {frame} is out of order")]
     Order {
-        /// Which.
+        /// The frame index.
         frame: u64,
     },
     /// The path of an attachment is not UTF-8.
     #[error("frame {frame} has a path that is not UTF-8")]
     Path {
-        /// Which.
+        /// The frame index.
         frame: u64,
     },
-    /// It is of a store whose format is not one of this program's.
+    /// The archive's store format is unsupported.
     #[error(transparent)]
     Store(#[from] FormatError),
-    /// There is something behind its end.
+    /// Data follows the end of the archive.
     #[error("archive has data after its end")]
     Trailing,
-    /// It ends before its end.
+    /// The archive is truncated.
     #[error("archive is truncated")]
     Truncated,
-    /// A record is of a family that is in no archive.
+    /// A frame has an unknown tag.
     #[error("frame {frame} has the unknown tag {tag}")]
     Unknown {
-        /// Which.
+        /// The frame index.
         frame: u64,
         /// The tag.
         tag: u8,
     },
-    /// A program of another version wrote it.
+    /// The archive version is unsupported.
     #[error("archive has version {version}, this program reads up to {ARCHIVE}")]
     Version {
         /// The version found.
@@ -90,30 +90,30 @@ pub enum ArchiveError {
 pub enum Item<'a> {
     /// A piece of the broker's other state.
     Attachment(Attachment<'a>),
-    /// The end: all is there.
+    /// The end frame: the archive is complete.
     End,
     /// A record.
     Record {
         /// Its family.
         family: Family,
-        /// Its key as it stands.
+        /// The encoded key.
         key: &'a [u8],
-        /// What it is.
+        /// The decoded record.
         stored: Stored<'a>,
-        /// Its value as it stands.
+        /// The encoded value.
         value: &'a [u8],
     },
 }
 
-/// Takes an archive apart. First the header, then for each frame its length and its rest, until the
-/// end has come.
+/// A streaming archive decoder. Pass it the header, then each frame's length prefix and remainder, up to the end
+/// frame.
 #[derive(Debug)]
 pub struct Decoder {
     version: u32,
     sum: u32,
     frame: u64,
     records: [u64; Family::ALL.len()],
-    /// The place among [`crate::FAMILIES`] and the key of the record before.
+    /// The previous record's index in [`crate::FAMILIES`] and its key.
     last: Option<(usize, Vec<u8>)>,
     prefix: [u8; 4],
 }
@@ -137,8 +137,8 @@ impl Decoder {
         Ok((decoder, header))
     }
 
-    /// How many bytes of the frame follow the four that it begins with. Not believed: read only what
-    /// is there.
+    /// Decodes the number of bytes that follow a frame's length prefix. The length is unverified, so do not
+    /// preallocate for it.
     ///
     /// # Errors
     ///
@@ -151,7 +151,7 @@ impl Decoder {
             frame: self.frame,
             length,
         };
-        // At least the tag; at most what a record has. The length counts itself and not the sum.
+        // A frame holds at least a tag and a checksum.
         let bytes = usize::try_from(length).map_err(|_| wrong)?;
         if (5..=FRAME_BYTES_MAX).contains(&bytes) {
             Ok(bytes)

@@ -1,15 +1,14 @@
-//! Archives, byte by byte.
+//! Encodes an archive.
 
 use store_model::Family;
 
 use crate::header::{RECORDS_ONLY, families};
 use crate::{Attachment, Header};
 
-/// The tag of the frame that ends an archive; no family's.
+/// The tag of the end frame, distinct from all family tags.
 pub(crate) const END: u8 = 0xff;
 
-/// Writes an archive piece by piece: the header, then records in the order of [`crate::FAMILIES`] and of
-/// their keys, then the end.
+/// A streaming archive encoder. Records must be sorted by [`crate::FAMILIES`] and then by key.
 #[derive(Debug)]
 pub struct Encoder {
     version: u32,
@@ -71,13 +70,13 @@ impl Encoder {
         out.extend_from_slice(&[0; 4]);
         out.push(tag);
         content(out);
-        // The sum counts: it is what is to be read behind the length.
+        // The length covers the checksum and not the prefix; both are four bytes.
         let length = out.len() - start;
         assert!(
             length <= crate::limits::FRAME_BYTES_MAX,
             "a record of {length} bytes"
         );
-        let length = u32::try_from(length).expect("the bound is below");
+        let length = u32::try_from(length).expect("the frame limit fits in a u32");
         let (_, frame) = out.split_at_mut(start);
         if let Some(first) = frame.first_chunk_mut::<4>() {
             *first = length.to_be_bytes();

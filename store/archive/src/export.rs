@@ -1,4 +1,4 @@
-//! From a store to the bytes of an archive.
+//! Exports the records of a store as an archive.
 
 use core::ops::{Bound, ControlFlow};
 use std::collections::BTreeMap;
@@ -14,13 +14,13 @@ use crate::header::{FAMILIES, RECORDS_ONLY, WITH_ATTACHMENTS};
 use crate::limits::KNOWN_BODIES_MAX;
 use crate::{ARCHIVE, Attachment, Encoder, Header};
 
-/// Why an archive was not finished. The store was only read.
+/// Why an export failed. The store is unmodified.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ExportError<S, W> {
-    /// A record without which nothing can be read is damaged or missing.
+    /// A required metadata record is damaged or missing.
     #[error("metadata record {key:?} is damaged or missing")]
     Meta {
-        /// Which.
+        /// The record's key.
         key: MetaKey,
     },
     /// The store can't be read.
@@ -36,16 +36,15 @@ pub enum ExportError<S, W> {
 pub struct Exported {
     /// Records of each family, in the order of [`Family::ALL`].
     pub records: [u64; Family::ALL.len()],
-    /// Bytes.
+    /// The size of the archive.
     pub bytes: u64,
-    /// Records left out because they, or what they need, can't be read.
+    /// Records skipped because they, or records that they depend on, are damaged.
     pub damaged: u64,
     /// Records left out because their sessions have ended.
     pub ended: u64,
 }
 
-/// Gives `write` the bytes of an archive of everything in `source`, record by record: in bounded
-/// memory, whatever the store has. A store with damage gives what is whole.
+/// Streams an archive of `source` to `write` in bounded memory, skipping damaged records.
 ///
 /// # Errors
 ///
@@ -75,7 +74,7 @@ pub fn export_with<S: Source, W>(
     let mut encoder = Encoder::of_version(version, header(source)?, &mut buffer);
     let attached = attachments(&mut |attachment| {
         encoder.attachment(attachment, &mut buffer);
-        hand_over(&mut buffer, &mut exported, write)
+        flush(&mut buffer, &mut exported, write)
     });
     attached.map_err(ExportError::Write)?;
     records(source, encoder, buffer, exported, write)
@@ -97,41 +96,41 @@ fn records<S: Source, W>(
     mut exported: Exported,
     write: &mut dyn FnMut(&[u8]) -> Result<(), W>,
 ) -> Result<Exported, ExportError<S::Error, W>> {
-    let mut choice = Choice::new(source);
+    let mut selector = Selector::new(source);
     for family in FAMILIES {
-        let (mut unread, mut unwritten) = (None, None);
+        let (mut read_error, mut write_error) = (None, None);
         let walked = source.walk(family, &[], Bound::Unbounded, &mut |key, value| {
-            let chosen = match Stored::decode(family, key, value) {
-                Ok(stored) => choice.of(&stored),
-                Err(_) => Ok(Chosen::Damaged),
+            let disposition = match Stored::decode(family, key, value) {
+                Ok(stored) => selector.of(&stored),
+                Err(_) => Ok(Disposition::Damaged),
             };
-            match chosen {
-                Ok(Chosen::Taken) => {
+            match disposition {
+                Ok(Disposition::Included) => {
                     encoder.record(family, key, value, &mut buffer);
                     if let Some(records) = exported.records.get_mut(usize::from(family.tag())) {
                         *records += 1;
                     }
                 }
-                Ok(Chosen::Damaged) => exported.damaged += 1,
-                Ok(Chosen::Ended) => exported.ended += 1,
-                Err(error) => unread = Some(error),
+                Ok(Disposition::Damaged) => exported.damaged += 1,
+                Ok(Disposition::Ended) => exported.ended += 1,
+                Err(error) => read_error = Some(error),
             }
-            unwritten = hand_over(&mut buffer, &mut exported, write).err();
-            match (&unread, &unwritten) {
+            write_error = flush(&mut buffer, &mut exported, write).err();
+            match (&read_error, &write_error) {
                 (None, None) => ControlFlow::Continue(()),
                 _ => ControlFlow::Break(()),
             }
         });
         walked.map_err(ExportError::Read)?;
-        unread.map_or(Ok(()), |error| Err(ExportError::Read(error)))?;
-        unwritten.map_or(Ok(()), |error| Err(ExportError::Write(error)))?;
+        read_error.map_or(Ok(()), |error| Err(ExportError::Read(error)))?;
+        write_error.map_or(Ok(()), |error| Err(ExportError::Write(error)))?;
     }
     encoder.finish(&mut buffer);
-    hand_over(&mut buffer, &mut exported, write).map_err(ExportError::Write)?;
+    flush(&mut buffer, &mut exported, write).map_err(ExportError::Write)?;
     Ok(exported)
 }
 
-fn hand_over<W>(
+fn flush<W>(
     buffer: &mut Vec<u8>,
     exported: &mut Exported,
     write: &mut dyn FnMut(&[u8]) -> Result<(), W>,
@@ -159,23 +158,23 @@ fn header<S: Source, W>(source: &S) -> Result<Header, ExportError<S::Error, W>> 
     })
 }
 
-/// What becomes of a record.
+/// Whether a record is exported, or why it is skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Chosen {
+enum Disposition {
     Damaged,
     Ended,
-    Taken,
+    Included,
 }
 
-/// Whose records are taken, and which messages can be read.
-struct Choice<'a, S> {
+/// Selects the records to export, and caches session and body lookups.
+struct Selector<'a, S> {
     source: &'a S,
     /// The session looked up last.
-    last: Option<(Number, Chosen)>,
+    last: Option<(Number, Disposition)>,
     bodies: BTreeMap<Number, bool>,
 }
 
-impl<'a, S: Source> Choice<'a, S> {
+impl<'a, S: Source> Selector<'a, S> {
     const fn new(source: &'a S) -> Self {
         Self {
             source,
@@ -184,19 +183,23 @@ impl<'a, S: Source> Choice<'a, S> {
         }
     }
 
-    fn of(&mut self, stored: &Stored<'_>) -> Result<Chosen, S::Error> {
+    fn of(&mut self, stored: &Stored<'_>) -> Result<Disposition, S::Error> {
         match stored {
             Stored::Session(session, _)
             | Stored::Subscription(session, ..)
             | Stored::Will(session, _) => self.session(*session),
             Stored::Entry(place, entry) => {
                 let session = self.session(place.session)?;
-                let is_whole = entry.body.is_some() || self.has_body(place.number)?;
-                Ok(if is_whole { session } else { Chosen::Damaged })
+                let is_intact = entry.body.is_some() || self.has_body(place.number)?;
+                Ok(if is_intact {
+                    session
+                } else {
+                    Disposition::Damaged
+                })
             }
             Stored::Flight(place, flight) => {
                 let session = self.session(place.session)?;
-                let is_whole = match flight.stage {
+                let is_intact = match flight.stage {
                     FlightStage::Released => true,
                     FlightStage::Sent { priority, number } => self.has_entry(EntryKey {
                         session: place.session,
@@ -204,56 +207,58 @@ impl<'a, S: Source> Choice<'a, S> {
                         number,
                     })?,
                 };
-                let is_dangling = session == Chosen::Taken && !is_whole;
+                let is_dangling = session == Disposition::Included && !is_intact;
                 Ok(if is_dangling {
-                    Chosen::Damaged
+                    Disposition::Damaged
                 } else {
                     session
                 })
             }
-            // Other nodes send nothing again to the store that an archive goes into.
-            Stored::Receipt(place, _) if place.origin.is_of_link() => Ok(Chosen::Ended),
-            // Of a session that is there, or of what the broker published itself.
+            // Peers never retransmit to the store that imports the archive.
+            Stored::Receipt(place, _) if place.origin.is_of_link() => Ok(Disposition::Ended),
+            // The origin may be an internal publish, which needs no session record.
             Stored::Receipt(place, _) => Ok(match self.session(place.origin)? {
-                Chosen::Ended => Chosen::Ended,
-                Chosen::Damaged | Chosen::Taken => Chosen::Taken,
+                Disposition::Ended => Disposition::Ended,
+                Disposition::Damaged | Disposition::Included => Disposition::Included,
             }),
             Stored::Body(..)
             | Stored::Buffered(..)
             | Stored::Delayed(..)
             | Stored::Dropped(_)
             | Stored::Format(_)
-            | Stored::Holders(..)
+            | Stored::Refcount(..)
             | Stored::Next(_)
             | Stored::Quarantine(..)
             | Stored::Replica(..)
             | Stored::Retained(_)
-            | Stored::Seed(_) => Ok(Chosen::Taken),
+            | Stored::Seed(_) => Ok(Disposition::Included),
         }
     }
 
-    /// What becomes of a session's records: without its head nobody knows whose they are.
-    fn session(&mut self, session: Number) -> Result<Chosen, S::Error> {
-        if let Some((last, chosen)) = self.last
+    /// Classifies a session's records, which are unusable without the session record.
+    fn session(&mut self, session: Number) -> Result<Disposition, S::Error> {
+        if let Some((last, disposition)) = self.last
             && last == session
         {
-            return Ok(chosen);
+            return Ok(disposition);
         }
         let mut key = Vec::new();
         let part = SessionPart::Head;
         SessionKey { session, part }.write_to(&mut key);
-        let chosen = match self.source.value(Family::Sessions, &key)? {
-            Some(value) if Stored::decode(Family::Sessions, &key, &value).is_ok() => Chosen::Taken,
-            Some(_) => Chosen::Damaged,
+        let disposition = match self.source.value(Family::Sessions, &key)? {
+            Some(value) if Stored::decode(Family::Sessions, &key, &value).is_ok() => {
+                Disposition::Included
+            }
+            Some(_) => Disposition::Damaged,
             None => {
                 key.clear();
                 BodyKey(session).write_to(&mut key);
                 let dropped = self.source.value(Family::Dropped, &key)?;
-                dropped.map_or(Chosen::Damaged, |_| Chosen::Ended)
+                dropped.map_or(Disposition::Damaged, |_| Disposition::Ended)
             }
         };
-        self.last = Some((session, chosen));
-        Ok(chosen)
+        self.last = Some((session, disposition));
+        Ok(disposition)
     }
 
     fn has_entry(&mut self, place: EntryKey) -> Result<bool, S::Error> {
@@ -276,12 +281,12 @@ impl<'a, S: Source> Choice<'a, S> {
         let mut key = Vec::new();
         BodyKey(number).write_to(&mut key);
         let value = self.source.value(Family::Bodies, &key)?;
-        let is_whole =
+        let is_intact =
             value.is_some_and(|value| Stored::decode(Family::Bodies, &key, &value).is_ok());
         if self.bodies.len() == KNOWN_BODIES_MAX {
             self.bodies.clear();
         }
-        self.bodies.insert(number, is_whole);
-        Ok(is_whole)
+        self.bodies.insert(number, is_intact);
+        Ok(is_intact)
     }
 }

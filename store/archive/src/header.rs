@@ -1,4 +1,4 @@
-//! How an archive begins.
+//! The archive header.
 
 use store_model::{FORMAT, Family, Number};
 use wire_message::Seed;
@@ -17,10 +17,10 @@ pub(crate) const RECORDS_ONLY: u32 = 1;
 /// The first bytes of every archive.
 const MAGIC: [u8; 8] = *b"SKEINARC";
 
-/// Bytes of a header, sum included.
+/// Size of the header, including its checksum.
 pub const HEADER_BYTES: usize = 36;
 
-/// The families that are in an archive, in their order: all but those by which a store keeps house.
+/// The families in an archive, in order: all except the store's bookkeeping.
 pub const FAMILIES: [Family; 8] = [
     Family::Sessions,
     Family::Queue,
@@ -38,17 +38,17 @@ pub(crate) fn families(version: u32) -> impl Iterator<Item = Family> {
     FAMILIES.into_iter().filter(has)
 }
 
-/// What an archive says of the store that it was made of.
+/// The metadata of the exported store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// All numbers in the archive are below.
+    /// Exclusive upper bound of all numbers in the archive.
     pub next: Number,
-    /// What keyed its hashes.
+    /// The store's hash seed.
     pub seed: Seed,
 }
 
 impl Header {
-    /// The bytes.
+    /// Encodes the header.
     pub(crate) fn to_bytes(self, version: u32) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         // Without action buffers, the records are those of store format 1.
@@ -74,7 +74,7 @@ impl Header {
         bytes
     }
 
-    /// Reads a header, the version of the archive, and the sum.
+    /// Decodes the header, the archive version and the checksum.
     pub(crate) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<(Self, u32, u32), ArchiveError> {
         let (magic, rest) = take::<8>(bytes)?;
         if magic != MAGIC {
@@ -102,7 +102,7 @@ impl Header {
     }
 }
 
-/// The sum of what came before and of `bytes` without their last four, which hold it.
+/// Extends the checksum `before` over `bytes`, excluding their four-byte checksum field.
 pub(crate) fn sum(before: u32, bytes: &[u8]) -> u32 {
     let (content, _) = bytes.split_at(bytes.len().saturating_sub(4));
     crc32c::crc32c_append(before, content)

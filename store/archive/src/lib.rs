@@ -1,13 +1,11 @@
-//! A store as one stream of bytes, to be kept, carried elsewhere, and read in again.
+//! A store serialized as one byte stream, for backup and transfer.
 //!
-//! [`export`] walks a [`store_model::Source`] and gives the bytes piece by piece; a [`Decoder`] takes
-//! them apart again and trusts nothing: every record is checked, each against its own sum and
-//! against that of everything before it, so that what is cut, changed, left out or moved is an
-//! error. [`renumber`] gives records new numbers for a store that has others. The layout stands in
-//! the crate's README.
+//! [`export`] streams a [`store_model::Source`]. A [`Decoder`] verifies each record's own checksum and a running
+//! one, so truncated, altered, missing or reordered data is an error. [`renumber`] shifts numbers for import into a
+//! non-empty store. The crate's README describes the format.
 //!
-//! Nothing here does I/O or knows of a database: `store/rocks` reads and writes the files.
-//! Start with [`Encoder`] and [`Decoder`].
+//! The crate has no I/O or database: `store/rocks` reads and writes the files. Start with [`Encoder`] and
+//! [`Decoder`].
 
 #![warn(clippy::indexing_slicing)]
 

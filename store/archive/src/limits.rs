@@ -1,9 +1,8 @@
 //! Bounds of an archive.
 
-/// Bytes of one frame, sum included. A message has at most 256 MiB of payload and as much of
-/// properties. Full: the archive is not read.
+/// Size of one frame, including its checksum. A message has at most 256 MiB each of payload and properties. Full:
+/// the archive is rejected.
 pub const FRAME_BYTES_MAX: usize = 1 << 30;
 
-/// Shared messages of which an export remembers that they can be read. Full: it forgets them all and
-/// looks again.
+/// Shared bodies whose validity an export caches. Full: the cache is cleared.
 pub const KNOWN_BODIES_MAX: usize = 1 << 16;

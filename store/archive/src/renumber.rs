@@ -1,16 +1,14 @@
-//! Other numbers for what is in an archive.
+//! Renumbers archived records for import.
 
 use store_model::{
     BodyKey, BufferKey, DelayedKey, EntryKey, Flight, FlightKey, FlightStage, Number, ReceiptKey,
     SessionKey, SessionPart, Stored,
 };
 
-/// Writes a record of an archive with `by` added to every number in it, into `key` and `value`,
-/// whose former content is gone. False if a number would be too large, or if the record is of a
-/// family that is in no archive.
+/// Encodes a record into `key` and `value`, replacing their content, with `by` added to every number. False on
+/// overflow, or for a family that archives do not hold.
 ///
-/// Numbers that differ go on to differ, and their order stays: so do sessions, their queues and the
-/// messages that they share.
+/// The shift preserves uniqueness and order, and thus sessions, queues and shared bodies.
 #[must_use]
 pub fn renumber(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -> bool {
     key.clear();
@@ -83,7 +81,7 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
         }
         Stored::Dropped(_)
         | Stored::Format(_)
-        | Stored::Holders(..)
+        | Stored::Refcount(..)
         | Stored::Next(_)
         | Stored::Quarantine(..)
         | Stored::Seed(_) => return None,

@@ -1,11 +1,11 @@
-//! What outlives the process.
+//! The simulated disk, which survives restarts.
 
 use crate::Image;
 use crate::limits::LOG_BYTES_MAX;
 use crate::log::{Group, recover};
 use crate::rng::Rng;
 
-/// The disk: an image, and a log of groups since.
+/// A base image and a write-ahead log of later groups.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     base: Image,
@@ -31,7 +31,7 @@ impl Disk {
         }
     }
 
-    /// All whole groups, which is what a start finds.
+    /// The state that recovery finds: the base image plus all intact groups.
     #[must_use]
     pub fn recovered(&self) -> Image {
         let mut image = self.base.clone();
@@ -54,9 +54,8 @@ impl Disk {
         }
     }
 
-    /// The power goes: of what was not synced, any part from the front is left, and some bytes of
-    /// it may be others.
-    pub(crate) fn lose(&mut self, garbles: bool, rng: &mut Rng) {
+    /// Simulates a power loss: keeps a random prefix of the unsynced bytes, and optionally corrupts it.
+    pub(crate) fn lose_unsynced(&mut self, garbles: bool, rng: &mut Rng) {
         let unsynced = self.log.len() - self.synced;
         self.log.truncate(self.synced + rng.up_to(unsynced));
         if garbles && self.log.len() > self.synced {

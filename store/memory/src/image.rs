@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::Bound;
 
-use store_model::{Damage, Family, Holders, Sink, Source, Stored, Visit, prefix_end};
+use store_model::{Damage, Family, Refcount, Sink, Source, Stored, Visit, prefix_end};
 
 /// All records. Two images are equal if every byte is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ impl Image {
         self.0.get(&(family, key.to_vec())).map(Vec::as_slice)
     }
 
-    /// For tests of damage: the value at `key`, to be changed.
+    /// Mutable access to a value, for corruption tests.
     pub fn value_mut(&mut self, family: Family, key: &[u8]) -> Option<&mut Vec<u8>> {
         self.0.get_mut(&(family, key.to_vec()))
     }
@@ -45,7 +45,7 @@ impl Image {
             .map(|((_, key), value)| (key.as_slice(), value.as_slice()))
     }
 
-    /// Every record, read.
+    /// Decodes every record.
     pub fn stored(&self) -> impl Iterator<Item = Result<Stored<'_>, Damage>> {
         self.0
             .iter()
@@ -66,10 +66,10 @@ impl Image {
 }
 
 impl Sink for Image {
-    fn add(&mut self, family: Family, key: &[u8], holders: Holders) {
+    fn add(&mut self, family: Family, key: &[u8], refcount: Refcount) {
         let value = self.0.entry((family, key.to_vec())).or_default();
-        let before = Holders::decode(value).unwrap_or(Holders(0));
-        *value = before.plus(holders).to_bytes().to_vec();
+        let before = Refcount::decode(value).unwrap_or(Refcount(0));
+        *value = before.plus(refcount).to_bytes().to_vec();
     }
 
     fn delete(&mut self, family: Family, key: &[u8]) {

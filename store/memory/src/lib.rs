@@ -1,14 +1,11 @@
-//! The simulator's store: the same keys, records and groups as on a disk, and everything that can
-//! happen to a disk, on command and from one seed.
+//! The simulator's store: the on-disk keys, records and groups, with seeded fault injection.
 //!
-//! A [`MemoryStore`] takes [`store_model::Batch`]es from shards, merges them into groups, writes
-//! each group to a log, syncs the log now and then, and tells the shards. It does one thing each
-//! time [`MemoryStore::step`] is called; what, and how long its answers take, the [`FaultPlan`]'s
-//! seed decides. [`MemoryStore::crash`] leaves a [`Disk`]: all that was synced, and of the rest as
-//! much as chance leaves, cut at any byte; [`MemoryStore::kill`] leaves all that was written.
+//! A [`MemoryStore`] combines [`store_model::Batch`]es into groups, appends them to a log, syncs it and notifies the
+//! shards. Each [`MemoryStore::step`] performs one action; the [`FaultPlan`]'s seed chooses the action and the event
+//! delays. [`MemoryStore::crash`] returns a [`Disk`] with all synced data and a random prefix of the rest, and
+//! [`MemoryStore::kill`] one with everything written.
 //!
-//! Nothing here does I/O, reads a clock or starts a thread, and a run can be repeated exactly.
-//! Start with [`MemoryStore`].
+//! The crate has no I/O, clock or threads, so runs are deterministic. Start with [`MemoryStore`].
 
 mod disk;
 mod image;
@@ -16,7 +13,7 @@ pub mod limits;
 mod log;
 mod plan;
 mod rng;
-mod side;
+mod shard_state;
 mod start;
 mod store;
 

@@ -1,6 +1,6 @@
-//! Groups of writes as bytes: what a write-ahead log holds, and what is left of it.
+//! Encoding and recovery of the simulated write-ahead log.
 
-use store_model::{Family, Holders, Sink};
+use store_model::{Family, Refcount, Sink};
 
 /// Length and checksum before a group.
 const HEADER: usize = 8;
@@ -9,12 +9,12 @@ const ADD: u8 = 0;
 const DELETE: u8 = 1;
 const PUT: u8 = 2;
 
-/// One group: writes that are there all or not at all.
+/// An atomic group of writes.
 #[derive(Debug, Default)]
 pub(crate) struct Group(Vec<u8>);
 
 impl Group {
-    /// Whether nothing is written.
+    /// Whether the group has no writes.
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -26,7 +26,7 @@ impl Group {
         log.extend_from_slice(&self.0);
     }
 
-    /// Does to `sink` what was done to the group.
+    /// Applies the group's writes to `sink`.
     pub(crate) fn replay(&self, sink: &mut impl Sink) {
         replay(&self.0, sink).expect("the group was written here");
     }
@@ -45,8 +45,8 @@ fn length(bytes: &[u8]) -> u32 {
 }
 
 impl Sink for Group {
-    fn add(&mut self, family: Family, key: &[u8], holders: Holders) {
-        self.push(ADD, family, key, &holders.to_bytes());
+    fn add(&mut self, family: Family, key: &[u8], refcount: Refcount) {
+        self.push(ADD, family, key, &refcount.to_bytes());
     }
 
     fn delete(&mut self, family: Family, key: &[u8]) {
@@ -58,9 +58,9 @@ impl Sink for Group {
     }
 }
 
-/// Does to `sink` what the whole groups at the start of `log` say; their bytes and number.
+/// Replays `log` into `sink`, and returns the number of bytes and of groups replayed.
 ///
-/// The first group that is cut short or changed ends the log: nothing after it counts.
+/// Recovery stops at the first torn or corrupt group.
 pub(crate) fn recover(log: &[u8], sink: &mut impl Sink) -> (usize, usize) {
     let (mut rest, mut groups) = (log, 0);
     while let Some((group, behind)) = next_group(rest) {
@@ -77,8 +77,8 @@ fn next_group(log: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, sum) = header.split_at(4);
     let length = u32::from_le_bytes(length.try_into().ok()?) as usize;
     let (group, rest) = rest.split_at_checked(length)?;
-    let is_whole = crc32c::crc32c(group).to_le_bytes() == sum && !group.is_empty();
-    is_whole.then_some((group, rest))
+    let is_intact = crc32c::crc32c(group).to_le_bytes() == sum && !group.is_empty();
+    is_intact.then_some((group, rest))
 }
 
 fn replay(group: &[u8], sink: &mut impl Sink) -> Option<()> {
@@ -88,7 +88,7 @@ fn replay(group: &[u8], sink: &mut impl Sink) -> Option<()> {
         let (key, behind) = take(behind)?;
         let (value, behind) = take(behind)?;
         match *kind {
-            ADD => sink.add(family, key, Holders::decode(value).ok()?),
+            ADD => sink.add(family, key, Refcount::decode(value).ok()?),
             DELETE => sink.delete(family, key),
             PUT => sink.put(family, key, value),
             _ => return None,
@@ -114,7 +114,7 @@ mod tests {
         for number in 0..5_u8 {
             let mut group = Group::default();
             group.put(Family::Queue, &[number], &[number; 3]);
-            group.add(Family::Holders, &[7], Holders(2));
+            group.add(Family::Holders, &[7], Refcount(2));
             group.delete(Family::Queue, &[number.wrapping_sub(2)]);
             group.append_to(&mut log);
             let mut state = states.last().expect("one at least").clone();

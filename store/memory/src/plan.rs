@@ -1,41 +1,38 @@
-//! What goes wrong, and how often.
+//! Fault injection settings.
 
-use store_model::limits::YOUNG_BODIES_MAX;
+use store_model::limits::RECENT_BODIES_MAX;
 
 use crate::rng::Rng;
 
-/// What goes wrong, and how often: everything that chance decides follows from `seed`.
+/// Fault rates and delays. All random choices derive from `seed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultPlan {
     /// Equal seeds and equal calls give equal runs.
     pub seed: u64,
-    /// Batches of a shard that wait to be written. More: [`crate::MemoryStore::submit`] gives the
-    /// batch back.
+    /// Unwritten batches per shard, beyond which [`crate::MemoryStore::submit`] rejects a batch.
     pub batches_max: usize,
-    /// Steps that an event takes to its shard at the most. Those of one shard keep their order.
+    /// Maximum event delay in steps. A shard's events stay in order.
     pub delay_steps_max: usize,
-    /// Steps from the first write that is not synced to the sync, at most. A group with an urgent
-    /// batch is synced before anything else is written.
+    /// Maximum steps before an unsynced write is due for a sync. An urgent group is synced before any further write.
     pub sync_steps_max: usize,
-    /// How often, in a thousand groups, there is no room for one.
+    /// Disk-full faults per thousand groups.
     pub full: u32,
-    /// Steps after which there is room again at the latest.
+    /// Maximum duration of a disk-full fault, in steps.
     pub full_steps_max: usize,
-    /// How often, in a thousand groups, the write fails for good.
+    /// Permanent write failures per thousand groups.
     pub write_fails: u32,
-    /// How often, in a thousand syncs, the sync fails for good.
+    /// Permanent sync failures per thousand syncs.
     pub sync_fails: u32,
-    /// How often, in a thousand questions, the disk cannot be read.
+    /// Read errors per thousand reads.
     pub unreadable: u32,
-    /// How often, in a thousand crashes, bytes of what was not synced are changed too.
+    /// Crashes per thousand that also corrupt unsynced bytes.
     pub garbles: u32,
-    /// Bodies whose holders are known in memory, see
-    /// [`store_model::limits::YOUNG_BODIES_MAX`].
-    pub young_bodies_max: usize,
+    /// Capacity of the reference count cache, see [`store_model::limits::RECENT_BODIES_MAX`].
+    pub recent_bodies_max: usize,
 }
 
 impl FaultPlan {
-    /// Nothing fails and nothing takes long. A crash still loses what was not synced.
+    /// A plan without faults or delays. A crash still loses unsynced writes.
     #[must_use]
     pub const fn calm(seed: u64) -> Self {
         Self {
@@ -49,11 +46,11 @@ impl FaultPlan {
             sync_fails: 0,
             unreadable: 0,
             garbles: 0,
-            young_bodies_max: YOUNG_BODIES_MAX,
+            recent_bodies_max: RECENT_BODIES_MAX,
         }
     }
 
-    /// A plan by chance: most have slow answers and full disks, few have errors.
+    /// A random plan. Delays and full disks are common, and I/O errors are rare.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
@@ -73,7 +70,7 @@ impl FaultPlan {
             write_fails: per_mille(write_fails),
             sync_fails: per_mille(sync_fails),
             garbles: per_mille(one_of(&[0, 500, 1000])),
-            young_bodies_max: one_of(&[0, 1, 8, YOUNG_BODIES_MAX]),
+            recent_bodies_max: one_of(&[0, 1, 8, RECENT_BODIES_MAX]),
             unreadable: per_mille(one_of(&[0, 0, 100])),
         }
     }

@@ -1,4 +1,4 @@
-//! The only source of chance: a seeded generator, the same on every machine.
+//! The only source of randomness: a seeded, portable generator.
 
 use core::time::Duration;
 
@@ -13,7 +13,7 @@ impl Rng {
         Self(seed ^ 0x9e6c_63d0_876a_46bd)
     }
 
-    /// Any number.
+    /// A uniformly random number.
     pub const fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -62,7 +62,7 @@ impl Rng {
         choices[self.below(choices.len())]
     }
 
-    /// A time up to `longest`; short ones are as likely as long ones at every scale.
+    /// A roughly log-uniform duration up to `longest`.
     pub fn delay(&mut self, longest: Duration) -> Duration {
         let scale = self.below(12);
         let bound = (longest.as_nanos() >> scale).max(1);

@@ -1,4 +1,4 @@
-//! What a start finds on a disk, or puts there first.
+//! Reads or creates the store's metadata at startup.
 
 use store_model::{Family, FormatError, MetaKey, Number, Sink, Stored, format_bytes};
 use thiserror::Error;
@@ -6,30 +6,30 @@ use wire_message::Seed;
 
 use crate::Image;
 
-/// Why a disk is not opened; nothing on it has changed.
+/// Why a disk cannot be opened. It is unmodified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum OpenError {
-    /// Its format is not one of this program's.
+    /// The store's format is unsupported.
     #[error(transparent)]
     Format(#[from] FormatError),
     /// A record without which nothing can be read is damaged.
     #[error("metadata record {key:?} is damaged")]
     Meta {
-        /// Which.
+        /// The record's key.
         key: MetaKey,
     },
 }
 
-/// What shards must know of the store before they start.
+/// The metadata that shards need at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Opened {
     /// For [`store_model::Numbers::new`].
     pub first: Number,
-    /// The secret that keys the process's hashes: that of the first start.
+    /// The secret hash seed, chosen when the store was created.
     pub seed: Seed,
 }
 
-/// What a new store begins with.
+/// Writes the metadata of a new store.
 pub(crate) fn create(seed: Seed, sink: &mut impl Sink) {
     sink.put(Family::Meta, MetaKey::Format.as_bytes(), &format_bytes());
     for (key, number) in [(MetaKey::Next, 1), (MetaKey::Seed, seed.0)] {
@@ -37,7 +37,7 @@ pub(crate) fn create(seed: Seed, sink: &mut impl Sink) {
     }
 }
 
-/// A number of the store's own.
+/// Reads a numeric metadata record.
 pub(crate) fn meta(image: &Image, key: MetaKey) -> Result<u64, OpenError> {
     let value = image.value(Family::Meta, key.as_bytes());
     let value = value.ok_or(OpenError::Meta { key })?;

@@ -1,35 +1,35 @@
-//! The store itself: one small thing at a time.
+//! The simulated store, which advances one step at a time.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use store_model::limits::BATCH_OPERATIONS_MAX;
 use store_model::{
-    Answer, Batch, Event, Family, MetaKey, Number, Read, Reader, RequestId, Sequence, StoreState,
-    Upkeep, WallClock, Writer, check_format,
+    Answer, Batch, Event, Family, Gc, MetaKey, Number, Read, Reader, RequestId, Sequence,
+    StoreState, WallClock, Writer, check_format,
 };
 use wire_message::{Seed, ShardId};
 
 use crate::log::Group;
 use crate::rng::Rng;
-use crate::side::Side;
+use crate::shard_state::ShardState;
 use crate::start::{OpenError, Opened, create, meta};
 use crate::{Disk, FaultPlan, Image};
 
-/// What a store did, in numbers.
+/// Store statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Groups written.
     pub groups: u64,
-    /// Of these, groups of upkeep.
+    /// Garbage collection steps.
     pub upkeep: u64,
     /// Syncs.
     pub syncs: u64,
-    /// Groups for which there was no room at first.
+    /// Write attempts rejected by a full disk.
     pub full: u64,
-    /// Questions answered.
+    /// Reads served.
     pub answers: u64,
-    /// Damaged records set aside.
+    /// Records quarantined.
     pub damaged: u64,
 }
 
@@ -40,24 +40,24 @@ pub struct MemoryStore {
     rng: Rng,
     clock: WallClock,
     writer: Writer,
-    upkeep: Upkeep,
-    sides: Vec<Side>,
+    gc: Gc,
+    shards: Vec<ShardState>,
     /// What reads see: everything that is written, synced or not.
     image: Arc<Image>,
     disk: Disk,
     state: StoreState,
-    /// The step from which on what is written and not synced may be; [`None`] if all is.
+    /// The step at which a sync becomes due; [`None`] if everything is synced.
     sync_from: Option<u64>,
-    /// Whether somebody waits for a batch that is written and not synced.
+    /// Whether an urgent batch is written but not synced.
     urgent: bool,
-    /// The step at which there is room again.
+    /// The step at which the disk-full fault ends.
     full_until: u64,
     step: u64,
     stats: Stats,
 }
 
 impl MemoryStore {
-    /// Opens a disk for `shards` shards. A disk without a store gets one, keyed by `seed`.
+    /// Opens a disk for `shards` shards, creating a store with `seed` if there is none.
     ///
     /// # Errors
     ///
@@ -70,7 +70,7 @@ impl MemoryStore {
         seed: Seed,
     ) -> Result<(Self, Opened), OpenError> {
         let mut image = disk.recovered();
-        // What was cut off is not to come back behind new groups.
+        // Discard the torn tail before new groups are appended.
         disk = Disk::holding(image.clone());
         if let Some(value) = image.value(Family::Meta, MetaKey::Format.as_bytes()) {
             check_format(value)?;
@@ -89,9 +89,9 @@ impl MemoryStore {
             plan,
             rng: Rng::new(plan.seed),
             clock,
-            writer: Writer::new(clock, opened.first, plan.young_bodies_max),
-            upkeep: Upkeep::default(),
-            sides: (0..shards).map(|_| Side::default()).collect(),
+            writer: Writer::new(clock, opened.first, plan.recent_bodies_max),
+            gc: Gc::default(),
+            shards: (0..shards).map(|_| ShardState::default()).collect(),
             image: Arc::new(image),
             disk,
             state: StoreState::Healthy,
@@ -104,44 +104,46 @@ impl MemoryStore {
         Ok((store, opened))
     }
 
-    /// Takes a batch of `shard`'s, whose sequence follows that of the one before.
+    /// Submits the shard's next batch in sequence.
     ///
     /// # Errors
     ///
-    /// Gives the batch back if [`FaultPlan::batches_max`] wait already.
+    /// Returns the batch if [`FaultPlan::batches_max`] are queued.
     ///
     /// # Panics
     ///
-    /// If a batch was left out or is larger than
+    /// If the batch is out of sequence or larger than
     /// [`BATCH_OPERATIONS_MAX`](store_model::limits::BATCH_OPERATIONS_MAX).
     pub fn submit(&mut self, shard: ShardId, batch: Batch) -> Result<(), Batch> {
         let most = self.plan.batches_max;
-        let side = &mut self.sides[shard.index()];
-        if side.batches.len() >= most {
+        let shard_state = &mut self.shards[shard.index()];
+        if shard_state.batches.len() >= most {
             return Err(batch);
         }
-        let expected = Sequence(side.submitted.0 + 1);
+        let expected = Sequence(shard_state.submitted.0 + 1);
         assert_eq!(batch.sequence, expected, "batches come in order");
         let operations = batch.operations.len();
         assert!(operations <= BATCH_OPERATIONS_MAX, "{operations} at once");
-        side.submitted = batch.sequence;
-        side.batches.push_back(batch);
+        shard_state.submitted = batch.sequence;
+        shard_state.batches.push_back(batch);
         Ok(())
     }
 
-    /// Takes a question of `shard`'s; the answer comes as an event.
+    /// Submits a read, whose reply arrives as an event.
     pub fn ask(&mut self, shard: ShardId, request: RequestId, read: Read) {
-        let side = &mut self.sides[shard.index()];
-        side.questions.push_back((request, read, side.submitted));
+        let shard_state = &mut self.shards[shard.index()];
+        shard_state
+            .reads
+            .push_back((request, read, shard_state.submitted));
     }
 
     /// The next event that has arrived at `shard`.
     pub fn poll(&mut self, shard: ShardId) -> Option<Event> {
-        self.sides[shard.index()].poll(self.step)
+        self.shards[shard.index()].poll(self.step)
     }
 
-    /// Does one thing, by chance: writes a group, syncs, answers a question, keeps up. False if
-    /// there is nothing to do and every event has arrived.
+    /// Performs one random action: a write, sync, read or garbage collection step. False if the store is idle and
+    /// all events have arrived.
     pub fn step(&mut self) -> bool {
         self.step += 1;
         if self.state == StoreState::Full && self.step >= self.full_until {
@@ -149,15 +151,15 @@ impl MemoryStore {
         }
         let mut choices: [Option<fn(&mut Self)>; 4] = [None; 4];
         if self.state == StoreState::Healthy {
-            let waits = self.sides.iter().any(|side| !side.batches.is_empty());
+            let waits = self.shards.iter().any(|shard| !shard.batches.is_empty());
             let writes = waits && !self.urgent;
             choices[0] = writes.then_some(Self::write_group as fn(&mut Self));
             let sync = self.urgent || self.sync_from.is_some_and(|from| self.step >= from);
             choices[1] = sync.then_some(Self::sync as fn(&mut Self));
-            let due = !self.urgent && self.upkeep.is_due(&self.writer, !waits);
-            choices[2] = due.then_some(Self::keep_up as fn(&mut Self));
+            let due = !self.urgent && self.gc.is_due(&self.writer, !waits);
+            choices[2] = due.then_some(Self::collect_garbage as fn(&mut Self));
         }
-        let asked = self.sides.iter().any(Side::has_question);
+        let asked = self.shards.iter().any(ShardState::has_ready_read);
         choices[3] = asked.then_some(Self::answer as fn(&mut Self));
         let possible: Vec<_> = choices.into_iter().flatten().collect();
         if let Some(last) = possible.len().checked_sub(1) {
@@ -166,35 +168,35 @@ impl MemoryStore {
         }
         let unsynced = self.state == StoreState::Healthy && self.sync_from.is_some();
         let waits = self.state == StoreState::Full || unsynced;
-        waits || self.sides.iter().any(|side| side.is_waiting(self.step))
+        waits || self.shards.iter().any(|shard| shard.is_waiting(self.step))
     }
 
-    /// The power goes. What is left is what a start finds.
+    /// Simulates a power loss and returns the surviving disk.
     #[must_use]
     pub fn crash(mut self) -> Disk {
         let garbles = self.rng.chance(self.plan.garbles);
-        self.disk.lose(garbles, &mut self.rng);
+        self.disk.lose_unsynced(garbles, &mut self.rng);
         self.disk
     }
 
-    /// The process is killed: what was written is left, synced or not, and nothing else.
+    /// Simulates a killed process: all written data survives, synced or not.
     #[must_use]
     pub fn kill(self) -> Disk {
         self.disk
     }
 
-    /// From now on other things go wrong. The seed stays, and so does a failure.
+    /// Replaces the fault plan. The generator is not reseeded, and a failed store stays failed.
     pub const fn change_plan(&mut self, plan: FaultPlan) {
         self.plan = plan;
     }
 
-    /// Writes and syncs everything that was submitted, unless the store has failed, whatever the
-    /// plan says; the rest of the upkeep is for the next start.
+    /// Writes and syncs all submitted batches without injecting faults, unless the store has failed. Garbage
+    /// collection resumes at the next startup.
     #[must_use]
     pub fn close(mut self) -> Disk {
         if self.state != StoreState::Failed {
-            for index in 0..self.sides.len() {
-                let count = self.sides[index].batches.len();
+            for index in 0..self.shards.len() {
+                let count = self.shards[index].batches.len();
                 self.write_batches(&[(index, count)]);
             }
             self.disk.sync();
@@ -202,7 +204,7 @@ impl MemoryStore {
         self.disk
     }
 
-    /// How the store is.
+    /// The health of the store.
     #[must_use]
     pub const fn state(&self) -> StoreState {
         self.state
@@ -217,10 +219,10 @@ impl MemoryStore {
     /// The last batch of `shard`'s that is written, synced or not.
     #[must_use]
     pub fn written(&self, shard: ShardId) -> Sequence {
-        self.sides[shard.index()].written
+        self.shards[shard.index()].written
     }
 
-    /// What was done so far.
+    /// The current statistics.
     #[must_use]
     pub const fn stats(&self) -> Stats {
         self.stats
@@ -228,7 +230,7 @@ impl MemoryStore {
 
     fn write_group(&mut self) {
         if self.rng.chance(self.plan.write_fails) {
-            // Part of it may be on the disk: the log ends with what a crash leaves of it.
+            // A failed write may be partly on disk; a crash decides how much survives.
             let picks = self.pick();
             self.write_batches(&picks);
             self.enter(StoreState::Failed);
@@ -241,7 +243,7 @@ impl MemoryStore {
         self.write_batches(&picks);
     }
 
-    /// Whether there is no room for the next group.
+    /// Randomly injects a disk-full fault and returns whether it did.
     fn is_full(&mut self) -> bool {
         if !self.rng.chance(self.plan.full) {
             return false;
@@ -252,17 +254,20 @@ impl MemoryStore {
         true
     }
 
-    /// How many batches of which shards make a group.
+    /// Chooses how many batches of each shard form the next group.
     fn pick(&mut self) -> Vec<(usize, usize)> {
         let mut picks = Vec::new();
-        for (index, side) in self.sides.iter().enumerate() {
-            let count = self.rng.up_to(side.batches.len());
+        for (index, shard_state) in self.shards.iter().enumerate() {
+            let count = self.rng.up_to(shard_state.batches.len());
             if count > 0 {
                 picks.push((index, count));
             }
         }
         if picks.is_empty() {
-            let first = self.sides.iter().position(|side| !side.batches.is_empty());
+            let first = self
+                .shards
+                .iter()
+                .position(|shard| !shard.batches.is_empty());
             picks.extend(first.map(|index| (index, 1)));
         }
         picks
@@ -271,20 +276,20 @@ impl MemoryStore {
     fn write_batches(&mut self, picks: &[(usize, usize)]) {
         let mut group = Group::default();
         for &(index, count) in picks {
-            let side = &mut self.sides[index];
-            for batch in side.batches.drain(..count) {
+            let shard_state = &mut self.shards[index];
+            for batch in shard_state.batches.drain(..count) {
                 for operation in &batch.operations {
-                    self.upkeep.note(operation);
+                    self.gc.note(operation);
                     self.writer.apply(operation, &mut group);
                 }
-                side.written = batch.sequence;
+                shard_state.written = batch.sequence;
                 self.urgent |= batch.urgent;
             }
         }
         self.write(group);
         if self.disk.is_synced() {
-            // Batches of nothing are as durable as what is before them.
-            self.tell_durable();
+            // Empty batches are durable as soon as all earlier writes are.
+            self.notify_durable();
             self.urgent = false;
         }
     }
@@ -310,43 +315,43 @@ impl MemoryStore {
         self.disk.sync();
         self.sync_from = None;
         self.urgent = false;
-        self.tell_durable();
+        self.notify_durable();
     }
 
-    fn tell_durable(&mut self) {
-        for index in 0..self.sides.len() {
-            let side = &mut self.sides[index];
-            if side.synced == side.written {
+    fn notify_durable(&mut self) {
+        for index in 0..self.shards.len() {
+            let shard_state = &mut self.shards[index];
+            if shard_state.synced == shard_state.written {
                 continue;
             }
-            side.synced = side.written;
-            let through = side.written;
-            self.tell(index, Event::Durable { through });
+            shard_state.synced = shard_state.written;
+            let through = shard_state.written;
+            self.notify(index, Event::Durable { through });
         }
     }
 
-    fn keep_up(&mut self) {
+    fn collect_garbage(&mut self) {
         if self.is_full() {
             return;
         }
         self.stats.upkeep += 1;
         let mut group = Group::default();
-        self.stats.damaged += self.upkeep.damaged().len() as u64;
+        self.stats.damaged += self.gc.damaged().len() as u64;
         let image = self.image.as_ref();
-        let Ok(()) = self.upkeep.write(image, &mut self.writer, &mut group);
+        let Ok(()) = self.gc.write(image, &mut self.writer, &mut group);
         self.write(group);
     }
 
     fn answer(&mut self) {
-        let first = self.rng.up_to(self.sides.len() - 1);
-        for offset in 0..self.sides.len() {
-            let index = (first + offset) % self.sides.len();
-            let Some((request, read)) = self.sides[index].take_question() else {
+        let first = self.rng.up_to(self.shards.len() - 1);
+        for offset in 0..self.shards.len() {
+            let index = (first + offset) % self.shards.len();
+            let Some((request, read)) = self.shards[index].take_ready_read() else {
                 continue;
             };
             let answer = self.read(&read);
             self.stats.answers += 1;
-            self.tell(index, Event::Answer(request, answer));
+            self.notify(index, Event::Answer(request, answer));
             return;
         }
     }
@@ -357,19 +362,19 @@ impl MemoryStore {
         }
         let mut reader = Reader::new(self.image.as_ref(), self.clock);
         let Ok(answer): Result<_, Infallible> = reader.answer(read);
-        self.upkeep.found_damaged(reader.take_damaged());
+        self.gc.found_damaged(reader.take_damaged());
         answer
     }
 
-    fn tell(&mut self, index: usize, event: Event) {
+    fn notify(&mut self, index: usize, event: Event) {
         let due = self.step + self.rng.up_to(self.plan.delay_steps_max) as u64;
-        self.sides[index].tell(event, due);
+        self.shards[index].notify(event, due);
     }
 
     fn enter(&mut self, state: StoreState) {
         self.state = state;
-        for index in 0..self.sides.len() {
-            self.tell(index, Event::State(state));
+        for index in 0..self.shards.len() {
+            self.notify(index, Event::State(state));
         }
     }
 }

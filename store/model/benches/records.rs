@@ -1,4 +1,4 @@
-//! What it costs to write and read records, without a database, and how many bytes they have.
+//! Encoding and decoding time and size of records, without a database.
 //!
 //! `cargo bench -p store-model`.
 #![allow(clippy::disallowed_methods, reason = "measures time")]
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Instant as Clock;
 
 use store_model::{
-    Enqueue, EntryPlace, Family, Holders, Number, Operation, PutSession, PutSubscription, Queued,
+    Enqueue, EntryPlace, Family, Number, Operation, PutSession, PutSubscription, Queued, Refcount,
     Sink, Stored, Subscription, WallClock, Writer,
 };
 use wire_message::{ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
@@ -19,7 +19,7 @@ const ROUNDS: u32 = 5;
 const MESSAGES: u32 = 200_000;
 const FAN_OUT: u32 = 100;
 
-/// Takes writes and keeps the last one of each family.
+/// A sink that counts writes and optionally keeps them.
 #[derive(Default)]
 struct Last {
     writes: u64,
@@ -29,9 +29,9 @@ struct Last {
 }
 
 impl Sink for Last {
-    fn add(&mut self, _: Family, key: &[u8], holders: Holders) {
+    fn add(&mut self, _: Family, key: &[u8], refcount: Refcount) {
         self.writes += 1;
-        self.bytes += (key.len() + black_box(holders.to_bytes()).len()) as u64;
+        self.bytes += (key.len() + black_box(refcount.to_bytes()).len()) as u64;
     }
 
     fn delete(&mut self, _: Family, key: &[u8]) {

@@ -17,7 +17,7 @@ const VERSION: u8 = 1;
 pub struct BufferKey<'a> {
     /// The name of the buffer, without a zero byte.
     pub action: &'a str,
-    /// The entry's place in it.
+    /// The entry's position in the buffer.
     pub position: Number,
 }
 
@@ -100,7 +100,7 @@ impl<'a> BufferEntry<'a> {
     }
 }
 
-/// An entry for the end of a buffer.
+/// An entry to append to a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
     /// The buffer.
@@ -128,7 +128,7 @@ impl Append {
     }
 }
 
-/// Entries that are finished.
+/// Completed entries to delete from a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
     /// The buffer.
@@ -137,11 +137,11 @@ pub struct Release {
     pub positions: Vec<Number>,
 }
 
-/// What looks at an entry, or at its damage, and says whether to go on.
+/// Callback for each entry or its decoding error; breaks to end the scan.
 pub type VisitBuffer<'a> =
     dyn FnMut(Number, Result<BufferEntry<'_>, RecordError>) -> ControlFlow<()> + 'a;
 
-/// Shows `visit` the entries of a buffer in order, starting at a position.
+/// Passes a buffer's entries to `visit` in order, beginning at `start`.
 ///
 /// # Errors
 ///

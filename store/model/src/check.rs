@@ -1,4 +1,4 @@
-//! Whether everything stored can be read and fits together.
+//! Consistency check of all stored records.
 
 mod walk;
 
@@ -17,54 +17,54 @@ pub struct Check {
     pub records: [u64; Family::ALL.len()],
     /// Live sessions.
     pub sessions: u64,
-    /// What is wrong: the first [`FINDINGS_MAX`].
+    /// The first [`FINDINGS_MAX`] problems.
     pub findings: Vec<Finding>,
-    /// How much is wrong.
+    /// Total number of problems.
     pub wrong: u64,
 }
 
-/// Something that is wrong.
+/// A problem found by a check.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{wrong}")]
 pub struct Finding {
     /// The family.
     pub family: Family,
-    /// The record; of several of one session the first. Empty if it concerns the whole family.
+    /// The record's key, or the first key if several records of a session are affected. Empty for a whole family.
     pub key: Vec<u8>,
-    /// What.
+    /// The kind of problem.
     pub wrong: Wrong,
 }
 
-/// What may be wrong with a record or among several.
+/// A kind of corruption or inconsistency.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Wrong {
-    /// Its message is shared and not there: it can't be delivered.
+    /// The entry's shared body is missing, so it cannot be delivered.
     #[error("its shared message body is missing")]
     BodyMissing,
-    /// It can't be read. A start sets it aside.
+    /// The record cannot be decoded. Startup quarantines it.
     #[error("damaged: {0}")]
     Damaged(DamageError),
-    /// Something is on its way that is not there.
+    /// An in-flight record refers to a missing queue entry.
     #[error("the entry that is in flight is missing")]
     EntryMissing,
-    /// It belongs to a session that is not there and did not end.
+    /// The record's session has neither a session record nor a tombstone.
     #[error("its session record is missing")]
     HeadMissing,
-    /// Another number of entries share a message than is noted: it goes too early, or never.
+    /// The reference count is wrong, so the body would be deleted too early or never.
     #[error("the reference count of the message is {stored}, but {found} entries refer to it")]
-    HoldersDiffer {
-        /// As noted.
+    RefcountMismatch {
+        /// The stored reference count.
         stored: i64,
-        /// Entries that are there.
+        /// The number of entries that refer to the body.
         found: u64,
     },
-    /// It is not noted how many entries share the message: it never goes.
+    /// The body has no reference count, so it would never be deleted.
     #[error("its reference count is missing")]
-    HoldersMissing,
-    /// A record of the store itself is missing.
+    RefcountMissing,
+    /// A metadata record is missing.
     #[error("the record {0:?} is missing")]
     MetaMissing(MetaKey),
-    /// It has a number that would be given again.
+    /// The record's number would be allocated again.
     #[error("its number is not below the next one")]
     NumberTooHigh,
     /// The family can't be read to its end.
@@ -95,11 +95,10 @@ impl Check {
     }
 }
 
-/// Reads every record and looks at how they fit together: entries and the messages they share,
-/// flights and entries, sessions and what is theirs, numbers. Writes nothing.
+/// Decodes every record and verifies references to bodies, entries and sessions, and all numbers. Read-only.
 ///
-/// Records of sessions that ended and receipts of unknown ones are no findings, nor is what was set
-/// aside. Memory is bounded by [`crate::limits::CHECK_BODIES_MAX`].
+/// Records of ended sessions, dedup records of unknown sessions and quarantined records are not reported. Memory is
+/// bounded by [`crate::limits::CHECK_BODIES_MAX`].
 #[must_use]
 pub fn check<S: Source>(source: &S) -> Check
 where
@@ -110,7 +109,7 @@ where
     walk.sessions();
     walk.queue();
     walk.bodies();
-    walk.holders();
+    walk.refcounts();
     walk.flights();
     walk.others();
     walk.check

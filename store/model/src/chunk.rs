@@ -1,4 +1,4 @@
-//! What was read, owned, on the clock of this process.
+//! Owned results of reads, with message times converted to the process clock.
 
 use std::sync::Arc;
 
@@ -6,25 +6,25 @@ use wire_message::{ClientId, Message};
 
 use crate::record::{Flight, Receipt, Stays, Subscription};
 use crate::{
-    DelayedKey, EntryKey, EntryPlace, FlightKey, Number, PutSession, Queued, ReceiptKey, Stamp,
-    UnixMillis,
+    DelayedKey, EntryKey, EntryPlace, FlightKey, LwwTimestamp, Number, PutSession, Queued,
+    ReceiptKey, UnixMillis,
 };
 
-/// The next entries of a session.
+/// A page of a session's queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueChunk {
-    /// In the order in which they are sent; at most [`crate::limits::CHUNK_ENTRIES_MAX`].
+    /// In delivery order; at most [`crate::limits::CHUNK_ENTRIES_MAX`].
     pub entries: Vec<StoredEntry>,
-    /// Where to go on, if there may be more.
+    /// Cursor for the next page, if there may be one.
     pub after: Option<EntryKey>,
-    /// Entries that were lost to damage: theirs, or that of their message.
+    /// Number of entries skipped because they or their bodies are damaged.
     pub damaged: u64,
 }
 
 /// An entry with its message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredEntry {
-    /// What it is, its session included. Its packet id is set if it was sent when it was stored.
+    /// The session and delivery options. The packet ID is set if the entry was sent as it was stored.
     pub queued: Queued,
     /// The message's number.
     pub number: Number,
@@ -35,7 +35,7 @@ pub struct StoredEntry {
 }
 
 impl StoredEntry {
-    /// How to remove it.
+    /// The location to pass to [`crate::Operation::Remove`].
     #[must_use]
     pub const fn place(&self) -> EntryPlace {
         EntryPlace {
@@ -47,30 +47,30 @@ impl StoredEntry {
     }
 }
 
-/// A packet id in use.
+/// An in-flight record with its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredFlight {
-    /// Whose, and which.
+    /// The session and packet ID.
     pub key: FlightKey,
-    /// What for.
+    /// The state of the delivery.
     pub flight: Flight,
 }
 
-/// A part of a QoS 2 message that was taken over.
+/// A QoS 2 dedup record with its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredReceipt {
-    /// Which message, and which part.
+    /// The message and the shard that stored it.
     pub key: ReceiptKey,
-    /// Of how many.
+    /// The record.
     pub receipt: Receipt,
 }
 
-/// The next sessions.
+/// A page of sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionsChunk {
-    /// In the order of their numbers. Of two with one client the later one is valid.
+    /// Sorted by number. If two have the same client ID, the later one is valid.
     pub sessions: Vec<StoredSession>,
-    /// Where to go on, if there may be more.
+    /// Cursor for the next page, if there may be one.
     pub after: Option<Number>,
     /// Records that were lost to damage.
     pub damaged: u64,
@@ -81,25 +81,25 @@ pub struct SessionsChunk {
 pub struct StoredSession {
     /// Its number.
     pub number: Number,
-    /// Its client.
+    /// The client ID.
     pub client: ClientId,
     /// User name of the last connection.
     pub username: Option<Box<str>>,
-    /// What stands before the client's topics in the broker; empty: nothing.
+    /// The mount point that prefixes the client's topics; empty if none.
     pub mount: Box<str>,
     /// Session Expiry Interval, seconds; [`u32::MAX`] is never.
     pub expiry_s: u32,
-    /// When the connection was lost; `None`: there was one when the broker ended.
+    /// The time of disconnection; `None` if the client was connected when the broker stopped.
     pub detached_at: Option<UnixMillis>,
-    /// The claim by which a node of a cluster has the session; 0: none.
+    /// The epoch of this node's claim to the session; 0 if none.
     pub epoch: u64,
-    /// It was on its way from another node, which has it still.
+    /// Whether an inbound migration was incomplete, so that the source node still owns the session.
     pub is_arriving: bool,
-    /// The zone whose limits hold for it; empty: none.
+    /// The zone whose limits apply; empty if none.
     pub zone: Box<str>,
-    /// The lane of its packet ids, if that is not the one which its number says.
+    /// The packet ID range, if it differs from the one derived from the session number.
     pub lane: Option<u8>,
-    /// Where it has been lately, if not only here.
+    /// The residency history, if the session was recently on other nodes.
     pub stays: Option<Stays>,
     /// Its will, unless that was published or withdrawn.
     pub will: Option<StoredWill>,
@@ -108,7 +108,7 @@ pub struct StoredSession {
 }
 
 impl StoredSession {
-    /// What writes its head down as it is here.
+    /// The operation that stores this session's record.
     #[must_use]
     pub fn head(&self) -> PutSession {
         PutSession {
@@ -130,16 +130,16 @@ impl StoredSession {
 /// A subscription as it was stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredSubscription {
-    /// Valid, with `$share/<group>/` if it was subscribed to with it.
+    /// A valid topic filter, including any `$share/<group>/` prefix.
     pub filter: Box<str>,
-    /// How.
+    /// The subscription options.
     pub subscription: Subscription,
 }
 
 /// A will as it was stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredWill {
-    /// What is published; its times are not those of the publication.
+    /// The will message. Its timestamps are not those of the publication.
     pub message: Message,
     /// Message Expiry Interval, seconds from publication; `None`: never.
     pub expiry_s: Option<u32>,
@@ -147,12 +147,12 @@ pub struct StoredWill {
     pub delay_s: u32,
 }
 
-/// The next retained messages.
+/// A page of retained messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetainedChunk {
     /// In the order of their topics.
     pub messages: Vec<StoredRetained>,
-    /// Where to go on, if there may be more.
+    /// Cursor for the next page, if there may be one.
     pub after: Option<Box<str>>,
     /// Messages that were lost to damage.
     pub damaged: u64,
@@ -161,18 +161,18 @@ pub struct RetainedChunk {
 /// A retained message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredRetained {
-    /// The message. In a cluster one without a payload says that there is none any more, until it expires.
+    /// The message. In a cluster, an empty payload is a tombstone that lasts until it expires.
     pub message: Arc<Message>,
-    /// When it was written; of one that a broker alone has written, when it came.
-    pub stamp: Stamp,
+    /// The last-writer-wins timestamp; the time of arrival if a standalone broker wrote the record.
+    pub stamp: LwwTimestamp,
 }
 
-/// The next delayed messages.
+/// A page of delayed messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DelayedChunk {
     /// In the order in which they are due.
     pub messages: Vec<StoredDelayed>,
-    /// Where to go on, if there may be more.
+    /// Cursor for the next page, if there may be one.
     pub after: Option<DelayedKey>,
     /// Messages that were lost to damage.
     pub damaged: u64,

@@ -1,88 +1,85 @@
-//! What shards ask to know and what the store tells them.
+//! Read requests from shards, and events from the store.
 
 use crate::chunk::{DelayedChunk, QueueChunk, RetainedChunk, SessionsChunk};
 use crate::chunk::{StoredFlight, StoredReceipt};
 use crate::{DelayedKey, EntryKey, EntryPlace, Number, Sequence};
 
-/// The asker's number for a question, given back in the answer.
+/// Correlates a read with its reply; chosen by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u32);
 
-/// A question. Answers are whole or come in chunks; the asker asks for the next chunk, so it never
-/// gets more than it has room for.
+/// A read request. Large results are paged, and the caller requests each page when it has room.
 ///
-/// An answer shows at least what the asker's batches before the question did.
+/// A reply reflects at least the batches that the caller submitted before the read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
     /// Delayed messages in the order in which they are due.
     Delayed {
-        /// The last one that is known.
+        /// Cursor: the last key already read.
         after: Option<DelayedKey>,
     },
-    /// Entries by their places, wherever they stand in their queues, with their messages.
+    /// Specific queue entries, with their messages.
     Entries {
-        /// Where. What is not there is passed over.
+        /// The keys. Missing entries are skipped.
         places: Vec<EntryKey>,
     },
-    /// Packet ids in use towards the client of a session, in the order in which packets were sent.
+    /// A session's in-flight deliveries, in the order in which they were sent.
     Flights {
-        /// Whose.
+        /// The session.
         session: Number,
     },
-    /// How many entries of a session's queue wait, and the bytes of all.
+    /// The size of a session's queue, in entries and bytes.
     Measure {
-        /// Whose.
+        /// The session.
         session: Number,
     },
-    /// What a session loses first if its queue is too long: of the entries that are not in flight, the
-    /// oldest of those with the lowest priority, unless that is above `priority`.
+    /// Eviction candidates of a full queue: the oldest entries of the lowest priority that are not in flight.
     Oldest {
-        /// The session, and the last one that it has lost, number 0 if none is known. What stands before it is looked at only
-        /// if nothing is left behind it: it takes time to pass records that are gone.
+        /// The session and the entry evicted last (number 0 if unknown). Earlier keys are scanned only if no later
+        /// entry is left, because skipping deleted records is slow.
         after: EntryKey,
-        /// The highest that may be lost.
+        /// The highest priority that may be evicted.
         priority: u8,
-        /// Whether only entries of QoS 0 are wanted. Those before `after` are not looked at then.
+        /// Whether to return only QoS 0 entries. If so, keys before `after` are not scanned.
         only_qos0: bool,
     },
     /// A session's entries, with their messages.
     Queue {
-        /// Whose.
+        /// The session.
         session: Number,
-        /// The last one that is known.
+        /// Cursor: the last key already read.
         after: Option<EntryKey>,
     },
-    /// Parts of QoS 2 messages whose PUBREL is awaited from a client.
+    /// Dedup records of a client's QoS 2 messages that await PUBREL.
     Receipts {
         /// The client's session.
         origin: Number,
     },
     /// Retained messages in the order of their topics.
     Retained {
-        /// The last topic that is known.
+        /// Cursor: the last topic already read.
         after: Option<Box<str>>,
     },
     /// Sessions with their subscriptions and wills, in the order of their numbers.
     Sessions {
-        /// The last one that is known.
+        /// Cursor: the last key already read.
         after: Option<Number>,
-        /// The first one that is not wanted, if there is one.
+        /// Exclusive upper bound, if any.
         until: Option<Number>,
     },
 }
 
-/// Something that the store tells a shard.
+/// A notification from the store to a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The answer to a question.
+    /// The reply to a read.
     Answer(RequestId, Answer),
-    /// All batches of this shard up to this one are on the disk and survive whatever happens to
-    /// process and machine. Cumulative; never for a batch before one that is not.
+    /// The shard's batches up to this one are synced and survive a crash or power loss. Cumulative, without gaps.
     Durable {
-        /// The last of them.
+        /// The last durable batch.
         through: Sequence,
     },
-    /// The store is in another state than it was.
+    /// The store has entered a new state.
     State(StoreState),
 }
 
@@ -97,19 +94,18 @@ pub enum Answer {
     Measured {
         /// Entries that are not in flight.
         entries: u64,
-        /// Bytes of their messages, as [`Message::cost_bytes`](wire_message::Message::cost_bytes) counts them; of one that
-        /// several entries share, their parts.
+        /// Size of their messages by [`Message::cost_bytes`](wire_message::Message::cost_bytes). A shared body
+        /// counts proportionally.
         bytes: u64,
         /// Entries in flight.
         flying: u64,
-        /// Bytes of these.
+        /// Size of the entries in flight.
         flying_bytes: u64,
     },
-    /// To [`Read::Oldest`]: at most [`crate::limits::CHUNK_ENTRIES_MAX`], the oldest first, each with the bytes
-    /// of its message. Without
-    /// entries if there are none of so low a priority. What is damaged is passed over and set aside.
+    /// To [`Read::Oldest`]: at most [`crate::limits::CHUNK_ENTRIES_MAX`] entries with their message sizes, oldest
+    /// first. Empty if no priority is low enough. Damaged entries are skipped and quarantined.
     Oldest(Vec<(EntryPlace, u64)>),
-    /// To [`Read::Queue`], and to [`Read::Entries`]: those behind [`QueueChunk::after`] are to be asked for again.
+    /// To [`Read::Queue`] and [`Read::Entries`]. Entries after [`QueueChunk::after`] need another read.
     Queue(QueueChunk),
     /// To [`Read::Receipts`].
     Receipts(Vec<StoredReceipt>),
@@ -117,19 +113,18 @@ pub enum Answer {
     Retained(RetainedChunk),
     /// To [`Read::Sessions`].
     Sessions(SessionsChunk),
-    /// To any question: the disk could not be read. Nothing is known and nothing was lost by it;
-    /// the same question may be asked again.
+    /// To any read that failed with an I/O error. No data is lost, and the read may be retried.
     Unreadable,
 }
 
-/// How the store is.
+/// The health of the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StoreState {
-    /// A write or sync failed, and what of it is on the disk is not known. Nothing is written any
-    /// more and nothing becomes durable until the process starts again; reads go on.
+    /// A write or sync failed with an unknown outcome. The store is read-only, and nothing becomes durable, until
+    /// the process restarts.
     Failed,
-    /// There is no room. Nothing of the group that did not fit was written; it is tried again, so
-    /// what waits becomes durable, in order, when there is room.
+    /// The disk is full. The rejected group is not written at all and is retried, so pending batches become durable
+    /// in order once there is space.
     Full,
     /// Batches become durable.
     #[default]

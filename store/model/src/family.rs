@@ -1,18 +1,18 @@
-//! Column families: kinds of records that are kept apart.
+//! The column families of the store.
 
-/// A kind of records with keys of one form.
+/// A column family: records with one key format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Family {
-    /// Format version, hash seed, the number that all stored ones are below.
+    /// Format version, hash seed and next free number.
     Meta = 0,
-    /// Sessions, their wills and subscriptions: what is read when the process starts.
+    /// Sessions, wills and subscriptions, which are loaded at startup.
     Sessions = 1,
-    /// What waits for sessions or is on its way to them, in order.
+    /// Queued and in-flight messages of sessions, in delivery order.
     Queue = 2,
     /// Messages that several sessions' entries share.
     Bodies = 3,
-    /// How many entries still share each body.
+    /// The reference count of each shared body.
     Holders = 4,
     /// Packet ids of deliveries that were not sent when they were stored, or were released.
     Flight = 5,
@@ -22,9 +22,9 @@ pub enum Family {
     Retained = 7,
     /// Messages to be published later, by time.
     Delayed = 8,
-    /// Sessions that ended and whose records are still being removed.
+    /// Tombstones of ended sessions whose records are still being deleted.
     Dropped = 9,
-    /// Records that could not be read, as they were found.
+    /// Damaged records, unmodified.
     Quarantine = 10,
     /// Outputs of rules that wait for an external system. Since format 2.
     Buffers = 11,
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tag_leads_back_to_its_family_and_names_differ() {
+    fn tags_round_trip_and_names_are_unique() {
         let mut names = std::collections::BTreeSet::new();
         for family in Family::ALL {
             assert_eq!(Family::from_tag(family.tag()), Some(family));

@@ -11,7 +11,7 @@ pub const FORMAT: u32 = 2;
 /// The oldest format that this program can bring up to [`FORMAT`].
 const OLDEST: u32 = 1;
 
-/// Why a store is not opened. Nothing has been touched.
+/// Why a store's format is rejected. The store is unmodified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FormatError {
     /// The value is not four bytes.
@@ -26,7 +26,7 @@ pub enum FormatError {
         /// The format found.
         found: u32,
     },
-    /// An older program than the one before this wrote it.
+    /// The format is too old to be upgraded.
     #[error("store has format {found}, this program reads from {OLDEST} on")]
     Older {
         /// The format found.
@@ -40,7 +40,7 @@ pub const fn format_bytes() -> [u8; 4] {
     FORMAT.to_be_bytes()
 }
 
-/// The format of a store that this program can use.
+/// Decodes a format version and verifies that it is supported.
 ///
 /// # Errors
 ///

@@ -1,19 +1,19 @@
-//! Where sessions live, or lived.
+//! The home shard of a session.
 
 use wire_message::{ClientId, SHARDS_MAX, Seed, ShardId};
 
-/// A shard among so many: with the seed, that says which sessions live there.
+/// A shard and the shard count, which together with the seed determine the sessions that it owns.
 ///
-/// Kept with what a shard stored, because another run may have another number of shards.
+/// Stored with a shard's records because the shard count may change on restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Home {
-    /// One less than there are shards.
+    /// The shard count minus one.
     last: u8,
     shard: ShardId,
 }
 
 impl Home {
-    /// Where all sessions live. A receipt of one part that stands there says that everybody has the message.
+    /// The home of all sessions. A single-part dedup record with this home means that every session has the message.
     pub const ALL: Self = Self {
         last: 0,
         shard: ShardId(0),
@@ -38,7 +38,7 @@ impl Home {
         self.last as usize + 1
     }
 
-    /// Whether the session of client `id` lives there, in a store with this seed.
+    /// Whether this is the home of client `id` under `seed`.
     #[must_use]
     pub fn is_of(self, id: &str, seed: Seed) -> bool {
         ClientId::home(id, self.shards(), seed) == self.shard

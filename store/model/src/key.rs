@@ -1,4 +1,4 @@
-//! Keys of all families, byte by byte: integers are big-endian, so that bytes sort as values do.
+//! Key encodings. Integers are big-endian, so byte order equals numeric order.
 
 mod text;
 
@@ -8,7 +8,7 @@ use wire_mqtt::PacketId;
 pub use self::text::{MetaKey, QuarantineKey, RetainedKey, SessionKey, SessionPart};
 use crate::{Home, Number, UnixMillis};
 
-/// Bytes that are no key of their family.
+/// Why a key cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KeyError {
     /// Too short or too long.
@@ -17,10 +17,10 @@ pub enum KeyError {
         /// Bytes found.
         length: usize,
     },
-    /// A part says what no program of this version wrote.
+    /// A field has a value that this version never writes.
     #[error("key has an unknown {what}")]
     Unknown {
-        /// Which part.
+        /// The name of the field.
         what: &'static str,
     },
     /// A part that is text is not well-formed UTF-8.
@@ -75,11 +75,11 @@ impl BodyKey {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EntryKey {
-    /// Whose.
+    /// The session.
     pub session: Number,
-    /// 255 goes first.
+    /// The priority; 255 is delivered first.
     pub priority: u8,
-    /// The message's number, and so its place among those of equal priority.
+    /// The message's number, which orders entries of equal priority.
     pub number: Number,
 }
 
@@ -132,9 +132,9 @@ impl PartialOrd for EntryKey {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FlightKey {
-    /// Whose.
+    /// The session.
     pub session: Number,
-    /// Under which the delivery is in flight.
+    /// The packet ID of the delivery.
     pub packet_id: PacketId,
 }
 
@@ -168,7 +168,7 @@ impl FlightKey {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReceiptKey {
-    /// The publisher's session; of a delayed message or a will, its own number or its session's.
+    /// The number of the publisher's session, of the delayed message, or of the will's session.
     pub origin: Number,
     /// The packet id of a client's PUBLISH; `None` for what the broker publishes itself.
     pub packet_id: Option<PacketId>,
@@ -189,7 +189,7 @@ impl ReceiptKey {
     ///
     /// # Errors
     ///
-    /// [`KeyError::Length`]; [`KeyError::Unknown`] for a shard that there was not.
+    /// [`KeyError::Length`]; [`KeyError::Unknown`] if the shard is out of range.
     pub fn decode(bytes: &[u8]) -> Result<Self, KeyError> {
         let whole: [u8; 12] = all(bytes)?;
         let length = KeyError::Length { length: 12 };
@@ -213,7 +213,7 @@ impl ReceiptKey {
 pub struct DelayedKey {
     /// When the message is to be published.
     pub due: UnixMillis,
-    /// Which.
+    /// The message's number.
     pub number: Number,
 }
 

@@ -1,14 +1,12 @@
-//! What is stored, byte for byte, and the words in which shards and store speak of it.
+//! The store's record formats, and the protocol between shards and the store.
 //!
-//! A shard asks by [`Operation`]s, in numbered [`Batch`]es; a [`Writer`] turns them into keys and
-//! values for whatever [`Sink`] holds them; the store answers with [`Event`]s. A [`Reader`] answers
-//! questions from any [`Source`], record by record with [`Stored::decode`], which trusts nothing:
-//! damaged or unknown bytes are a [`Damage`], never a panic.
+//! A shard submits [`Operation`]s in numbered [`Batch`]es, a [`Writer`] encodes them into a [`Sink`], and the store
+//! replies with [`Event`]s. A [`Reader`] serves reads from any [`Source`]. [`Stored::decode`] validates every
+//! record: corrupt or unknown bytes yield a [`Damage`], never a panic.
 //!
-//! Nothing here does I/O, reads a clock or knows of a database. `store/rocks` and the simulator's
-//! `store/memory` share all of it, so that what the simulator tests is what the disk holds.
-//! Wall time ([`UnixMillis`]) is what is stored; the monotonic time of the cores is what goes in
-//! and out, by way of a [`WallClock`].
+//! The crate has no I/O, clock or database. `store/rocks` and `store/memory` both use it, so the simulator tests the
+//! bytes that a disk holds. Records hold wall time ([`UnixMillis`]), which a [`WallClock`] converts from and to the
+//! monotonic time of the cores.
 //!
 //! Start with `store/README.md`, then [`Family`], [`Operation`], [`Writer`], [`Reader`].
 
@@ -17,9 +15,11 @@
 mod buffer;
 mod check;
 mod chunk;
+mod dedup;
 mod event;
 mod family;
 mod format;
+mod gc;
 mod home;
 mod key;
 pub mod limits;
@@ -27,16 +27,14 @@ mod luggage;
 mod number;
 mod operation;
 mod reader;
+mod recent_refcounts;
 mod record;
-mod repetition;
 mod source;
 mod stamp;
 mod stored;
-mod trail;
 mod unix_millis;
-mod upkeep;
+mod watermark_map;
 mod writer;
-mod young;
 
 pub use buffer::{Append, BufferEntry, BufferKey, Release, VisitBuffer, walk_buffer};
 pub use check::{Check, Finding, Wrong, check};
@@ -44,9 +42,11 @@ pub use chunk::{
     DelayedChunk, QueueChunk, RetainedChunk, SessionsChunk, StoredDelayed, StoredEntry,
     StoredFlight, StoredReceipt, StoredRetained, StoredSession, StoredSubscription, StoredWill,
 };
+pub use dedup::{has_message, is_fully_stored};
 pub use event::{Answer, Event, Read, RequestId, StoreState};
 pub use family::Family;
 pub use format::{FORMAT, FormatError, check_format, format_bytes};
+pub use gc::Gc;
 pub use home::Home;
 pub use key::{
     BodyKey, DelayedKey, EntryKey, FlightKey, KeyError, MetaKey, QuarantineKey, ReceiptKey,
@@ -60,14 +60,12 @@ pub use operation::{
 };
 pub use reader::Reader;
 pub use record::{
-    Body, Entry, Flight, FlightStage, Holders, Receipt, RecordError, Session, Stay, Stays,
+    Body, Entry, Flight, FlightStage, Receipt, RecordError, Refcount, Session, Stay, Stays,
     Subscription, Ticket, Will,
 };
-pub use repetition::{has_message, is_taken_over};
 pub use source::{Source, Visit, prefix_end};
-pub use stamp::Stamp;
+pub use stamp::LwwTimestamp;
 pub use stored::{Damage, DamageError, Stored};
-pub use trail::Trail;
 pub use unix_millis::{UnixMillis, WallClock};
-pub use upkeep::Upkeep;
+pub use watermark_map::WatermarkMap;
 pub use writer::{Purged, Sink, Writer};

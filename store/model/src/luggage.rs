@@ -1,11 +1,11 @@
-//! What a session takes along to another node: its records as they would be stored.
+//! Session snapshots for migration, encoded as store records.
 
 use std::borrow::Cow;
 
 use crate::record::{Body, Entry, Session, Stays, Will};
 use crate::{SessionKey, SessionPart, StoredEntry, StoredSession, WallClock};
 
-/// A key and its value. With its family it is read by [`crate::Stored::decode`].
+/// A key and its value, which [`crate::Stored::decode`] decodes given the family.
 pub type Record = (Vec<u8>, Vec<u8>);
 
 impl StoredSession {
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_takes_its_message_along() {
+    fn a_snapshot_entry_includes_its_message() {
         let entry = StoredEntry {
             queued: Queued {
                 session: Number(5),

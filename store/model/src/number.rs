@@ -1,50 +1,47 @@
-//! Numbers that name what is stored, each given once.
+//! Unique sequence numbers for stored objects.
 
 use wire_message::{SHARDS_MAX, ShardId};
 
-/// Names a session, a message or a delayed message; no two things ever stored share one.
+/// The unique ID of a session, message or delayed message.
 ///
-/// Also orders: of two numbers that one shard gave, the later is larger, and every number is larger
-/// than all that were stored when the process started. So the numbers of a session's entries are
-/// their order.
+/// A shard allocates increasing numbers, all above those stored at startup, so they also order a session's queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Number(pub u64);
 
-/// Numbers from here on stand for links from other nodes.
+/// The start of the range reserved for inbound cluster links.
 const FIRST_OF_LINKS: u64 = 1 << 63;
 
 impl Number {
-    /// What receipts stand under whose messages have come over a link from another node, by the hash of its name. No shard gives
-    /// such a number.
+    /// The origin in dedup records of messages from a cluster link, given the hash of its name. Never allocated by a
+    /// shard.
     #[must_use]
     pub const fn of_link(hash: u64) -> Self {
         Self(hash | FIRST_OF_LINKS)
     }
 
-    /// Whether it is one [of a link](Self::of_link).
+    /// Whether this number [identifies a link](Self::of_link).
     #[must_use]
     pub const fn is_of_link(self) -> bool {
         self.0 >= FIRST_OF_LINKS
     }
 
-    /// The shard that gave it.
+    /// The shard that allocated it.
     #[must_use]
     pub const fn shard(self) -> ShardId {
         ShardId(self.0.to_le_bytes()[0])
     }
 }
 
-/// Gives numbers to what one shard stores.
+/// A shard's number allocator.
 ///
-/// Shards take turns: a shard's numbers are those that leave its own number when divided by
-/// [`SHARDS_MAX`]. They last for 2^55 things.
+/// Its 2^55 numbers are congruent to the shard ID modulo [`SHARDS_MAX`].
 #[derive(Clone, Copy, Debug)]
 pub struct Numbers(u64);
 
 const STEP: u64 = SHARDS_MAX as u64;
 
 impl Numbers {
-    /// The numbers of `shard`, none of them below `first`, which the store gave when it opened.
+    /// An allocator for `shard` that starts at or above `first`, which opening the store returns.
     #[must_use]
     pub const fn new(first: Number, shard: ShardId) -> Self {
         Self(first.0.div_ceil(STEP) * STEP + shard.0 as u64)
@@ -57,8 +54,7 @@ impl Numbers {
         number
     }
 
-    /// Sets the next `count` numbers aside, to be taken from what is returned. All that are taken here from now on
-    /// are larger.
+    /// Reserves the next `count` numbers and returns an allocator for them. This allocator continues above them.
     #[must_use]
     pub const fn reserve(&mut self, count: u64) -> Self {
         let reserved = *self;

@@ -1,4 +1,4 @@
-//! What a shard asks the store to do.
+//! Write operations that shards submit to the store.
 
 use core::num::NonZeroU64;
 use std::sync::Arc;
@@ -7,36 +7,35 @@ use wire_message::{ClientId, Message, Qos, TopicName};
 use wire_mqtt::PacketId;
 
 use crate::record::{Flight, Receipt, Stays, Subscription};
-use crate::{Append, EntryKey, Home, Number, Release, Stamp, UnixMillis};
+use crate::{Append, EntryKey, Home, LwwTimestamp, Number, Release, UnixMillis};
 
-/// The number of a shard's batch, from 1, one more each time; of one run of the process.
+/// A batch's sequence number: consecutive per shard, starting at 1 in each run of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sequence(pub u64);
 
-/// What one shard wants written at once: usually that of one turn of its loop.
+/// An atomic write by one shard, usually the operations of one turn.
 ///
-/// Atomic: after a crash all of it is there or nothing. A shard's batches become durable in their
-/// order; between shards there is no order, so what must go together comes from one shard.
+/// A shard's batches become durable in order. There is no order between shards, so changes that must be atomic have
+/// to come from one shard.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    /// Its place among the shard's batches.
+    /// The sequence number.
     pub sequence: Sequence,
     /// In order; at most [`crate::limits::BATCH_OPERATIONS_MAX`].
     pub operations: Vec<Operation>,
-    /// Somebody waits for it: the group that it is in is synced at once. Others are synced with
-    /// the next urgent one, or when the store's interval is over.
+    /// Whether to sync immediately. Other batches are synced with the next urgent one or after the sync interval.
     pub urgent: bool,
 }
 
-/// One change.
+/// One change to the store.
 ///
-/// Repeated or out of place, none does harm beyond its own session: what is put replaces, what is
-/// not there is removed without a word.
+/// A repeated or misplaced operation affects only its own session: a put overwrites, and deleting a missing record
+/// does nothing.
 #[derive(Clone, Debug)]
 pub enum Operation {
     /// Add an entry to an action's buffer.
     Append(Box<Append>),
-    /// Keep a message to be published at `due`.
+    /// Store a message to be published at `due`.
     Delay {
         /// Its number, from [`crate::Numbers::take`].
         number: Number,
@@ -45,125 +44,123 @@ pub enum Operation {
         /// The message.
         message: Arc<Message>,
     },
-    /// A delayed message was published, or never will be.
+    /// Delete a delayed message that was published or cancelled.
     DropDelayed {
-        /// As it was kept.
+        /// The time that it was stored under.
         due: UnixMillis,
-        /// As it was kept.
+        /// The number that it was stored under.
         number: Number,
     },
-    /// The exchange under a packet id is over.
+    /// Delete the in-flight record of a completed delivery.
     DropFlight {
-        /// Whose.
+        /// The session.
         session: Number,
-        /// Which.
+        /// The packet ID.
         packet_id: PacketId,
     },
-    /// PUBREL came, or is not awaited any more: the packet id is free again, once this is told of
-    /// every part.
+    /// Delete a dedup record once PUBREL has arrived or is not expected. The packet ID is free when all parts are
+    /// deleted.
     DropReceipt {
-        /// Which message.
+        /// Identifies the message.
         origin: Origin,
         /// A shard that stored it.
         part: Home,
     },
-    /// A topic has no retained message any more.
+    /// Delete a topic's retained message.
     DropRetained(TopicName),
-    /// A session ends: it is gone at once, its records soon after.
+    /// End a session immediately; garbage collection deletes its records later.
     DropSession {
-        /// Which; its number is never given again.
+        /// The session. Its number is never reused.
         session: Number,
     },
-    /// A subscription ends.
+    /// Delete a subscription.
     DropSubscription {
-        /// Whose.
+        /// The session.
         session: Number,
-        /// As subscribed to.
+        /// The filter as subscribed.
         filter: Box<str>,
     },
-    /// A will was published or withdrawn.
+    /// Delete a will that was published or withdrawn.
     DropWill {
-        /// Whose.
+        /// The session.
         session: Number,
     },
-    /// A message for sessions of this shard.
+    /// Queue a message for sessions of this shard.
     Enqueue(Box<Enqueue>),
-    /// An entry was sent after it was stored, or its receiver has taken the message over.
+    /// Record that a stored entry was sent, or that PUBREC arrived for it.
     PutFlight {
-        /// Whose.
+        /// The session.
         session: Number,
-        /// Under which it is in flight.
+        /// The packet ID of the delivery.
         packet_id: PacketId,
-        /// What is.
+        /// The state of the delivery.
         flight: Flight,
     },
-    /// This shard has done its part of a QoS 2 message for which it stores nothing else.
+    /// Store the dedup record of a QoS 2 message for which this shard stores nothing else.
     PutReceipt {
-        /// Which message.
+        /// Identifies the message.
         origin: Origin,
         /// This shard.
         part: Home,
-        /// How many parts there are.
+        /// The dedup record.
         receipt: Receipt,
     },
-    /// Retain a message on a node of a cluster, in place of what is known of its topic. One without a payload says that
-    /// there is none any more, until it expires.
+    /// Replace a topic's replicated retained message. An empty payload is a tombstone that lasts until it expires.
     PutReplica {
         /// The message.
         message: Arc<Message>,
-        /// When it was written.
-        stamp: Stamp,
+        /// The last-writer-wins timestamp.
+        stamp: LwwTimestamp,
     },
     /// Retain a message, in place of the one on its topic.
     PutRetained(Arc<Message>),
-    /// A session begins, or its head changes.
+    /// Create or update a session record.
     PutSession(Box<PutSession>),
-    /// A subscription, or its new options.
+    /// Create or update a subscription.
     PutSubscription(Box<PutSubscription>),
     /// A session's will.
     PutWill(Box<PutWill>),
     /// Remove entries from an action's buffer.
     Release(Box<Release>),
-    /// An entry is acknowledged, expired or dropped.
+    /// Delete an entry that was acknowledged, expired or dropped.
     Remove(EntryPlace),
 }
 
-/// Where a message came from, as far as repetitions go.
+/// A message's identity for deduplication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
-    /// The publisher's session; of a delayed message or a will, its own number or its session's; of what another node has sent,
-    /// [that of the link](Number::of_link).
+    /// The number of the publisher's session, the delayed message, the will's session or the [inbound
+    /// link](Number::of_link).
     pub number: Number,
     /// The packet id of a client's PUBLISH; `None` for what the broker publishes itself.
     pub packet_id: Option<PacketId>,
 }
 
-/// A message for `entries`: stored inside the entry if there is one, once beside them if there are
-/// several, not at all if there are none.
+/// A message to queue. It is stored inline for one entry, as a shared body for several, and not at all for none.
 #[derive(Clone, Debug)]
 pub struct Enqueue {
     /// Its number, from [`crate::Numbers::take`]; used for no other message.
     pub number: Number,
     /// The message.
     pub message: Arc<Message>,
-    /// Who gets it; each session once. A second copy for a session is a message of its own.
+    /// The recipients, each session at most once. A second copy for a session needs its own message.
     pub entries: Vec<Queued>,
-    /// The receipt of this shard's part, if it came with QoS 2 from a persistent session.
+    /// This shard's dedup record, if a persistent session published the message with QoS 2.
     pub receipt: Option<(Origin, Home, Receipt)>,
 }
 
 /// A message's entry in one session's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queued {
-    /// Whose.
+    /// The session.
     pub session: Number,
-    /// 255 goes first.
+    /// The priority; 255 is delivered first.
     pub priority: u8,
     /// Quality of service of the delivery.
     pub qos: Qos,
     /// The RETAIN flag of the delivery.
     pub retain: bool,
-    /// If it is sent at once: under which packet id.
+    /// The packet ID, if the entry is sent immediately.
     pub packet_id: Option<PacketId>,
     /// The shared subscription that it came through: the hash of its group and filter.
     pub group: Option<NonZeroU64>,
@@ -171,12 +168,12 @@ pub struct Queued {
     pub subscription_ids: Vec<u32>,
 }
 
-/// Where an entry stands, and whether its message stands elsewhere.
+/// The location of an entry, and whether its body is shared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryPlace {
-    /// Whose.
+    /// The session.
     pub session: Number,
-    /// As it was queued.
+    /// The priority that it was queued with.
     pub priority: u8,
     /// The message's number.
     pub number: Number,
@@ -196,50 +193,50 @@ impl EntryPlace {
     }
 }
 
-/// The head of a session.
+/// The content of a session record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutSession {
     /// Its number: new with every new session, from [`crate::Numbers::take`].
     pub session: Number,
-    /// Its client.
+    /// The client ID.
     pub client: ClientId,
     /// User name.
     pub username: Option<Box<str>>,
-    /// What stands before the client's topics in the broker; empty: nothing.
+    /// The mount point that prefixes the client's topics; empty if none.
     pub mount: Box<str>,
     /// Session Expiry Interval, seconds; [`u32::MAX`] is never.
     pub expiry_s: u32,
     /// When the connection was lost; `None` while there is one.
     pub detached_at: Option<UnixMillis>,
-    /// The claim by which a node of a cluster has the session; 0: none.
+    /// The epoch of this node's claim to the session; 0 if none.
     pub epoch: u64,
-    /// It is on its way from another node: a start finds nothing of it.
+    /// Whether an inbound migration is incomplete. Startup does not restore such a session.
     pub is_arriving: bool,
-    /// The zone whose limits hold for it; empty: none.
+    /// The zone whose limits apply; empty if none.
     pub zone: Box<str>,
-    /// The lane of its packet ids, if that is not the one which its number says.
+    /// The packet ID range, if it differs from the one derived from the session number.
     pub lane: Option<u8>,
-    /// Where it has been lately, if not only here.
+    /// The residency history, if the session was recently on other nodes.
     pub stays: Option<Stays>,
 }
 
 /// A subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutSubscription {
-    /// Whose.
+    /// The session.
     pub session: Number,
-    /// As subscribed to: with `$share/<group>/`.
+    /// The filter, including any `$share/<group>/` prefix.
     pub filter: Box<str>,
-    /// How.
+    /// The subscription options.
     pub subscription: Subscription,
 }
 
 /// A will.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutWill {
-    /// Whose.
+    /// The session.
     pub session: Number,
-    /// What is published; its times are not used.
+    /// The will message. Its timestamps are ignored.
     pub message: Arc<Message>,
     /// Message Expiry Interval, seconds from publication; `None`: never.
     pub expiry_s: Option<u32>,
@@ -247,5 +244,5 @@ pub struct PutWill {
     pub delay_s: u32,
 }
 
-/// Rings hold many of these.
+/// Operations stay small because rings hold many of them.
 const _: () = assert!(size_of::<Operation>() <= 64);

@@ -1,4 +1,4 @@
-//! Questions, answered from records.
+//! Serves read requests from stored records.
 
 mod oldest;
 mod scan;
@@ -14,7 +14,7 @@ use crate::{
     Source, Stored, StoredEntry, StoredFlight, StoredReceipt, WallClock,
 };
 
-/// Answers questions from one [`Source`]; collects what is damaged.
+/// Serves reads from one [`Source`] and collects the keys of damaged records.
 #[derive(Debug)]
 pub struct Reader<'a, S> {
     source: &'a S,
@@ -22,8 +22,8 @@ pub struct Reader<'a, S> {
     damaged: Vec<(Family, Vec<u8>)>,
 }
 
-/// Says to a walk whether to go on.
-const fn go_on(wanted: bool) -> ControlFlow<()> {
+/// Continues a scan if `wanted`.
+const fn continue_if(wanted: bool) -> ControlFlow<()> {
     if wanted {
         ControlFlow::Continue(())
     } else {
@@ -42,11 +42,11 @@ impl<'a, S: Source> Reader<'a, S> {
         }
     }
 
-    /// The answer to `read`.
+    /// Executes `read`.
     ///
     /// # Errors
     ///
-    /// The source's: the disk can't be read, and so there is no answer.
+    /// If the source cannot be read.
     pub fn answer(&mut self, read: &Read) -> Result<Answer, S::Error> {
         Ok(match read {
             Read::Delayed { after } => Answer::Delayed(self.delayed(*after)?),
@@ -65,7 +65,7 @@ impl<'a, S: Source> Reader<'a, S> {
         })
     }
 
-    /// Takes the records found damaged so far, which the store is to set aside.
+    /// Takes the keys of the damaged records found so far, for quarantine.
     pub fn take_damaged(&mut self) -> Vec<(Family, Vec<u8>)> {
         core::mem::take(&mut self.damaged)
     }
@@ -74,7 +74,7 @@ impl<'a, S: Source> Reader<'a, S> {
         Arc::new(body.message(self.clock).to_message())
     }
 
-    fn set_aside(&mut self, family: Family, key: &[u8]) {
+    fn quarantine(&mut self, family: Family, key: &[u8]) {
         self.damaged.push((family, key.to_vec()));
     }
 
@@ -99,7 +99,7 @@ impl<'a, S: Source> Reader<'a, S> {
                 Ok(None) => chunk.damaged += 1,
                 Err(error) => failed = Some(error),
             }
-            go_on(failed.is_none())
+            continue_if(failed.is_none())
         })?;
         failed.map_or(Ok(chunk), Err)
     }
@@ -136,7 +136,7 @@ impl<'a, S: Source> Reader<'a, S> {
             _ => None,
         };
         if entry.is_none() {
-            self.set_aside(Family::Queue, key);
+            self.quarantine(Family::Queue, key);
         }
         Ok(entry)
     }
@@ -175,7 +175,7 @@ impl<'a, S: Source> Reader<'a, S> {
         if let Ok(Stored::Body(_, body)) = Stored::decode(Family::Bodies, &key, &value) {
             return Ok(Some(self.message(&body)));
         }
-        self.set_aside(Family::Bodies, &key);
+        self.quarantine(Family::Bodies, &key);
         Ok(None)
     }
 
@@ -190,7 +190,7 @@ impl<'a, S: Source> Reader<'a, S> {
             &mut |key, value| {
                 match Stored::decode(Family::Flight, key, value) {
                     Ok(Stored::Flight(key, flight)) => flights.push(StoredFlight { key, flight }),
-                    _ => self.set_aside(Family::Flight, key),
+                    _ => self.quarantine(Family::Flight, key),
                 }
                 ControlFlow::Continue(())
             },
@@ -212,7 +212,7 @@ impl<'a, S: Source> Reader<'a, S> {
                     Ok(Stored::Receipt(key, receipt)) => {
                         receipts.push(StoredReceipt { key, receipt });
                     }
-                    _ => self.set_aside(Family::Receipts, key),
+                    _ => self.quarantine(Family::Receipts, key),
                 }
                 ControlFlow::Continue(())
             },
@@ -222,7 +222,7 @@ impl<'a, S: Source> Reader<'a, S> {
 
     fn measure(&mut self, session: Number) -> Result<Answer, S::Error> {
         let numbers = self.flying(session)?;
-        let is_flying = |key: &[u8]| {
+        let is_in_flight = |key: &[u8]| {
             let place = EntryKey::decode(key);
             place.is_ok_and(|place| numbers.contains(&place.number))
         };
@@ -232,12 +232,12 @@ impl<'a, S: Source> Reader<'a, S> {
         let from = Bound::Unbounded;
         self.source
             .walk(Family::Queue, &prefix, from, &mut |key, value| {
-                // What is damaged counts as it stands: it is set aside when it is to be sent.
+                // A damaged entry counts with its raw size. It is quarantined when it is read for delivery.
                 let read = Entry::read(key, value);
                 let (size, is_sent) = read.map_or((value.len() as u64, false), |entry| {
                     (self.cost_bytes(&entry), entry.packet_id.is_some())
                 });
-                if is_sent || is_flying(key) {
+                if is_sent || is_in_flight(key) {
                     flying += 1;
                     flying_bytes += size;
                 } else {
@@ -254,7 +254,7 @@ impl<'a, S: Source> Reader<'a, S> {
         })
     }
 
-    /// What the message of an entry costs, or its part of one that others have too.
+    /// The size of an entry's message, or its share of a shared body.
     fn cost_bytes(&self, entry: &Entry<'_>) -> u64 {
         let own = entry.body.as_ref();
         own.map_or(entry.share_bytes.into(), |body| {

@@ -15,13 +15,13 @@ pub use self::exchange::{Flight, FlightStage, Receipt, Ticket};
 pub use self::session::{Session, Subscription, Will};
 pub use self::stays::{Stay, Stays};
 
-/// Why a value can't be read. It stays as it is; the caller sets the record aside.
+/// Why a value cannot be decoded. The caller quarantines the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum RecordError {
-    /// The checksum is not that of this key and value: bits changed, or it stands in a wrong place.
+    /// The checksum does not match: the record is corrupt or stored under the wrong key.
     #[error("checksum does not match")]
     Checksum,
-    /// The value has a length that no record of its kind has.
+    /// The length is invalid for this kind of record.
     #[error("record of {length} bytes is cut short or too long")]
     Length {
         /// Bytes found.
@@ -30,10 +30,10 @@ pub enum RecordError {
     /// The archive is not valid although its checksum is.
     #[error("archive is not valid")]
     Malformed,
-    /// A part is valid as bytes and not as what it stands for.
+    /// A field has an invalid value.
     #[error("record has an invalid {what}")]
     Meaning {
-        /// Which part.
+        /// The name of the field.
         what: &'static str,
     },
     /// A newer program wrote it.
@@ -60,7 +60,7 @@ pub(crate) fn finish(key: &[u8], record: &mut [u8]) {
     }
 }
 
-/// The version and archive of a record whose checksum is right.
+/// Verifies the checksum and returns the version and archive.
 pub(crate) fn open<'a>(key: &[u8], value: &'a [u8]) -> Result<(u8, &'a [u8]), RecordError> {
     let length = RecordError::Length {
         length: value.len(),
@@ -97,13 +97,12 @@ pub(crate) fn read_number(key: &[u8], value: &[u8]) -> Result<u64, RecordError> 
     Ok(u64::from_be_bytes(bytes))
 }
 
-/// How many entries share a body: a plain big-endian number, because the database adds to it
-/// without reading it.
+/// A body's reference count: a bare big-endian integer, so that the database can merge increments without a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Holders(pub i64);
+pub struct Refcount(pub i64);
 
-impl Holders {
-    /// The value, and also the operand that adds as many.
+impl Refcount {
+    /// The encoding, as a value or a merge operand.
     #[must_use]
     pub const fn to_bytes(self) -> [u8; 8] {
         self.0.to_be_bytes()
@@ -121,7 +120,7 @@ impl Holders {
         Ok(Self(i64::from_be_bytes(bytes)))
     }
 
-    /// The sum of two: what the database makes of a value and an operand, or of two operands.
+    /// The merge function: a saturating sum.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self(self.0.saturating_add(other.0))
@@ -145,11 +144,11 @@ mod tests {
     }
 
     #[test]
-    fn holders_of_a_body_add_up() {
-        let left = Holders(3).plus(Holders(-1)).plus(Holders(-2));
-        assert_eq!(Holders::decode(&left.to_bytes()), Ok(Holders(0)));
+    fn reference_counts_add_up() {
+        let left = Refcount(3).plus(Refcount(-1)).plus(Refcount(-2));
+        assert_eq!(Refcount::decode(&left.to_bytes()), Ok(Refcount(0)));
         assert_eq!(
-            Holders::decode(&[0; 7]),
+            Refcount::decode(&[0; 7]),
             Err(RecordError::Length { length: 7 })
         );
     }

@@ -1,10 +1,10 @@
-//! Where records are read from.
+//! The read interface of a storage backend.
 
 use core::ops::{Bound, ControlFlow};
 
 use crate::Family;
 
-/// What looks at a record, key and value, and says whether to go on.
+/// Callback for each key and value; breaks to end the scan.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
 /// The first key after all that begin with `prefix`; `None` if there can be none.
@@ -20,12 +20,12 @@ pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     None
 }
 
-/// Records at one point in time: a database's, or the simulator's image.
+/// A snapshot of the records, in a database or in the simulator.
 pub trait Source {
-    /// Why records could not be read at all, which says nothing about what they are.
+    /// An I/O error, which does not imply that records are damaged.
     type Error;
 
-    /// The last key that begins with `prefix`, found without a look at those before it.
+    /// The last key that begins with `prefix`, found without a scan.
     ///
     /// # Errors
     ///
@@ -39,12 +39,11 @@ pub trait Source {
     /// If the disk can't be read.
     fn value(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, Self::Error>;
 
-    /// Shows `visit` the records with keys that begin with `prefix`, from a key on and in their
-    /// order, until it breaks or there are no more.
+    /// Passes the records under `prefix` to `visit` in key order, starting at `from`, until it breaks.
     ///
     /// # Errors
     ///
-    /// If the disk can't be read; some records may have been shown.
+    /// If the disk cannot be read; some records may have been visited.
     fn walk(
         &self,
         family: Family,

@@ -1,20 +1,20 @@
-//! The order of writers on different nodes.
+//! Last-writer-wins ordering of writes from different nodes.
 
 use crate::UnixMillis;
 
-/// When what a topic retains was written: all nodes of a cluster put any two in the same order.
+/// The last-writer-wins timestamp of a retained message, totally ordered across a cluster.
 ///
-/// The clock is a hybrid one: it follows wall time, and is never behind a stamp that the writer has seen. So who
-/// replaces what it knows is later, whatever its wall clock says.
+/// It comes from a hybrid logical clock, which follows wall time but never falls behind a timestamp that the writer
+/// has seen. An overwrite therefore wins regardless of clock skew.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Stamp {
+pub struct LwwTimestamp {
     /// 65,536ths of milliseconds since 1970-01-01 00:00 UTC.
     pub time: u64,
-    /// Decides between two writes at one time. Follows from what was written.
+    /// Tie-breaker, derived from the written content.
     pub mark: u64,
 }
 
-impl Stamp {
+impl LwwTimestamp {
     /// The first stamp of a millisecond.
     #[must_use]
     pub const fn at(wall: UnixMillis) -> Self {

@@ -8,9 +8,9 @@ use crate::key::{
     RetainedKey, SessionKey, SessionPart,
 };
 use crate::record::{
-    Body, Entry, Flight, Holders, Receipt, RecordError, Session, Subscription, Will, read_number,
+    Body, Entry, Flight, Receipt, RecordError, Refcount, Session, Subscription, Will, read_number,
 };
-use crate::{BufferEntry, BufferKey, Family, FormatError, Number, Stamp, check_format};
+use crate::{BufferEntry, BufferKey, Family, FormatError, LwwTimestamp, Number, check_format};
 
 /// A record with its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,29 +21,29 @@ pub enum Stored<'a> {
     Buffered(BufferKey<'a>, BufferEntry<'a>),
     /// A message to be published later.
     Delayed(DelayedKey, Body<'a>),
-    /// A session that ended and may still have records.
+    /// The tombstone of an ended session that may still have records.
     Dropped(Number),
     /// A message for a session.
     Entry(EntryKey, Entry<'a>),
-    /// A packet id in use towards a client.
+    /// An in-flight delivery.
     Flight(FlightKey, Flight),
     /// The format version.
     Format(u32),
-    /// How many entries share a body.
-    Holders(Number, Holders),
-    /// The number that all stored ones are below.
+    /// A body's reference count.
+    Refcount(Number, Refcount),
+    /// The next free number: all stored numbers are lower.
     Next(Number),
     /// A damaged record, as it was found.
     Quarantine(QuarantineKey<'a>, &'a [u8]),
-    /// A shard's part of a QoS 2 message from a client.
+    /// A shard's dedup record of a QoS 2 message.
     Receipt(ReceiptKey, Receipt),
-    /// What a node of a cluster knows of a topic: a retained message, or that there is none any more.
-    Replica(Body<'a>, Stamp),
+    /// A replicated retained message or its tombstone.
+    Replica(Body<'a>, LwwTimestamp),
     /// A retained message.
     Retained(Body<'a>),
     /// The secret that keys hashes.
     Seed(u64),
-    /// The head of a session.
+    /// A session record.
     Session(Number, Session<'a>),
     /// A subscription of a session to a filter, which is valid.
     Subscription(Number, &'a str, Subscription),
@@ -51,11 +51,11 @@ pub enum Stored<'a> {
     Will(Number, Will<'a>),
 }
 
-/// A record that can't be read. It is to be set aside, counted and reported, and nothing stops.
+/// A record that cannot be decoded. It is quarantined, counted and reported, and the store keeps running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("record in {}", family.name())]
 pub struct Damage {
-    /// Where it stands.
+    /// The record's column family.
     pub family: Family,
     /// What is wrong with it.
     #[source]
@@ -65,7 +65,7 @@ pub struct Damage {
 /// What is wrong with a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum DamageError {
-    /// The format version can't be used: the store is not to be touched.
+    /// The format version is unsupported, so the store must not be modified.
     #[error(transparent)]
     Format(#[from] FormatError),
     /// The key.
@@ -77,11 +77,11 @@ pub enum DamageError {
 }
 
 impl<'a> Stored<'a> {
-    /// Reads a record.
+    /// Decodes a record.
     ///
     /// # Errors
     ///
-    /// [`Damage`] for whatever no program up to this version has written.
+    /// [`Damage`] if the bytes are not valid in this or an earlier version.
     pub fn decode(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Self, Damage> {
         decode(family, key, value).map_err(|error| Damage { family, error })
     }
@@ -102,7 +102,7 @@ fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'
             Stored::Dropped(session)
         }
         Family::Flight => Stored::Flight(FlightKey::decode(key)?, Flight::read(key, value)?),
-        Family::Holders => Stored::Holders(BodyKey::decode(key)?.0, Holders::decode(value)?),
+        Family::Holders => Stored::Refcount(BodyKey::decode(key)?.0, Refcount::decode(value)?),
         Family::Meta => meta(key, value)?,
         Family::Quarantine => Stored::Quarantine(QuarantineKey::decode(key)?, value),
         Family::Queue => Stored::Entry(EntryKey::decode(key)?, Entry::read(key, value)?),

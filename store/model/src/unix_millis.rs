@@ -1,4 +1,4 @@
-//! Wall time, for what must outlast the process.
+//! Wall time for timestamps that must survive a restart.
 
 use wire_message::{Expiry, Instant};
 
@@ -9,25 +9,24 @@ pub struct UnixMillis(pub u64);
 /// Stands for "never" where a point in time may be missing.
 const NEVER: u64 = u64::MAX;
 
-/// Translates between the clock of the process and wall time.
+/// Converts between the monotonic process clock and wall time.
 ///
-/// Good for a while: a wall clock may be set, and goes on while the machine sleeps, which the process's does not. So
-/// whoever keeps one gets another now and then. What is in memory lives on by the process's clock; what is written down
-/// is true for the next start. For this the process's clock must begin high enough: what was before its zero has no
-/// place on it. What was written before the clock was set is read as it was meant, if the clock was
-/// [set](Self::set_to) only once since.
+/// The offset changes when the wall clock is stepped or the machine is suspended, so owners refresh it periodically.
+/// State in memory follows the process clock, while stored times stay valid after a restart. The process clock must
+/// start high enough, because times before its zero cannot be represented. Timestamps written before a
+/// [step](Self::set_to) are read correctly as long as there was only one step since.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WallClock {
     ahead_ms: i64,
-    /// What it was before it was set.
-    former: Option<Former>,
+    /// The offset before the last step.
+    previous: Option<PreviousOffset>,
 }
 
-/// A clock that held for a while of this run.
+/// An offset that applied earlier in this run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Former {
+struct PreviousOffset {
     ahead_ms: i64,
-    /// The times that only this one has shown.
+    /// Start of the range of wall times that only this offset produced.
     from: UnixMillis,
     until: UnixMillis,
 }
@@ -39,37 +38,37 @@ impl WallClock {
         Self::ahead_by(at_zero.0.cast_signed())
     }
 
-    /// The clock that shows so many milliseconds more than the process's, or less.
+    /// A clock with this signed offset from the process clock.
     #[must_use]
     pub const fn ahead_by(ahead_ms: i64) -> Self {
         Self {
             ahead_ms,
-            former: None,
+            previous: None,
         }
     }
 
-    /// This clock once it was found to be `other` at `now`, in a process that began at `start`.
+    /// This clock after a step to `other` at `now`, in a process that began at `start`.
     #[must_use]
     pub fn set_to(self, other: Self, start: Instant, now: Instant) -> Self {
-        let former = Former {
+        let previous = PreviousOffset {
             ahead_ms: self.ahead_ms,
             from: self.at(start),
             until: self.at(now).min(other.at(now)),
         };
         Self {
             ahead_ms: other.ahead_ms,
-            former: Some(former),
+            previous: Some(previous),
         }
     }
 
-    /// The clock that showed `at` when this was written down.
+    /// The clock that applied when the timestamp `at` was written.
     pub(crate) fn when(self, at: UnixMillis) -> Self {
-        let is_former = |former: &Former| (former.from..former.until).contains(&at);
-        let former = self.former.filter(is_former);
-        former.map_or(self, |former| Self::ahead_by(former.ahead_ms))
+        let is_previous = |previous: &PreviousOffset| (previous.from..previous.until).contains(&at);
+        let previous = self.previous.filter(is_previous);
+        previous.map_or(self, |previous| Self::ahead_by(previous.ahead_ms))
     }
 
-    /// How many milliseconds it shows more than the process's.
+    /// The offset from the process clock, in milliseconds.
     #[must_use]
     pub const fn ahead_ms(self) -> i64 {
         self.ahead_ms
@@ -120,7 +119,7 @@ mod tests {
     const CLOCK: WallClock = WallClock::new(UnixMillis(1_700_000_000_000));
 
     #[test]
-    fn a_life_goes_on_after_a_restart() {
+    fn expiry_continues_across_a_restart() {
         let expiry = Expiry::at(Instant::from_secs(100));
         let stored = CLOCK.expires_at(expiry);
         assert_eq!(CLOCK.expiry(stored), expiry);
@@ -144,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_before_a_clock_was_set_is_read_as_it_was_meant() {
+    fn timestamps_before_a_clock_step_use_the_previous_offset() {
         let (start, now) = (Instant::from_secs(1_000), Instant::from_secs(2_000));
         let wrong = WallClock::default();
         for ahead_s in [86_400, -600] {
@@ -153,7 +152,7 @@ mod tests {
                 let at = wrong.at(written);
                 assert_eq!(right.when(at).instant(at), written, "{ahead_s}");
             }
-            // Both have shown these, or it was another run: they are taken for what they say now.
+            // Ambiguous times, and those of another run, use the current offset.
             for at in [right.at(now), wrong.at(Instant::from_secs(999))] {
                 assert_eq!(right.when(at), right, "{ahead_s}");
             }

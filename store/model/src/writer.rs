@@ -1,4 +1,4 @@
-//! From operations to keys and values.
+//! Encodes operations as key-value writes.
 
 mod queue;
 
@@ -14,51 +14,50 @@ use crate::key::{
 };
 use crate::limits::SWEEP_RELEASES;
 use crate::operation::{Operation, Origin, PutSession, PutWill};
-use crate::record::{Body, Flight, Holders, Receipt, Session, Stays, Will, write_number};
-use crate::young::Young;
+use crate::recent_refcounts::RecentRefcounts;
+use crate::record::{Body, Flight, Receipt, Refcount, Session, Stays, Will, write_number};
 use crate::{Append, BufferKey, Family, Home, Number, Release, UnixMillis, WallClock};
 
-/// What takes writes: the database's batch, or the simulator's.
+/// A write batch of the database or the simulator.
 ///
-/// All calls for one group are one atomic write. In order: of two writes to a key the later counts.
+/// All calls for one group form one atomic write, in which the last write to a key wins.
 pub trait Sink {
-    /// Adds `holders` to the number at `key`, which is zero if it is not there.
-    fn add(&mut self, family: Family, key: &[u8], holders: Holders);
+    /// Adds `refcount` to the number at `key`, which is zero if it is not there.
+    fn add(&mut self, family: Family, key: &[u8], refcount: Refcount);
     /// Removes `key`, if it is there.
     fn delete(&mut self, family: Family, key: &[u8]);
     /// Sets `key` to `value`.
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]);
 }
 
-/// Turns operations into writes. Reads nothing: every write is blind.
+/// Encodes operations as blind writes, without reading the store.
 ///
-/// A group that there was no room for is kept and tried again as it is: it can't be made twice.
+/// Encoding changes the writer's state, so a group rejected by a full disk must be retried as is, not encoded again.
 ///
-/// The one thing it remembers is how many entries share the messages stored lately
-/// ([`crate::limits::YOUNG_BODIES_MAX`]), so that a body goes with the last of them. Of older
-/// bodies the database counts the holders, and a sweep removes those that have none.
+/// The reference counts of recent bodies are cached ([`crate::limits::RECENT_BODIES_MAX`]), so that such a body is
+/// deleted with its last entry. Older bodies are counted in the database and deleted by a sweep.
 #[derive(Debug)]
 pub struct Writer {
     clock: WallClock,
-    young: Young,
-    /// All numbers seen are below.
+    recent_refcounts: RecentRefcounts,
+    /// Exclusive upper bound of all numbers seen.
     next: Number,
-    /// As written.
+    /// The stored value of `next`.
     next_written: Number,
-    /// Releases of messages that are not young, since the last sweep began.
+    /// Decrements of uncached reference counts since the last sweep began.
     releases: u64,
     key: Vec<u8>,
     value: Vec<u8>,
 }
 
 impl Writer {
-    /// A writer for a store whose numbers are below `next`. It remembers the holders of
-    /// `young_max` bodies, and wants a sweep at once: what became of bodies before is not known.
+    /// A writer for a store whose numbers are below `next`, caching up to `recent_max` reference counts. A sweep is
+    /// due immediately, because the previous run may have left unreferenced bodies.
     #[must_use]
-    pub const fn new(clock: WallClock, next: Number, young_max: usize) -> Self {
+    pub const fn new(clock: WallClock, next: Number, recent_max: usize) -> Self {
         Self {
             clock,
-            young: Young::new(young_max),
+            recent_refcounts: RecentRefcounts::new(recent_max),
             next,
             next_written: next,
             releases: SWEEP_RELEASES,
@@ -67,7 +66,7 @@ impl Writer {
         }
     }
 
-    /// From here on times are written by this clock.
+    /// Sets the clock for subsequent timestamps.
     pub const fn set_clock(&mut self, clock: WallClock) {
         self.clock = clock;
     }
@@ -131,7 +130,7 @@ impl Writer {
         }
     }
 
-    /// Ends a group: has the numbers that it used never used again.
+    /// Ends a group by storing the next free number, so that none is reused.
     pub fn finish_group(&mut self, sink: &mut impl Sink) {
         if self.next == self.next_written {
             return;
@@ -142,8 +141,8 @@ impl Writer {
         sink.put(Family::Meta, &self.key, &self.value);
     }
 
-    /// Sets a damaged record aside, as it was found.
-    pub fn set_aside(&mut self, family: Family, key: &[u8], value: &[u8], sink: &mut impl Sink) {
+    /// Moves a damaged record into quarantine, unmodified.
+    pub fn quarantine(&mut self, family: Family, key: &[u8], value: &[u8], sink: &mut impl Sink) {
         self.begin(|out| QuarantineKey { family, key }.write_to(out));
         sink.put(Family::Quarantine, &self.key, value);
         sink.delete(family, key);
@@ -151,7 +150,7 @@ impl Writer {
 
     fn append(&mut self, append: &Append, sink: &mut impl Sink) {
         let (action, position) = (&*append.action, self.next);
-        self.raise(position);
+        self.mark_used(position);
         self.begin(|key| BufferKey { action, position }.write_to(key));
         append.entry().write(&self.key, &mut self.value);
         sink.put(Family::Buffers, &self.key, &self.value);
@@ -172,7 +171,7 @@ impl Writer {
         message: &Arc<Message>,
         sink: &mut impl Sink,
     ) {
-        self.raise(number);
+        self.mark_used(number);
         self.begin(|key| DelayedKey { due, number }.write_to(key));
         self.put_message(Family::Delayed, message, sink);
     }
@@ -189,15 +188,15 @@ impl Writer {
         flight: &Flight,
         sink: &mut impl Sink,
     ) {
-        self.raise(flight.rank);
+        self.mark_used(flight.rank);
         self.begin_flight(session, packet_id);
         flight.write(&self.key, &mut self.value);
         sink.put(Family::Flight, &self.key, &self.value);
     }
 
     fn drop_session(&mut self, session: Number, sink: &mut impl Sink) {
-        self.raise(session);
-        // The rest goes key by key when it is purged: many removed ranges would slow down reads.
+        self.mark_used(session);
+        // The purge deletes the rest key by key, because many range deletions would slow down reads.
         self.delete_part(session, SessionPart::Head, sink);
         self.begin(|key| BodyKey(session).write_to(key));
         write_number(&self.key, session.0, &mut self.value);
@@ -205,7 +204,7 @@ impl Writer {
     }
 
     fn put_session(&mut self, put: &PutSession, sink: &mut impl Sink) {
-        self.raise(put.session);
+        self.mark_used(put.session);
         self.begin_part(put.session, SessionPart::Head);
         let stays = put.stays.as_ref().map(Stays::to_bytes);
         let session = Session {
@@ -237,14 +236,14 @@ impl Writer {
 
     fn put_receipt(&mut self, origin: Origin, part: Home, receipt: Receipt, sink: &mut impl Sink) {
         if let Some(ticket) = receipt.ticket.filter(|_| !origin.number.is_of_link()) {
-            self.raise(ticket.number);
+            self.mark_used(ticket.number);
         }
         self.begin_receipt(origin, part);
         receipt.write(&self.key, &mut self.value);
         sink.put(Family::Receipts, &self.key, &self.value);
     }
 
-    /// Puts a message at the key that was begun.
+    /// Writes a message under the current key.
     fn put_message(&mut self, family: Family, message: &Arc<Message>, sink: &mut impl Sink) {
         Body::of(&message.as_ref().as_ref(), self.clock).write(&self.key, &mut self.value);
         sink.put(family, &self.key, &self.value);
@@ -278,7 +277,7 @@ impl Writer {
         write_key(&mut self.key);
     }
 
-    fn raise(&mut self, number: Number) {
+    fn mark_used(&mut self, number: Number) {
         self.next = self.next.max(Number(number.0.saturating_add(1)));
     }
 }

@@ -1,14 +1,13 @@
-//! What the disk allows and what the store makes of it: groups of messages, each synced.
+//! Group commit throughput and latency, compared with a raw database baseline.
 //!
-//! One shard keeps so many messages on their way through its `Port`: while one group is synced, the
-//! next collects. The bound is a loop that puts groups of the same bytes, as large as the store's came
-//! to be on average, into a database of one family, and syncs its log with every group. The two take
-//! turns on the same disk.
+//! One shard keeps a window of messages in flight through its `Port`, so one group fills while another is synced.
+//! The baseline writes and syncs groups of the store's average size in a database with one family. The two alternate
+//! on the same disk.
 //!
 //! `cargo bench -p store-rocks --bench group_commit -- [FOLDER [SECONDS]]`
 //!
-//! `raw FOLDER SECONDS MESSAGES BYTES` runs the bound alone, with so many messages in a group that add so
-//! many bytes each to the log, and says in JSON what came of it: `perf disk` compares brokers with that.
+//! `raw FOLDER SECONDS MESSAGES BYTES` runs only the baseline, with the given messages per group and WAL bytes per
+//! message, and prints JSON for `perf disk`.
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -25,7 +24,7 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use rocksdb::{DB, WriteBatch, WriteOptions};
 use store_model::{
-    Batch, Enqueue, Event, Family, Holders, Number, Operation, Queued, Sequence, Sink, WallClock,
+    Batch, Enqueue, Event, Family, Number, Operation, Queued, Refcount, Sequence, Sink, WallClock,
     Writer,
 };
 use store_rocks::{Database, Options, Settings, Store, Wake};
@@ -35,23 +34,22 @@ use wire_message::{
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// Messages on their way at any time, at most.
+/// Maximum numbers of messages in flight.
 const WINDOWS: [u64; 5] = [1, 16, 128, 512, 2048];
 
 /// Bytes of payload.
 const PAYLOADS: [usize; 2] = [100, 1000];
 
-/// Batches that make a window: a shard hands over what one turn of its loop gave.
+/// Batches per window; a shard submits one per turn.
 const BATCHES: u64 = 8;
 
-/// Bytes that an entry of the bound's database adds to the log beside its value: what is done, the
-/// key, the lengths of both.
+/// WAL overhead of a baseline entry: operation type, key and both lengths.
 const ENTRY_BYTES: usize = 21;
 
-/// Turns of each way, of which the results are added up.
+/// Rounds per variant, whose results are summed.
 const ROUNDS: u32 = 3;
 
-/// What one way did.
+/// The results of one variant.
 struct Measured {
     messages: u64,
     syncs: u64,
@@ -88,7 +86,7 @@ impl Measured {
         ((self.messages + syncs / 2) / syncs).max(1)
     }
 
-    /// Messages a second, and how long one waits.
+    /// Throughput and latency as table cells.
     fn row(&self) -> String {
         let at = |quantile| self.latency_us.value_at_quantile(quantile);
         let rate = self.per_second();
@@ -116,7 +114,10 @@ fn main() -> Result<(), Failure> {
         let turn = Duration::try_from_secs_f64(seconds.parse()?)?;
         let value = bytes.parse::<usize>()?.saturating_sub(ENTRY_BYTES);
         let path = Path::new(folder).join("raw");
-        println!("{}", bound(&path, value, messages.parse()?, turn)?.json());
+        println!(
+            "{}",
+            baseline(&path, value, messages.parse()?, turn)?.json()
+        );
         return Ok(());
     }
     let mut arguments = arguments.into_iter();
@@ -139,9 +140,9 @@ fn main() -> Result<(), Failure> {
                         .path()
                         .join(format!("{kind}-{payload}-{window}-{round}"))
                 };
-                let of = ported(&path("store"), payload, window, turn)?;
+                let of = through_store(&path("store"), payload, window, turn)?;
                 let value = value_bytes(payload);
-                raw.add(&bound(&path("raw"), value, of.group(), turn)?)?;
+                raw.add(&baseline(&path("raw"), value, of.group(), turn)?)?;
                 store.add(&of)?;
             }
             let percent = store.per_second() * 100 / raw.per_second().max(1);
@@ -160,8 +161,8 @@ fn main() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Puts and syncs, group after group, as the database itself can.
-fn bound(path: &Path, value: usize, group: u64, turn: Duration) -> Result<Measured, Failure> {
+/// The baseline: writes and syncs groups directly in the database.
+fn baseline(path: &Path, value: usize, group: u64, turn: Duration) -> Result<Measured, Failure> {
     let rocks = DB::open_default(path)?;
     let value = vec![7; value];
     let mut options = WriteOptions::default();
@@ -185,12 +186,12 @@ fn bound(path: &Path, value: usize, group: u64, turn: Duration) -> Result<Measur
     Ok(measured)
 }
 
-/// Bytes of the record of an entry with a message of so many bytes.
+/// The size of an entry's record for this payload size.
 fn value_bytes(payload: usize) -> usize {
     #[derive(Default)]
     struct Measure(usize);
     impl Sink for Measure {
-        fn add(&mut self, _: Family, _: &[u8], _: Holders) {}
+        fn add(&mut self, _: Family, _: &[u8], _: Refcount) {}
         fn delete(&mut self, _: Family, _: &[u8]) {}
         fn put(&mut self, _: Family, _: &[u8], value: &[u8]) {
             self.0 = value.len();
@@ -210,8 +211,13 @@ impl Wake for Unpark {
     }
 }
 
-/// The same messages through the store, as many as `window` on their way at any time.
-fn ported(path: &Path, payload: usize, window: u64, turn: Duration) -> Result<Measured, Failure> {
+/// Writes through the store, with up to `window` messages in flight.
+fn through_store(
+    path: &Path,
+    payload: usize,
+    window: u64,
+    turn: Duration,
+) -> Result<Measured, Failure> {
     let (database, opened) = Database::open(path, Options::default(), Seed(1))?;
     let wake: Arc<dyn Wake> = Arc::new(Unpark(thread::current()));
     let (settings, clock) = (Settings::default(), WallClock::default());

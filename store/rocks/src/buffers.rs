@@ -1,4 +1,4 @@
-//! Reading action buffers beside the shards.
+//! Read access to action buffers from outside the shards.
 
 use store_model::{BufferKey, Number, VisitBuffer, walk_buffer};
 
@@ -9,11 +9,11 @@ use crate::{ReadError, Store};
 pub type AppendListener = Box<dyn Fn() + Send + Sync>;
 
 impl Store {
-    /// Shows `visit` the entries of a buffer from `start` on. Not for shards: it reads the disk.
+    /// Visits a buffer's entries from `start`. Blocks on the disk, so shards must not call it.
     ///
     /// # Errors
     ///
-    /// [`ReadError`]; some entries may have been shown.
+    /// [`ReadError`]; some entries may have been visited.
     pub fn walk_buffer(
         &self,
         start: BufferKey<'_>,

@@ -1,4 +1,4 @@
-//! Whether the store in a folder is sound.
+//! Offline consistency check of a store directory.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -12,10 +12,10 @@ use crate::{Database, LogDamage, OpenError, Options, wal};
 /// What a check of a folder found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checked {
-    /// Records, and what is wrong with them and among them.
+    /// Record counts and findings.
     pub check: Check,
-    /// How often a table's block was damaged when it was read. Records in it that are whole count
-    /// as such; but the database, when it comes to merge the table, writes no more.
+    /// Number of reads that hit a damaged SST block. Its intact records count as intact, but the database stops
+    /// accepting writes when it compacts that file.
     pub damaged_blocks: u64,
     /// Damaged and missing files, a sentence for each. The records are then incomplete, or not counted at all.
     pub damaged_files: Vec<String>,
@@ -29,7 +29,7 @@ impl Checked {
     }
 }
 
-/// Reads everything in the store of a broker that does not run, and writes nothing.
+/// Checks the store of a stopped broker. Read-only.
 ///
 /// # Errors
 ///
@@ -50,7 +50,7 @@ pub fn check(folder: &Path, options: Options) -> Result<Checked, OpenError> {
     Ok(checked)
 }
 
-/// Looks for damage in the write-ahead log of the store of a broker that does not run. A torn tail is none.
+/// Looks for damage in a stopped broker's write-ahead log. A torn tail does not count.
 ///
 /// # Errors
 ///
@@ -63,7 +63,7 @@ pub fn check_log(folder: &Path) -> Result<Option<LogDamage>, OpenError> {
 }
 
 impl Database {
-    /// Reads everything, as it is now. See [`store_model::check`].
+    /// Checks a snapshot of the database. See [`store_model::check`].
     #[must_use]
     pub fn check(&self) -> Checked {
         let before = self.damaged_blocks.load(Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Copies of a store that runs.
+//! Checkpoints of a running store.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,31 +10,29 @@ use thiserror::Error;
 use crate::Database;
 use crate::open::RECORDS;
 
-/// Why there is no copy. The store goes on; what was begun of the copy is removed.
+/// Why a checkpoint failed. The partial copy is removed and the store keeps running.
 #[derive(Debug, Error)]
 pub enum CheckpointError {
-    /// The folder can't be made or synced, or is there already.
+    /// The directory already exists, or cannot be created or synced.
     #[error("create the checkpoint directory {}", folder.display())]
     Folder {
-        /// Which.
+        /// The directory.
         folder: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         error: io::Error,
     },
-    /// The database says no, in its words.
+    /// The database reported this error.
     #[error("copy the store: {0}")]
     Store(String),
 }
 
 impl Database {
-    /// Makes a copy of everything written so far in the new folder `to`, whose parent is there: a
-    /// data folder as good as this one. The copy is on the disk when this returns.
+    /// Creates a synced, usable copy of the store in the new directory `to`, whose parent must exist.
     ///
-    /// Callable while the store runs, on any thread that may wait. Files are linked if `to` is on
-    /// the same file system and copied if not; what is in memory tables is written out first. A
-    /// linked copy takes room only as far as the store has gone on since. There is no copy while there
-    /// is no room for the store itself.
+    /// Any thread that may block can call this while the store runs. Memtables are flushed first. Files are
+    /// hard-linked on the same file system and copied otherwise, so a linked checkpoint uses space only as the store
+    /// diverges from it. Fails while the store's disk is full.
     ///
     /// # Errors
     ///
@@ -44,17 +42,17 @@ impl Database {
             folder: to.into(),
             error,
         };
-        let room = self.check_room();
+        let room = self.check_space();
         room.map_err(|error| CheckpointError::Store(error.to_string()))?;
         fs::create_dir(to).map_err(failed)?;
         let made = self.copy_records(&to.join(RECORDS));
         let made = made.map_err(CheckpointError::Store).and_then(|()| {
-            // The names of the folder in its parent and of the records in it.
+            // Make both new directory entries durable.
             sync_folder(to).map_err(failed)?;
             to.parent().map_or(Ok(()), sync_folder).map_err(failed)
         });
         if made.is_err() {
-            // Whoever reads the first error learns more than from a second one.
+            // The first error is the one to report.
             _ = fs::remove_dir_all(to);
         }
         made
@@ -71,7 +69,7 @@ impl Database {
     }
 }
 
-/// Has the names in a folder survive a loss of power.
+/// Syncs a directory, so that its entries survive a power loss.
 pub(crate) fn sync_folder(folder: &Path) -> io::Result<()> {
     // The parent of a plain name is the current folder.
     let is_here = folder.as_os_str().is_empty();

@@ -1,9 +1,9 @@
-//! Wall time, as shards have seen it last.
+//! The wall clock offset last reported by a shard.
 
 use arc_swap::ArcSwap;
 use store_model::WallClock;
 
-/// What times are written and read by on the store's threads.
+/// The clock with which the store's threads convert timestamps.
 #[derive(Debug)]
 pub(crate) struct SharedClock(ArcSwap<WallClock>);
 

@@ -1,7 +1,7 @@
 //! The state in a broker's data directory beside the store: which of it a backup holds, and copies of it.
 //!
 //! A backup takes everything that [`is_excluded`] does not name, so a feature that keeps a file, a folder or a
-//! [`Book`] there needs no code for it. A file must be replaced by renaming, so that a copy is never half written.
+//! [`KvTable`] there needs no code for it. A file must be replaced by renaming, so that a copy is never half written.
 
 pub(crate) mod attachments;
 
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::checkpoint::sync_folder;
 use crate::limits::STATE_DEPTH_MAX;
-use crate::{Book, wal};
+use crate::{KvTable, wal};
 
 /// The store's folder in a data directory.
 pub(crate) const STORE: &str = "store";
@@ -20,8 +20,8 @@ pub(crate) const STORE: &str = "store";
 /// Names that say which node of a cluster this is. No second node may have the same.
 pub(crate) const IDENTITY: [&str; 4] = ["consensus", "node", "nodes", "quic.reset"];
 
-/// The name under which a backup holds a copy of `consensus/state.json`: the cluster's configuration with its version. The
-/// first start after a restore consumes it.
+/// The name under which a backup holds a copy of `consensus/state.json`: the cluster's configuration with its
+/// version. The first start after a restore consumes it.
 pub const CLUSTER_STATE: &str = "cluster-state.json";
 
 /// The store, which is backed up by its records, and other backups.
@@ -58,12 +58,12 @@ fn is_included(path: &str) -> bool {
     is_finished && path.split('/').all(is_name) && !path.split('/').take(1).any(is_excluded)
 }
 
-/// A file or a book.
+/// A file or a KV table.
 #[derive(Debug)]
 pub(crate) struct Item {
     /// Relative to the data directory.
     pub(crate) path: String,
-    pub(crate) is_book: bool,
+    pub(crate) is_table: bool,
 }
 
 /// Everything that a backup of `data_dir` holds beside the store, sorted by path.
@@ -83,10 +83,10 @@ pub(crate) fn items(data_dir: &Path) -> io::Result<Vec<Item>> {
             if !is_included(&path) {
                 continue;
             }
-            // A symbolic link is followed only to a book, which may live on another disk.
-            let (kind, is_book) = (entry.file_type()?, Book::is_in(&entry.path()));
-            if is_book || kind.is_file() {
-                items.push(Item { path, is_book });
+            // A symbolic link is followed only to a KV table, which may live on another disk.
+            let (kind, is_table) = (entry.file_type()?, KvTable::is_in(&entry.path()));
+            if is_table || kind.is_file() {
+                items.push(Item { path, is_table });
             } else if kind.is_dir() {
                 folders.push(path + "/");
             }
@@ -106,14 +106,14 @@ fn backup_items(data_dir: &Path) -> io::Result<Vec<(Item, PathBuf)>> {
     let state = data_dir.join("consensus/state.json");
     if state.is_file() {
         all.retain(|(item, _)| item.path != CLUSTER_STATE);
-        let (path, is_book) = (CLUSTER_STATE.to_owned(), false);
-        all.push((Item { path, is_book }, state));
+        let (path, is_table) = (CLUSTER_STATE.to_owned(), false);
+        all.push((Item { path, is_table }, state));
     }
     Ok(all)
 }
 
 /// Copies all state but the store from `data_dir` into the existing folder `to`, while the broker in this process runs.
-/// Each file and each book is consistent in itself. The copy is on the disk when this returns.
+/// Each file and each KV table is consistent in itself. The copy is on the disk when this returns.
 ///
 /// # Errors
 ///
@@ -122,8 +122,8 @@ pub fn copy_state(data_dir: &Path, to: &Path) -> io::Result<()> {
     for (item, source) in backup_items(data_dir)? {
         let target = to.join(&item.path);
         let copied = with_parent(to, &target, || {
-            if item.is_book {
-                Book::snapshot(&source, &target)
+            if item.is_table {
+                KvTable::snapshot(&source, &target)
             } else {
                 copy_file(&source, &target)
             }
@@ -137,14 +137,14 @@ pub fn copy_state(data_dir: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads every book in the data directory of a stopped broker and describes the damage in them. Writes nothing.
+/// Reads every KV table in the data directory of a stopped broker and describes the damage in them. Writes nothing.
 ///
 /// # Errors
 ///
 /// If the directory can't be listed.
 pub fn check_state(data_dir: &Path) -> io::Result<Vec<String>> {
-    let books = items(data_dir)?.into_iter().filter(|item| item.is_book);
-    let damage = books.filter_map(|item| Book::check(&data_dir.join(item.path)).err());
+    let tables = items(data_dir)?.into_iter().filter(|item| item.is_table);
+    let damage = tables.filter_map(|item| KvTable::check(&data_dir.join(item.path)).err());
     Ok(damage.map(|error| error.to_string()).collect())
 }
 

@@ -1,4 +1,4 @@
-//! The open database, before and while a store runs on it.
+//! The open `RocksDB` database under a store.
 
 use std::fs::File;
 use std::ops::Bound;
@@ -15,15 +15,14 @@ use crate::AppendListener;
 use crate::view::View;
 use crate::{Group, ReadError};
 
-/// What an operator may choose about the database.
+/// Database options that an operator can configure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Bytes of memory for everything: what is written and in no table yet, which takes up to three quarters of
-    /// it, and what was read, indexes and filters included. While tables are written out, what comes
-    /// meanwhile may exceed it for a moment.
+    /// Memory budget for memtables (up to three quarters) and the block cache, including indexes and filters. Writes
+    /// during a flush may briefly exceed it.
     pub memory_bytes: usize,
-    /// Bytes that must be free on the disk for a group to be written. With less the store is
-    /// [`Full`](store_model::StoreState::Full): what is left is for the database's own work.
+    /// Free disk space required to write a group. Below it the store is [`Full`](store_model::StoreState::Full),
+    /// which leaves the rest for flushes and compaction.
     pub reserve_bytes: u64,
 }
 
@@ -36,20 +35,20 @@ impl Default for Options {
     }
 }
 
-/// A folder of records, open for this process alone.
+/// A store's database, opened exclusively by this process.
 pub struct Database {
-    // Closed before the lock is let go.
+    // Declared first, so that it closes before the lock is released.
     rocks: DB,
     path: PathBuf,
     options: Options,
-    /// Records found damaged that no upkeep has been told of.
+    /// Damaged records not yet passed to the garbage collector.
     damaged: Mutex<Vec<(Family, Vec<u8>)>>,
-    /// Blocks found damaged and read as they are.
+    /// Damaged blocks that were read without checksum verification.
     pub(crate) damaged_blocks: AtomicU64,
     opened_at: Instant,
-    /// When there was room on the device, milliseconds after it was opened; 0: not looked yet.
-    pub(crate) room_seen_ms: AtomicU64,
-    /// Whether something is in the log that is not synced.
+    /// When free space was last confirmed, in milliseconds since opening; 0 if never.
+    pub(crate) space_checked_ms: AtomicU64,
+    /// Whether the WAL has unsynced writes.
     pub(crate) has_unsynced: AtomicBool,
     pub(crate) on_append: OnceLock<AppendListener>,
     _lock: Option<File>,
@@ -71,16 +70,15 @@ impl Database {
             damaged: Mutex::default(),
             damaged_blocks: AtomicU64::new(0),
             opened_at: Instant::now(),
-            room_seen_ms: AtomicU64::new(0),
+            space_checked_ms: AtomicU64::new(0),
             has_unsynced: AtomicBool::new(false),
             on_append: OnceLock::new(),
             _lock: lock,
         }
     }
 
-    /// Answers a question at once, on the calling thread: for a start, which reads everything
-    /// before shards run. Any number of threads may ask at the same time. Damaged records are set
-    /// aside when a [`Store`](crate::Store) starts.
+    /// Executes a read on the calling thread, for loading state before the shards run. Thread-safe. Damaged records
+    /// are quarantined when a [`Store`](crate::Store) starts.
     #[must_use]
     pub fn read(&self, read: &Read, clock: WallClock) -> Answer {
         let view = View::of(self);
@@ -96,17 +94,16 @@ impl Database {
         })
     }
 
-    /// Shows `visit` every record of a family as it is stored, in the order of the keys: for checks
-    /// and copies. What is read is one state, whatever is written meanwhile.
+    /// Visits a snapshot of a family's raw records in key order, for checks and copies.
     ///
     /// # Errors
     ///
-    /// [`ReadError`]; some records may have been shown.
+    /// [`ReadError`]; some records may have been visited.
     pub fn walk(&self, family: Family, visit: &mut Visit<'_>) -> Result<(), ReadError> {
         View::of(self).walk(family, &[], Bound::Unbounded, visit)
     }
 
-    /// A group with nothing in it.
+    /// An empty write group.
     pub(crate) fn group(&self) -> Group<'_> {
         Group::new(Family::ALL.map(|family| self.family(family)))
     }
@@ -126,7 +123,7 @@ impl Database {
         &self.rocks
     }
 
-    /// Where the records are.
+    /// The database directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -141,7 +138,7 @@ impl Database {
     }
 
     fn damaged_places(&self) -> std::sync::MutexGuard<'_, Vec<(Family, Vec<u8>)>> {
-        // Whoever panicked left a list of places behind, each of which is whole.
+        // The list stays valid even if a thread panicked with the lock held.
         self.damaged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! The two calls that can fail while the store runs.
+//! Write and sync, the two fallible operations of the writer thread.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,33 +7,33 @@ use std::time::Duration;
 use rocksdb::{WriteBatch, WriteOptions};
 use thiserror::Error;
 
-use crate::limits::ROOM_LASTS;
+use crate::limits::SPACE_CHECK_INTERVAL;
 use crate::wal::AFTER_UNSYNCED;
 use crate::{Database, Group};
 
-/// Why a group or a sync did not succeed, in the words of the database.
+/// A failed write or sync, with the database's error text.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DiskError {
-    /// What of it is on the disk is not known. Final until the store is opened again.
+    /// The state on disk is unknown. Permanent until the store is reopened.
     #[error("write or sync failed: {0}")]
     Failed(String),
-    /// There is no room. Nothing of the group was written; it may be tried again as it is.
+    /// The disk is full. Nothing was written, and the same group may be retried.
     #[error("no room: {0}")]
     Full(String),
 }
 
-/// Whether a write is on the disk when it returns.
+/// When a write becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteSync {
     /// With the next sync.
     Later,
-    /// With everything written before.
+    /// Before the call returns, along with all earlier writes.
     Now,
 }
 
-/// What the store writes to: the database, or in tests the database behind something that fails.
+/// The target of the store's writes: the database, which tests wrap to inject faults.
 pub trait Disk: Send + 'static {
-    /// Writes a group, whole or not at all.
+    /// Writes a group atomically.
     ///
     /// # Errors
     ///
@@ -50,7 +50,7 @@ pub trait Disk: Send + 'static {
 
 impl Disk for Arc<Database> {
     fn write(&mut self, group: &Group<'_>, sync: WriteSync) -> Result<(), DiskError> {
-        self.check_room()?;
+        self.check_space()?;
         self.write_group(group, sync)
     }
 
@@ -61,19 +61,19 @@ impl Disk for Arc<Database> {
         synced.map_err(|error| {
             let text = error.into_string();
             self.note_damage(&text);
-            // What is on the disk is unknown then, for whatever reason.
+            // Whatever the cause, the state on disk is unknown after a failed sync.
             DiskError::Failed(text)
         })
     }
 }
 
 impl Database {
-    /// Writes and syncs a group and all before it, whatever room there is.
+    /// Writes a group and syncs the WAL, ignoring the space reserve.
     pub(crate) fn write_now(&self, group: &Group<'_>) -> Result<(), DiskError> {
         self.write_group(group, WriteSync::Now)
     }
 
-    /// Writes a group, to be synced with the next that is, whatever room there is.
+    /// Writes a group without syncing, ignoring the space reserve.
     pub(crate) fn write_later(&self, group: &Group<'_>) -> Result<(), DiskError> {
         self.write_group(group, WriteSync::Later)
     }
@@ -104,17 +104,17 @@ impl Database {
         })
     }
 
-    /// Refuses before the disk is full: a database that has run into its end can't always go on
-    /// without being opened again, and needs room to compact.
+    /// Fails if free space is below the reserve. `RocksDB` needs space to compact, and may need reopening after it
+    /// runs out.
     ///
-    /// What was found lasts for [`ROOM_LASTS`]: groups follow each other much faster.
-    pub(crate) fn check_room(&self) -> Result<(), DiskError> {
+    /// Success is cached for [`SPACE_CHECK_INTERVAL`], because groups are much more frequent.
+    pub(crate) fn check_space(&self) -> Result<(), DiskError> {
         let now = self.running();
-        let seen = Duration::from_millis(self.room_seen_ms.load(Ordering::Relaxed));
-        if !seen.is_zero() && now < seen + ROOM_LASTS {
+        let seen = Duration::from_millis(self.space_checked_ms.load(Ordering::Relaxed));
+        if !seen.is_zero() && now < seen + SPACE_CHECK_INTERVAL {
             return Ok(());
         }
-        // Who can't say how much room there is must try.
+        // If free space is unknown, attempt the write.
         let Some(free) = self.free_bytes() else {
             return Ok(());
         };
@@ -124,12 +124,12 @@ impl Database {
             return Err(DiskError::Full(what));
         }
         let seen_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        self.room_seen_ms.store(seen_ms, Ordering::Relaxed);
+        self.space_checked_ms.store(seen_ms, Ordering::Relaxed);
         Ok(())
     }
 }
 
-/// What a failed write means, by the text: the database's interface for C tells nothing else.
+/// Classifies a write error by its text, which is all that the C API exposes.
 fn disk_error(text: String) -> DiskError {
     if text.contains("No space left on device") {
         return DiskError::Full(text);

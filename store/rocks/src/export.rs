@@ -1,4 +1,4 @@
-//! From a store to an archive.
+//! Export of a store as an archive.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -10,12 +10,12 @@ use crate::view::View;
 use crate::{Database, ReadError};
 
 impl Database {
-    /// Writes an archive of everything that is stored now; in bounded memory. What is damaged is left
-    /// out and counted. The layout stands in `store/archive`.
+    /// Exports a snapshot in bounded memory, skipping and counting damaged records. See `store/archive` for the
+    /// format.
     ///
     /// # Errors
     ///
-    /// [`ExportError`]; what was written is no archive then.
+    /// [`ExportError`]; the output is then not a valid archive.
     pub fn export(
         &self,
         to: &mut dyn Write,

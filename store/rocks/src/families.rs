@@ -1,10 +1,10 @@
-//! What `RocksDB` is told about the store and each of its families.
+//! `RocksDB` options for the database and its column families.
 
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
     MergeOperands, Options as DbOptions, WriteBufferManager,
 };
-use store_model::{Family, Holders};
+use store_model::{Family, Refcount};
 
 use crate::limits::{
     LOG_BYTES_MAX, LOGS_KEPT, MEMORY_TABLES_MAX, TABLE_BYTES_UNSYNCED, UNMERGED_TABLES_MAX,
@@ -12,20 +12,21 @@ use crate::limits::{
 use crate::{Options, open_files};
 
 /// The name of the merge operator, which the database stores: it is part of the format.
-const ADD_HOLDERS: &str = "skein.add-holders";
+const REFCOUNT_OPERATOR: &str = "skein.add-holders";
 
 /// The start of all options that tables are written with.
 ///
-/// Tables are never compressed: the default depends on how `RocksDB` was built, and the build in the packages has no codec.
+/// Tables are never compressed: the default depends on how `RocksDB` was built, and the build in the packages has no
+/// codec.
 pub(crate) fn base_options() -> DbOptions {
     let mut options = DbOptions::default();
     options.set_compression_type(DBCompressionType::None);
     options
 }
 
-/// What a database is opened with: its options, and every family with its own.
+/// The database options and the descriptors of all column families.
 pub(crate) fn layout(options: &Options) -> (DbOptions, Vec<ColumnFamilyDescriptor>) {
-    // Memory tables count against the cache, so that there is one bound. The larger they are, the less is merged.
+    // Memtables are charged to the cache, for a single memory bound. Larger ones mean less compaction.
     let cache = Cache::new_lru_cache(options.memory_bytes);
     let tables = options.memory_bytes / 4 * 3;
     let tables =
@@ -40,21 +41,21 @@ fn database_options() -> DbOptions {
     let mut options = base_options();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    // The log ends at the first group that is cut or changed, as a loss of power leaves it. Damage further in is
-    // removed before the database is opened, see `wal.rs`.
+    // Recovery stops at the first torn or corrupt group, as left by a power loss. Damage in the middle is removed
+    // before opening, see `wal.rs`.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_max_total_wal_size(LOG_BYTES_MAX);
-    // A log that is written in the place of an old one keeps its size, so that a sync is less work for the file system.
+    // A recycled WAL file keeps its size, which makes syncs cheaper for the file system.
     options.set_recycle_log_file_num(LOGS_KEPT);
-    // Each table that is written out ends the log. If all are at once, a log is as long as the one before it.
+    // Each flush starts a new WAL file. Flushing all families together keeps these files equally long.
     options.set_atomic_flush(true);
-    // Tables go to the disk while they are written: all at once, syncs of the log would wait for them.
+    // Sync SST files incrementally, because one large sync would stall WAL syncs.
     options.set_bytes_per_sync(TABLE_BYTES_UNSYNCED);
     options.set_max_open_files(open_files::of_store());
     options.set_max_background_jobs(2);
     // One thread writes.
     options.set_allow_concurrent_memtable_write(false);
-    // The database's own log of what it did.
+    // RocksDB's info log.
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(4 << 20);
     options.set_stats_dump_period_sec(0);
@@ -83,30 +84,30 @@ fn family_options(family: Family, cache: &Cache) -> DbOptions {
     let mut options = base_options();
     options.set_block_based_table_factory(&tables);
     options.set_write_buffer_size(table_bytes(family));
-    // All families get new ones at once, also while the last are still being written out.
+    // All families switch memtables together, even while earlier ones are still being flushed.
     options.set_max_write_buffer_number(MEMORY_TABLES_MAX);
     options.set_level_compaction_dynamic_level_bytes(true);
-    if comes_and_goes(family) {
-        // What is merged late has mostly been removed by then.
+    if is_short_lived(family) {
+        // Compact late, when most records have been deleted.
         options.set_level_zero_file_num_compaction_trigger(UNMERGED_TABLES_MAX);
-        // Where half of a run of records are removals, walks get slow: such files are compacted.
+        // Compact files with ranges that are half tombstones, which slow down scans.
         options.add_compact_on_deletion_collector_factory(4096, 2048, 0.5);
     }
     if family == Family::Holders {
-        options.set_merge_operator_associative(ADD_HOLDERS, |_, value, operands| {
-            Some(add_holders(value, operands))
+        options.set_merge_operator_associative(REFCOUNT_OPERATOR, |_, value, operands| {
+            Some(add_refcounts(value, operands))
         });
     }
     options
 }
 
-/// Whether single records are read by their keys, and may not be there.
+/// Whether the family gets point lookups that may miss.
 const fn is_read_by_key(family: Family) -> bool {
     matches!(family, Family::Bodies | Family::Dropped | Family::Holders)
 }
 
 /// Whether most records are removed soon after they were written.
-const fn comes_and_goes(family: Family) -> bool {
+const fn is_short_lived(family: Family) -> bool {
     matches!(
         family,
         Family::Queue
@@ -120,7 +121,7 @@ const fn comes_and_goes(family: Family) -> bool {
     )
 }
 
-/// Bytes of one memory table.
+/// Size of one memtable.
 const fn table_bytes(family: Family) -> usize {
     match family {
         Family::Bodies | Family::Buffers | Family::Queue => 64 << 20,
@@ -135,11 +136,11 @@ const fn table_bytes(family: Family) -> usize {
     }
 }
 
-/// Sums of a value, if there is one, and operands; the same for operands alone.
-fn add_holders(value: Option<&[u8]>, operands: &MergeOperands) -> Vec<u8> {
-    let holders = value.into_iter().chain(operands);
-    let sum = holders.fold(Holders(0), |sum, bytes| {
-        sum.plus(Holders::decode(bytes).unwrap_or(Holders(0)))
+/// The merge operator: sums the operands and the existing value, if any.
+fn add_refcounts(value: Option<&[u8]>, operands: &MergeOperands) -> Vec<u8> {
+    let terms = value.into_iter().chain(operands);
+    let sum = terms.fold(Refcount(0), |sum, bytes| {
+        sum.plus(Refcount::decode(bytes).unwrap_or(Refcount(0)))
     });
     sum.to_bytes().to_vec()
 }

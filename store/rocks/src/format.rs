@@ -1,24 +1,23 @@
-//! From the format before to this one.
+//! Upgrades of the store format.
 
 use store_model::{FORMAT, Family, MetaKey, Sink};
 
 use crate::{Database, DiskError, Group};
 
-/// Adds to a group what a store of one format lacks of the next.
+/// Adds the writes that upgrade a store by one format version.
 type Step = fn(&Database, &mut Group<'_>) -> Result<(), DiskError>;
 
-/// The steps of this program, each with the format that it begins at. Format 2 adds the family
-/// `buffers`, which opening the database has created.
+/// The upgrade steps, by source format. Format 2 adds the family `buffers`, which opening the database creates.
 const STEPS: &[(u32, Step)] = &[(1, |_, _| Ok(()))];
 
-/// Brings a store of format `found`, which [`store_model::check_format`] let pass, up to [`FORMAT`].
-pub(crate) fn bring_up(database: &Database, found: u32) -> Result<(), DiskError> {
-    climb(database, found, FORMAT, STEPS)
+/// Upgrades a store to [`FORMAT`]. `found` must have passed [`store_model::check_format`].
+pub(crate) fn upgrade(database: &Database, found: u32) -> Result<(), DiskError> {
+    run_steps(database, found, FORMAT, STEPS)
 }
 
-/// Takes every step from `found` to `wanted`. A step and the number that says it was taken are one
-/// group: a crash leaves the store in one format or the other.
-fn climb(
+/// Runs the steps from `found` to `wanted`. Each is written atomically with its version number, so a crash leaves a
+/// valid format.
+fn run_steps(
     database: &Database,
     found: u32,
     wanted: u32,
@@ -55,7 +54,7 @@ mod tests {
         memory_bytes: 16 << 20,
     };
 
-    /// Two steps into formats that do not exist: the keys of retained messages get a byte in front, and lose it again.
+    /// Two fictitious upgrades: one prefixes retained keys with a byte, and the other removes it.
     const LONGER: Step = |database, group| {
         rename(database, group, longer);
         Ok(())
@@ -75,26 +74,26 @@ mod tests {
             group.put(Family::Retained, &name(key), value);
             ControlFlow::Continue(())
         });
-        walked.expect("the disk is sound");
+        walked.expect("the disk is readable");
     }
 
-    /// The committed store of this format, which a program of the next one will find.
+    /// Opens a copy of the checked-in sample store of the current format.
     fn sample() -> (TempDir, Database) {
-        let folder = tempfile::tempdir().expect("there is room for a few files");
+        let folder = tempfile::tempdir().expect("the disk is writable");
         let from = format!("{}/tests/formats/{FORMAT}", env!("CARGO_MANIFEST_DIR"));
         let to = folder.path().join("records");
-        fs::create_dir(&to).expect("there is room");
-        for file in fs::read_dir(Path::new(&from)).expect("it is there") {
+        fs::create_dir(&to).expect("the disk is writable");
+        for file in fs::read_dir(Path::new(&from)).expect("it exists") {
             let file = file.expect("it can be listed");
-            fs::copy(file.path(), to.join(file.file_name())).expect("there is room");
+            fs::copy(file.path(), to.join(file.file_name())).expect("the disk is writable");
         }
         let opened = Database::open(folder.path(), OPTIONS, Seed(1));
-        (folder, opened.expect("it is sound").0)
+        (folder, opened.expect("the store is intact").0)
     }
 
     fn format(database: &Database) -> Option<Vec<u8>> {
         let value = View::of(database).value(Family::Meta, MetaKey::Format.as_bytes());
-        value.expect("the disk is sound")
+        value.expect("the disk is readable")
     }
 
     fn retained(database: &Database) -> Vec<Vec<u8>> {
@@ -103,7 +102,7 @@ mod tests {
             keys.push(key.to_vec());
             ControlFlow::Continue(())
         });
-        walked.expect("the disk is sound");
+        walked.expect("the disk is readable");
         keys
     }
 
@@ -113,18 +112,18 @@ mod tests {
         let before = retained(&database);
         assert!(!before.is_empty());
         let steps = [(FORMAT, LONGER), (FORMAT + 1, SHORTER)];
-        climb(&database, FORMAT, FORMAT + 1, &steps).expect("the step is there");
+        run_steps(&database, FORMAT, FORMAT + 1, &steps).expect("the step is there");
         let renamed = before.iter().map(|key| longer(key));
         assert!(retained(&database).into_iter().eq(renamed));
         assert_eq!(format(&database), Some((FORMAT + 1).to_be_bytes().to_vec()));
-        climb(&database, FORMAT + 1, FORMAT + 2, &steps).expect("the step is there");
+        run_steps(&database, FORMAT + 1, FORMAT + 2, &steps).expect("the step is there");
         assert_eq!(retained(&database), before);
-        climb(&database, FORMAT + 2, FORMAT + 2, &[]).expect("nothing is left to do");
-        // With its old number it is what it was.
+        run_steps(&database, FORMAT + 2, FORMAT + 2, &[]).expect("nothing is left to do");
+        // Restoring the version number yields the original store.
         let mut group = database.group();
         let key = MetaKey::Format.as_bytes();
         group.put(Family::Meta, key, &FORMAT.to_be_bytes());
-        database.write_now(&group).expect("there is room");
+        database.write_now(&group).expect("the disk is writable");
         drop(database);
         let found = check(folder.path(), OPTIONS).expect("it can be opened");
         assert!(found.is_sound(), "{found:?}");
@@ -139,8 +138,8 @@ mod tests {
             Err(DiskError::Failed("the disk is gone".into()))
         };
         let steps = [(FORMAT, LONGER), (FORMAT + 1, fails)];
-        let climbed = climb(&database, FORMAT, FORMAT + 2, &steps);
-        assert!(climbed.is_err());
+        let upgraded = run_steps(&database, FORMAT, FORMAT + 2, &steps);
+        assert!(upgraded.is_err());
         assert_eq!(format(&database), Some((FORMAT + 1).to_be_bytes().to_vec()));
         let renamed = before.iter().map(|key| longer(key));
         assert!(

@@ -1,10 +1,9 @@
-//! Writes that are there all or not at all.
+//! Atomic write groups.
 
 use rocksdb::{ColumnFamily, WriteBatch};
-use store_model::{Family, Holders, Sink};
+use store_model::{Family, Refcount, Sink};
 
-/// One group: collected in memory, then written at once. Can be written again after it failed for
-/// want of room.
+/// Writes collected in memory and committed atomically. A group can be retried after a full disk.
 pub struct Group<'a> {
     batch: WriteBatch,
     families: [&'a ColumnFamily; Family::ALL.len()],
@@ -25,7 +24,7 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Whether nothing is written.
+    /// Whether the group has no writes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.batch.is_empty()
@@ -37,12 +36,12 @@ impl<'a> Group<'a> {
         self.batch.size_in_bytes()
     }
 
-    /// Takes everything out, and keeps the memory for the next group.
+    /// Empties the group and keeps its allocation.
     pub(crate) fn clear(&mut self) {
         self.batch.clear();
     }
 
-    /// A copy for the database, which keeps what it is given.
+    /// A copy, because the database consumes the batch that it writes.
     pub(crate) fn to_batch(&self) -> WriteBatch {
         WriteBatch::from_data(self.batch.data())
     }
@@ -53,9 +52,9 @@ impl<'a> Group<'a> {
 }
 
 impl Sink for Group<'_> {
-    fn add(&mut self, family: Family, key: &[u8], holders: Holders) {
+    fn add(&mut self, family: Family, key: &[u8], refcount: Refcount) {
         let family = self.family(family);
-        self.batch.merge_cf(family, key, holders.to_bytes());
+        self.batch.merge_cf(family, key, refcount.to_bytes());
     }
 
     fn delete(&mut self, family: Family, key: &[u8]) {

@@ -1,4 +1,4 @@
-//! From an archive to a store.
+//! Import of an archive into a store.
 
 mod merge;
 mod read;
@@ -22,7 +22,7 @@ use crate::reseed::{is_imported, mark_imported};
 use crate::view::View;
 use crate::{Database, DiskError, Group, OpenError, Opened, Options, ReadError, swap};
 
-/// Where the new records are made, beside the old ones.
+/// The directory in which the new database is built, next to the old one.
 const WORK: &str = "records.import";
 
 /// Where attachments are unpacked, beside the records.
@@ -31,25 +31,25 @@ const STAGING: &str = "state.import";
 /// Why an import failed. Nothing has changed, except after [`ImportError::State`].
 #[derive(Debug, Error)]
 pub enum ImportError {
-    /// The archive is not whole, or none.
+    /// The archive is invalid or incomplete.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     /// A client of the archive has a session already.
     #[error("client {client:?} already has a session")]
     Client {
-        /// Which.
+        /// The client ID.
         client: Box<str>,
     },
     /// A file or folder can't be made, or the archive can't be read.
     #[error("{verb}")]
     File {
-        /// What was to be done.
+        /// The action that failed.
         verb: &'static str,
-        /// Why not.
+        /// The cause.
         #[source]
         error: io::Error,
     },
-    /// There are more numbers in both stores together than there can be.
+    /// The combined sequence numbers would overflow.
     #[error("the sequence numbers of the two stores together would overflow")]
     Numbers,
     /// The store can't be opened.
@@ -66,15 +66,15 @@ pub enum ImportError {
     /// A topic of the archive has a retained message already.
     #[error("topic {topic:?} already has a retained message")]
     Topic {
-        /// Which.
+        /// The topic.
         topic: Box<str>,
     },
-    /// What came of it does not fit together.
+    /// The result fails the consistency check.
     #[error("the store would be inconsistent: {} findings, the first in {}", count, first.family.name())]
     Unsound {
-        /// How many.
+        /// The number of findings.
         count: u64,
-        /// The first.
+        /// The first finding.
         #[source]
         first: Box<Finding>,
     },
@@ -83,12 +83,12 @@ pub enum ImportError {
     Write(#[from] DiskError),
 }
 
-/// What to do with what is there already.
+/// The policy for conflicts with existing data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Existing {
     /// A session of the same client, or a retained message on the same topic, is an error.
     Keep,
-    /// It makes place for that of the archive.
+    /// The archive's data replaces the existing data.
     Replace,
 }
 
@@ -97,23 +97,22 @@ pub enum Existing {
 pub struct Imported {
     /// Records of each family, in the order of [`Family::ALL`].
     pub records: [u64; Family::ALL.len()],
-    /// Sessions and retained messages that made place.
+    /// Sessions and retained messages that were replaced.
     pub replaced: u64,
-    /// Delayed messages that were there already, and are there once.
+    /// Delayed messages skipped as duplicates.
     pub known: u64,
     /// What was added to every number: 0 if the store was empty.
     pub added: u64,
-    /// Receipts left out: of QoS 2 messages that were not taken over whole when the archive was made,
-    /// which a store with another seed can't tell from new ones.
+    /// Dedup records skipped because their QoS 2 messages were only partly stored. A store with another seed cannot
+    /// interpret them.
     pub receipts_left_out: u64,
 }
 
-/// Reads an archive into the store in `folder`, whose broker does not run; a folder without a store
-/// gets one. All of it or nothing: the new records are made in a folder beside the old ones, with all
-/// that these hold, checked, and take their place in one step.
+/// Imports an archive into the store of a stopped broker, creating the store if necessary. The import is atomic: it
+/// fills a copy of the database, checks it and swaps it in.
 ///
-/// An empty store gets the archive's numbers and seed. In another one every number of the archive is
-/// raised above all that are there. Attachments are skipped: see [`restore`].
+/// An empty store adopts the archive's numbers and seed. Otherwise the archive's numbers are shifted above the
+/// existing ones. Attachments are skipped: see [`restore`].
 ///
 /// # Errors
 ///
@@ -127,8 +126,9 @@ pub fn import(
     import_all(folder, None, options, archive, existing).map(|(imported, _)| imported)
 }
 
-/// Like [`import`] into the store of `data_dir`, and then restores the archive's other state there. Books are merged by
-/// key. `existing` also says whether a file or key that is there stays. The files `withheld` are returned instead of written.
+/// Like [`import`] into the store of `data_dir`, and then restores the archive's other state there. KV tables are
+/// merged by key. `existing` also says whether a file or key that is there stays. The files `withheld` are returned
+/// instead of written.
 ///
 /// # Errors
 ///
@@ -156,7 +156,7 @@ fn import_all(
     archive: &mut dyn Read,
     existing: Existing,
 ) -> Result<(Imported, RestoredState), ImportError> {
-    // First of all: what is no archive leaves no trace.
+    // Validate the header first, so that invalid input leaves no files behind.
     let (mut archive, header) = Archive::open(archive)?;
     let lock = lock(folder)?;
     let (records, work) = (folder.join(RECORDS), folder.join(WORK));
@@ -178,7 +178,7 @@ fn import_all(
         } else {
             Ok(())
         };
-        let taken = marked.and_then(|()| swap::take_place(&work, &records, is_new));
+        let taken = marked.and_then(|()| swap::swap_in(&work, &records, is_new));
         let taken = taken.and_then(|()| sync_folder(folder));
         let verb = "put the new records in place";
         taken.map_err(|error| ImportError::File { verb, error })?;
@@ -188,7 +188,7 @@ fn import_all(
         Ok((imported, state.unwrap_or_default()))
     });
     drop(staging);
-    // What failed, or the old records.
+    // The work directory holds either a failed import or the old records.
     let cleared = clear(&work).and(clear(&staged));
     drop(lock);
     let imported = made?;
@@ -196,7 +196,7 @@ fn import_all(
     Ok(imported)
 }
 
-/// Reads an archive to its end, to see whether it is whole. Says nothing of what a store would have against it.
+/// Verifies an archive's integrity. Does not check for conflicts with any store.
 ///
 /// # Errors
 ///
@@ -212,7 +212,7 @@ fn clear(work: &Path) -> Result<(), ImportError> {
     swap::clear(work).map_err(|error| ImportError::File { verb, error })
 }
 
-/// Adds the archive to the records at `work` and checks what came of it.
+/// Imports the archive into the database at `work` and checks the result.
 fn fill(
     folder: &Path,
     work: PathBuf,
@@ -254,7 +254,7 @@ fn fill(
     Ok(imported)
 }
 
-/// Decides on the numbers, and writes what a start after the import goes by.
+/// Chooses the number offset and writes the metadata records.
 fn begin<'a>(
     database: &'a Database,
     opened: Opened,
@@ -269,7 +269,7 @@ fn begin<'a>(
         group.put(Family::Meta, seed.as_bytes(), &seed.value(header.seed.0));
         (0, header.next.max(opened.first))
     } else {
-        // Raised by a whole round of all shards' numbers, so that each shard's stay its own.
+        // The offset is a multiple of the allocator's stride, so each number keeps its shard.
         let first = store_model::Numbers::new(opened.first, ShardId(0)).take();
         let next = first.0.checked_add(header.next.0);
         (first.0, next.map(Number).ok_or(ImportError::Numbers)?)
@@ -281,7 +281,7 @@ fn begin<'a>(
 }
 
 fn is_empty(view: &View<'_>) -> Result<bool, ReadError> {
-    // What is left of sessions that ended must not meet new ones of the same number.
+    // Leftovers of ended sessions must not collide with imported numbers.
     let others = [Family::Holders, Family::Dropped];
     for family in store_archive::FAMILIES.into_iter().chain(others) {
         if view.last_key(family, &[])?.is_some() {

@@ -1,27 +1,24 @@
-//! The store on disk: what shards ask for, in groups, in `RocksDB`.
+//! The on-disk store: group commit on `RocksDB`.
 //!
-//! [`Database::open`] opens the folder, checks its format and reads what a start needs;
-//! [`Store::start`] starts the thread that writes and those that read. Each shard has a [`Port`]:
-//! batches and questions go in, events come out, and the shard is woken ([`Wake`]). Batches of all
-//! shards become one write and, if one of them is urgent, one sync; others are synced together a
-//! little later. A shard is told how far its batches are on the disk, and never more than is.
+//! [`Database::open`] opens the directory, checks its format and reads its metadata. [`Store::start`] starts the
+//! writer and reader threads. Each shard submits batches and reads through a [`Port`], and is woken ([`Wake`]) to
+//! poll for events. Batches of all shards are combined into one write, which is synced immediately if any is urgent
+//! and periodically otherwise. A batch is never reported durable before it is synced.
 //!
-//! Keys, records, answers and upkeep are `store-model`'s, which the simulator's `store/memory`
-//! shares. This is the one crate that names `RocksDB`, and nothing of that is in its interface
-//! but the text of errors.
+//! Keys, records, reads and garbage collection come from `store-model`, shared with the simulator's `store/memory`.
+//! Only this crate uses `RocksDB`, and it exposes nothing of it but error texts.
 //!
-//! [`Book`] is a list of its own, for threads that may wait.
+//! [`KvTable`] is a separate key-value table for threads that may block.
 //!
 //! Start with `store/README.md`, then [`Store`] and the crate's README.
 
 #![allow(clippy::disallowed_methods, reason = "drives I/O")]
 
-mod book;
 mod buffers;
 mod check;
 mod checkpoint;
 mod clock;
-mod company;
+mod commit_delay;
 mod data_dir;
 mod database;
 mod disk;
@@ -30,18 +27,18 @@ mod families;
 mod format;
 mod group;
 mod import;
+mod kv_table;
 pub mod limits;
 mod logs;
-mod mend;
 mod open;
 mod open_files;
 mod parts;
-mod patience;
 mod port;
 mod readers;
+mod rebuild;
 mod repair;
 mod reseed;
-mod side;
+mod shard_state;
 mod space;
 mod stats;
 mod store;
@@ -50,8 +47,8 @@ mod sweeps;
 mod view;
 mod wal;
 mod writer;
+mod yielding_read;
 
-pub use book::{Book, BookError, Entry};
 pub use buffers::AppendListener;
 pub use check::{Checked, check, check_log};
 pub use checkpoint::CheckpointError;
@@ -61,6 +58,7 @@ pub use database::{Database, Options};
 pub use disk::{Disk, DiskError, WriteSync};
 pub use group::Group;
 pub use import::{Existing, ImportError, Imported, import, restore, verify};
+pub use kv_table::{Entry, KvTable, KvTableError};
 pub use open::{OpenError, Opened};
 pub use port::{Port, Wake};
 pub use repair::{RepairError, Repaired, repair};

@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-/// Events other than answers that wait for one shard. Full: the store keeps the latest of each kind
-/// and tells it when there is room; both kinds are cumulative.
+/// Queued state and durability events per shard. Full: the store keeps the latest of each kind and sends it later;
+/// both are cumulative.
 pub const EVENTS_MAX: usize = 64;
 
 /// Bytes of a group, above which no further batch is taken into it; one batch may be larger. Full:
@@ -13,45 +13,45 @@ pub const GROUP_BYTES_MAX: usize = 8 << 20;
 /// Bytes of a group of an import. Full: it is written.
 pub const IMPORT_GROUP_BYTES: usize = 1 << 20;
 
-/// How long a group waits that there was no room for. Full: it is tried again.
+/// Retry interval for a group while the disk is full.
 pub const FULL_RETRY: Duration = Duration::from_millis(50);
 
-/// How long a look at the free room of the device counts. Full: there is another look.
-pub const ROOM_LASTS: Duration = Duration::from_millis(100);
+/// How long a successful free space check is cached.
+pub const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long events wait that there was no room for. Full: they are tried again.
-pub const TELL_RETRY: Duration = Duration::from_millis(2);
+/// Retry interval for events while a shard's ring is full.
+pub const NOTIFY_RETRY: Duration = Duration::from_millis(2);
 
-/// How long upkeep rests after the disk could not be read. Full: it is tried again.
-pub const UPKEEP_REST: Duration = Duration::from_mins(1);
+/// How long garbage collection pauses after a read error.
+pub const GC_RETRY: Duration = Duration::from_mins(1);
 
 /// Folders nested in a data directory that is backed up. Full: the backup fails and names the folder.
 pub const STATE_DEPTH_MAX: usize = 16;
 
-/// Files that the database keeps open; fewer under a low limit of the process. Full: the one not used for longest is closed.
+/// Files that the database keeps open; fewer under a low descriptor limit. Full: the least recently used one is
+/// closed.
 pub const OPEN_FILES_MAX: i32 = 512;
 
-/// Bytes of write-ahead logs. Full: the memory table that holds the oldest of them is written out.
+/// Total size of the WAL files. Full: the memtable with the oldest writes is flushed.
 pub const LOG_BYTES_MAX: u64 = 256 << 20;
 
-/// Logs whose groups are all in tables, kept to be written again. Full: further ones are removed.
+/// Obsolete WAL files kept for recycling. Full: further ones are deleted.
 pub const LOGS_KEPT: usize = 2;
 
-/// Bytes of a log that is made before there is one to be written again. Full: the log becomes longer, and syncs take
-/// longer meanwhile.
+/// Size of a preallocated WAL file. Full: the file grows, and syncs are slower meanwhile.
 pub const LOG_READY_BYTES: usize = 24 << 20;
 
-/// Time that a megabyte of such a log may take to be written. Full: no more is, and logs grow when they are written to.
-pub const LOG_PIECE_TIME_MAX: Duration = Duration::from_millis(100);
+/// Time allowed for preallocating one megabyte of WAL. Full: preallocation stops, and the files grow on demand.
+pub const LOG_CHUNK_TIME_MAX: Duration = Duration::from_millis(100);
 
-/// Memory tables of a family that wait to be written out. Full: writes wait; from one fewer on they are slowed.
+/// Memtables per family that await flushing. Full: writes stall; they are throttled from one below the limit.
 pub const MEMORY_TABLES_MAX: i32 = 8;
 
-/// Bytes of a table that is being written and has not begun to go to the disk. Full: they are sent there.
+/// Bytes written to an SST file before writeback starts. Full: they are sent to the disk.
 pub const TABLE_BYTES_UNSYNCED: u64 = 1 << 20;
 
-/// Tables of a family whose records come and go, that are as they were written out. Full: they are merged.
+/// Level 0 files of a family with short-lived records. Full: they are compacted.
 pub const UNMERGED_TABLES_MAX: i32 = 10;
 
-/// The longest group latency that is told apart, microseconds. Full: longer ones count as this.
+/// Upper bound of the group latency histogram, in microseconds. Full: longer latencies are clamped.
 pub const LATENCY_US_MAX: u64 = 600_000_000;

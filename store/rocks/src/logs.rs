@@ -1,53 +1,53 @@
-//! Logs that are long before anything is in them.
+//! Preallocation of write-ahead log files.
 //!
-//! The file system has more to do for a sync if the file has become longer, so logs are written in the place of old ones. A
-//! process that has just started has none: then these are made.
+//! Syncing a file that has grown is more work for the file system, so WAL files are recycled. A new process has none
+//! to recycle, so this module creates them.
 
 use std::time::Instant;
 
 use rocksdb::{Error, FlushOptions, WriteBatch};
 use store_model::{Family, MetaKey, format_bytes};
 
-use crate::limits::{LOG_PIECE_TIME_MAX, LOG_READY_BYTES, LOGS_KEPT};
+use crate::limits::{LOG_CHUNK_TIME_MAX, LOG_READY_BYTES, LOGS_KEPT};
 use crate::{Database, WriteSync};
 
 /// Bytes written at a time.
-const PIECE: usize = 1 << 20;
+const CHUNK: usize = 1 << 20;
 
-/// Pieces of a log.
-const PIECES: usize = LOG_READY_BYTES / PIECE;
+/// Chunks per WAL file.
+const CHUNKS: usize = LOG_READY_BYTES / CHUNK;
 
-/// Makes as many logs as are kept, each of [`LOG_READY_BYTES`], and gives them up, so that the next ones take their places. A
-/// piece at a time, while nobody waits.
+/// Fills WAL files to [`LOG_READY_BYTES`] and retires them for recycling, one chunk at a time while the store is
+/// idle.
 #[derive(Debug)]
-pub(crate) struct LongLogs {
-    /// Pieces still to be written.
+pub(crate) struct WalPreallocator {
+    /// Chunks still to be written.
     left: usize,
 }
 
-impl LongLogs {
-    /// None are made if they are not `wanted`, or if there is little room.
+impl WalPreallocator {
+    /// Preallocates nothing unless it is `wanted` and there is enough free space.
     pub(crate) fn new(database: &Database, wanted: bool) -> Self {
-        // These, and what the database sets aside for the next one.
+        // These files, plus the space that the database reserves for the next one.
         let bytes = (LOGS_KEPT + 1) * LOG_READY_BYTES;
         let needed = database.reserve_bytes().saturating_add(bytes as u64);
-        let has_room = || database.free_bytes().is_none_or(|free| free >= needed);
-        let is_done = !wanted || !has_room();
+        let has_space = || database.free_bytes().is_none_or(|free| free >= needed);
+        let is_done = !wanted || !has_space();
         Self {
-            left: if is_done { 0 } else { LOGS_KEPT * PIECES },
+            left: if is_done { 0 } else { LOGS_KEPT * CHUNKS },
         }
     }
 
-    /// Writes the next piece; false if there is none. On a slow disk, or one that fails, it is the last.
-    pub(crate) fn go_on(&mut self, database: &Database) -> bool {
+    /// Writes the next chunk; false if none is left. A slow or failed write ends preallocation.
+    pub(crate) fn step(&mut self, database: &Database) -> bool {
         if self.left == 0 {
             return false;
         }
         self.left -= 1;
         let begun = Instant::now();
-        // Whatever is wrong shows again with the next group.
-        let written = database.write_piece(self.left.is_multiple_of(PIECES));
-        if written.is_err() || begun.elapsed() > LOG_PIECE_TIME_MAX {
+        // A real fault is reported when the next group hits it.
+        let written = database.write_chunk(self.left.is_multiple_of(CHUNKS));
+        if written.is_err() || begun.elapsed() > LOG_CHUNK_TIME_MAX {
             self.left = 0;
         }
         true
@@ -55,17 +55,18 @@ impl LongLogs {
 }
 
 impl Database {
-    /// Adds bytes to the log that mean nothing; the `last` ones of a log end it.
-    fn write_piece(&self, last: bool) -> Result<(), Error> {
+    /// Appends padding to the WAL. The `last` chunk retires the file.
+    fn write_chunk(&self, last: bool) -> Result<(), Error> {
         let family = self.family(Family::Meta);
         let mut batch = WriteBatch::default();
-        // In the log, and nowhere else. A log that is read up to here ends here: this is no record.
-        batch.put_log_data(vec![0xff; PIECE]);
-        // A log is given up when what it says is in tables, so it must say something.
+        // Log data goes only to the WAL. These bytes are not a valid record, so recovery of the recycled file stops
+        // at them.
+        batch.put_log_data(vec![0xff; CHUNK]);
+        // A WAL file is retired by a flush, which needs at least one real write.
         batch.put_cf(family, MetaKey::Format.as_bytes(), format_bytes());
         self.write_batch(batch, WriteSync::Now)?;
         if last {
-            // The log is given up some time later. Whoever sends something meanwhile is not to wait for that.
+            // Flush in the background, so that incoming batches are not delayed.
             let mut options = FlushOptions::default();
             options.set_wait(false);
             self.rocks().flush_cf_opt(family, &options)?;
@@ -83,8 +84,8 @@ mod tests {
     use wire_message::Seed;
 
     #[test]
-    fn a_log_is_long_before_anything_is_in_it() {
-        let folder = tempfile::tempdir().expect("there is room");
+    fn wal_files_are_preallocated() {
+        let folder = tempfile::tempdir().expect("the disk is writable");
         let options = Options {
             reserve_bytes: 0,
             ..Options::default()
@@ -96,15 +97,15 @@ mod tests {
             let files = files.map(|file| file.expect("it can be listed").path());
             let log = files.filter(|path| path.extension().is_some_and(|end| end == "log"));
             let last = log.max().expect("there is a log");
-            fs::metadata(last).expect("it is there").len()
+            fs::metadata(last).expect("it exists").len()
         };
-        assert!(!LongLogs::new(&database, false).go_on(&database));
-        assert!(bytes_of_last() < PIECE as u64);
-        for left in (0..LOGS_KEPT * PIECES).rev() {
-            let written = database.write_piece(left.is_multiple_of(PIECES));
-            written.expect("there is room");
-            if left.is_multiple_of(PIECES) {
-                // The next log but one takes the place of this one.
+        assert!(!WalPreallocator::new(&database, false).step(&database));
+        assert!(bytes_of_last() < CHUNK as u64);
+        for left in (0..LOGS_KEPT * CHUNKS).rev() {
+            let written = database.write_chunk(left.is_multiple_of(CHUNKS));
+            written.expect("the disk is writable");
+            if left.is_multiple_of(CHUNKS) {
+                // The WAL file after the next one recycles this one.
                 let done = database
                     .rocks()
                     .wait_for_compact(&WaitForCompactOptions::default());
@@ -112,6 +113,6 @@ mod tests {
             }
         }
         assert!(bytes_of_last() >= LOG_READY_BYTES as u64);
-        assert!(LongLogs::new(&database, true).go_on(&database));
+        assert!(WalPreallocator::new(&database, true).step(&database));
     }
 }

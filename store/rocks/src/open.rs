@@ -1,4 +1,4 @@
-//! Opening a folder: whose it is, what format it has, what a start must know.
+//! Opening a store: locking, format check and metadata.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
@@ -14,104 +14,102 @@ use thiserror::Error;
 use wire_message::Seed;
 
 use crate::families::layout;
-use crate::format::bring_up;
-use crate::mend::mend;
+use crate::format::upgrade;
+use crate::rebuild::rebuild;
 use crate::view::View;
 use crate::{Database, DiskError, Options, ReadError, open_files, wal};
 
-/// The lock, beside the records.
+/// The lock file, next to the database.
 const LOCK: &str = "lock";
 
 /// The folder of the records.
 pub(crate) const RECORDS: &str = "records";
 
-/// The file without which the database has no content.
+/// The file that names the database's manifest.
 const CURRENT: &str = "CURRENT";
 
 /// The advice in errors about damage.
 const REPAIR: &str = "`skein data repair` saves what is readable";
 
-/// Why a folder is not opened. No record has changed; the database may have brought its own files
-/// into order only before [`OpenError::Database`] and [`OpenError::Meta`].
+/// Why a store cannot be opened. No record has changed; only with [`OpenError::Database`] and [`OpenError::Meta`]
+/// may recovery have modified files.
 #[derive(Debug, Error)]
 pub enum OpenError {
     /// A file of the database is damaged or missing.
     #[error("store in {} is damaged: {reason}; {REPAIR}", folder.display())]
     Damaged {
-        /// Which.
+        /// The directory.
         folder: PathBuf,
-        /// In the words of the database.
+        /// The database's error text.
         reason: String,
     },
-    /// The database says no.
+    /// The database reported another error.
     #[error("open store in {}: {reason}", folder.display())]
     Database {
-        /// Which.
+        /// The directory.
         folder: PathBuf,
-        /// In its words.
+        /// The database's error text.
         reason: String,
     },
     /// The folder can't be made, read or locked.
     #[error("use {} as the data directory", folder.display())]
     Folder {
-        /// Which.
+        /// The directory.
         folder: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         error: io::Error,
     },
-    /// Its format is not one of this program's.
+    /// The store's format is unsupported.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// Files of records are there, and what says which of them count is not.
+    /// Data files exist, but the `CURRENT` file is missing.
     #[error("store in {} has lost its file {CURRENT}; {REPAIR}", folder.display())]
     Incomplete {
-        /// Which.
+        /// The directory.
         folder: PathBuf,
     },
     /// Another process has it open.
     #[error("store in {} is in use by another process", folder.display())]
     InUse {
-        /// Which.
+        /// The directory.
         folder: PathBuf,
     },
-    /// A record without which nothing can be read is damaged or missing.
+    /// A required metadata record is damaged or missing.
     #[error("metadata record {key:?} is damaged or missing; {REPAIR}")]
     Meta {
-        /// Which.
+        /// The record's key.
         key: MetaKey,
     },
     /// There is no store in the folder.
     #[error("there is no store in {}", folder.display())]
     Missing {
-        /// Which.
+        /// The directory.
         folder: PathBuf,
     },
     /// There is a column family that this format does not have.
     #[error("store has the unknown column family {name}")]
     UnknownFamily {
-        /// Which.
+        /// The family's name.
         name: String,
     },
 }
 
-/// What shards must know of the store before they start.
+/// The metadata that shards need at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Opened {
     /// For [`store_model::Numbers::new`].
     pub first: Number,
-    /// The secret that keys the process's hashes: that of the first start.
+    /// The secret hash seed, chosen when the store was created.
     pub seed: Seed,
 }
 
 impl Database {
-    /// Opens the store in `folder`, for this process alone. A folder that is empty or missing gets
-    /// a store, keyed by `seed`.
+    /// Opens and locks the store in `folder`, or creates one with `seed` if the directory is empty or missing.
     ///
-    /// The format is read before anything is written. After a crash, what was logged and not yet in
-    /// tables is read again, up to the first group that is not whole: at most
-    /// [`LOG_BYTES_MAX`](crate::limits::LOG_BYTES_MAX) and a group. Damage in the middle of the log costs the groups that it
-    /// hits, and is [reported](crate::damage_reports).
+    /// The format is checked before anything is written. After a crash, the WAL is replayed up to the first torn
+    /// group: at most [`LOG_BYTES_MAX`](crate::limits::LOG_BYTES_MAX) plus one group. Damage in the middle of the
+    /// WAL loses the affected groups and is [reported](crate::damage_reports).
     ///
     /// # Errors
     ///
@@ -119,11 +117,11 @@ impl Database {
     pub fn open(folder: &Path, options: Options, seed: Seed) -> Result<(Self, Opened), OpenError> {
         let lock = lock(folder)?;
         salvage_log(folder)?;
-        mend(folder, options)?;
+        rebuild(folder, options)?;
         Self::open_records(folder, folder.join(RECORDS), options, seed, Some(lock))
     }
 
-    /// Opens the records at `path`, in a folder that is this process's.
+    /// Opens the records at `path`. The caller must have locked `folder`.
     pub(crate) fn open_records(
         folder: &Path,
         path: PathBuf,
@@ -134,10 +132,10 @@ impl Database {
         let found = stored_format(folder, &path)?;
         let database = Self::open_tables(folder, path, options, lock)?;
         if let Some(format) = found {
-            bring_up(&database, format).map_err(|error| failed(folder, error))?;
+            upgrade(&database, format).map_err(|error| failed(folder, error))?;
         } else {
             create(&database, folder, seed)?;
-            sync_names(folder)?;
+            sync_ancestors(folder)?;
         }
         let view = View::of(&database);
         let opened = Opened {
@@ -148,7 +146,7 @@ impl Database {
         Ok((database, opened))
     }
 
-    /// Opens the database at `path`, whatever is in it.
+    /// Opens the database at `path` without checking its format.
     pub(crate) fn open_tables(
         folder: &Path,
         path: PathBuf,
@@ -163,8 +161,8 @@ impl Database {
 }
 
 impl Database {
-    /// Opens the store in `folder` to be read, and writes nothing: what a crash left in the log is
-    /// read from there. Damage to the store's own records, but for the format, is no error.
+    /// Opens the store read-only, including writes that a crash left in the WAL. Tolerates damaged metadata other
+    /// than the format.
     ///
     /// # Errors
     ///
@@ -211,8 +209,7 @@ pub(crate) fn salvage_log(folder: &Path) -> Result<(), OpenError> {
     })
 }
 
-/// Takes the folder for this process without writing to it. A folder without a lock, as of a copy, is
-/// nobody's.
+/// Locks the directory without writing to it. One without a lock file, such as a checkpoint, is not in use.
 pub(crate) fn lock_to_read(folder: &Path) -> Result<Option<File>, OpenError> {
     match File::open(folder.join(LOCK)) {
         Ok(file) => try_lock(folder, file).map(Some),
@@ -224,8 +221,8 @@ pub(crate) fn lock_to_read(folder: &Path) -> Result<Option<File>, OpenError> {
     }
 }
 
-/// Takes the folder for this process. The system gives it back when the process ends in any way. A new one is for nobody but
-/// the process's user: messages are in it.
+/// Locks the directory; the kernel releases the lock when the process exits. A new directory is private to the user,
+/// because it holds messages.
 pub(crate) fn lock(folder: &Path) -> Result<File, OpenError> {
     let failed = |error| OpenError::Folder {
         folder: folder.into(),
@@ -239,9 +236,8 @@ pub(crate) fn lock(folder: &Path) -> Result<File, OpenError> {
     try_lock(folder, file)
 }
 
-/// Has the names of new folders outlast a loss of power: that of the records in `folder`, and those
-/// of all folders above, any of which may be new. The database syncs the names of its own files.
-fn sync_names(folder: &Path) -> Result<(), OpenError> {
+/// Syncs `folder` and all its ancestors, any of which may be new. The database syncs its own directory.
+fn sync_ancestors(folder: &Path) -> Result<(), OpenError> {
     let failed = |error| OpenError::Folder {
         folder: folder.into(),
         error,
@@ -250,7 +246,7 @@ fn sync_names(folder: &Path) -> Result<(), OpenError> {
     for one in whole.ancestors() {
         match File::open(one).and_then(|file| file.sync_all()) {
             Ok(()) => {}
-            // What this process may not read, it has not made.
+            // This process did not create a directory that it cannot read.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
             Err(error) => return Err(failed(error)),
         }
@@ -271,8 +267,7 @@ fn try_lock(folder: &Path, file: File) -> Result<File, OpenError> {
     }
 }
 
-/// The format of what is there, which this program can use; `None` if nothing was stored yet.
-/// Writes nothing.
+/// Reads and validates the store's format; `None` for a new store. Read-only.
 pub(crate) fn stored_format(folder: &Path, path: &Path) -> Result<Option<u32>, OpenError> {
     if !path.join(CURRENT).exists() {
         return match has_records(path) {
@@ -307,7 +302,7 @@ pub(crate) fn stored_format(folder: &Path, path: &Path) -> Result<Option<u32>, O
     }
 }
 
-/// Whether there are files of tables or logs, without which there is nothing to lose.
+/// Whether any SST or WAL files exist.
 fn has_records(path: &Path) -> io::Result<bool> {
     let files = match fs::read_dir(path) {
         Ok(files) => files,
@@ -326,7 +321,7 @@ fn has_records(path: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Writes what a new store begins with.
+/// Writes the metadata of a new store.
 fn create(database: &Database, folder: &Path, seed: Seed) -> Result<(), OpenError> {
     for family in Family::ALL {
         let mut is_empty = true;
@@ -350,7 +345,7 @@ fn create(database: &Database, folder: &Path, seed: Seed) -> Result<(), OpenErro
     written.map_err(|error| failed(folder, error))
 }
 
-/// A number of the store's own.
+/// Reads a numeric metadata record.
 fn meta(view: &View<'_>, folder: &Path, key: MetaKey) -> Result<u64, OpenError> {
     let value = view.value(Family::Meta, key.as_bytes());
     let value = value.map_err(|error| unreadable(folder, &error))?;

@@ -1,4 +1,4 @@
-//! How many files a database keeps open, so that all of them fit into the descriptors that clients can't take.
+//! Open file limits that keep all databases within the descriptors withheld from clients.
 
 use nix::sys::resource::{Resource, getrlimit};
 
@@ -15,7 +15,7 @@ pub(crate) fn of_store() -> i32 {
     share.clamp(OPEN_FILES_MIN, OPEN_FILES_MAX)
 }
 
-/// For a book, or a copy of the store that is being exported: an eighth of the store's.
+/// For a KV table, or a copy of the store that is being exported: an eighth of the store's.
 pub(crate) fn of_others() -> i32 {
     (of_store() / 8).max(OPEN_FILES_MIN)
 }

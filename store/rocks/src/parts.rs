@@ -1,4 +1,4 @@
-//! Where to cut the sessions for several threads that read them.
+//! Splits the sessions into ranges for parallel loading.
 
 use rocksdb::Range;
 use store_model::{Family, Number, Source};
@@ -7,8 +7,8 @@ use crate::view::View;
 use crate::{Database, ReadError};
 
 impl Database {
-    /// Numbers that cut the sessions into parts of about `bytes` each on the disk, in ascending order;
-    /// none if they are fewer. Estimated without reading them: what is in no table yet counts nothing.
+    /// Ascending split points for ranges of about `bytes` on disk; empty if one range suffices. Estimated from SST
+    /// files, ignoring memtables.
     ///
     /// # Errors
     ///
@@ -21,7 +21,7 @@ impl Database {
         let mut cuts = Vec::new();
         let (mut wanted, mut before) = (bytes.max(1), 0);
         while wanted < whole {
-            // The first number with as many bytes before it.
+            // Binary search for the first number with `wanted` bytes before it.
             let (mut low, mut high) = (before + 1, last);
             while low < high {
                 let middle = low + (high - low) / 2;
@@ -36,7 +36,7 @@ impl Database {
             }
             cuts.push(Number(low));
             before = low;
-            // A large session may be several parts' worth.
+            // A large session may exceed the size of several ranges.
             wanted = self
                 .session_bytes(low)
                 .max(wanted)

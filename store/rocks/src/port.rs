@@ -1,31 +1,30 @@
-//! A shard's end of the store.
+//! A shard's handle to the store.
 
 use std::sync::Arc;
 use std::thread::Thread;
 
 use rtrb::{Consumer, Producer, PushError};
-use store_model::limits::{BATCH_OPERATIONS_MAX, QUESTIONS_MAX};
+use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX};
 use store_model::{Answer, Batch, Event, Read, RequestId, Sequence, WallClock};
 
 use crate::clock::SharedClock;
 
-/// How a shard is woken when there is something to poll for.
+/// Wakes a shard when events are available.
 ///
-/// Called on the store's threads, often: it must neither block nor panic. A call may find nothing
-/// to poll for.
+/// Called frequently on the store's threads, so it must not block or panic. Wakeups may be spurious.
 pub trait Wake: Send + Sync {
-    /// Has the shard poll its [`Port`] soon.
+    /// Asks the shard to poll its [`Port`].
     fn wake(&self);
 }
 
-/// What a shard sends. One ring for both kinds: a question comes after the batches before it.
+/// A request from a shard. Reads and batches share one ring, which preserves their order.
 #[derive(Debug)]
 pub(crate) enum Request {
     Ask(RequestId, Read),
     Batch(Batch),
 }
 
-/// One shard's end: owned by the shard, never blocks.
+/// A shard's non-blocking handle to the store.
 #[derive(Debug)]
 pub struct Port {
     requests: Producer<Request>,
@@ -34,12 +33,12 @@ pub struct Port {
     writer: Thread,
     clock: Arc<SharedClock>,
     submitted: Sequence,
-    /// Questions without an answer so far.
+    /// Number of outstanding reads.
     open: usize,
 }
 
-/// The other ends of a port's rings, and who wakes its shard.
-pub(crate) struct Ends {
+/// The writer's ends of a port's rings, and the shard's waker.
+pub(crate) struct WriterEnds {
     pub(crate) requests: Consumer<Request>,
     pub(crate) events: Producer<Event>,
     pub(crate) wake: Arc<dyn Wake>,
@@ -64,21 +63,20 @@ impl Port {
         }
     }
 
-    /// The wall clock was set, or went on while the process's did not: times are written and read by this one from here
-    /// on, for all shards.
+    /// Replaces the clock for all shards, after a wall clock step or a suspend.
     pub fn set_clock(&self, clock: WallClock) {
         self.clock.set(clock);
     }
 
-    /// Hands over a batch, whose sequence follows that of the one before.
+    /// Submits the next batch in sequence.
     ///
     /// # Errors
     ///
-    /// Gives the batch back if [`REQUESTS_MAX`](store_model::limits::REQUESTS_MAX) requests wait.
+    /// Returns the batch if [`REQUESTS_MAX`](store_model::limits::REQUESTS_MAX) requests are queued.
     ///
     /// # Panics
     ///
-    /// If a batch was left out or is larger than [`BATCH_OPERATIONS_MAX`].
+    /// If the batch is out of sequence or larger than [`BATCH_OPERATIONS_MAX`].
     pub fn submit(&mut self, batch: Batch) -> Result<(), Batch> {
         let expected = Sequence(self.submitted.0 + 1);
         assert_eq!(batch.sequence, expected, "batches come in order");
@@ -91,19 +89,19 @@ impl Port {
                 Ok(())
             }
             Err(PushError::Full(Request::Batch(batch))) => Err(batch),
-            Err(PushError::Full(Request::Ask(..))) => unreachable!("a batch comes back"),
+            Err(PushError::Full(Request::Ask(..))) => unreachable!("push returns the same batch"),
         }
     }
 
-    /// Asks a question; the answer comes as an event. It shows at least the batches submitted
-    /// before; if the store fails before they are written, it is [`Answer::Unreadable`].
+    /// Submits a read, whose reply arrives as an event. The reply reflects all earlier batches, or is
+    /// [`Answer::Unreadable`] if the store fails before writing them.
     ///
     /// # Errors
     ///
-    /// Gives the question back if [`QUESTIONS_MAX`] are open, or
-    /// [`REQUESTS_MAX`](store_model::limits::REQUESTS_MAX) requests wait.
+    /// Returns the read if [`PENDING_READS_MAX`] are outstanding or [`REQUESTS_MAX`](store_model::limits::REQUESTS_MAX)
+    /// requests are queued.
     pub fn ask(&mut self, request: RequestId, read: Read) -> Result<(), Read> {
-        if self.open == QUESTIONS_MAX {
+        if self.open == PENDING_READS_MAX {
             return Err(read);
         }
         match self.requests.push(Request::Ask(request, read)) {
@@ -113,11 +111,11 @@ impl Port {
                 Ok(())
             }
             Err(PushError::Full(Request::Ask(_, read))) => Err(read),
-            Err(PushError::Full(Request::Batch(_))) => unreachable!("a question comes back"),
+            Err(PushError::Full(Request::Batch(_))) => unreachable!("push returns the same read"),
         }
     }
 
-    /// The next event, if one is there. Answers and other events are not in order with each other.
+    /// The next event, if any. Replies are not ordered relative to other events.
     pub fn poll(&mut self) -> Option<Event> {
         if let Ok(event) = self.events.pop() {
             return Some(event);

@@ -1,4 +1,4 @@
-//! The threads that answer questions.
+//! The reader threads.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -6,55 +6,54 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::Thread;
 
 use rtrb::{Consumer, Producer, RingBuffer};
-use store_model::limits::{DAMAGED_MAX, QUESTIONS_MAX};
+use store_model::limits::{DAMAGED_MAX, PENDING_READS_MAX};
 use store_model::{Answer, Family, Read, Reader as Answers, RequestId, Source, WallClock};
 use tracing::error;
 
 use crate::clock::SharedClock;
-use crate::patience::Patient;
 use crate::port::Wake;
 use crate::view::View;
+use crate::yielding_read::YieldingRead;
 use crate::{Database, ReadError, Stats};
 
-/// A question and the place of its shard among the reader's.
-struct Question {
+/// A read, and the index of its shard within this reader.
+struct ReadJob {
     shard: usize,
     request: RequestId,
-    /// None: what it must show will never be there.
+    /// `None` if the batches that it depends on will never be written.
     read: Option<Read>,
 }
 
-impl Question {
-    /// Whether nobody waits for the answer, and to find it takes long.
-    const fn is_patient(&self) -> bool {
+impl ReadJob {
+    /// Whether this is a long read that no client waits for.
+    const fn is_background(&self) -> bool {
         matches!(self.read, Some(Read::Measure { .. }))
     }
 }
 
-/// Where one shard gets its answers.
-pub(crate) struct Asker {
+/// The reply ring and waker of one shard.
+pub(crate) struct ReplySender {
     pub(crate) answers: Producer<(RequestId, Answer)>,
     pub(crate) wake: Arc<dyn Wake>,
 }
 
-/// The writing thread's end of one reader.
-pub(crate) struct ReaderEnd {
-    questions: SyncSender<Question>,
+/// The writer thread's handle to a reader.
+pub(crate) struct ReaderHandle {
+    jobs: SyncSender<ReadJob>,
     damaged: Consumer<(Family, Vec<u8>)>,
 }
 
-impl ReaderEnd {
-    /// Passes a question on, or one that can't be answered any more without its content; `shard` is its place among
-    /// the reader's askers.
+impl ReaderHandle {
+    /// Dispatches a read, or fails the request if `read` is `None`. `shard` is an index within this reader.
     pub(crate) fn ask(&self, shard: usize, request: RequestId, read: Option<Read>) {
-        let question = Question {
+        let job = ReadJob {
             shard,
             request,
             read,
         };
-        // Never full: shards have a bounded number of open questions. A reader ends after this end.
-        let sent = self.questions.try_send(question);
-        assert!(sent.is_ok(), "a reader has room for all open questions");
+        // Cannot fail: outstanding reads are bounded, and the reader outlives this handle.
+        let sent = self.jobs.try_send(job);
+        assert!(sent.is_ok(), "the queue fits all outstanding reads");
     }
 
     /// A record that was found damaged.
@@ -63,107 +62,107 @@ impl ReaderEnd {
     }
 }
 
-/// A thread's worth of reading: the questions of some shards, in turn. Queues are measured when nobody waits for
-/// anything else, so that clients that come back after a start don't wait for that.
+/// A reader thread, which serves a subset of the shards. Queue measurements have low priority, so that they do not
+/// delay clients reconnecting after startup.
 pub(crate) struct Reader {
     database: Arc<Database>,
     clock: Arc<SharedClock>,
     stats: Arc<Mutex<Stats>>,
-    questions: Receiver<Question>,
-    /// Questions that others pass.
-    patient: VecDeque<Question>,
+    jobs: Receiver<ReadJob>,
+    /// Deferred low-priority reads.
+    background: VecDeque<ReadJob>,
     damaged: Producer<(Family, Vec<u8>)>,
-    askers: Vec<Asker>,
+    senders: Vec<ReplySender>,
 }
 
 impl Reader {
-    /// A reader for `askers`, and the end from which it is asked.
+    /// Creates a reader for these shards, and its handle.
     pub(crate) fn new(
         database: Arc<Database>,
         clock: Arc<SharedClock>,
         stats: Arc<Mutex<Stats>>,
-        askers: Vec<Asker>,
-    ) -> (Self, ReaderEnd) {
-        let (ask, questions) = sync_channel(askers.len() * QUESTIONS_MAX);
+        senders: Vec<ReplySender>,
+    ) -> (Self, ReaderHandle) {
+        let (ask, jobs) = sync_channel(senders.len() * PENDING_READS_MAX);
         let (damaged, found) = RingBuffer::new(DAMAGED_MAX);
         let reader = Self {
             database,
             clock,
             stats,
-            questions,
-            patient: VecDeque::new(),
+            jobs,
+            background: VecDeque::new(),
             damaged,
-            askers,
+            senders,
         };
-        let end = ReaderEnd {
-            questions: ask,
+        let end = ReaderHandle {
+            jobs: ask,
             damaged: found,
         };
         (reader, end)
     }
 
-    /// Answers until the writing thread is gone.
+    /// Serves reads until the writer thread exits.
     pub(crate) fn run(mut self, writer: &Thread) {
-        while let Some(question) = self.next() {
-            if question.is_patient() {
-                self.take_time(&question, writer);
+        while let Some(job) = self.next() {
+            if job.is_background() {
+                self.answer_yielding(&job, writer);
             } else {
-                self.answer(&question, writer);
+                self.answer(&job, writer);
             }
         }
     }
 
-    /// The next question; sleeps until there is one.
-    fn next(&mut self) -> Option<Question> {
+    /// Blocks until a read is available, preferring foreground reads.
+    fn next(&mut self) -> Option<ReadJob> {
         loop {
-            if let Some(question) = self.next_hasty() {
-                return Some(question);
+            if let Some(job) = self.next_foreground() {
+                return Some(job);
             }
-            if let Some(question) = self.patient.pop_front() {
-                return Some(question);
+            if let Some(job) = self.background.pop_front() {
+                return Some(job);
             }
-            let question = self.questions.recv().ok()?;
-            if !question.is_patient() {
-                return Some(question);
+            let job = self.jobs.recv().ok()?;
+            if !job.is_background() {
+                return Some(job);
             }
-            self.patient.push_back(question);
+            self.background.push_back(job);
         }
     }
 
-    /// The next question that somebody waits for, if there is one.
-    fn next_hasty(&mut self) -> Option<Question> {
+    /// The next foreground read, if any. Defers background reads.
+    fn next_foreground(&mut self) -> Option<ReadJob> {
         loop {
-            let question = self.questions.try_recv().ok()?;
-            if !question.is_patient() {
-                return Some(question);
+            let job = self.jobs.try_recv().ok()?;
+            if !job.is_background() {
+                return Some(job);
             }
-            self.patient.push_back(question);
+            self.background.push_back(job);
         }
     }
 
-    fn answer(&mut self, question: &Question, writer: &Thread) {
-        let read = read(&View::of(&self.database), question, self.clock.now());
-        self.tell(question, read, writer);
+    fn answer(&mut self, job: &ReadJob, writer: &Thread) {
+        let read = read(&View::of(&self.database), job, self.clock.now());
+        self.notify(job, read, writer);
     }
 
-    /// The same while others get their answers.
-    fn take_time(&mut self, question: &Question, writer: &Thread) {
+    /// Serves a background read, yielding to foreground reads.
+    fn answer_yielding(&mut self, job: &ReadJob, writer: &Thread) {
         let (database, clock) = (Arc::clone(&self.database), self.clock.now());
         let others = || {
-            while let Some(other) = self.next_hasty() {
+            while let Some(other) = self.next_foreground() {
                 self.answer(&other, writer);
             }
         };
-        let source = Patient::new(View::of(&database), others);
-        let read = read(&source, question, clock);
+        let source = YieldingRead::new(View::of(&database), others);
+        let read = read(&source, job, clock);
         drop(source);
-        self.tell(question, read, writer);
+        self.notify(job, read, writer);
     }
 
-    fn tell(&mut self, question: &Question, (answer, damaged): Found, writer: &Thread) {
+    fn notify(&mut self, job: &ReadJob, (answer, damaged): Found, writer: &Thread) {
         if !damaged.is_empty() {
             for place in damaged {
-                // Without room it stays where it is until it is read again.
+                // If the ring is full, the record stays in place until it is read again.
                 _ = self.damaged.push(place);
             }
             writer.unpark();
@@ -173,24 +172,24 @@ impl Reader {
             Answer::Unreadable
         });
         let mut stats = self.stats.lock().unwrap_or_else(PoisonError::into_inner);
-        match (&question.read, &answer) {
+        match (&job.read, &answer) {
             (None, _) => {}
             (Some(_), Answer::Unreadable) => stats.unreadable += 1,
             (Some(_), _) => stats.answers += 1,
         }
         drop(stats);
-        let asker = &mut self.askers[question.shard];
-        let told = asker.answers.push((question.request, answer));
-        told.expect("a shard has room for answers to all its open questions");
-        asker.wake.wake();
+        let sender = &mut self.senders[job.shard];
+        let notified = sender.answers.push((job.request, answer));
+        notified.expect("the reply ring fits all outstanding reads");
+        sender.wake.wake();
     }
 }
 
-/// An answer, and the damaged records that were met.
+/// A reply, and the keys of the damaged records encountered.
 type Found = (Result<Answer, ReadError>, Vec<(Family, Vec<u8>)>);
 
-fn read<S: Source<Error = ReadError>>(source: &S, question: &Question, clock: WallClock) -> Found {
-    let Some(read) = &question.read else {
+fn read<S: Source<Error = ReadError>>(source: &S, job: &ReadJob, clock: WallClock) -> Found {
+    let Some(read) = &job.read else {
         return (Ok(Answer::Unreadable), Vec::new());
     };
     let mut answers = Answers::new(source, clock);

@@ -22,8 +22,8 @@ use crate::open::{RECORDS, lock_to_read};
 use crate::swap::clear;
 use crate::view::View;
 use crate::{
-    Book, Database, DiskError, Existing, ImportError, OpenError, Options, ReadError, import, mend,
-    wal,
+    Database, DiskError, Existing, ImportError, KvTable, OpenError, Options, ReadError, import,
+    rebuild, wal,
 };
 
 /// Why there is no repaired copy. The original is unchanged, and nothing is left of the copy.
@@ -61,8 +61,8 @@ pub struct Repaired {
     pub damage: Vec<String>,
 }
 
-/// Saves what is readable of the store in `store`, and of the other state in `data_dir`, into the new data directory `to`.
-/// The broker must be stopped. Only reads the originals.
+/// Saves what is readable of the store in `store`, and of the other state in `data_dir`, into the new data directory
+/// `to`. The broker must be stopped. Only reads the originals.
 ///
 /// # Errors
 ///
@@ -110,13 +110,13 @@ fn repair_state(
     let identity = IDENTITY.iter().filter(|name| data_dir.join(name).is_file());
     items.extend(identity.map(|name| Item {
         path: (*name).into(),
-        is_book: false,
+        is_table: false,
     }));
     for item in items {
         let (source, target) = (data_dir.join(&item.path), to.join(&item.path));
         let copied = with_parent(to, &target, || {
-            if item.is_book {
-                Book::repair(&source, &target).map(|found| damage.extend(found))
+            if item.is_table {
+                KvTable::repair(&source, &target).map(|found| damage.extend(found))
             } else {
                 copy_file(&source, &target)
             }
@@ -158,7 +158,7 @@ fn copy_tables(
 ) -> Result<Database, RepairError> {
     let (links, scratch) = (work.join("links"), work.join("scratch"));
     link_tables(records, &links, true)?;
-    if let Err(error) = mend::copy(work, &links, &scratch, options) {
+    if let Err(error) = rebuild::copy(work, &links, &scratch, options) {
         let (OpenError::Damaged { reason, .. } | OpenError::Database { reason, .. }) = error else {
             return Err(error.into());
         };
@@ -177,7 +177,7 @@ fn copy_tables(
         }
         // Adds the families that have no table.
         drop(Database::open_tables(work, links.clone(), options, None)?);
-        mend::copy(work, &links, &scratch, options)?;
+        rebuild::copy(work, &links, &scratch, options)?;
     }
     Ok(Database::open_tables(work, scratch, options, None)?)
 }
@@ -195,7 +195,7 @@ fn link_tables(records: &Path, links: &Path, with_manifest: bool) -> io::Result<
     Ok(())
 }
 
-/// Replaces the store's own records where they are lost or out of date.
+/// Rewrites metadata records that may be lost or stale.
 fn restore_meta(database: &Database) -> Result<(), RepairError> {
     let format = View::of(database).value(Family::Meta, MetaKey::Format.as_bytes())?;
     if let Some(Err(error @ FormatError::Newer { .. })) = format.map(|value| check_format(&value)) {

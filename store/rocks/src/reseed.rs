@@ -5,7 +5,7 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use store_model::{Family, MetaKey, Sink, Stored, StoredReceipt, is_taken_over};
+use store_model::{Family, MetaKey, Sink, Stored, StoredReceipt, is_fully_stored};
 use wire_message::Seed;
 
 use crate::checkpoint::sync_folder;
@@ -25,8 +25,8 @@ pub(crate) fn is_imported(records: &Path) -> bool {
     records.join(MARK).exists()
 }
 
-/// Lets the store in `data_dir` take the seed of a cluster when it is next opened, unless its broker has met other nodes before. A
-/// node that is started with the key of another cluster must not lose its place in the first.
+/// Lets the store in `data_dir` take the seed of a cluster when it is next opened, unless its broker has met other
+/// nodes before. A node that is started with the key of another cluster must not lose its place in the first.
 ///
 /// # Errors
 ///
@@ -67,7 +67,7 @@ impl Database {
         Ok((database, opened))
     }
 
-    /// Receipts of a QoS 2 message that only some shards stored name these by the old seed, and go.
+    /// Stores the new seed and deletes incomplete sets of dedup records, whose homes depend on the old one.
     fn reseed(&self, folder: &Path, seed: Seed) -> Result<(), OpenError> {
         let (mut group, mut receipts) = (self.group(), Vec::<StoredReceipt>::new());
         let walked = self.walk(Family::Receipts, &mut |key, value| {
@@ -92,7 +92,7 @@ impl Database {
 
 /// Empties `receipts`, which are those of one message.
 fn drop_if_partial(receipts: &mut Vec<StoredReceipt>, group: &mut Group<'_>) {
-    if !is_taken_over(receipts) {
+    if !is_fully_stored(receipts) {
         for receipt in &*receipts {
             let mut key = Vec::new();
             receipt.key.write_to(&mut key);

@@ -1,4 +1,4 @@
-//! What a store takes, and what it has left.
+//! Disk and memory usage.
 
 use std::fs;
 use std::ops::ControlFlow;
@@ -13,33 +13,33 @@ use store_model::Family;
 
 use crate::{Database, ReadError};
 
-/// What a store takes on the disk and in memory, and what it has left.
+/// A store's disk and memory usage, and the remaining space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// Bytes of the tables that count.
+    /// Size of the live SST files.
     pub tables_bytes: u64,
-    /// Of these, bytes that are still needed, estimated. The rest goes when tables are merged.
+    /// Estimated live data in them. Compaction reclaims the rest.
     pub live_bytes: u64,
-    /// Bytes of the log.
+    /// Size of the WAL files.
     pub log_bytes: u64,
-    /// Bytes of memory tables: what is in the log and in no table yet.
+    /// Size of the memtables.
     pub memory_bytes: u64,
-    /// Bytes of tables that are to be merged, estimated. Steadily growing: the disk is too slow.
+    /// Estimated compaction backlog. Steady growth means that the disk is too slow.
     pub pending_compaction_bytes: u64,
-    /// Merges of tables that run now.
+    /// Running compactions.
     pub compactions: u64,
-    /// Whether the database takes no writes until tables are merged.
+    /// Whether writes are stalled until compaction catches up.
     pub is_write_stopped: bool,
-    /// Merges of tables and other work beside the writes that failed, since the start.
+    /// Failed compactions and other background jobs since startup.
     pub background_errors: u64,
-    /// Records of each family, in the order of [`Family::ALL`]: an estimate, which counts a record
-    /// that was replaced or removed and not merged yet more than once.
+    /// Estimated records per family, in the order of [`Family::ALL`]. Overwritten or deleted records may count
+    /// repeatedly until compaction.
     pub records: [u64; Family::ALL.len()],
-    /// Damaged records set aside, by count.
+    /// Number of quarantined records.
     pub quarantined: u64,
     /// Bytes that are free on the device.
     pub free_bytes: u64,
-    /// Of these, bytes that the store leaves alone.
+    /// The part of the free space that is held in reserve.
     pub reserve_bytes: u64,
 }
 
@@ -52,7 +52,7 @@ impl Space {
 }
 
 impl Database {
-    /// What the store takes now. For the thread that reports, a few times a minute.
+    /// Measures current usage. Meant for the metrics thread, a few times a minute.
     ///
     /// # Errors
     ///
@@ -100,7 +100,7 @@ impl Database {
         found.ok().flatten().unwrap_or(0)
     }
 
-    /// Files that go while this looks at them count nothing.
+    /// Total WAL size, ignoring files that are deleted concurrently.
     fn log_bytes(&self) -> u64 {
         let Ok(files) = fs::read_dir(self.path()) else {
             return 0;

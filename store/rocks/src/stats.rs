@@ -1,4 +1,4 @@
-//! What a store did, in numbers.
+//! Store statistics.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use store_model::StoreState;
 
 use crate::limits::LATENCY_US_MAX;
 
-/// What a store did since it started.
+/// Counters since the store started.
 #[derive(Clone, Debug)]
 pub struct Stats {
-    /// How it is.
+    /// The store's health.
     pub state: StoreState,
     /// Groups of shards' batches that were written.
     pub groups: u64,
@@ -18,20 +18,20 @@ pub struct Stats {
     pub batches: u64,
     /// Bytes that they added to the log.
     pub group_bytes: u64,
-    /// Groups of the store's own work that were written.
+    /// Groups written by garbage collection.
     pub upkeep: u64,
     /// Syncs, those that came with a group included.
     pub syncs: u64,
-    /// Attempts at a group for which there was no room.
+    /// Write attempts rejected by a full disk.
     pub full: u64,
-    /// Questions answered.
+    /// Reads served.
     pub answers: u64,
-    /// Questions that the disk gave no answer to.
+    /// Reads that failed with an I/O error.
     pub unreadable: u64,
-    /// Damaged records set aside.
+    /// Records quarantined.
     pub damaged: u64,
-    /// From the first batch of a group taken to the group written, and synced if one of its
-    /// batches is urgent: microseconds, to two digits. Times without room count.
+    /// Time to commit a group, including the sync if it is urgent and any wait for disk space. In microseconds, to
+    /// two significant digits.
     pub group_latency_us: Histogram<u64>,
 }
 

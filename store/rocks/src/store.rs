@@ -9,37 +9,33 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use rtrb::RingBuffer;
-use store_model::limits::{QUESTIONS_MAX, REQUESTS_MAX, YOUNG_BODIES_MAX};
+use store_model::limits::{PENDING_READS_MAX, RECENT_BODIES_MAX, REQUESTS_MAX};
 use store_model::{Number, StoreState, WallClock};
 
 use crate::clock::SharedClock;
 use crate::limits::EVENTS_MAX;
-use crate::port::{Ends, Port, Wake};
-use crate::readers::{Asker, Reader};
-use crate::side::Side;
+use crate::port::{Port, Wake, WriterEnds};
+use crate::readers::{Reader, ReplySender};
+use crate::shard_state::ShardState;
 use crate::writer::Writer;
 use crate::{CheckpointError, Database, Disk, Opened, ReadError, Space, Stats};
 
-/// How a store runs.
+/// Settings of a running store.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// From the first write that is not synced to the sync, at most. A group with an urgent batch
-    /// is synced at once, and with it all before it.
+    /// The longest time that a write stays unsynced. An urgent batch triggers an immediate sync of all writes.
     ///
-    /// Shards are told that something is durable when it is; those who do not wait for that may
-    /// lose as much in a crash of the machine, and in one of the process alone nothing that was
-    /// written.
+    /// A caller that does not wait for durability can lose this much on power loss. A process crash loses nothing
+    /// that was written.
     pub sync_interval: Duration,
-    /// Threads that answer questions.
+    /// Number of reader threads.
     pub readers: NonZeroUsize,
-    /// Bodies whose holders are known in memory, see
-    /// [`store_model::limits::YOUNG_BODIES_MAX`].
-    pub young_bodies_max: usize,
-    /// Whether the first logs are made as long as [`LOG_READY_BYTES`](crate::limits::LOG_READY_BYTES) while the store has nothing
-    /// else to do: syncs are faster soon after the start, which writes two of them.
+    /// Capacity of the reference count cache, see [`store_model::limits::RECENT_BODIES_MAX`].
+    pub recent_bodies_max: usize,
+    /// Whether to preallocate two WAL files of [`LOG_READY_BYTES`](crate::limits::LOG_READY_BYTES) while idle, which
+    /// speeds up syncs soon after startup.
     pub long_logs: bool,
-    /// Called first on the thread that writes, for which everybody waits: to have it run soon after
-    /// it wakes, for one.
+    /// Runs first on the latency-critical writer thread, for example to set its scheduling.
     pub prepare: fn(),
 }
 
@@ -48,14 +44,14 @@ impl Default for Settings {
         Self {
             sync_interval: Duration::from_secs(1),
             readers: NonZeroUsize::MIN,
-            young_bodies_max: YOUNG_BODIES_MAX,
+            recent_bodies_max: RECENT_BODIES_MAX,
             long_logs: false,
             prepare: || {},
         }
     }
 }
 
-/// A store with its threads. Ends when it is dropped, see [`Self::close`].
+/// A running store. Dropping it stops its threads, see [`Self::close`].
 #[derive(Debug)]
 pub struct Store {
     pub(crate) database: Arc<Database>,
@@ -67,12 +63,12 @@ pub struct Store {
 }
 
 impl Store {
-    /// Starts the threads, with a port for each of `shards`. `opened` is what opening the database
-    /// gave, and `clock` is good until [`Port::set_clock`].
+    /// Starts the threads and returns a port per shard. `opened` comes from opening the database, and `clock`
+    /// applies until [`Port::set_clock`].
     ///
     /// # Errors
     ///
-    /// If a thread can't be started; those that were have ended.
+    /// If a thread cannot be spawned; those already started are stopped.
     pub fn start(
         database: Database,
         opened: Opened,
@@ -84,7 +80,7 @@ impl Store {
         Self::start_on(disk, database, opened, settings, clock, shards)
     }
 
-    /// Like [`Self::start`], with something between the store and its database, which `disk` makes.
+    /// Like [`Self::start`], but writes through the wrapper that `disk` creates.
     ///
     /// # Errors
     ///
@@ -101,36 +97,36 @@ impl Store {
         let stats = Arc::new(Mutex::new(Stats::new()));
         let stop = Arc::new(AtomicBool::new(false));
         let count = settings.readers.get().min(shards.len().max(1));
-        let mut askers: Vec<Vec<Asker>> = (0..count).map(|_| Vec::new()).collect();
-        let (mut sides, mut near) = (Vec::new(), Vec::new());
+        let mut senders: Vec<Vec<ReplySender>> = (0..count).map(|_| Vec::new()).collect();
+        let (mut shard_states, mut port_ends) = (Vec::new(), Vec::new());
         for (index, wake) in shards.into_iter().enumerate() {
-            let (requests, taken) = RingBuffer::new(REQUESTS_MAX);
-            let (told, events) = RingBuffer::new(EVENTS_MAX);
-            let (given, answers) = RingBuffer::new(QUESTIONS_MAX);
-            askers[index % count].push(Asker {
-                answers: given,
+            let (requests, request_rx) = RingBuffer::new(REQUESTS_MAX);
+            let (event_tx, events) = RingBuffer::new(EVENTS_MAX);
+            let (reply_tx, answers) = RingBuffer::new(PENDING_READS_MAX);
+            senders[index % count].push(ReplySender {
+                answers: reply_tx,
                 wake: Arc::clone(&wake),
             });
-            sides.push(Side::new(Ends {
-                requests: taken,
-                events: told,
+            shard_states.push(ShardState::new(WriterEnds {
+                requests: request_rx,
+                events: event_tx,
                 wake,
             }));
-            near.push((requests, events, answers));
+            port_ends.push((requests, events, answers));
         }
         let shared_clock = Arc::new(SharedClock::new(clock));
-        let reader = |askers| {
+        let reader = |senders| {
             let (database, stats) = (Arc::clone(&database), Arc::clone(&stats));
-            Reader::new(database, Arc::clone(&shared_clock), stats, askers)
+            Reader::new(database, Arc::clone(&shared_clock), stats, senders)
         };
-        let (readers, ends): (Vec<_>, _) = askers.into_iter().map(reader).unzip();
+        let (readers, ends): (Vec<_>, _) = senders.into_iter().map(reader).unzip();
         let records = records(clock, opened.first, settings);
         let writer = Writer::new(
             Arc::clone(&database),
             disk(Arc::clone(&database)),
             (records, Arc::clone(&shared_clock)),
             settings,
-            (sides, ends),
+            (shard_states, ends),
             (Arc::clone(&stop), Arc::clone(&stats)),
         );
         let name = Builder::new().name("store".into());
@@ -151,14 +147,14 @@ impl Store {
             let (name, writer) = (Builder::new().name("store-read".into()), thread.clone());
             store.readers.push(name.spawn(move || reader.run(&writer))?);
         }
-        let ports = near.into_iter().map(|(requests, events, answers)| {
+        let ports = port_ends.into_iter().map(|(requests, events, answers)| {
             let clock = Arc::clone(&shared_clock);
             Port::new(requests, events, answers, thread.clone(), clock)
         });
         Ok((store, ports.collect()))
     }
 
-    /// What was done so far.
+    /// The current statistics.
     #[must_use]
     pub fn stats(&self) -> Stats {
         let stats = self.stats.lock().unwrap_or_else(PoisonError::into_inner);
@@ -174,8 +170,8 @@ impl Store {
             .state
     }
 
-    /// Makes a copy of everything written so far in the new folder `to`, while the store runs; see
-    /// [`Database::checkpoint`]. For the thread that controls, not for shards: it takes its time.
+    /// Creates a checkpoint in the new directory `to`, see [`Database::checkpoint`]. Blocks, so shards must not call
+    /// it.
     ///
     /// # Errors
     ///
@@ -184,7 +180,7 @@ impl Store {
         self.database.checkpoint(to)
     }
 
-    /// What the store takes and has left now, see [`Database::space`].
+    /// Current disk and memory usage, see [`Database::space`].
     ///
     /// # Errors
     ///
@@ -193,9 +189,8 @@ impl Store {
         self.database.space()
     }
 
-    /// Writes and syncs everything that was submitted, ends the threads and closes the database.
-    /// The state at the end: in [`StoreState::Healthy`] everything is on the disk, else what was
-    /// not called durable may be lost. Does not wait for room.
+    /// Writes and syncs all submitted batches, stops the threads and closes the database, without waiting for disk
+    /// space. Unless it returns [`StoreState::Healthy`], batches not reported durable may be lost.
     #[must_use]
     pub fn close(mut self) -> StoreState {
         self.end();
@@ -206,7 +201,7 @@ impl Store {
         self.stop.store(true, Ordering::Release);
         if let Some(writer) = self.writer.take() {
             writer.thread().unpark();
-            // A thread that panicked has said so.
+            // The panic hook has already reported any panic.
             _ = writer.join();
         }
         for reader in self.readers.drain(..) {
@@ -222,5 +217,5 @@ impl Drop for Store {
 }
 
 fn records(clock: WallClock, first: Number, settings: Settings) -> store_model::Writer {
-    store_model::Writer::new(clock, first, settings.young_bodies_max)
+    store_model::Writer::new(clock, first, settings.recent_bodies_max)
 }

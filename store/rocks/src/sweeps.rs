@@ -1,27 +1,27 @@
-//! How often a store that has nothing else to do looks for messages that nobody holds.
+//! Rate limit for an idle store's sweeps for unreferenced bodies.
 
 use std::time::{Duration, Instant};
 
-/// How much longer than a search the time after it is.
-const REST: u32 = 20;
+/// The pause after a sweep, as a multiple of its duration.
+const PAUSE_FACTOR: u32 = 20;
 
-/// Each message that is released could begin another search, and each goes through all messages that are shared. So
-/// after one there is none for a while, and the thread that everybody waits for has its time for them.
+/// Enforces a pause between sweeps to keep the writer thread available. Otherwise every release could trigger a scan
+/// of all shared bodies.
 #[derive(Debug)]
-pub(crate) struct Sweeps {
-    /// When the search under way began.
+pub(crate) struct SweepThrottle {
+    /// When the current sweep began.
     since: Option<Instant>,
-    /// When the next may begin.
+    /// The earliest start of the next sweep.
     from: Option<Instant>,
 }
 
-impl Sweeps {
+impl SweepThrottle {
     pub(crate) const fn new() -> Self {
         let (since, from) = (None, None);
         Self { since, from }
     }
 
-    /// Whether one may begin although there is little to be found.
+    /// Whether an idle sweep may begin.
     pub(crate) fn may_begin(&mut self, now: Instant) -> bool {
         if self.from.is_some_and(|from| from <= now) {
             self.from = None;
@@ -29,19 +29,19 @@ impl Sweeps {
         self.from.is_none()
     }
 
-    /// A piece was done from `begun` to `now`, after which the search goes on or not.
-    pub(crate) fn went_on(&mut self, begun: Instant, now: Instant, goes_on: bool) {
+    /// Records a sweep step from `begun` to `now`. The last step starts the pause.
+    pub(crate) fn record_step(&mut self, begun: Instant, now: Instant, has_more: bool) {
         let since = *self.since.get_or_insert(begun);
-        if !goes_on {
+        if !has_more {
             self.since = None;
-            self.from = Some(now + (now - since) * REST);
+            self.from = Some(now + (now - since) * PAUSE_FACTOR);
         }
     }
 
-    /// Time until the next may begin, if that is not now.
-    pub(crate) fn rest(&self, now: Instant) -> Option<Duration> {
+    /// The remaining pause, if any.
+    pub(crate) fn pause(&self, now: Instant) -> Option<Duration> {
         let left = self.from?.saturating_duration_since(now);
-        // Not nothing: whoever sleeps for so long looks again.
+        // Never zero, because the caller sleeps this long and checks again.
         Some(left.max(Duration::from_millis(1)))
     }
 }
@@ -51,16 +51,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_is_followed_by_twenty_times_as_long_without_one() {
+    fn the_pause_is_twenty_times_the_sweep() {
         const SECOND: Duration = Duration::from_secs(1);
-        let (mut sweeps, start) = (Sweeps::new(), Instant::now());
-        assert!(sweeps.may_begin(start) && sweeps.rest(start).is_none());
-        sweeps.went_on(start, start + SECOND, true);
+        let (mut sweeps, start) = (SweepThrottle::new(), Instant::now());
+        assert!(sweeps.may_begin(start) && sweeps.pause(start).is_none());
+        sweeps.record_step(start, start + SECOND, true);
         assert!(sweeps.may_begin(start + SECOND));
-        sweeps.went_on(start + SECOND, start + 2 * SECOND, false);
+        sweeps.record_step(start + SECOND, start + 2 * SECOND, false);
         assert!(!sweeps.may_begin(start + 41 * SECOND));
-        assert_eq!(sweeps.rest(start + 41 * SECOND), Some(SECOND));
+        assert_eq!(sweeps.pause(start + 41 * SECOND), Some(SECOND));
         assert!(sweeps.may_begin(start + 42 * SECOND));
-        assert!(sweeps.rest(start + 42 * SECOND).is_none());
+        assert!(sweeps.pause(start + 42 * SECOND).is_none());
     }
 }

@@ -1,4 +1,4 @@
-//! The records at one point in time.
+//! Snapshot reads that tolerate damaged blocks.
 
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
@@ -10,24 +10,24 @@ use tracing::warn;
 
 use crate::Database;
 
-/// The disk can't be read, in the words of the database.
+/// A failed read, with the database's error text.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("read failed: {0}")]
 pub struct ReadError(String);
 
-/// What the database held when this was made, whatever is written meanwhile.
+/// A snapshot of the database.
 pub(crate) struct View<'a> {
     database: &'a Database,
     snapshot: Snapshot<'a>,
 }
 
-/// Whether a block's own checksum must be right.
+/// Whether block checksums are verified.
 ///
-/// Where it is not, records are read as they stand: each has a checksum, so that those that are
-/// whole are told from those that are not, and one bad bit does not cost its neighbours.
+/// A damaged block is reread unverified. Each record has its own checksum, so one flipped bit does not lose the
+/// neighbouring records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Blocks {
-    AsTheyAre,
+    Unchecked,
     Checked,
 }
 
@@ -40,7 +40,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether a second look at blocks as they are may help.
+    /// Whether the error is corruption, so that an unverified retry may help. If so, counts and logs it.
     fn is_damage(&self, error: &Failed, family: Family) -> bool {
         let is_damage = error.kind() == ErrorKind::Corruption;
         if is_damage {
@@ -74,7 +74,7 @@ impl<'a> View<'a> {
         Ok(records.key().map(<[u8]>::to_vec))
     }
 
-    /// Walks until `visit` breaks; leaves the last key that was shown in `last`.
+    /// Scans until `visit` breaks, and leaves the last visited key in `last`.
     fn pass(
         &self,
         (family, prefix): (Family, &[u8]),
@@ -118,9 +118,9 @@ type Failed = rocksdb::Error;
 
 fn read_options(blocks: Blocks) -> ReadOptions {
     let mut options = ReadOptions::default();
-    if blocks == Blocks::AsTheyAre {
+    if blocks == Blocks::Unchecked {
         options.set_verify_checksums(false);
-        // Nobody else is to find such a block in the cache.
+        // Keep unverified blocks out of the shared cache.
         options.fill_cache(false);
     }
     options
@@ -134,7 +134,7 @@ impl Source for View<'_> {
         if let Err(error) = &found
             && self.is_damage(error, family)
         {
-            found = self.last(family, prefix, Blocks::AsTheyAre);
+            found = self.last(family, prefix, Blocks::Unchecked);
         }
         found.map_err(|error| ReadError(error.into_string()))
     }
@@ -144,7 +144,7 @@ impl Source for View<'_> {
         if let Err(error) = &found
             && self.is_damage(error, family)
         {
-            found = self.get(family, key, Blocks::AsTheyAre);
+            found = self.get(family, key, Blocks::Unchecked);
         }
         found.map_err(|error| ReadError(error.into_string()))
     }
@@ -163,7 +163,7 @@ impl Source for View<'_> {
         {
             let shown = last.clone();
             let from = shown.as_deref().map_or(from, Bound::Excluded);
-            walked = self.pass(range, from, Blocks::AsTheyAre, &mut last, visit);
+            walked = self.pass(range, from, Blocks::Unchecked, &mut last, visit);
         }
         walked.map_err(|error| ReadError(error.into_string()))
     }

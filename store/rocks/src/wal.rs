@@ -83,7 +83,7 @@ pub(crate) fn live_logs(database: &Path) -> io::Result<Vec<Log>> {
     Ok(logs)
 }
 
-/// Looks for damage in the logs of a database that nobody writes to. A torn tail is none.
+/// Looks for damage in the logs of a database that is not being written. A torn tail does not count.
 pub(crate) fn scan(database: &Path) -> io::Result<Option<LogDamage>> {
     // Without a manifest, obsolete logs would look like gaps. Opening the database reports that fault.
     if manifest::first_live_log(database).is_none() {

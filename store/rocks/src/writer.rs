@@ -1,61 +1,61 @@
-//! The thread that writes: batches of all shards into one group, one sync, and the news of it.
+//! The writer thread: commits the batches of all shards in groups and reports durability.
 
-mod keep_up;
+mod collect_garbage;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use store_model::{Operation, Read, RequestId, StoreState, Upkeep, Writer as Records};
+use store_model::{Gc, Operation, Read, RequestId, StoreState, Writer as Records};
 use tracing::{error, info, warn};
 
 use crate::clock::SharedClock;
-use crate::company::Company;
-use crate::limits::{FULL_RETRY, GROUP_BYTES_MAX, TELL_RETRY};
-use crate::logs::LongLogs;
-use crate::readers::ReaderEnd;
-use crate::side::{Side, Taken};
-use crate::sweeps::Sweeps;
+use crate::commit_delay::CommitDelay;
+use crate::limits::{FULL_RETRY, GROUP_BYTES_MAX, NOTIFY_RETRY};
+use crate::logs::WalPreallocator;
+use crate::readers::ReaderHandle;
+use crate::shard_state::{Dequeued, ShardState};
+use crate::sweeps::SweepThrottle;
 use crate::{Database, Disk, DiskError, Group, Settings, Stats, WriteSync};
 
-/// Longest sleep: it is woken for everything, so this is for nothing but good measure.
+/// The longest sleep. Only a safety net, because all work unparks the thread.
 const IDLE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Writer<D> {
     database: Arc<Database>,
-    line: Line<D>,
+    committer: Committer<D>,
     records: Records,
     clock: Arc<SharedClock>,
-    company: Company,
-    logs: LongLogs,
-    upkeep: Upkeep,
-    sweeps: Sweeps,
-    /// When upkeep may go on after the disk could not be read.
-    upkeep_from: Option<Instant>,
+    commit_delay: CommitDelay,
+    logs: WalPreallocator,
+    gc: Gc,
+    sweeps: SweepThrottle,
+    /// When garbage collection may resume after a read error.
+    gc_resume_at: Option<Instant>,
 }
 
-/// What was taken from the shards.
+/// Summary of the batches in a group.
 #[derive(Default)]
 struct Collected {
     batches: u64,
     operations: usize,
-    /// Whether somebody waits for it.
+    /// Whether any batch needs an immediate sync.
     is_urgent: bool,
     /// Whether it adds to an action's buffer.
     appends: bool,
 }
 
-/// The way to the disk and back to the shards.
-struct Line<D> {
+/// Writes and syncs groups, dispatches reads and notifies shards.
+struct Committer<D> {
     disk: D,
     sync_interval: Duration,
-    sides: Vec<Side>,
-    readers: Vec<ReaderEnd>,
+    shards: Vec<ShardState>,
+    readers: Vec<ReaderHandle>,
     state: StoreState,
-    /// Whether the store was stopped while a group waited for room.
+    /// Whether the store was stopped while a group waited for disk space.
     gave_up: bool,
-    /// Since when something is written and not synced.
+    /// The time of the oldest unsynced write.
     unsynced: Option<Instant>,
     stop: Arc<AtomicBool>,
     stats: Arc<Mutex<Stats>>,
@@ -67,18 +67,18 @@ impl<D: Disk> Writer<D> {
         disk: D,
         (records, clock): (Records, Arc<SharedClock>),
         settings: Settings,
-        (sides, readers): (Vec<Side>, Vec<ReaderEnd>),
+        (shards, readers): (Vec<ShardState>, Vec<ReaderHandle>),
         (stop, stats): (Arc<AtomicBool>, Arc<Mutex<Stats>>),
     ) -> Self {
-        let mut upkeep = Upkeep::new();
-        upkeep.found_damaged(database.take_damaged());
-        let logs = LongLogs::new(&database, settings.long_logs);
+        let mut gc = Gc::new();
+        gc.found_damaged(database.take_damaged());
+        let logs = WalPreallocator::new(&database, settings.long_logs);
         Self {
             database,
-            line: Line {
+            committer: Committer {
                 disk,
                 sync_interval: settings.sync_interval,
-                sides,
+                shards,
                 readers,
                 state: StoreState::Healthy,
                 gave_up: false,
@@ -88,46 +88,46 @@ impl<D: Disk> Writer<D> {
             },
             records,
             clock,
-            company: Company::new(),
+            commit_delay: CommitDelay::new(),
             logs,
-            upkeep,
-            sweeps: Sweeps::new(),
-            upkeep_from: None,
+            gc,
+            sweeps: SweepThrottle::new(),
+            gc_resume_at: None,
         }
     }
 
-    /// Works until the store is to stop and everything that was submitted is written.
+    /// Runs until a stop is requested and all submitted batches are written.
     pub(crate) fn run(mut self) {
         let database = Arc::clone(&self.database);
         let mut group = database.group();
         loop {
-            // Looked at first: what was submitted before is found below.
-            let stops = self.line.is_stopping();
+            // Read the flag first, so that batches submitted before the stop are seen below.
+            let stops = self.committer.is_stopping();
             let wrote = self.write_group(&mut group);
-            // Nobody waits for what is done below.
-            self.line.tell();
-            let kept_up = !stops && self.keep_up(!wrote);
-            self.line.sync_if_due();
-            let told = self.line.tell();
-            if self.line.gave_up || stops && !wrote {
+            // Notify shards before the background work.
+            self.committer.notify();
+            let ran_gc = !stops && self.collect_garbage(!wrote);
+            self.committer.sync_if_due();
+            let notified = self.committer.notify();
+            if self.committer.gave_up || stops && !wrote {
                 break;
             }
-            if !wrote && !kept_up && !self.lengthen_logs() {
-                let rest = self.sweeps.rest(Instant::now());
-                let patience = self.line.patience(told);
-                thread::park_timeout(rest.map_or(patience, |rest| rest.min(patience)));
+            if !wrote && !ran_gc && !self.preallocate_wal() {
+                let pause = self.sweeps.pause(Instant::now());
+                let sleep_time = self.committer.sleep_time(notified);
+                thread::park_timeout(pause.map_or(sleep_time, |pause| pause.min(sleep_time)));
             }
         }
-        self.line.sync_rest();
-        self.line.tell();
+        self.committer.sync_pending();
+        self.committer.notify();
     }
 
-    /// Has the next logs be long ones; false if there is nothing to do for that.
-    fn lengthen_logs(&mut self) -> bool {
-        self.line.state == StoreState::Healthy && self.logs.go_on(&self.database)
+    /// Preallocates one WAL chunk; false if there is nothing to do.
+    fn preallocate_wal(&mut self) -> bool {
+        self.committer.state == StoreState::Healthy && self.logs.step(&self.database)
     }
 
-    /// Takes what shards have sent and writes it as one group; false if there was nothing.
+    /// Commits the pending batches as one group; false if there were none.
     fn write_group(&mut self, group: &mut Group<'_>) -> bool {
         group.clear();
         let gathered = self.gather(group);
@@ -138,26 +138,30 @@ impl<D: Disk> Writer<D> {
             WriteSync::Later
         };
         let begun = Instant::now();
-        if self.line.state == StoreState::Failed {
-            // Never written and never called durable.
-            self.line.refuse_waiting();
+        if self.committer.state == StoreState::Failed {
+            // Discard the batches without reporting them durable.
+            self.committer.refuse_waiting();
             return batches > 0;
         }
         if batches == 0 {
             return false;
         }
         self.records.finish_group(group);
-        if self.line.commit(group, sync) {
+        if self.committer.commit(group, sync) {
             if let Some(listener) = self.database.on_append.get().filter(|_| gathered.appends) {
                 listener();
             }
             if gathered.is_urgent {
-                let waiting = self.line.sides.iter_mut().map(Side::waiting_operations);
+                let waiting = self
+                    .committer
+                    .shards
+                    .iter_mut()
+                    .map(ShardState::waiting_operations);
                 let (waiting, took) = (waiting.sum(), begun.elapsed());
-                self.company
+                self.commit_delay
                     .release(operations, waiting, begun + took, took);
             }
-            let mut stats = self.line.stats();
+            let mut stats = self.committer.stats();
             stats.groups += 1;
             stats.batches += batches;
             stats.group_bytes += group.size_bytes() as u64;
@@ -166,56 +170,56 @@ impl<D: Disk> Writer<D> {
         true
     }
 
-    /// Takes what is there, and what is about to come if somebody waits for the sync.
+    /// Collects pending batches, and applies the commit delay if any is urgent.
     fn gather(&mut self, group: &mut Group<'_>) -> Collected {
         let mut gathered = Collected::default();
         loop {
             self.collect(group, &mut gathered);
             let is_large = group.size_bytes() >= GROUP_BYTES_MAX;
-            if !gathered.is_urgent || is_large || self.line.is_stopping() {
+            if !gathered.is_urgent || is_large || self.committer.is_stopping() {
                 return gathered;
             }
             let now = Instant::now();
-            match self.company.wait(gathered.operations, now) {
+            match self.commit_delay.wait(gathered.operations, now) {
                 Some(wait) => thread::park_timeout(wait),
                 None => return gathered,
             }
         }
     }
 
-    /// Takes batches of all shards in turn, until there are no more or the group is large enough.
+    /// Dequeues requests round-robin until the rings are empty or the group is full.
     fn collect(&mut self, group: &mut Group<'_>, collected: &mut Collected) {
-        let mut goes_on = true;
-        while goes_on && group.size_bytes() < GROUP_BYTES_MAX {
-            goes_on = false;
-            for shard in 0..self.line.sides.len() {
-                match self.line.sides[shard].take() {
-                    Some(Taken::Batch(batch)) => {
+        let mut has_more = true;
+        while has_more && group.size_bytes() < GROUP_BYTES_MAX {
+            has_more = false;
+            for shard in 0..self.committer.shards.len() {
+                match self.committer.shards[shard].take() {
+                    Some(Dequeued::Batch(batch)) => {
                         collected.batches += 1;
                         collected.operations += batch.operations.len();
                         collected.is_urgent |= batch.urgent;
                         self.records.set_clock(self.clock.now());
-                        if self.line.state != StoreState::Failed {
+                        if self.committer.state != StoreState::Failed {
                             for operation in &batch.operations {
                                 collected.appends |= matches!(operation, Operation::Append(_));
-                                self.upkeep.note(operation);
+                                self.gc.note(operation);
                                 self.records.apply(operation, group);
                             }
                         }
                     }
-                    Some(Taken::Question(request, read)) => {
-                        self.line.pass_on(shard, request, Some(read));
+                    Some(Dequeued::Ready(request, read)) => {
+                        self.committer.dispatch_read(shard, request, Some(read));
                     }
-                    Some(Taken::Waits) => {}
+                    Some(Dequeued::Deferred) => {}
                     None => continue,
                 }
-                goes_on = true;
+                has_more = true;
             }
         }
     }
 }
 
-impl<D: Disk> Line<D> {
+impl<D: Disk> Committer<D> {
     fn stats(&self) -> MutexGuard<'_, Stats> {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -224,28 +228,28 @@ impl<D: Disk> Line<D> {
         self.stop.load(Ordering::Acquire)
     }
 
-    /// Writes a group of batches and passes on the questions that waited for it.
+    /// Writes a group and dispatches the reads that waited for it.
     fn commit(&mut self, group: &Group<'_>, sync: WriteSync) -> bool {
         if !group.is_empty() && !self.write(group, sync) {
             return false;
         }
-        // Batches of nothing are as durable as what is before them.
+        // Empty batches are durable as soon as all earlier writes are.
         let is_synced = self.unsynced.is_none();
-        for shard in 0..self.sides.len() {
-            for (request, read) in self.sides[shard].note_written() {
-                self.pass_on(shard, request, Some(read));
+        for shard in 0..self.shards.len() {
+            for (request, read) in self.shards[shard].note_written() {
+                self.dispatch_read(shard, request, Some(read));
             }
             if is_synced {
-                self.sides[shard].note_durable();
+                self.shards[shard].note_durable();
             }
         }
         if sync == WriteSync::Now {
-            self.sync_rest();
+            self.sync_pending();
         }
         self.state != StoreState::Failed
     }
 
-    /// Writes a group, again and again while there is no room. False if it is never written.
+    /// Writes a group, retrying while the disk is full. False if the store fails or stops first.
     fn write(&mut self, group: &Group<'_>, sync: WriteSync) -> bool {
         loop {
             match self.disk.write(group, sync) {
@@ -260,8 +264,8 @@ impl<D: Disk> Line<D> {
                         warn!(code = "store_full", %error, "The disk is full; writes to the store are paused");
                         self.enter(StoreState::Full);
                     }
-                    self.wait_for_room();
-                    // Nothing is written behind what was not.
+                    self.wait_for_space();
+                    // Once a group is abandoned, no later one may be written.
                     self.gave_up = self.is_stopping();
                     if self.gave_up || self.state == StoreState::Failed {
                         return false;
@@ -288,51 +292,51 @@ impl<D: Disk> Line<D> {
         true
     }
 
-    /// Lets some time pass, in which questions are passed on that wait for nothing.
-    fn wait_for_room(&mut self) {
+    /// Waits for one retry interval, while dispatching reads that need no pending write.
+    fn wait_for_space(&mut self) {
         let until = Instant::now() + FULL_RETRY;
         loop {
-            for shard in 0..self.sides.len() {
-                while let Some((request, read)) = self.sides[shard].take_question() {
-                    self.pass_on(shard, request, Some(read));
+            for shard in 0..self.shards.len() {
+                while let Some((request, read)) = self.shards[shard].take_ready_read() {
+                    self.dispatch_read(shard, request, Some(read));
                 }
             }
             self.sync_if_due();
-            let told = self.tell();
+            let notified = self.notify();
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() || self.is_stopping() || self.state == StoreState::Failed {
                 return;
             }
-            thread::park_timeout(self.patience(told).min(left));
+            thread::park_timeout(self.sleep_time(notified).min(left));
         }
     }
 
-    /// Has those who ask for what is never written know that they can't be answered.
+    /// Fails the reads that depend on batches which will never be written.
     fn refuse_waiting(&mut self) {
-        for shard in 0..self.sides.len() {
-            for (request, _) in self.sides[shard].take_waiting() {
-                self.pass_on(shard, request, None);
+        for shard in 0..self.shards.len() {
+            for (request, _) in self.shards[shard].take_waiting() {
+                self.dispatch_read(shard, request, None);
             }
         }
     }
 
-    fn pass_on(&self, shard: usize, request: RequestId, read: Option<Read>) {
+    fn dispatch_read(&self, shard: usize, request: RequestId, read: Option<Read>) {
         let readers = self.readers.len();
         self.readers[shard % readers].ask(shard / readers, request, read);
     }
 
-    /// When to sync what is not, unless something urgent comes before.
+    /// The deadline of the periodic sync, if there are unsynced writes.
     fn sync_due(&self) -> Option<Instant> {
         self.unsynced?.checked_add(self.sync_interval)
     }
 
     fn sync_if_due(&mut self) {
         if self.sync_due().is_some_and(|due| due <= Instant::now()) {
-            self.sync_rest();
+            self.sync_pending();
         }
     }
 
-    fn sync_rest(&mut self) {
+    fn sync_pending(&mut self) {
         if self.unsynced.is_none() || self.state == StoreState::Failed {
             return;
         }
@@ -342,9 +346,9 @@ impl<D: Disk> Line<D> {
         }
         self.unsynced = None;
         self.stats().syncs += 1;
-        for side in &mut self.sides {
-            if side.is_unsynced() {
-                side.note_durable();
+        for shard_state in &mut self.shards {
+            if shard_state.is_unsynced() {
+                shard_state.note_durable();
             }
         }
     }
@@ -357,25 +361,25 @@ impl<D: Disk> Line<D> {
     fn enter(&mut self, state: StoreState) {
         self.state = state;
         self.stats().state = state;
-        for side in &mut self.sides {
-            side.note_state(state);
+        for shard_state in &mut self.shards {
+            shard_state.note_state(state);
         }
     }
 
-    /// Tells all shards what they do not know; false if some had no room for it.
-    fn tell(&mut self) -> bool {
-        let mut told = true;
-        for side in &mut self.sides {
-            told &= side.tell();
+    /// Sends pending events to all shards; false if any ring was full.
+    fn notify(&mut self) -> bool {
+        let mut notified = true;
+        for shard_state in &mut self.shards {
+            notified &= shard_state.notify();
         }
-        told
+        notified
     }
 
-    /// How long nothing has to be done if nobody wakes the thread.
-    fn patience(&self, told: bool) -> Duration {
+    /// How long the thread may sleep before the next sync or event retry.
+    fn sleep_time(&self, notified: bool) -> Duration {
         let due = self.sync_due().filter(|_| self.state != StoreState::Failed);
         let due = due.map(|due| due.saturating_duration_since(Instant::now()));
-        let retry = (!told).then_some(TELL_RETRY);
+        let retry = (!notified).then_some(NOTIFY_RETRY);
         due.into_iter().chain(retry).fold(IDLE, Duration::min)
     }
 }

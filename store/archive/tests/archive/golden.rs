@@ -38,7 +38,7 @@ fn an_archive_of_version_1_is_read() {
             records.put(family, key, value);
         }
     })
-    .expect("it is whole");
+    .expect("the data is intact");
     assert_eq!((header.next.0, header.seed.0), (15, 5));
     let store = store();
     for family in Family::ALL {
@@ -48,7 +48,7 @@ fn an_archive_of_version_1_is_read() {
         }
     }
     assert_eq!(count, VERSION_1.lines().count() - 2);
-    // This program writes the same; one that writes another version reads this one.
+    // The encoder still produces the same bytes.
     assert_eq!(archive(&store), bytes);
 }
 
@@ -72,7 +72,7 @@ fn an_archive_of_version_2_is_read_with_its_attachments() {
             assert_eq!(Some(&found), expected.next());
         }
     })
-    .expect("it is whole");
+    .expect("the data is intact");
     assert_eq!(expected.next(), None);
     assert_eq!(count, VERSION_1.lines().count() - 2 + attachments.len());
     let mut written = Vec::new();
@@ -123,6 +123,6 @@ fn an_archive_of_version_3_has_the_action_buffers() {
             found.push((key.to_vec(), value.to_vec()));
         }
     })
-    .expect("it is whole");
+    .expect("the data is intact");
     assert_eq!(found, [(key, value)]);
 }

@@ -1,6 +1,6 @@
-//! Archives, cut and changed everywhere, and records under other numbers.
+//! Tests of archive corruption, golden samples and renumbering.
 
-mod everywhere;
+mod corruption;
 mod golden;
 mod numbers;
 mod record;

@@ -1,8 +1,8 @@
-//! Records under other numbers.
+//! Renumbering of records.
 
 use store_archive::{Item, renumber};
 use store_memory::Image;
-use store_model::{Family, Holders, MetaKey, Sink, Stored, check};
+use store_model::{Family, MetaKey, Refcount, Sink, Stored, check};
 
 use crate::record::{archive, read, store};
 
@@ -20,11 +20,11 @@ fn renumbered(bytes: &[u8], by: u64) -> Image {
                 && entry.body.is_none()
             {
                 let body = (place.number.0 + by).to_be_bytes();
-                image.add(Family::Holders, &body, Holders(1));
+                image.add(Family::Holders, &body, Refcount(1));
             }
         }
     });
-    let (header, _) = read.expect("it is whole");
+    let (header, _) = read.expect("the data is intact");
     for (key, number) in [
         (MetaKey::Seed, header.seed.0),
         (MetaKey::Next, header.next.0 + by),
@@ -35,13 +35,13 @@ fn renumbered(bytes: &[u8], by: u64) -> Image {
 }
 
 #[test]
-fn raised_by_nothing_everything_is_as_it_was() {
+fn an_offset_of_zero_changes_nothing() {
     let image = store();
     assert_eq!(renumbered(&archive(&image), 0), image);
 }
 
 #[test]
-fn raised_numbers_fit_together_as_before() {
+fn renumbered_records_stay_consistent() {
     let image = store();
     let raised = renumbered(&archive(&image), 1 << 40);
     let found = check(&raised);

@@ -157,7 +157,7 @@ pub(crate) fn archive(image: &Image) -> Vec<u8> {
     bytes
 }
 
-/// Reads an archive to its end; shows every record.
+/// Decodes a whole archive and passes each item to `show`.
 pub(crate) fn read(
     bytes: &[u8],
     show: &mut dyn FnMut(Item<'_>),

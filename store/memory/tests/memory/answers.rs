@@ -1,5 +1,4 @@
-//! Questions and their answers, which are the same from every store: `store/rocks` runs these tests too,
-//! each with a [`Rig`] of its own.
+//! Read tests for every store: `store/rocks` also runs them, with its own [`Rig`].
 
 use store_model::limits::CHUNK_ENTRIES_MAX;
 use store_model::{
@@ -10,7 +9,7 @@ use wire_mqtt::PacketId;
 use crate::operations::{enqueue, message, put_session};
 use crate::rig::Rig;
 
-/// The last session there can be has no key after its own.
+/// Includes the highest number, whose key prefix has no upper bound.
 const SESSIONS: [u64; 2] = [7, u64::MAX];
 
 /// All entries of a session, chunk by chunk: their numbers, and the number of chunks.
@@ -90,7 +89,7 @@ fn what_is_in_flight_is_measured_apart() {
 }
 
 #[test]
-fn entries_are_found_by_their_places_as_many_as_there_is_room_for() {
+fn entries_are_read_by_key_in_pages() {
     let mut rig = Rig::new();
     let operations = (1..=400).map(|number| enqueue(number, &[7], 3));
     rig.write(operations.collect());
@@ -165,12 +164,12 @@ fn an_ended_session_is_neither_found_nor_damaged() {
     assert_eq!(chunk, SessionsChunk::default());
 }
 
-/// Numbers of the entries that the session loses first, and which of them share their message.
+/// The numbers of the eviction candidates, and of those with shared bodies.
 fn oldest(rig: &mut Rig, session: u64, priority: u8) -> (Vec<u64>, Vec<u64>) {
     oldest_after(rig, session, priority, (0, 0))
 }
 
-/// The same behind one that it has lost, by its priority and its number.
+/// The candidates after the evicted entry `lost`, given as priority and number.
 fn oldest_after(
     rig: &mut Rig,
     session: u64,
@@ -211,7 +210,7 @@ fn the_oldest_entries_of_the_lowest_priority_are_lost_first() {
         assert_eq!(oldest(&mut rig, session, 3), (vec![2, 3, 4], vec![3]));
         assert_eq!(oldest(&mut rig, session, 255), (vec![2, 3, 4], vec![3]));
         assert_eq!(oldest(&mut rig, session, 2), (vec![], vec![]));
-        // Behind the last that was lost; if nothing is left there, before it.
+        // The scan starts after the last evicted entry and wraps around.
         for (lost, expected) in [
             ((3, 2), vec![3, 4]),
             ((3, 4), vec![2, 3, 4]),

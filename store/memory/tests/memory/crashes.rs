@@ -1,11 +1,11 @@
-//! After a crash the store holds what it held after some group, and all that it had called durable.
+//! A crash recovers to a group boundary that includes every durable batch.
 
 use store_memory::{Disk, FaultPlan, MemoryStore, Opened};
 use store_model::{Batch, Event, Family, Sequence, StoreState, UnixMillis, WallClock};
 use wire_message::{Seed, ShardId};
 
 use crate::oracle::Oracle;
-use crate::script::{Actor, Dice};
+use crate::script::{Actor, TestRng};
 
 const SHARDS: u8 = 3;
 
@@ -15,18 +15,19 @@ fn shards() -> impl Iterator<Item = ShardId> {
 
 fn open(disk: Disk, plan: FaultPlan) -> (MemoryStore, Opened) {
     let clock = WallClock::new(UnixMillis(1_000));
-    MemoryStore::open(disk, plan, usize::from(SHARDS), clock, Seed(5)).expect("the disk is sound")
+    MemoryStore::open(disk, plan, usize::from(SHARDS), clock, Seed(5))
+        .expect("the disk is readable")
 }
 
-/// How far each shard's batches have come.
+/// A batch sequence number for each shard.
 type Progress = [Sequence; SHARDS as usize];
 
 /// One run of the process, from its start to its end.
-struct Life {
+struct Incarnation {
     store: MemoryStore,
     actors: Vec<Actor>,
     batches: Vec<Vec<Batch>>,
-    /// What a start found.
+    /// The state at startup.
     before: Oracle,
     /// The states that the store went through, one for each group.
     states: Vec<Progress>,
@@ -34,7 +35,7 @@ struct Life {
     failed: bool,
 }
 
-impl Life {
+impl Incarnation {
     fn new(disk: Disk, plan: FaultPlan) -> Self {
         let before = Oracle::of(&disk.recovered());
         let (store, opened) = open(disk, plan);
@@ -51,12 +52,13 @@ impl Life {
         }
     }
 
-    fn act(&mut self, dice: &mut Dice) {
-        if dice.below(3) == 0 {
-            let shard = ShardId(u8::try_from(dice.below(usize::from(SHARDS))).expect("few"));
+    fn act(&mut self, rng: &mut TestRng) {
+        if rng.below(3) == 0 {
+            let shard =
+                ShardId(u8::try_from(rng.below(usize::from(SHARDS))).expect("the value is small"));
             let batches = &mut self.batches[shard.index()];
-            let batch = self.actors[shard.index()].batch(dice);
-            // A shard whose batch is not taken waits: here it offers it until it is.
+            let batch = self.actors[shard.index()].batch(rng);
+            // Retry a rejected batch, as a shard would.
             let mut waiting = batch.clone();
             for _ in 0..10_000 {
                 match self.store.submit(shard, waiting) {
@@ -73,7 +75,7 @@ impl Life {
             }
         }
         Self::step(&mut self.store, &mut self.states);
-        self.listen();
+        self.poll_events();
     }
 
     fn step(store: &mut MemoryStore, states: &mut Vec<Progress>) {
@@ -87,7 +89,7 @@ impl Life {
         }
     }
 
-    fn listen(&mut self) {
+    fn poll_events(&mut self) {
         for shard in shards() {
             while let Some(event) = self.store.poll(shard) {
                 match event {
@@ -104,7 +106,7 @@ impl Life {
         }
     }
 
-    /// What must be there if the groups up to `state` are.
+    /// The expected content after the groups up to `state`.
     fn expected(&self, state: &Progress) -> Oracle {
         let mut oracle = self.before.clone();
         for (batches, through) in self.batches.iter().zip(state) {
@@ -117,7 +119,7 @@ impl Life {
     }
 
     /// The disk after a crash, which must be in one of the allowed states.
-    fn crash(self, tally: &mut Tally) -> Disk {
+    fn crash(self, coverage: &mut Coverage) -> Disk {
         let mut allowed = Vec::new();
         for state in &self.states {
             if self
@@ -131,10 +133,10 @@ impl Life {
         }
         assert!(!allowed.is_empty(), "what is durable was written");
         let done = self.store.stats();
-        tally.groups += done.groups;
-        tally.upkeep += done.upkeep;
-        tally.full += done.full;
-        tally.failed += u64::from(self.store.state() == StoreState::Failed);
+        coverage.groups += done.groups;
+        coverage.gc += done.upkeep;
+        coverage.full += done.full;
+        coverage.failed += u64::from(self.store.state() == StoreState::Failed);
         let (durable, states) = (self.durable, self.states);
         let disk = self.store.crash();
         let found = Oracle::of(&disk.recovered());
@@ -142,36 +144,36 @@ impl Life {
             allowed.contains(&found),
             "durable {durable:?}, groups {states:?}, found {found:#?}"
         );
-        tally.lost += u64::from(allowed.last() != Some(&found));
-        tally.kept += u64::from(allowed.first() != Some(&found));
+        coverage.lost += u64::from(allowed.last() != Some(&found));
+        coverage.kept += u64::from(allowed.first() != Some(&found));
         disk
     }
 }
 
-/// What happened in a run, to see that everything does.
+/// Coverage counters, which show that every case was exercised.
 #[derive(Debug, Default)]
-struct Tally {
+struct Coverage {
     groups: u64,
-    upkeep: u64,
+    gc: u64,
     full: u64,
     failed: u64,
     /// Crashes that lost something written.
     lost: u64,
-    /// Crashes that kept something that was not called durable.
+    /// Crashes that preserved writes not yet reported durable.
     kept: u64,
 }
 
-/// Several lives one after the other; the last store is left to finish its upkeep.
-fn run(seed: u64, tally: &mut Tally) {
-    let mut dice = Dice(seed);
+/// Crashes and restarts repeatedly, then lets garbage collection finish.
+fn run(seed: u64, coverage: &mut Coverage) {
+    let mut rng = TestRng(seed);
     let mut disk = Disk::new();
-    for life in 0..4 {
-        let plan = FaultPlan::new(seed.wrapping_mul(31).wrapping_add(life));
-        let mut life = Life::new(disk, plan);
-        for _ in 0..dice.below(150) {
-            life.act(&mut dice);
+    for incarnation in 0..4 {
+        let plan = FaultPlan::new(seed.wrapping_mul(31).wrapping_add(incarnation));
+        let mut incarnation = Incarnation::new(disk, plan);
+        for _ in 0..rng.below(150) {
+            incarnation.act(&mut rng);
         }
-        disk = life.crash(tally);
+        disk = incarnation.crash(coverage);
     }
     let held = Oracle::of(&disk.recovered());
     let (mut store, _) = open(disk, FaultPlan::calm(seed));
@@ -199,36 +201,36 @@ fn run(seed: u64, tally: &mut Tally) {
 
 #[test]
 fn a_crash_leaves_the_state_after_a_group_and_all_that_was_durable() {
-    let mut tally = Tally::default();
-    // In 1152 an ended session is purged after the sweep that a start begins with.
+    let mut coverage = Coverage::default();
+    // With seed 1152, an ended session is purged after the startup sweep.
     for seed in (0..300).chain([1152]) {
-        let run = std::panic::AssertUnwindSafe(|| run(seed, &mut tally));
+        let run = std::panic::AssertUnwindSafe(|| run(seed, &mut coverage));
         let outcome = std::panic::catch_unwind(run);
         assert!(outcome.is_ok(), "seed {seed}");
     }
-    let Tally {
+    let Coverage {
         groups,
-        upkeep,
+        gc,
         full,
         failed,
         lost,
         kept,
-    } = tally;
-    let all = [groups, upkeep, full, failed, lost, kept];
-    assert!(all.iter().all(|count| *count >= 20), "{tally:?}");
+    } = coverage;
+    let all = [groups, gc, full, failed, lost, kept];
+    assert!(all.iter().all(|count| *count >= 20), "{coverage:?}");
 }
 
 #[test]
 fn equal_seeds_give_equal_runs() {
     let images = [1, 1].map(|seed| {
-        let (mut dice, plan) = (Dice(seed), FaultPlan::new(seed));
-        let mut life = Life::new(Disk::new(), plan);
+        let (mut rng, plan) = (TestRng(seed), FaultPlan::new(seed));
+        let mut incarnation = Incarnation::new(Disk::new(), plan);
         for _ in 0..100 {
-            life.act(&mut dice);
+            incarnation.act(&mut rng);
         }
         (
-            life.store.stats(),
-            life.crash(&mut Tally::default()).recovered(),
+            incarnation.store.stats(),
+            incarnation.crash(&mut Coverage::default()).recovered(),
         )
     });
     assert_eq!(images[0], images[1]);
@@ -236,33 +238,33 @@ fn equal_seeds_give_equal_runs() {
 }
 
 #[test]
-fn an_orderly_end_keeps_everything() {
+fn a_clean_shutdown_keeps_everything() {
     for seed in 0..30 {
-        let (mut dice, plan) = (Dice(seed), FaultPlan::calm(seed));
-        let mut life = Life::new(Disk::new(), plan);
+        let (mut rng, plan) = (TestRng(seed), FaultPlan::calm(seed));
+        let mut incarnation = Incarnation::new(Disk::new(), plan);
         for _ in 0..100 {
-            life.act(&mut dice);
+            incarnation.act(&mut rng);
         }
-        let all = life
+        let all = incarnation
             .batches
             .iter()
             .map(|batches| Sequence(batches.len() as u64));
         let all: Vec<_> = all.collect();
-        let expected = life.expected(&all.try_into().expect("one for each shard"));
-        assert_eq!(Oracle::of(&life.store.close().recovered()), expected);
+        let expected = incarnation.expected(&all.try_into().expect("one for each shard"));
+        assert_eq!(Oracle::of(&incarnation.store.close().recovered()), expected);
     }
 }
 
 #[test]
-fn numbers_are_never_given_again() {
+fn numbers_are_never_reused() {
     let (mut highest, mut disk) = (0, Disk::new());
     for seed in 0..20 {
-        let mut dice = Dice(seed);
-        let mut life = Life::new(disk, FaultPlan::new(seed));
+        let mut rng = TestRng(seed);
+        let mut incarnation = Incarnation::new(disk, FaultPlan::new(seed));
         for _ in 0..60 {
-            life.act(&mut dice);
+            incarnation.act(&mut rng);
         }
-        disk = life.crash(&mut Tally::default());
+        disk = incarnation.crash(&mut Coverage::default());
         let stored = Oracle::of(&disk.recovered());
         highest = stored
             .entries()

@@ -1,8 +1,8 @@
-//! Damaged records are set aside, counted, and cost nothing but themselves.
+//! Damaged records are quarantined and counted without affecting others.
 
 use store_memory::Disk;
 use store_model::{
-    Answer, Family, Number, Operation, PutSession, Read, Upkeep, WallClock, Writer, check,
+    Answer, Family, Gc, Number, Operation, PutSession, Read, WallClock, Writer, check,
 };
 use wire_message::ClientId;
 
@@ -38,16 +38,16 @@ fn disk() -> Disk {
     store.close()
 }
 
-/// The disk with a bit changed in the first record of a family whose key begins so.
+/// A disk with a flipped bit in the first record under `prefix`.
 fn damaged(family: Family, prefix: &[u8]) -> Disk {
     let mut image = disk().recovered();
     let key = image
         .prefixed(family, prefix)
         .next()
-        .expect("it is there")
+        .expect("it exists")
         .0
         .to_vec();
-    let value = image.value_mut(family, &key).expect("it is there");
+    let value = image.value_mut(family, &key).expect("it exists");
     *value.last_mut().expect("not empty") ^= 1;
     Disk::holding(image)
 }
@@ -68,7 +68,7 @@ fn queue(session: u64) -> Read {
 }
 
 #[test]
-fn a_damaged_entry_is_passed_over_and_kept() {
+fn a_damaged_entry_is_skipped_and_quarantined() {
     let mut store = open(
         damaged(Family::Queue, &1_u64.to_be_bytes()),
         WallClock::default(),
@@ -84,7 +84,7 @@ fn a_damaged_entry_is_passed_over_and_kept() {
 }
 
 #[test]
-fn a_damaged_message_costs_those_who_share_it_and_nobody_else() {
+fn a_damaged_body_loses_only_its_entries() {
     let mut store = open(damaged(Family::Bodies, &[]), WallClock::default());
     for (session, left) in [(1, vec![11, 13]), (2, vec![])] {
         let answer = ask(&mut store, queue(session));
@@ -97,7 +97,7 @@ fn a_damaged_message_costs_those_who_share_it_and_nobody_else() {
 }
 
 #[test]
-fn a_damaged_entry_gives_up_its_share_of_its_message() {
+fn a_damaged_entry_releases_its_body() {
     let mut store = open(
         damaged(Family::Queue, &2_u64.to_be_bytes()),
         WallClock::default(),
@@ -139,7 +139,7 @@ fn a_session_without_its_head_is_lost_and_others_are_not() {
         .map(|one| one.client.as_str())
         .collect();
     assert_eq!((clients, chunk.damaged > 0), (vec!["c2"], true));
-    // What waited for it goes too, and the store is sound.
+    // Its queue is purged too, leaving a consistent store.
     while store.step() {}
     let session = 1_u64.to_be_bytes();
     let left = store.image().prefixed(Family::Queue, &session);
@@ -151,7 +151,7 @@ fn a_session_without_its_head_is_lost_and_others_are_not() {
 #[test]
 fn a_record_that_was_written_anew_since_it_was_found_damaged_stays() {
     let mut image = disk().recovered();
-    let mut upkeep = Upkeep::new();
+    let mut gc = Gc::new();
     let records: Vec<_> = [Family::Sessions, Family::Queue, Family::Bodies]
         .into_iter()
         .flat_map(|family| {
@@ -160,9 +160,9 @@ fn a_record_that_was_written_anew_since_it_was_found_damaged_stays() {
         })
         .collect();
     assert_eq!(records.len(), 7);
-    upkeep.found_damaged(records);
+    gc.found_damaged(records);
     let mut writer = Writer::new(WallClock::default(), Number(100), 8);
     let before = image.clone();
-    let Ok(()) = upkeep.write(&before, &mut writer, &mut image);
+    let Ok(()) = gc.write(&before, &mut writer, &mut image);
     assert_eq!(image, before);
 }

@@ -1,4 +1,4 @@
-//! States of failure.
+//! Failure states.
 
 use store_memory::{Disk, FaultPlan, MemoryStore, OpenError};
 use store_model::{
@@ -106,7 +106,7 @@ fn the_seed_of_the_first_start_stays() {
 }
 
 #[test]
-fn what_nobody_waits_for_is_synced_later_and_with_the_next_that_somebody_does() {
+fn an_urgent_batch_syncs_earlier_batches() {
     let plan = FaultPlan {
         sync_steps_max: 1_000,
         ..FaultPlan::calm(3)
@@ -114,13 +114,15 @@ fn what_nobody_waits_for_is_synced_later_and_with_the_next_that_somebody_does() 
     let mut later = 0;
     for seed in 0..20 {
         let mut store = open(FaultPlan { seed, ..plan });
-        let patient = store_model::Batch {
+        let lazy_batch = store_model::Batch {
             sequence: Sequence(1),
             operations: vec![enqueue(1, &[7], 0)],
             urgent: false,
         };
-        store.submit(ShardId(0), patient).expect("there is room");
-        // What a start leaves to be kept up is nothing here.
+        store
+            .submit(ShardId(0), lazy_batch)
+            .expect("the queue has room");
+        // Startup garbage collection has nothing to write here.
         for _ in 0..5 {
             assert!(store.step(), "the sync is still to come");
         }
@@ -137,18 +139,20 @@ fn what_nobody_waits_for_is_synced_later_and_with_the_next_that_somebody_does() 
 }
 
 #[test]
-fn what_nobody_waits_for_is_synced_in_the_end() {
+fn a_non_urgent_batch_is_synced_eventually() {
     let plan = FaultPlan {
         sync_steps_max: 100,
         ..FaultPlan::calm(1)
     };
     let mut store = open(plan);
-    let patient = store_model::Batch {
+    let lazy_batch = store_model::Batch {
         sequence: Sequence(1),
         operations: vec![enqueue(1, &[7], 0)],
         urgent: false,
     };
-    store.submit(ShardId(0), patient).expect("there is room");
+    store
+        .submit(ShardId(0), lazy_batch)
+        .expect("the queue has room");
     let mut steps = 0;
     while store.step() {
         steps += 1;
@@ -179,7 +183,7 @@ fn a_killed_process_leaves_all_that_was_written_and_nothing_that_was_not() {
 }
 
 #[test]
-fn a_question_that_cannot_be_answered_may_be_asked_again() {
+fn a_failed_read_can_be_retried() {
     let unreadable = FaultPlan {
         unreadable: 1000,
         ..FaultPlan::calm(1)

@@ -1,14 +1,14 @@
 //! The store against a naive model of what sessions have, through crashes and faults.
 
-mod across;
 mod answers;
 mod crashes;
+mod cross_shard;
 mod damage;
-mod ended;
 mod faults;
 mod operations;
 mod oracle;
-mod repeated;
+mod purge;
+mod retransmission;
 mod rig;
 mod script;
 mod steps;

@@ -1,4 +1,4 @@
-//! Operations of which a test only cares for a number or two. The tests of `store/rocks` have them too.
+//! Constructors of test operations, shared with `store/rocks`.
 
 use std::sync::Arc;
 

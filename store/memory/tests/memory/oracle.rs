@@ -1,4 +1,4 @@
-//! What sessions, topics and exchanges must be after some operations, in the plainest way.
+//! A naive reference model of the store's content.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use store_model::{
     Subscription, UnixMillis,
 };
 
-/// What is stored, without a thought of how.
+/// The logical content of a store, independent of its encoding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Oracle {
     sessions: BTreeMap<Number, (String, u32, Option<UnixMillis>)>,
@@ -120,8 +120,7 @@ impl Oracle {
         self.receipts.retain(|key| key.origin != session);
     }
 
-    /// What an image holds, through the records alone. Those of ended sessions do not count: the
-    /// store is about to remove them.
+    /// Decodes an image, ignoring the records of ended sessions.
     ///
     /// # Panics
     ///
@@ -190,7 +189,7 @@ impl Oracle {
             Stored::Body(..)
             | Stored::Dropped(_)
             | Stored::Format(_)
-            | Stored::Holders(..)
+            | Stored::Refcount(..)
             | Stored::Next(_)
             | Stored::Buffered(..)
             | Stored::Seed(_) => {}

@@ -1,4 +1,4 @@
-//! A store with one shard, which is asked and answers at once.
+//! A single-shard store fixture with synchronous reads.
 
 use store_memory::{Disk, FaultPlan, MemoryStore};
 use store_model::{Answer, Batch, Event, Operation, Read, RequestId, Sequence, WallClock};
@@ -6,7 +6,7 @@ use wire_message::{Seed, ShardId};
 
 const SHARD: ShardId = ShardId(0);
 
-/// What the tests of answers need of a store.
+/// The store interface that the shared read tests use.
 pub(crate) struct Rig {
     store: MemoryStore,
     sequence: u64,
@@ -34,7 +34,7 @@ pub(crate) fn open(disk: Disk, clock: WallClock) -> MemoryStore {
     store
 }
 
-/// The answer to one question.
+/// Executes one read.
 pub(crate) fn ask(store: &mut MemoryStore, read: Read) -> Answer {
     store.ask(SHARD, RequestId(1), read);
     while store.step() {}

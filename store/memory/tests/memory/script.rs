@@ -1,4 +1,4 @@
-//! What shards might ask, by chance but in character: numbers are new, removals name what is there.
+//! Random but valid workloads: numbers are fresh, and only existing entries are removed.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use wire_mqtt::PacketId;
 
 use crate::operations::{message, put_session};
 
-/// A small generator, so that a failing seed is a whole reproduction.
+/// A small generator, so that a seed alone reproduces a failure.
 #[derive(Debug)]
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct TestRng(pub(crate) u64);
 
-impl Dice {
+impl TestRng {
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0 = self
             .0
@@ -27,7 +27,7 @@ impl Dice {
     }
 }
 
-/// One shard's mind.
+/// The workload generator of one shard.
 #[derive(Debug)]
 pub(crate) struct Actor {
     shard: ShardId,
@@ -52,60 +52,60 @@ impl Actor {
         }
     }
 
-    pub(crate) fn batch(&mut self, dice: &mut Dice) -> Batch {
+    pub(crate) fn batch(&mut self, rng: &mut TestRng) -> Batch {
         self.sequence += 1;
         let mut operations = Vec::new();
-        for _ in 0..dice.below(5) {
-            self.operation(dice, &mut operations);
+        for _ in 0..rng.below(5) {
+            self.operation(rng, &mut operations);
         }
         Batch {
             sequence: Sequence(self.sequence),
             operations,
-            urgent: dice.below(2) == 0,
+            urgent: rng.below(2) == 0,
         }
     }
 
-    fn message(&mut self, dice: &mut Dice) -> Arc<Message> {
+    fn message(&mut self, rng: &mut TestRng) -> Arc<Message> {
         self.payload += 1;
-        let topic = format!("{}/{}", self.shard, dice.below(3));
+        let topic = format!("{}/{}", self.shard, rng.below(3));
         message(&topic, &self.payload.to_be_bytes())
     }
 
-    fn operation(&mut self, dice: &mut Dice, out: &mut Vec<Operation>) {
-        let choice = dice.below(20);
+    fn operation(&mut self, rng: &mut TestRng, out: &mut Vec<Operation>) {
+        let choice = rng.below(20);
         if self.sessions.is_empty() || choice == 0 {
             out.push(self.put_session());
             return;
         }
-        let session = self.sessions[dice.below(self.sessions.len())];
+        let session = self.sessions[rng.below(self.sessions.len())];
         match choice {
-            1 => out.push(put_subscription(session, dice)),
+            1 => out.push(put_subscription(session, rng)),
             2 => out.push(Operation::DropSubscription {
                 session,
-                filter: filter(dice),
+                filter: filter(rng),
             }),
             3 => out.push(Operation::PutWill(Box::new(PutWill {
                 session,
-                message: self.message(dice),
+                message: self.message(rng),
                 expiry_s: None,
                 delay_s: 3,
             }))),
             4 => out.push(Operation::DropWill { session }),
-            5 => out.push(Operation::PutRetained(self.message(dice))),
+            5 => out.push(Operation::PutRetained(self.message(rng))),
             6 => {
-                let topic = format!("{}/{}", self.shard, dice.below(3));
+                let topic = format!("{}/{}", self.shard, rng.below(3));
                 let topic: TopicName = TopicRef::new(&topic).expect("valid").to_owned();
                 out.push(Operation::DropRetained(topic));
             }
-            7 => self.delay(dice, out),
-            8 => self.exchange(session, dice, out),
-            9 if dice.below(3) == 0 => {
+            7 => self.delay(rng, out),
+            8 => self.exchange(session, rng, out),
+            9 if rng.below(3) == 0 => {
                 self.sessions.retain(|other| *other != session);
                 self.entries.retain(|place| place.session != session);
                 out.push(Operation::DropSession { session });
             }
-            9..14 => self.remove(dice, out),
-            _ => self.enqueue(dice, out),
+            9..14 => self.remove(rng, out),
+            _ => self.enqueue(rng, out),
         }
     }
 
@@ -115,30 +115,30 @@ impl Actor {
         put_session(session.0)
     }
 
-    fn delay(&mut self, dice: &mut Dice, out: &mut Vec<Operation>) {
-        if !self.delayed.is_empty() && dice.below(2) == 0 {
-            let (due, number) = self.delayed.swap_remove(dice.below(self.delayed.len()));
+    fn delay(&mut self, rng: &mut TestRng, out: &mut Vec<Operation>) {
+        if !self.delayed.is_empty() && rng.below(2) == 0 {
+            let (due, number) = self.delayed.swap_remove(rng.below(self.delayed.len()));
             out.push(Operation::DropDelayed { due, number });
             return;
         }
-        let (number, due) = (self.numbers.take(), UnixMillis(dice.below(100) as u64));
+        let (number, due) = (self.numbers.take(), UnixMillis(rng.below(100) as u64));
         self.delayed.push((due, number));
         out.push(Operation::Delay {
             number,
             due,
-            message: self.message(dice),
+            message: self.message(rng),
         });
     }
 
-    /// Packet ids in either direction.
-    fn exchange(&mut self, session: Number, dice: &mut Dice, out: &mut Vec<Operation>) {
-        let packet_id = PacketId::new(u16::try_from(1 + dice.below(4)).expect("small"));
+    /// Adds an operation on an in-flight or dedup record.
+    fn exchange(&mut self, session: Number, rng: &mut TestRng, out: &mut Vec<Operation>) {
+        let packet_id = PacketId::new(u16::try_from(1 + rng.below(4)).expect("small"));
         let id = packet_id.expect("not zero");
         let origin = Origin {
             number: session,
             packet_id,
         };
-        out.push(match dice.below(4) {
+        out.push(match rng.below(4) {
             0 => Operation::DropFlight {
                 session,
                 packet_id: id,
@@ -167,19 +167,19 @@ impl Actor {
         Home::new(self.shard, 3).expect("one of the three shards")
     }
 
-    fn enqueue(&mut self, dice: &mut Dice, out: &mut Vec<Operation>) {
+    fn enqueue(&mut self, rng: &mut TestRng, out: &mut Vec<Operation>) {
         let number = self.numbers.take();
         let mut sessions = self.sessions.clone();
-        while sessions.len() > 1 && dice.below(3) > 0 {
-            sessions.swap_remove(dice.below(sessions.len()));
+        while sessions.len() > 1 && rng.below(3) > 0 {
+            sessions.swap_remove(rng.below(sessions.len()));
         }
         let is_shared = sessions.len() > 1;
-        let priority = u8::try_from(dice.below(2)).expect("small");
+        let priority = u8::try_from(rng.below(2)).expect("small");
         let origin = Origin {
             number: sessions[0],
             packet_id: PacketId::new(9),
         };
-        let receipt = (dice.below(4) == 0).then(|| (origin, self.home(), receipt()));
+        let receipt = (rng.below(4) == 0).then(|| (origin, self.home(), receipt()));
         let queued = |session: &Number| Queued {
             session: *session,
             priority,
@@ -199,17 +199,17 @@ impl Actor {
             }));
         out.push(Operation::Enqueue(Box::new(Enqueue {
             number,
-            message: self.message(dice),
+            message: self.message(rng),
             entries,
             receipt,
         })));
     }
 
-    fn remove(&mut self, dice: &mut Dice, out: &mut Vec<Operation>) {
+    fn remove(&mut self, rng: &mut TestRng, out: &mut Vec<Operation>) {
         if self.entries.is_empty() {
             return;
         }
-        let place = self.entries.swap_remove(dice.below(self.entries.len()));
+        let place = self.entries.swap_remove(rng.below(self.entries.len()));
         out.push(Operation::Remove(place));
     }
 }
@@ -223,23 +223,23 @@ const fn receipt() -> Receipt {
     }
 }
 
-fn filter(dice: &mut Dice) -> Box<str> {
-    format!("$share/g/{}/+", dice.below(3)).into()
+fn filter(rng: &mut TestRng) -> Box<str> {
+    format!("$share/g/{}/+", rng.below(3)).into()
 }
 
-fn put_subscription(session: Number, dice: &mut Dice) -> Operation {
+fn put_subscription(session: Number, rng: &mut TestRng) -> Operation {
     let subscription = Subscription {
         qos: Qos::AtLeastOnce,
-        no_local: dice.below(2) == 0,
+        no_local: rng.below(2) == 0,
         retain_as_published: false,
         retain_handling: 1,
         exclusive: false,
-        identifier: NonZeroU32::new(u32::try_from(dice.below(9)).expect("small")),
-        owes_retained: dice.below(2) == 1,
+        identifier: NonZeroU32::new(u32::try_from(rng.below(9)).expect("small")),
+        owes_retained: rng.below(2) == 1,
     };
     Operation::PutSubscription(Box::new(PutSubscription {
         session,
-        filter: filter(dice),
+        filter: filter(rng),
         subscription,
     }))
 }

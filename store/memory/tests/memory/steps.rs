@@ -1,4 +1,4 @@
-//! What may come between a question, its answer and the next start.
+//! Ordering of reads, writes and restarts.
 
 use store_memory::{Disk, FaultPlan, MemoryStore};
 use store_model::{Answer, Family, Number, Operation, Read, UnixMillis, WallClock};
@@ -8,7 +8,7 @@ use crate::operations::{enqueue, message, put_session};
 use crate::rig::{ask, open, submit};
 
 #[test]
-fn an_answer_shows_what_was_submitted_before_the_question() {
+fn a_read_reflects_earlier_batches() {
     for seed in 0..50 {
         let plan = FaultPlan {
             delay_steps_max: 5,
@@ -28,7 +28,7 @@ fn an_answer_shows_what_was_submitted_before_the_question() {
 }
 
 #[test]
-fn times_go_on_after_a_restart() {
+fn expiry_continues_across_a_restart() {
     let mut store = open(Disk::new(), WallClock::new(UnixMillis(1_000_000)));
     let message = message("r", b"on");
     let life = MessageRef {

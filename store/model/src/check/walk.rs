@@ -1,4 +1,4 @@
-//! One pass through each family, and what it looks for.
+//! The checks of each column family.
 
 use core::fmt::Display;
 use core::ops::{Bound, ControlFlow};
@@ -11,29 +11,29 @@ use crate::{
     SessionPart, Source, Stored,
 };
 
-/// Whose a record is.
+/// The state of the session that owns a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Owner {
-    /// A session that ended and whose records go.
+    /// The session has ended and its records await garbage collection.
     Ended,
     Live,
-    /// Nobody's.
+    /// There is neither a session record nor a tombstone.
     Missing,
 }
 
-/// How many entries share a message.
+/// A body's stored and actual reference counts.
 #[derive(Debug)]
-struct Shares {
+struct References {
     stored: i64,
     found: u64,
-    /// Damaged entries, which may have shared it.
+    /// Damaged entries, which may have referred to the body.
     damaged: u64,
 }
 
 pub(super) struct Walk<'a, S> {
     source: &'a S,
     pub(super) check: Check,
-    /// Above all numbers; `None` if that is not known.
+    /// Exclusive upper bound of all numbers, if known.
     next: Option<Number>,
     /// The session looked up last.
     last: Option<(Number, Owner)>,
@@ -55,7 +55,7 @@ where
         }
     }
 
-    /// The store's own records.
+    /// Checks the metadata records.
     pub(super) fn meta(&mut self) {
         let mut missing = vec![MetaKey::Format, MetaKey::Next, MetaKey::Seed];
         self.each(Family::Meta, |walk, key, stored| {
@@ -71,7 +71,7 @@ where
         }
     }
 
-    /// Heads, wills and subscriptions.
+    /// Checks session records, wills and subscriptions.
     pub(super) fn sessions(&mut self) {
         let family = Family::Sessions;
         self.each(family, |walk, key, stored| {
@@ -80,13 +80,13 @@ where
                 walk.number(family, key, number);
             }
             if let Stored::Subscription(session, ..) | Stored::Will(session, _) = stored {
-                walk.owned(family, key, session)?;
+                walk.check_owner(family, key, session)?;
             }
             Ok(())
         });
     }
 
-    /// Entries and the messages that they share.
+    /// Checks that each queue entry has a session and a body.
     pub(super) fn queue(&mut self) {
         let family = Family::Queue;
         self.each(family, |walk, key, stored| {
@@ -94,7 +94,7 @@ where
                 return Ok(());
             };
             walk.number(family, key, place.number);
-            walk.owned(family, key, place.session)?;
+            walk.check_owner(family, key, place.session)?;
             let body = place.number.0.to_be_bytes();
             if entry.body.is_none() && walk.source.value(Family::Bodies, &body)?.is_none() {
                 walk.check.find(family, key, Wrong::BodyMissing);
@@ -103,42 +103,42 @@ where
         });
     }
 
-    /// Messages that are shared, and whether it is known by how many.
+    /// Checks that each shared body has a reference count.
     pub(super) fn bodies(&mut self) {
         let family = Family::Bodies;
         self.each(family, |walk, key, stored| {
             if let Stored::Body(number, _) = stored {
                 walk.number(family, key, number);
                 if walk.source.value(Family::Holders, key)?.is_none() {
-                    walk.check.find(family, key, Wrong::HoldersMissing);
+                    walk.check.find(family, key, Wrong::RefcountMissing);
                 }
             }
             Ok(())
         });
     }
 
-    /// How many entries share each message: counted for a bounded number of messages at a time.
-    pub(super) fn holders(&mut self) {
-        let mut piece = BTreeMap::new();
+    /// Verifies reference counts, for a bounded number of bodies at a time.
+    pub(super) fn refcounts(&mut self) {
+        let mut chunk = BTreeMap::new();
         self.each(Family::Holders, |walk, _, stored| {
-            if let Stored::Holders(number, holders) = stored {
-                let stored = holders.0.max(0);
-                let shares = Shares {
+            if let Stored::Refcount(number, refcount) = stored {
+                let stored = refcount.0.max(0);
+                let references = References {
                     stored,
                     found: 0,
                     damaged: 0,
                 };
-                piece.insert(number, shares);
+                chunk.insert(number, references);
             }
-            if piece.len() == CHECK_BODIES_MAX {
-                walk.count(core::mem::take(&mut piece));
+            if chunk.len() == CHECK_BODIES_MAX {
+                walk.count(core::mem::take(&mut chunk));
             }
             Ok(())
         });
-        self.count(piece);
+        self.count(chunk);
     }
 
-    /// Packet ids in use and the entries that they are for.
+    /// Checks that in-flight records refer to existing entries.
     pub(super) fn flights(&mut self) {
         let family = Family::Flight;
         self.each(family, |walk, key, stored| {
@@ -146,7 +146,7 @@ where
                 return Ok(());
             };
             walk.number(family, key, flight.rank);
-            let owner = walk.owned(family, key, place.session)?;
+            let owner = walk.check_owner(family, key, place.session)?;
             if let FlightStage::Sent { priority, number } = flight.stage
                 && owner == Owner::Live
             {
@@ -166,7 +166,7 @@ where
         });
     }
 
-    /// What stands alone.
+    /// Checks the families whose records need no other record.
     pub(super) fn others(&mut self) {
         for family in [
             Family::Receipts,
@@ -187,18 +187,18 @@ where
         }
     }
 
-    /// Shows every whole record of a family to `look` and reports the others.
+    /// Passes each intact record of a family to the callback and reports the damaged ones.
     fn each(
         &mut self,
         family: Family,
-        mut look: impl FnMut(&mut Self, &[u8], Stored<'_>) -> Result<(), S::Error>,
+        mut visit: impl FnMut(&mut Self, &[u8], Stored<'_>) -> Result<(), S::Error>,
     ) {
         let (source, mut failed) = (self.source, None);
         let walked = source.walk(family, &[], Bound::Unbounded, &mut |key, value| {
             let records = self.check.records.get_mut(usize::from(family.tag()));
-            *records.expect("every family has a place") += 1;
+            *records.expect("every family has a counter") += 1;
             match Stored::decode(family, key, value) {
-                Ok(stored) => failed = look(self, key, stored).err(),
+                Ok(stored) => failed = visit(self, key, stored).err(),
                 Err(damage) => {
                     self.check.find(family, key, Wrong::Damaged(damage.error));
                 }
@@ -224,8 +224,13 @@ where
         }
     }
 
-    /// Looks up whose a record is; reports a session that is nowhere once for each family.
-    fn owned(&mut self, family: Family, key: &[u8], session: Number) -> Result<Owner, S::Error> {
+    /// Looks up a record's session, and reports a missing one once per family.
+    fn check_owner(
+        &mut self,
+        family: Family,
+        key: &[u8],
+        session: Number,
+    ) -> Result<Owner, S::Error> {
         let owner = match self.last {
             Some((last, owner)) if last == session => owner,
             _ => self.owner(session)?,
@@ -251,35 +256,35 @@ where
         Ok(dropped.map_or(Owner::Missing, |_| Owner::Ended))
     }
 
-    /// Counts the entries that share these messages.
-    fn count(&mut self, mut shares: BTreeMap<Number, Shares>) {
-        if shares.is_empty() {
+    /// Counts the references to these bodies and reports mismatches.
+    fn count(&mut self, mut references: BTreeMap<Number, References>) {
+        if references.is_empty() {
             return;
         }
         let (family, from) = (Family::Queue, Bound::Unbounded);
         let walked = self.source.walk(family, &[], from, &mut |key, value| {
             if let Ok(place) = EntryKey::decode(key)
-                && let Some(shares) = shares.get_mut(&place.number)
+                && let Some(references) = references.get_mut(&place.number)
             {
                 match Entry::is_shared(key, value) {
-                    Ok(true) => shares.found += 1,
+                    Ok(true) => references.found += 1,
                     Ok(false) => {}
-                    Err(_) => shares.damaged += 1,
+                    Err(_) => references.damaged += 1,
                 }
             }
             ControlFlow::Continue(())
         });
         self.unreadable(family, walked.err());
-        for (number, shares) in shares {
-            let Shares {
+        for (number, references) in references {
+            let References {
                 stored,
                 found,
                 damaged,
-            } = shares;
+            } = references;
             let range = found..=found.saturating_add(damaged);
             if !range.contains(&stored.unsigned_abs()) {
                 let key = number.0.to_be_bytes();
-                let wrong = Wrong::HoldersDiffer { stored, found };
+                let wrong = Wrong::RefcountMismatch { stored, found };
                 self.check.find(Family::Holders, &key, wrong);
             }
         }

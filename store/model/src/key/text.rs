@@ -4,7 +4,7 @@ use super::{KeyError, number, take};
 use crate::record::write_number;
 use crate::{Family, Number};
 
-/// A key of [`Family::Sessions`]: all of a session stands together, its head first.
+/// A key of [`Family::Sessions`]. A session's keys are adjacent, with the session record (head) first.
 ///
 /// ```text
 /// session 8 | 0                 its head
@@ -13,9 +13,9 @@ use crate::{Family, Number};
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionKey<'a> {
-    /// Whose.
+    /// The session.
     pub session: Number,
-    /// Which part.
+    /// The record within the session.
     pub part: SessionPart<'a>,
 }
 
@@ -103,9 +103,9 @@ impl<'a> RetainedKey<'a> {
 pub enum MetaKey {
     /// Four bytes, see [`crate::check_format`].
     Format,
-    /// The number that all stored ones are below.
+    /// The next free number: all stored numbers are lower.
     Next,
-    /// The secret that keys the process's hashes, so that homes last as long as the store.
+    /// The secret hash seed, stored so that home shards are stable across restarts.
     Seed,
 }
 

@@ -1,33 +1,33 @@
-//! What a queue that is too long loses first.
+//! Selects the entries to evict from a full queue.
 
 use core::ops::Bound;
 use std::collections::BTreeSet;
 
 use wire_message::Qos;
 
-use super::{Reader, go_on};
+use super::{Reader, continue_if};
 use crate::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX};
 use crate::{Entry, EntryKey, EntryPlace, Family, FlightStage, Number, Source, Stored};
 
-/// Bytes of a key of the queue before the number: session and priority.
+/// Length of the session and priority prefix of a queue key.
 const PRIORITY_END: usize = 9;
 
 impl<S: Source> Reader<'_, S> {
-    /// The oldest entries of the lowest priority that has any which are not in flight, if that is not above `most`.
+    /// The oldest entries not in flight, from the lowest priority up to `max_priority` that has any.
     pub(super) fn oldest(
         &mut self,
         after: EntryKey,
-        most: u8,
+        max_priority: u8,
         only_qos0: bool,
     ) -> Result<Vec<(EntryPlace, u64)>, S::Error> {
         let (source, session) = (self.source, after.session);
-        // Lower priorities stand behind higher ones.
+        // Lower priorities sort last.
         let last = source.last_key(Family::Queue, &session.0.to_be_bytes())?;
         let Some(last) = last else {
             return Ok(Vec::new());
         };
         let Ok(lowest) = EntryKey::decode(&last) else {
-            self.set_aside(Family::Queue, &last);
+            self.quarantine(Family::Queue, &last);
             return Ok(Vec::new());
         };
         let flying = self.flying(session)?;
@@ -35,7 +35,7 @@ impl<S: Source> Reader<'_, S> {
             let is_sent = entry.packet_id.is_some() || flying.contains(&number);
             !is_sent && (!only_qos0 || entry.qos == Qos::AtMostOnce)
         };
-        for priority in lowest.priority..=most {
+        for priority in lowest.priority..=max_priority {
             let mut first = Vec::new();
             let number = Number(0);
             EntryKey {
@@ -64,7 +64,7 @@ impl<S: Source> Reader<'_, S> {
         Ok(Vec::new())
     }
 
-    /// The first entries of a priority from there on.
+    /// The first matching entries of one priority, starting at `from`.
     fn oldest_from(
         &mut self,
         prefix: &[u8],
@@ -75,8 +75,8 @@ impl<S: Source> Reader<'_, S> {
         let (mut bytes, mut failed) = (0, None);
         source.walk(Family::Queue, prefix, from, &mut |key, value| {
             let Ok(Stored::Entry(place, entry)) = Stored::decode(Family::Queue, key, value) else {
-                self.set_aside(Family::Queue, key);
-                return go_on(true);
+                self.quarantine(Family::Queue, key);
+                return continue_if(true);
             };
             if is_wanted(place.number, &entry) {
                 match self.with_message(place, &entry) {
@@ -85,11 +85,13 @@ impl<S: Source> Reader<'_, S> {
                         bytes += cost;
                         places.push((stored.place(), cost as u64));
                     }
-                    Ok(None) => self.set_aside(Family::Queue, key),
+                    Ok(None) => self.quarantine(Family::Queue, key),
                     Err(error) => failed = Some(error),
                 }
             }
-            go_on(places.len() < CHUNK_ENTRIES_MAX && bytes < CHUNK_BYTES_MAX && failed.is_none())
+            continue_if(
+                places.len() < CHUNK_ENTRIES_MAX && bytes < CHUNK_BYTES_MAX && failed.is_none(),
+            )
         })?;
         failed.map_or(Ok(places), Err)
     }

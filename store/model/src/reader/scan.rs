@@ -1,4 +1,4 @@
-//! What a start reads: sessions, retained and delayed messages.
+//! Startup scans of sessions, retained messages and delayed messages.
 
 use core::ops::{Bound, ControlFlow};
 use std::collections::BTreeMap;
@@ -8,8 +8,8 @@ use wire_message::ClientId;
 use super::{Reader, key_bytes};
 use crate::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX};
 use crate::{
-    DelayedChunk, DelayedKey, Family, Number, RetainedChunk, SessionsChunk, Source, Stamp, Stays,
-    Stored, StoredDelayed, StoredRetained, StoredSession, StoredSubscription, StoredWill,
+    DelayedChunk, DelayedKey, Family, LwwTimestamp, Number, RetainedChunk, SessionsChunk, Source,
+    Stays, Stored, StoredDelayed, StoredRetained, StoredSession, StoredSubscription, StoredWill,
     WallClock,
 };
 
@@ -27,11 +27,11 @@ impl<S: Source> Reader<'_, S> {
                 return ControlFlow::Break(());
             }
             let (body, stamp) = match Stored::decode(Family::Retained, key, value) {
-                Ok(Stored::Retained(body)) => (body, Stamp::at(body.received_at)),
+                Ok(Stored::Retained(body)) => (body, LwwTimestamp::at(body.received_at)),
                 Ok(Stored::Replica(body, stamp)) => (body, stamp),
                 _ => {
                     chunk.damaged += 1;
-                    self.set_aside(Family::Retained, key);
+                    self.quarantine(Family::Retained, key);
                     return ControlFlow::Continue(());
                 }
             };
@@ -60,7 +60,7 @@ impl<S: Source> Reader<'_, S> {
                 chunk.messages.push(StoredDelayed { key: due, message });
             } else {
                 chunk.damaged += 1;
-                self.set_aside(Family::Delayed, key);
+                self.quarantine(Family::Delayed, key);
             }
             ControlFlow::Continue(())
         })?;
@@ -84,7 +84,7 @@ impl<S: Source> Reader<'_, S> {
             &mut |key, value| {
                 let Some(number) = key.first_chunk::<8>() else {
                     chunk.damaged += 1;
-                    self.set_aside(Family::Sessions, key);
+                    self.quarantine(Family::Sessions, key);
                     return ControlFlow::Continue(());
                 };
                 let number = Number(u64::from_be_bytes(*number));
@@ -97,7 +97,7 @@ impl<S: Source> Reader<'_, S> {
                 }
                 if !parts.entry(number).or_default().take(key, value, clock) {
                     chunk.damaged += 1;
-                    self.set_aside(Family::Sessions, key);
+                    self.quarantine(Family::Sessions, key);
                 }
                 ControlFlow::Continue(())
             },
@@ -105,10 +105,10 @@ impl<S: Source> Reader<'_, S> {
         for (number, parts) in parts {
             match parts.into_session() {
                 Some(session) => chunk.sessions.push(session),
-                // It ended, and the rest of it is about to go.
+                // The session has ended and awaits garbage collection.
                 None if self.is_dropped(number)? => {}
-                // Without its head nobody knows whose it is.
-                None => chunk.damaged += self.set_session_aside(number)?,
+                // Without the session record, the client ID is unknown.
+                None => chunk.damaged += self.quarantine_session(number)?,
             }
         }
         Ok(chunk)
@@ -119,8 +119,8 @@ impl<S: Source> Reader<'_, S> {
         Ok(self.source.value(Family::Dropped, &key)?.is_some())
     }
 
-    /// Sets aside whatever there is of a session; says how many records.
-    fn set_session_aside(&mut self, session: Number) -> Result<u64, S::Error> {
+    /// Marks a session's records for quarantine and returns their count.
+    fn quarantine_session(&mut self, session: Number) -> Result<u64, S::Error> {
         let (source, mut records) = (self.source, 0);
         let prefix = session.0.to_be_bytes();
         source.walk(
@@ -129,7 +129,7 @@ impl<S: Source> Reader<'_, S> {
             Bound::Unbounded,
             &mut |key, _| {
                 records += 1;
-                self.set_aside(Family::Sessions, key);
+                self.quarantine(Family::Sessions, key);
                 ControlFlow::Continue(())
             },
         )?;
@@ -137,7 +137,7 @@ impl<S: Source> Reader<'_, S> {
     }
 }
 
-/// What was found of one session.
+/// The decoded records of one session.
 #[derive(Debug, Default)]
 struct Parts {
     head: Option<StoredSession>,
@@ -146,7 +146,7 @@ struct Parts {
 }
 
 impl StoredSession {
-    /// The session whose records these are; `None` without its head. What can't be read is left out.
+    /// Assembles a session from its records, skipping damaged ones; `None` without a session record.
     #[must_use]
     pub fn from_records<'a>(
         records: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,

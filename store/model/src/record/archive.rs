@@ -1,4 +1,4 @@
-//! Between archives and bytes.
+//! Serialization of records with rkyv.
 
 use rkyv::api::high::{HighSerializer, HighValidator};
 use rkyv::bytecheck::CheckBytes;
@@ -8,7 +8,7 @@ use rkyv::{Portable, Serialize};
 
 use super::{RecordError, begin, finish, open};
 
-/// What is archived: serialised into a vector, with allocations of the serialiser's own.
+/// A type that rkyv can serialize into a vector, using its arena.
 pub(super) trait Archived:
     for<'a> Serialize<HighSerializer<Vec<u8>, ArenaHandle<'a>, Failure>>
 {
@@ -25,7 +25,7 @@ pub(super) fn write(version: u8, key: &[u8], value: &impl Archived, out: &mut Ve
     finish(key, out);
 }
 
-/// Reads the archive of a record of the one version there is.
+/// Reads a record that exists only in version 1.
 pub(super) fn read<'a, T>(key: &[u8], value: &'a [u8]) -> Result<&'a T, RecordError>
 where
     T: Portable + for<'b> CheckBytes<HighValidator<'b, Failure>>,

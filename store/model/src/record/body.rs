@@ -1,31 +1,31 @@
-//! Messages.
+//! The message record.
 
 use rkyv::with::InlineAsBox;
 use rkyv::{Archive, Serialize};
 use wire_message::{MessageRef, PublisherId, Qos, TopicRef};
 
 use super::{RecordError, archive, open};
-use crate::{Stamp, UnixMillis, WallClock};
+use crate::{LwwTimestamp, UnixMillis, WallClock};
 
 /// A stored message: of [`crate::Family::Bodies`], [`crate::Family::Retained`] and
 /// [`crate::Family::Delayed`], and inside entries and wills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Body<'a> {
-    /// Where it was published.
+    /// The topic name.
     pub topic: TopicRef<'a>,
-    /// The application's bytes.
+    /// The payload.
     pub payload: &'a [u8],
     /// Encoded properties to forward, see [`MessageRef::properties`].
     pub properties: &'a [u8],
-    /// As published.
+    /// The QoS as published.
     pub qos: Qos,
     /// The RETAIN flag as published.
     pub retain: bool,
-    /// When it stops being worth delivering; `None`: never.
+    /// The expiry time; `None`: never.
     pub expires_at: Option<UnixMillis>,
     /// When the broker received it.
     pub received_at: UnixMillis,
-    /// Who published it.
+    /// The publisher.
     pub publisher: PublisherId,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct BodyV1<'a> {
     flags: u8,
 }
 
-/// The archive, version 2: that of a retained message on a node of a cluster.
+/// The archive, version 2: a replicated retained message.
 #[derive(Archive, Serialize)]
 struct StampedBodyV2<'a> {
     body: BodyV1<'a>,
@@ -54,7 +54,7 @@ struct StampedBodyV2<'a> {
 }
 
 impl<'a> Body<'a> {
-    /// What is stored of a message.
+    /// Converts a message to its stored form.
     #[must_use]
     pub fn of(message: &MessageRef<'a>, clock: WallClock) -> Self {
         Self {
@@ -85,7 +85,7 @@ impl<'a> Body<'a> {
         }
     }
 
-    /// Writes the record for `key` into `out`, whose former content is gone.
+    /// Replaces the content of `out` with the record for `key`.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
         archive::write(1, key, &self.to_archive(), out);
     }
@@ -99,23 +99,23 @@ impl<'a> Body<'a> {
         Self::from_archive(archive::read(key, value)?)
     }
 
-    /// Writes the record of a retained message on a node of a cluster, as [`Self::write`] does.
-    pub fn write_stamped(&self, stamp: Stamp, key: &[u8], out: &mut Vec<u8>) {
+    /// Like [`Self::write`], for a replicated retained message.
+    pub fn write_stamped(&self, stamp: LwwTimestamp, key: &[u8], out: &mut Vec<u8>) {
         let body = self.to_archive();
-        let Stamp { time, mark } = stamp;
+        let LwwTimestamp { time, mark } = stamp;
         archive::write(2, key, &StampedBodyV2 { body, time, mark }, out);
     }
 
-    /// Reads the record of a retained message, with its stamp if a node of a cluster has written it.
+    /// Reads a retained message, and its timestamp if it is replicated.
     pub(crate) fn read_retained(
         key: &[u8],
         value: &'a [u8],
-    ) -> Result<(Self, Option<Stamp>), RecordError> {
+    ) -> Result<(Self, Option<LwwTimestamp>), RecordError> {
         match open(key, value)? {
             (1, bytes) => Ok((Self::from_archive(archive::access(bytes)?)?, None)),
             (2, bytes) => {
                 let whole: &'a ArchivedStampedBodyV2<'a> = archive::access(bytes)?;
-                let stamp = Stamp {
+                let stamp = LwwTimestamp {
                     time: whole.time.to_native(),
                     mark: whole.mark.to_native(),
                 };

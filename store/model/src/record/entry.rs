@@ -21,14 +21,14 @@ pub struct Entry<'a> {
     pub qos: Qos,
     /// The RETAIN flag of the delivery.
     pub retain: bool,
-    /// The packet id of a delivery that is on its way.
+    /// The packet ID, if the delivery is in flight.
     pub packet_id: Option<PacketId>,
     /// The shared subscription that it came through: the hash of its group and filter.
     pub group: Option<NonZeroU64>,
     /// The identifiers of the subscriptions that matched.
     pub subscription_ids: Cow<'a, [u32]>,
-    /// This entry's part of the bytes of a message that it shares with others, so that all entries
-    /// together count it once; 0 if it was sent at once, or holds the message.
+    /// This entry's share of a shared body's size, so that the body counts once in total; 0 if the entry was sent
+    /// immediately or has an inline body.
     pub share_bytes: u32,
     /// The message, if no other entry shares it; otherwise it is in [`crate::Family::Bodies`] under
     /// the entry's number.
@@ -58,7 +58,7 @@ struct EntryWithBodyV1<'a> {
     body: BodyV1<'a>,
 }
 
-/// The archive, version 3: with its part of a message that stands elsewhere.
+/// The archive, version 3: with its share of a shared body's size.
 #[derive(Archive, Serialize)]
 struct EntryWithShareV1<'a> {
     entry: EntryV1<'a>,
@@ -66,7 +66,7 @@ struct EntryWithShareV1<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// Writes the record for `key` into `out`, whose former content is gone.
+    /// Replaces the content of `out` with the record for `key`.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
         let entry = EntryV1 {
             subscription_ids: &self.subscription_ids,
@@ -117,8 +117,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Whether the message of the record at `key` stands elsewhere. Neither the entry nor a message
-    /// inside it is read beyond the checksum.
+    /// Whether the entry at `key` has a shared body. Verifies the checksum without decoding the entry.
     ///
     /// # Errors
     ///

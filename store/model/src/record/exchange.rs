@@ -1,4 +1,4 @@
-//! Exchanges under way: packet ids towards clients and from them.
+//! Records of outbound deliveries in flight and of inbound QoS 2 messages.
 
 use core::num::NonZeroU64;
 
@@ -8,27 +8,27 @@ use wire_message::SHARDS_MAX;
 use super::{RecordError, archive, open};
 use crate::{Number, UnixMillis};
 
-/// What a packet id stands for, of [`crate::Family::Flight`].
+/// The state of an in-flight delivery, in [`crate::Family::Flight`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flight {
-    /// How far the exchange has come.
+    /// The stage of the acknowledgement flow.
     pub stage: FlightStage,
-    /// A number taken when the message was first sent: packets are sent again in this order.
+    /// The retransmission order: a number allocated when the message was first sent.
     ///
-    /// An entry with a packet id of its own was sent when it was stored; its rank is its number.
+    /// An entry that holds its own packet ID was sent as it was stored, and its number is its rank.
     pub rank: Number,
 }
 
-/// How far a delivery has come.
+/// The stage of an in-flight delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlightStage {
-    /// PUBREC came and the entry is gone: PUBREL is to be sent until PUBCOMP comes.
+    /// PUBREC has arrived and the entry is deleted. PUBREL is resent until PUBCOMP arrives.
     Released,
-    /// PUBLISH was sent for the entry at this place of the session's queue.
+    /// PUBLISH was sent for this queue entry.
     Sent {
-        /// Of the entry's key.
+        /// The priority in the entry's key.
         priority: u8,
-        /// Of the entry's key.
+        /// The number in the entry's key.
         number: Number,
     },
 }
@@ -44,7 +44,7 @@ struct FlightV1 {
 }
 
 impl Flight {
-    /// Writes the record for `key` into `out`, whose former content is gone.
+    /// Replaces the content of `out` with the record for `key`.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
         let (stage, priority, number) = match self.stage {
             FlightStage::Sent { priority, number } => (0, priority, number.0),
@@ -81,29 +81,29 @@ impl Flight {
     }
 }
 
-/// A shard has stored its part of a QoS 2 message, of [`crate::Family::Receipts`].
+/// A dedup record in [`crate::Family::Receipts`]: one shard has stored its part of a QoS 2 message.
 ///
-/// As many receipts with one number of shards as they say there are parts mean that the message was
-/// taken over: a repetition is a duplicate. If some are missing, a crash came between; the
-/// repetition goes to those sessions that lived at none of the homes in the receipts' keys.
+/// If `parts` records with the same shard count exist, the message is fully stored and a retransmission is a
+/// duplicate. Otherwise a crash intervened, and the retransmission goes to the sessions whose home shards have no
+/// record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
     /// How many shards store the message, at least 1.
     pub parts: u16,
-    /// When the message came.
+    /// When the message was received.
     pub taken_at: UnixMillis,
-    /// What it is known by between nodes, if it may go from one to another.
+    /// The cluster-wide dedup key, if the message may be forwarded between nodes.
     pub ticket: Option<Ticket>,
-    /// The hashes of shared subscriptions of which a member on this shard has got it, joined by exclusive or.
+    /// XOR of the hashes of the shared subscriptions that delivered the message to a member on this shard.
     pub groups: u64,
 }
 
-/// Names one attempt to bring a QoS 2 message to other nodes of a cluster.
+/// A dedup key: identifies one attempt to forward a QoS 2 message to other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
-    /// The same for all attempts, and for later messages that look the same.
+    /// Equal for all attempts, and for later identical messages.
     pub digest: NonZeroU64,
-    /// A later attempt has a larger one. It is a number of the node that the message was published on.
+    /// Allocated by the publisher's node; increases with each attempt.
     pub number: Number,
 }
 
@@ -123,7 +123,7 @@ struct ReceiptV1 {
     parts: u16,
 }
 
-/// The archive, version 2: with a ticket.
+/// The archive, version 2: with a dedup key.
 #[derive(Archive, Serialize)]
 struct ReceiptV2 {
     receipt: ReceiptV1,
@@ -131,7 +131,7 @@ struct ReceiptV2 {
     number: u64,
 }
 
-/// The archive, version 3: with groups. A digest of zero is no ticket.
+/// The archive, version 3: with groups. A zero digest means no dedup key.
 #[derive(Archive, Serialize)]
 struct ReceiptV3 {
     receipt: ReceiptV2,
@@ -147,7 +147,7 @@ impl ArchivedReceiptV2 {
 }
 
 impl Receipt {
-    /// That of a message which one shard stores, and which has no ticket.
+    /// The record of a message that one shard stores, without a dedup key.
     #[must_use]
     pub const fn only(taken_at: UnixMillis) -> Self {
         Self {
@@ -158,7 +158,7 @@ impl Receipt {
         }
     }
 
-    /// Writes the record for `key` into `out`, whose former content is gone.
+    /// Replaces the content of `out` with the record for `key`.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
         let receipt = ReceiptV1 {
             taken_at: self.taken_at.0,

@@ -10,29 +10,29 @@ use super::body::BodyV1;
 use super::{Body, RecordError, archive, open};
 use crate::UnixMillis;
 
-/// The head of a session, of [`crate::Family::Sessions`].
+/// The session record (head), in [`crate::Family::Sessions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Session<'a> {
-    /// Its client.
+    /// The client ID.
     pub client: &'a str,
     /// User name of the last connection.
     pub username: Option<&'a str>,
-    /// What stands before the client's topics in the broker; empty: nothing.
+    /// The mount point that prefixes the client's topics; empty if none.
     pub mount: &'a str,
     /// Session Expiry Interval, seconds; [`u32::MAX`] is never.
     pub expiry_s: u32,
-    /// When the connection was lost; `None` while there is one. Found at a start, the broker's end
-    /// is not known: the interval counts from the start.
+    /// The time of disconnection; `None` while connected. If it is `None` at startup, the expiry interval counts
+    /// from startup, because the time of shutdown is unknown.
     pub detached_at: Option<UnixMillis>,
-    /// The claim by which a node of a cluster has the session; 0: none.
+    /// The epoch of this node's claim to the session; 0 if none.
     pub epoch: u64,
-    /// It is on its way from another node, which has it until it is here whole.
+    /// Whether an inbound migration is incomplete, so that the source node still owns the session.
     pub is_arriving: bool,
-    /// Whose limits hold for it; empty: those of all.
+    /// The zone whose limits apply; empty for the global limits.
     pub zone: &'a str,
-    /// The lane of its packet ids, if that is not the one which its number says.
+    /// The packet ID range, if it differs from the one derived from the session number.
     pub lane: Option<u8>,
-    /// Where it has been lately, for [`super::Stays::from_bytes`]; empty: only here.
+    /// The residency history, for [`super::Stays::from_bytes`]; empty if none.
     pub stays: &'a [u8],
 }
 
@@ -49,7 +49,7 @@ struct SessionV1<'a> {
     expiry_s: u32,
 }
 
-/// The archive, version 2: that of a node of a cluster.
+/// The archive, version 2: with cluster ownership.
 #[derive(Archive, Serialize)]
 struct SessionV2<'a> {
     session: SessionV1<'a>,
@@ -65,14 +65,14 @@ struct SessionV3<'a> {
     zone: &'a str,
 }
 
-/// The archive, version 4: with a lane.
+/// The archive, version 4: with a packet ID range.
 #[derive(Archive, Serialize)]
 struct SessionV4<'a> {
     session: SessionV3<'a>,
     lane: u8,
 }
 
-/// The archive, version 5: with stays.
+/// The archive, version 5: with a residency history.
 #[derive(Archive, Serialize)]
 struct SessionV5<'a> {
     session: SessionV3<'a>,
@@ -82,7 +82,7 @@ struct SessionV5<'a> {
 }
 
 impl<'a> Session<'a> {
-    /// Writes the record for `key` into `out`, whose former content is gone.
+    /// Replaces the content of `out` with the record for `key`.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
         let session = SessionV1 {
             client: self.client,
@@ -189,10 +189,7 @@ impl<'a> Session<'a> {
 
 /// A session's subscription to the filter in its key, of [`crate::Family::Sessions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "each is a question of its own"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Subscription {
     /// The highest quality of service of deliveries, as granted.
     pub qos: Qos,
@@ -202,7 +199,7 @@ pub struct Subscription {
     pub retain_as_published: bool,
     /// Retain Handling, 0 to 2.
     pub retain_handling: u8,
-    /// Taken with `$exclusive/`.
+    /// Whether the filter had the `$exclusive/` prefix.
     pub exclusive: bool,
     /// The subscription identifier.
     pub identifier: Option<NonZeroU32>,
@@ -218,11 +215,11 @@ struct SubscriptionV1 {
     options: u8,
 }
 
-/// The version of one for which retained messages are owed: that is all that it says more.
-const OWING: u8 = 2;
+/// The record version that marks an unfinished retained replay. Its layout is that of version 1.
+const REPLAY_PENDING: u8 = 2;
 
 impl Subscription {
-    /// Writes the record for `key` into `out`, whose former content is gone.
+    /// Replaces the content of `out` with the record for `key`.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
         let options = self.qos.bits()
             | u8::from(self.no_local) << 2
@@ -234,7 +231,11 @@ impl Subscription {
             identifier,
             options,
         };
-        let version = if self.owes_retained { OWING } else { 1 };
+        let version = if self.owes_retained {
+            REPLAY_PENDING
+        } else {
+            1
+        };
         archive::write(version, key, &subscription, out);
     }
 
@@ -245,7 +246,7 @@ impl Subscription {
     /// [`RecordError`].
     pub fn read(key: &[u8], value: &[u8]) -> Result<Self, RecordError> {
         let (version, bytes) = open(key, value)?;
-        if !matches!(version, 1 | OWING) {
+        if !matches!(version, 1 | REPLAY_PENDING) {
             return Err(RecordError::Version { version });
         }
         let archive: &ArchivedSubscriptionV1 = archive::access(bytes)?;
@@ -262,7 +263,7 @@ impl Subscription {
             retain_handling,
             exclusive: options & 64 != 0,
             identifier: NonZeroU32::new(archive.identifier.to_native()),
-            owes_retained: version == OWING,
+            owes_retained: version == REPLAY_PENDING,
         })
     }
 }
@@ -270,7 +271,7 @@ impl Subscription {
 /// A session's will, of [`crate::Family::Sessions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Will<'a> {
-    /// What is published; its times are not used.
+    /// The will message. Its timestamps are ignored.
     pub body: Body<'a>,
     /// Message Expiry Interval, seconds from publication; `None`: never.
     pub expiry_s: Option<u32>,
@@ -287,7 +288,7 @@ struct WillV1<'a> {
 }
 
 impl<'a> Will<'a> {
-    /// Writes the record for `key` into `out`, whose former content is gone.
+    /// Replaces the content of `out` with the record for `key`.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
         let will = WillV1 {
             body: self.body.to_archive(),

@@ -1,4 +1,4 @@
-//! Where a session has been lately, in a cluster.
+//! The residency history of a session in a cluster.
 
 use rkyv::{Archive, Serialize};
 use wire_mqtt::PacketId;
@@ -6,35 +6,36 @@ use wire_mqtt::PacketId;
 use super::{RecordError, archive};
 use crate::{Number, UnixMillis};
 
-/// The nodes that a session was on. It stands in the session's head, and goes along to the next node.
+/// The nodes that recently hosted a session. Part of the session record, it migrates with the session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stays {
-    /// Since when it gets messages on the node where it is.
+    /// When the session began to receive messages on its current node.
     pub since: UnixMillis,
-    /// Where it was before, the last one last.
+    /// Earlier residencies, oldest first.
     pub former: Vec<Stay>,
 }
 
-/// The time of a session on a node that it has left. Times and numbers are those of that node.
+/// A session's residency on a previous node, in that node's times and numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stay {
     /// The hash of the node's id.
     pub node: u64,
     /// The session's number there.
     pub session: Number,
-    /// It has got what came there after this time.
+    /// Start of the interval in which it received that node's messages.
     pub since: UnixMillis,
-    /// And before this one.
+    /// End of that interval.
     pub until: UnixMillis,
-    /// The claim by which it was there; 0 while it is on its way.
+    /// The epoch of that node's claim; 0 during the migration.
     pub epoch: u64,
-    /// It has brought along what waited under lower numbers.
+    /// Queued messages with lower numbers migrated with the session.
     pub below: Number,
-    /// Whether it has all else that came there for its own subscriptions, too, and all that will.
+    /// Whether it also gets all other past and future messages of that node for its own subscriptions.
     pub is_whole: bool,
-    /// Its client may repeat QoS 2 messages that had tickets above this number there; `None`: it has gone on to others.
+    /// The client may retransmit QoS 2 messages whose dedup keys there are above this number; `None` once it has
+    /// moved on to other messages.
     pub closed: Option<Number>,
-    /// But none under these packet ids, which it has released since.
+    /// Packet IDs released since, which are exempt from `closed`.
     pub released: Vec<PacketId>,
 }
 
@@ -82,7 +83,7 @@ impl Stays {
         bytes
     }
 
-    /// The inverse.
+    /// The inverse of [`Self::to_bytes`].
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Entries, the messages that they share, and how both go.
+//! Writing and deleting queue entries and shared bodies.
 
 use std::borrow::Cow;
 
@@ -6,22 +6,21 @@ use super::{Sink, Writer};
 use crate::key::{BodyKey, EntryKey};
 use crate::limits::SWEEP_RELEASES;
 use crate::operation::{Enqueue, EntryPlace, Queued};
-use crate::record::{Body, Entry, Holders};
-use crate::young::Released;
+use crate::recent_refcounts::Released;
+use crate::record::{Body, Entry, Refcount};
 use crate::{Family, Number};
 
-/// What is left of an ended session.
+/// Whether a purge step finishes a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purged {
-    /// Nothing after these.
+    /// No records remain.
     All,
-    /// More.
+    /// Records may remain.
     Some,
 }
 
 impl Writer {
-    /// Removes entries and other records of an ended session; with the last of them what tells
-    /// that it ended.
+    /// Deletes records of an ended session, and its tombstone with the last of them.
     pub fn purge<'a>(
         &mut self,
         session: Number,
@@ -42,40 +41,38 @@ impl Writer {
         }
     }
 
-    /// Releases since the last sweep began of which only a sweep can tell whether they were the
-    /// last. If there are any, a store that has nothing else to do sweeps.
+    /// Decrements of uncached reference counts since the last sweep began. An idle store sweeps if there are any.
     #[must_use]
     pub const fn unswept(&self) -> u64 {
         self.releases
     }
 
-    /// Whether enough was released that a sweep through [`Family::Holders`] is worth its while
-    /// although the store has other things to do.
+    /// Whether enough references were released to sweep [`Family::Holders`] even in a busy store.
     #[must_use]
     pub const fn is_sweep_due(&self) -> bool {
         self.releases >= SWEEP_RELEASES
     }
 
-    /// A sweep begins.
+    /// Resets the release counter at the start of a sweep.
     pub const fn begin_sweep(&mut self) {
         self.releases = 0;
     }
 
-    /// Removes those bodies that have no holders left.
+    /// Deletes the unreferenced bodies among `found`.
     pub fn sweep(
         &mut self,
-        found: impl IntoIterator<Item = (Number, Holders)>,
+        found: impl IntoIterator<Item = (Number, Refcount)>,
         sink: &mut impl Sink,
     ) {
-        for (number, holders) in found {
-            if holders.0 <= 0 {
+        for (number, refcount) in found {
+            if refcount.0 <= 0 {
                 self.delete_body(number, sink);
             }
         }
     }
 
     pub(super) fn enqueue(&mut self, enqueue: &Enqueue, sink: &mut impl Sink) {
-        self.raise(enqueue.number);
+        self.mark_used(enqueue.number);
         let number = enqueue.number;
         let message = enqueue.message.as_ref().as_ref();
         let body = Body::of(&message, self.clock);
@@ -86,11 +83,11 @@ impl Writer {
                 self.begin(|key| BodyKey(number).write_to(key));
                 body.write(&self.key, &mut self.value);
                 sink.put(Family::Bodies, &self.key, &self.value);
-                let holders = u32::try_from(several.len()).unwrap_or(u32::MAX);
-                let value = Holders(i64::from(holders)).to_bytes();
+                let refcount = u32::try_from(several.len()).unwrap_or(u32::MAX);
+                let value = Refcount(i64::from(refcount)).to_bytes();
                 sink.put(Family::Holders, &self.key, &value);
-                self.young.stored(number, holders);
-                // Those who have it already will not keep it for long.
+                self.recent_refcounts.stored(number, refcount);
+                // Entries already in flight are short-lived, so only waiting ones are charged for the body.
                 let waits = |queued: &&Queued| queued.packet_id.is_none();
                 let waiting = several.iter().filter(waits).count().max(1);
                 let share = message.cost_bytes().div_ceil(waiting);
@@ -149,7 +146,7 @@ impl Writer {
         if !is_shared {
             return;
         }
-        match self.young.released(number) {
+        match self.recent_refcounts.released(number) {
             Released::Last => {
                 self.delete_body(number, sink);
                 return;
@@ -158,7 +155,7 @@ impl Writer {
             Released::Unknown => self.releases += 1,
         }
         self.begin(|out| BodyKey(number).write_to(out));
-        sink.add(Family::Holders, &self.key, Holders(-1));
+        sink.add(Family::Holders, &self.key, Refcount(-1));
     }
 
     fn delete_body(&mut self, number: Number, sink: &mut impl Sink) {

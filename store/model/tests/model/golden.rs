@@ -1,14 +1,14 @@
-//! Records of every version there was, as bytes: what was once written must be read for ever.
+//! Golden bytes of every record version, all of which must stay readable.
 //!
-//! When a record gets a new version, its bytes here stay, and the new ones are added.
+//! For a new record version, add a sample and keep the existing ones.
 
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::num::{NonZeroU32, NonZeroU64};
 
 use store_model::{
-    Body, DelayedKey, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home, Number,
-    Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stamp, Stay, Stays, Stored,
+    Body, DelayedKey, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home, LwwTimestamp,
+    Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stay, Stays, Stored,
     Subscription, UnixMillis, Will,
 };
 use wire_message::{PublisherId, Qos, ShardId, TopicRef};
@@ -17,7 +17,7 @@ use wire_mqtt::PacketId;
 fn hex(bytes: &[u8]) -> String {
     let mut text = String::new();
     for byte in bytes {
-        write!(text, "{byte:02x}").expect("a string takes all");
+        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
     }
     text
 }
@@ -117,7 +117,7 @@ fn session_parts() -> Vec<Stored<'static>> {
     ]
 }
 
-/// One of each.
+/// One sample of each record kind and version.
 fn all() -> Vec<Stored<'static>> {
     let mut all = vec![
         Stored::Body(Number(515), body()),
@@ -155,7 +155,7 @@ fn all() -> Vec<Stored<'static>> {
     ];
     all.extend(session_parts());
     let (time, mark) = (258, 515);
-    all.push(Stored::Replica(body(), Stamp { time, mark }));
+    all.push(Stored::Replica(body(), LwwTimestamp { time, mark }));
     let in_zone = Session {
         client: "meter-8",
         username: None,
@@ -276,7 +276,7 @@ fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
         }
         Stored::Buffered(..)
         | Stored::Format(_)
-        | Stored::Holders(..)
+        | Stored::Refcount(..)
         | Stored::Quarantine(..)
         | Stored::Seed(_) => {
             unreachable!("not among the samples")
@@ -285,11 +285,11 @@ fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
     (family, key, value)
 }
 
-/// Only the writer writes these.
+/// A session tombstone, which only the writer can encode.
 fn dropped(session: Number) -> (Family, Vec<u8>, Vec<u8>) {
     struct Puts(Vec<(Family, Vec<u8>, Vec<u8>)>);
     impl store_model::Sink for Puts {
-        fn add(&mut self, _: Family, _: &[u8], _: store_model::Holders) {}
+        fn add(&mut self, _: Family, _: &[u8], _: store_model::Refcount) {}
         fn delete(&mut self, _: Family, _: &[u8]) {}
         fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
             self.0.push((family, key.to_vec(), value.to_vec()));
@@ -328,7 +328,7 @@ fn records_are_written_as_they_were() {
     for sample in &all() {
         let (family, key, value) = bytes_of(sample);
         let (name, key, value) = (family.name(), hex(&key), hex(&value));
-        writeln!(written, "{name} {key} {value}").expect("a string takes all");
+        writeln!(written, "{name} {key} {value}").expect("writing to a string cannot fail");
     }
     assert_eq!(written, VERSION_1);
 }

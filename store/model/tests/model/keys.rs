@@ -1,4 +1,4 @@
-//! Laws of keys.
+//! Property tests of keys.
 
 use std::cmp::Ordering;
 
@@ -16,8 +16,8 @@ fn bytes(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     key
 }
 
-/// Two keys sort as their bytes do, and each comes back from its bytes.
-macro_rules! law {
+/// Tests that keys sort like their encodings and round-trip.
+macro_rules! key_properties {
     ($name:ident, $key:ident, $strategy:expr) => {
         proptest! {
             #[test]
@@ -34,20 +34,20 @@ macro_rules! law {
     };
 }
 
-law!(
-    keys_of_bodies_sort_and_come_back,
+key_properties!(
+    keys_of_bodies_sort_and_round_trip,
     BodyKey,
     number().prop_map(BodyKey)
 );
-law!(keys_of_entries_sort_and_come_back, EntryKey, entry_key());
-law!(keys_of_flights_sort_and_come_back, FlightKey, flight_key());
-law!(
-    keys_of_receipts_sort_and_come_back,
+key_properties!(keys_of_entries_sort_and_round_trip, EntryKey, entry_key());
+key_properties!(keys_of_flights_sort_and_round_trip, FlightKey, flight_key());
+key_properties!(
+    keys_of_receipts_sort_and_round_trip,
     ReceiptKey,
     receipt_key()
 );
-law!(
-    keys_of_delayed_messages_sort_and_come_back,
+key_properties!(
+    keys_of_delayed_messages_sort_and_round_trip,
     DelayedKey,
     delayed_key()
 );
@@ -62,7 +62,7 @@ fn part(filter: Option<&String>, is_will: bool) -> SessionPart<'_> {
 
 proptest! {
     #[test]
-    fn keys_of_sessions_sort_and_come_back(
+    fn keys_of_sessions_sort_and_round_trip(
         one in (number(), prop::option::of(text()), any::<bool>()),
         other in (number(), prop::option::of(text()), any::<bool>()),
     ) {
@@ -75,7 +75,7 @@ proptest! {
     }
 
     #[test]
-    fn keys_of_retained_messages_sort_and_come_back(one in text(), other in text()) {
+    fn keys_of_retained_messages_sort_and_round_trip(one in text(), other in text()) {
         let (one, other) = (RetainedKey(&one), RetainedKey(&other));
         let (a, b) = (bytes(|out| one.write_to(out)), bytes(|out| other.write_to(out)));
         prop_assert_eq!(one.cmp(&other), a.cmp(&b));
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn a_key_in_quarantine_says_where_it_was(
+    fn quarantine_keys_round_trip(
         tag in 0..11_u8, key in prop::collection::vec(any::<u8>(), 0..20),
     ) {
         let family = Family::from_tag(tag).expect("a tag in use");
@@ -114,7 +114,7 @@ fn higher_priorities_and_lower_numbers_come_first() {
 }
 
 #[test]
-fn names_of_the_stores_own_records_lead_back() {
+fn metadata_keys_round_trip() {
     for key in [MetaKey::Format, MetaKey::Next, MetaKey::Seed] {
         assert_eq!(MetaKey::decode(key.as_bytes()), Ok(key));
     }

@@ -1,4 +1,4 @@
-//! Laws of keys, records and writes.
+//! Tests of keys, records and writes.
 
 mod golden;
 mod keys;

@@ -1,4 +1,4 @@
-//! Laws of records.
+//! Property tests of records.
 
 use std::borrow::Cow;
 
@@ -20,10 +20,10 @@ fn key(place: EntryKey) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn an_entry_comes_back_with_its_message(
+    fn an_entry_round_trips_with_its_message(
         place in entry_key(), entry in entry(), parts in prop::option::of(parts()),
     ) {
-        // What holds its message has no part of another's.
+        // An entry with an inline body has no share of a shared one.
         let share_bytes = if parts.is_some() { 0 } else { entry.share_bytes };
         let body = parts.as_ref().map(|parts| parts.body());
         let entry = Entry { body, share_bytes, ..entry };
@@ -44,7 +44,7 @@ proptest! {
     }
 
     #[test]
-    fn exchanges_and_subscriptions_come_back(
+    fn flights_dedup_records_and_subscriptions_round_trip(
         flight in flight(), receipt in receipt(), subscription in subscription(),
     ) {
         let mut value = Vec::new();
@@ -57,7 +57,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_node_knows_of_a_topic_comes_back_with_its_stamp(parts in parts(), stamp in stamp()) {
+    fn a_replica_round_trips_with_its_timestamp(parts in parts(), stamp in stamp()) {
         let (body, mut value) = (parts.body(), Vec::new());
         let key = body.topic.as_str().as_bytes();
         body.write_stamped(stamp, key, &mut value);
@@ -109,8 +109,7 @@ proptest! {
         prop_assert!(read.is_err() || takes_any_bytes);
     }
 
-    /// Damage behind the checksum's back, as a program with a mistake would write it: the archive
-    /// is checked on its own, and what passes has a meaning.
+    /// Corruption under a valid checksum, as a buggy writer would produce, is left to archive validation.
     #[test]
     fn a_wrong_archive_with_a_right_checksum_never_panics(
         record in any_record(),
@@ -141,7 +140,7 @@ proptest! {
 }
 
 #[test]
-fn an_unknown_version_is_told_as_such() {
+fn an_unknown_version_is_reported() {
     let key = b"next";
     let mut value = store_model::MetaKey::Next.value(7);
     value[0] = 9;

@@ -1,4 +1,4 @@
-//! Arbitrary things to store.
+//! Proptest strategies for keys and records.
 
 use std::borrow::Cow;
 use std::num::{NonZeroU32, NonZeroU64};
@@ -6,8 +6,8 @@ use std::num::{NonZeroU32, NonZeroU64};
 use proptest::prelude::*;
 use store_model::{
     Body, BodyKey, DelayedKey, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home,
-    MetaKey, Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stamp, Subscription,
-    UnixMillis, Will,
+    LwwTimestamp, MetaKey, Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart,
+    Subscription, UnixMillis, Will,
 };
 use wire_message::{PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::PacketId;
@@ -20,7 +20,7 @@ pub(crate) struct Record {
     pub(crate) value: Vec<u8>,
 }
 
-/// What a message is made of, owned.
+/// The owned fields of a message.
 #[derive(Clone, Debug)]
 pub(crate) struct Parts {
     topic: String,
@@ -155,7 +155,7 @@ fn home() -> impl Strategy<Value = Home> {
     (1..=256_usize, any::<u8>()).prop_map(|(shards, shard)| {
         let shard = usize::from(shard) % shards;
         let shard = ShardId(u8::try_from(shard).expect("below 256"));
-        Home::new(shard, shards).expect("one of them")
+        Home::new(shard, shards).expect("the shard is in range")
     })
 }
 
@@ -175,8 +175,8 @@ pub(crate) fn delayed_key() -> impl Strategy<Value = DelayedKey> {
     })
 }
 
-pub(crate) fn stamp() -> impl Strategy<Value = Stamp> {
-    any::<(u64, u64)>().prop_map(|(time, mark)| Stamp { time, mark })
+pub(crate) fn stamp() -> impl Strategy<Value = LwwTimestamp> {
+    any::<(u64, u64)>().prop_map(|(time, mark)| LwwTimestamp { time, mark })
 }
 
 fn key(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {

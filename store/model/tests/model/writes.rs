@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use store_model::{
-    Enqueue, EntryPlace, Family, Holders, Number, Operation, Queued, Sink, Stored, WallClock,
+    Enqueue, EntryPlace, Family, Number, Operation, Queued, Refcount, Sink, Stored, WallClock,
     Writer,
 };
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
@@ -14,10 +14,10 @@ use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, Topic
 struct Records(BTreeMap<(Family, Vec<u8>), Vec<u8>>);
 
 impl Sink for Records {
-    fn add(&mut self, family: Family, key: &[u8], holders: Holders) {
+    fn add(&mut self, family: Family, key: &[u8], refcount: Refcount) {
         let value = self.0.entry((family, key.to_vec())).or_default();
-        let before = Holders::decode(value).unwrap_or(Holders(0));
-        *value = before.plus(holders).to_bytes().to_vec();
+        let before = Refcount::decode(value).unwrap_or(Refcount(0));
+        *value = before.plus(refcount).to_bytes().to_vec();
     }
 
     fn delete(&mut self, family: Family, key: &[u8]) {
@@ -86,8 +86,8 @@ fn remove(number: u64, session: u64) -> Operation {
     })
 }
 
-fn writer(young_max: usize) -> Writer {
-    Writer::new(WallClock::default(), Number(1), young_max)
+fn writer(recent_max: usize) -> Writer {
+    Writer::new(WallClock::default(), Number(1), recent_max)
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn a_message_for_one_session_is_in_its_entry() {
 }
 
 #[test]
-fn a_young_body_goes_with_its_last_entry() {
+fn a_recent_body_is_deleted_with_its_last_entry() {
     let (mut writer, mut records) = (writer(8), Records::default());
     writer.apply(&enqueue(5, [1, 2, 3]), &mut records);
     for (session, left) in [(2, 1), (1, 1), (3, 0)] {
@@ -126,7 +126,7 @@ fn a_young_body_goes_with_its_last_entry() {
 }
 
 #[test]
-fn a_body_that_is_not_young_goes_with_a_sweep_and_only_if_nobody_holds_it() {
+fn a_sweep_deletes_only_unreferenced_bodies() {
     let (mut writer, mut records) = (writer(0), Records::default());
     writer.apply(&enqueue(5, [1, 2]), &mut records);
     writer.apply(&enqueue(6, [1, 2]), &mut records);
@@ -142,7 +142,7 @@ fn a_body_that_is_not_young_goes_with_a_sweep_and_only_if_nobody_holds_it() {
         .iter()
         .filter_map(
             |((family, key), value)| match Stored::decode(*family, key, value) {
-                Ok(Stored::Holders(number, holders)) => Some((number, holders)),
+                Ok(Stored::Refcount(number, refcount)) => Some((number, refcount)),
                 _ => None,
             },
         )
@@ -190,7 +190,7 @@ fn an_ended_session_leaves_its_entries_to_be_purged_and_nothing_else() {
 }
 
 #[test]
-fn numbers_of_own_tickets_are_not_given_again_and_those_of_other_nodes_count_for_nothing() {
+fn only_local_dedup_keys_advance_the_next_number() {
     for (origin, next) in [(Number(1), Some(10)), (Number::of_link(1), None)] {
         let (mut writer, mut records) = (writer(8), Records::default());
         let (digest, number) = (3, Number(9));
@@ -214,7 +214,7 @@ fn numbers_of_own_tickets_are_not_given_again_and_those_of_other_nodes_count_for
 }
 
 #[test]
-fn a_group_that_uses_numbers_says_so() {
+fn a_group_stores_the_next_free_number() {
     let (mut writer, mut records) = (writer(8), Records::default());
     writer.finish_group(&mut records);
     assert!(records.0.is_empty());
@@ -229,7 +229,7 @@ fn a_group_that_uses_numbers_says_so() {
 fn a_damaged_record_is_kept_as_it_was() {
     let (mut writer, mut records) = (writer(8), Records::default());
     records.put(Family::Queue, b"where", b"what");
-    writer.set_aside(Family::Queue, b"where", b"what", &mut records);
+    writer.quarantine(Family::Queue, b"where", b"what", &mut records);
     assert_eq!(records.0.len(), 1);
     let ((family, key), value) = records.0.first_key_value().expect("one record");
     let Ok(Stored::Quarantine(place, found)) = Stored::decode(*family, key, value) else {

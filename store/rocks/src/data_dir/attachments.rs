@@ -1,4 +1,4 @@
-//! Files and books of a data directory on their way into an archive and back.
+//! Export and restore of a data directory's files and key-value tables.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use store_archive::Attachment;
 
 use super::{at, backup_items, copy_file, create_private, is_included, items, with_parent};
-use crate::book::Loader;
+use crate::kv_table::Loader;
 use crate::limits::IMPORT_GROUP_BYTES;
-use crate::{Book, Existing};
+use crate::{Existing, KvTable};
 
 /// Passes all state of a stopped broker's data directory, or of a copy, to `attach`.
 pub(crate) fn export(
@@ -20,9 +20,9 @@ pub(crate) fn export(
 ) -> io::Result<()> {
     for (item, source) in backup_items(data_dir)? {
         let path = item.path.as_str();
-        if item.is_book {
-            let book = Book::open_to_read(&source).map_err(io::Error::other)?;
-            book.entries(&mut |key, value| attach(Attachment::Entry { path, key, value }))?;
+        if item.is_table {
+            let table = KvTable::open_to_read(&source).map_err(io::Error::other)?;
+            table.entries(&mut |key, value| attach(Attachment::Entry { path, key, value }))?;
             continue;
         }
         let file = File::open(&source).map_err(|error| at(&source, &error))?;
@@ -48,14 +48,14 @@ pub(crate) fn export(
 /// Attachments of an archive, unpacked into a folder of their own until the archive is known to be intact.
 pub(crate) struct Staging {
     folder: PathBuf,
-    /// The book that entries are being added to, with its path.
-    book: Option<(String, Loader)>,
+    /// The KV table that entries are being added to, with its path.
+    table: Option<(String, Loader)>,
 }
 
-/// What became of an archive's files and books.
+/// What became of an archive's files and KV tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoredState {
-    /// Files that were written and books that were merged, relative to the data directory.
+    /// Files that were written and KV tables that were merged, relative to the data directory.
     pub restored: Vec<String>,
     /// Files that exist with other content and were left as they are, under [`Existing::Keep`].
     pub kept: Vec<String>,
@@ -65,7 +65,10 @@ pub struct RestoredState {
 
 impl Staging {
     pub(crate) const fn new(folder: PathBuf) -> Self {
-        Self { folder, book: None }
+        Self {
+            folder,
+            table: None,
+        }
     }
 
     pub(crate) fn add(&mut self, attachment: Attachment<'_>) -> io::Result<()> {
@@ -76,12 +79,12 @@ impl Staging {
         }
         match attachment {
             Attachment::Entry { key, value, .. } => {
-                if self.book.as_ref().is_none_or(|(open, _)| open != path) {
+                if self.table.as_ref().is_none_or(|(open, _)| open != path) {
                     self.finish()?;
                     let loader = Loader::open(&self.folder.join(path), Existing::Replace)?;
-                    self.book = Some((path.into(), loader));
+                    self.table = Some((path.into(), loader));
                 }
-                let (_, loader) = self.book.as_mut().expect("it was opened above");
+                let (_, loader) = self.table.as_mut().expect("it was opened above");
                 loader.put(key, value)
             }
             Attachment::File { chunk, .. } => {
@@ -94,14 +97,14 @@ impl Staging {
         }
     }
 
-    /// Closes the book that is being filled.
+    /// Closes the KV table that is being filled.
     pub(crate) fn finish(&mut self) -> io::Result<()> {
-        self.book
+        self.table
             .take()
             .map_or(Ok(()), |(_, loader)| loader.finish())
     }
 
-    /// Puts the files into `data_dir` and merges the books with those that are there. Safe to repeat.
+    /// Puts the files into `data_dir` and merges the KV tables with those that are there. Safe to repeat.
     pub(crate) fn apply(
         &self,
         data_dir: &Path,
@@ -118,17 +121,17 @@ impl Staging {
                 state.withheld.insert(item.path, fs::read(&source)?);
                 continue;
             }
-            if !item.is_book && existing == Existing::Keep && target.exists() {
+            if !item.is_table && existing == Existing::Keep && target.exists() {
                 if fs::read(&source)? != fs::read(&target)? {
                     state.kept.push(item.path);
                 }
                 continue;
             }
             let applied = with_parent(data_dir, &target, || {
-                if item.is_book {
-                    let book = Book::open_to_read(&source).map_err(io::Error::other)?;
+                if item.is_table {
+                    let table = KvTable::open_to_read(&source).map_err(io::Error::other)?;
                     let mut loader = Loader::open(&target, existing)?;
-                    book.entries(&mut |key, value| loader.put(key, value))?;
+                    table.entries(&mut |key, value| loader.put(key, value))?;
                     return loader.finish();
                 }
                 let new = target.with_added_extension("new");

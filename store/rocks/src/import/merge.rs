@@ -1,32 +1,32 @@
-//! Records of an archive among those that are there.
+//! Merges an archive's records with the existing ones.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
 use store_archive::renumber;
 use store_model::{
-    Body, BodyKey, DelayedKey, Family, Holders, Number, Receipt, ReceiptKey, SessionKey,
-    SessionPart, Sink, Source, Stored, StoredReceipt, UnixMillis, is_taken_over,
+    Body, BodyKey, DelayedKey, Family, Number, Receipt, ReceiptKey, Refcount, SessionKey,
+    SessionPart, Sink, Source, Stored, StoredReceipt, UnixMillis, is_fully_stored,
 };
 
 use super::{Existing, ImportError, Imported};
 use crate::view::View;
 use crate::{Group, ReadError};
 
-/// A record as it stands in the archive.
+/// An encoded record: family, key and value.
 type Raw<'a> = (Family, &'a [u8], &'a [u8]);
 
 pub(super) struct Merge<'a> {
-    /// What is there already.
+    /// A snapshot of the store before the import.
     view: View<'a>,
     existing: Existing,
-    /// Sessions that are there, by client.
+    /// Existing sessions by client ID.
     clients: BTreeMap<Box<str>, Number>,
-    /// When the delayed messages looked at last are due, and those that are there, each with how often.
+    /// The current due time, and a count of each existing delayed message due then.
     delayed: (Option<UnixMillis>, BTreeMap<Vec<u8>, usize>),
-    /// Whether homes in receipts are those of another seed.
+    /// Whether the archive has another seed, so that the homes in its dedup records do not apply.
     is_foreign: bool,
-    /// Receipts of one message that is not known to be whole.
+    /// Dedup records of the current message, until it is known whether they are complete.
     receipts: Vec<StoredReceipt>,
     imported: Imported,
     key: Vec<u8>,
@@ -77,10 +77,10 @@ impl<'a> Merge<'a> {
             return Ok(());
         }
         if let Stored::Session(_, session) = stored {
-            self.make_place_for(session.client, group)?;
+            self.replace_session(session.client, group)?;
         }
         if let Stored::Replica(body, _) | Stored::Retained(body) = stored {
-            self.make_place_on(body.topic.as_str())?;
+            self.replace_retained(body.topic.as_str())?;
         }
         self.put(raw, stored, group)
     }
@@ -91,7 +91,7 @@ impl<'a> Merge<'a> {
         self.imported
     }
 
-    /// Writes a record under its new number, and who shares a message.
+    /// Writes a renumbered record and updates reference counts.
     fn put(
         &mut self,
         (family, key, value): Raw<'_>,
@@ -107,21 +107,21 @@ impl<'a> Merge<'a> {
             _ => (self.key.as_slice(), self.value.as_slice()),
         };
         group.put(family, key, value);
-        // Entries stand before bodies and add up; a message that nobody shares goes with a sweep.
+        // Entries precede bodies and each adds one reference. A sweep deletes a body without any.
         if let Stored::Entry(place, entry) = stored
             && entry.body.is_none()
         {
-            share(Number(place.number.0 + added), Holders(1), group);
+            share(Number(place.number.0 + added), Refcount(1), group);
         }
         if let Stored::Body(number, _) = stored {
-            share(Number(number.0 + added), Holders(0), group);
+            share(Number(number.0 + added), Refcount(0), group);
         }
         self.imported.records[usize::from(family.tag())] += 1;
         Ok(())
     }
 
-    /// Ends the session that `client` has, if that may be.
-    fn make_place_for(&mut self, client: &str, group: &mut Group<'_>) -> Result<(), ImportError> {
+    /// Ends the existing session of `client`, if the conflict policy allows it.
+    fn replace_session(&mut self, client: &str, group: &mut Group<'_>) -> Result<(), ImportError> {
         let Some(session) = self.clients.remove(client) else {
             return Ok(());
         };
@@ -131,13 +131,13 @@ impl<'a> Merge<'a> {
         }
         self.imported.replaced += 1;
         let operation = store_model::Operation::DropSession { session };
-        // Blind, like every write of the store: what the writer knows of numbers is not needed.
+        // The write is blind, so a temporary writer without the real next number suffices.
         let mut writer = store_model::Writer::new(store_model::WallClock::default(), session, 0);
         writer.apply(&operation, group);
         Ok(())
     }
 
-    fn make_place_on(&mut self, topic: &str) -> Result<(), ImportError> {
+    fn replace_retained(&mut self, topic: &str) -> Result<(), ImportError> {
         if self
             .view
             .value(Family::Retained, topic.as_bytes())?
@@ -153,8 +153,8 @@ impl<'a> Merge<'a> {
         Ok(())
     }
 
-    /// Whether a delayed message is there already, under whatever number: it is not to be published twice. Two that are
-    /// equal count as two.
+    /// Whether an equal delayed message exists under any number, to avoid publishing it twice. Each existing message
+    /// matches once.
     fn has_delayed(&mut self, place: DelayedKey, body: &Body<'_>) -> Result<bool, ReadError> {
         let (due, there) = &mut self.delayed;
         // An archive has them in the order in which they are due.
@@ -178,7 +178,7 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// Collects the receipts of one message: they stand together.
+    /// Collects the dedup records of one message, which are adjacent.
     fn receipt(
         &mut self,
         key: ReceiptKey,
@@ -197,10 +197,10 @@ impl<'a> Merge<'a> {
         Ok(())
     }
 
-    /// Keeps the receipts of a message that was taken over whole: whoever sends it again is told so.
+    /// Writes the collected dedup records if they are complete, so that a retransmission is recognized.
     fn end_message(&mut self, group: &mut Group<'_>) {
         let receipts = std::mem::take(&mut self.receipts);
-        if !is_taken_over(&receipts) {
+        if !is_fully_stored(&receipts) {
             self.imported.receipts_left_out += receipts.len() as u64;
             return;
         }
@@ -214,21 +214,21 @@ impl<'a> Merge<'a> {
     }
 }
 
-/// The same for equal messages, wherever they stand.
+/// A message's encoding without a key, for comparison.
 fn bytes_of(body: &Body<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     body.write(&[], &mut bytes);
     bytes
 }
 
-/// Adds to how many entries share a message.
-fn share(number: Number, holders: Holders, group: &mut Group<'_>) {
+/// Adds to a body's reference count.
+fn share(number: Number, refcount: Refcount, group: &mut Group<'_>) {
     let mut key = Vec::new();
     BodyKey(number).write_to(&mut key);
-    group.add(Family::Holders, &key, holders);
+    group.add(Family::Holders, &key, refcount);
 }
 
-/// The sessions that are there. In memory: some tens of bytes each.
+/// Indexes the existing sessions by client ID, at some tens of bytes of memory each.
 fn clients(view: &View<'_>) -> Result<BTreeMap<Box<str>, Number>, ReadError> {
     let mut clients = BTreeMap::new();
     let (family, from) = (Family::Sessions, Bound::Unbounded);
@@ -237,7 +237,7 @@ fn clients(view: &View<'_>) -> Result<BTreeMap<Box<str>, Number>, ReadError> {
         if part == Ok(SessionPart::Head)
             && let Ok(Stored::Session(number, session)) = Stored::decode(family, key, value)
         {
-            // Of two the higher number counts.
+            // For duplicate client IDs, the higher number wins.
             clients.insert(session.client.into(), number);
         }
         ControlFlow::Continue(())

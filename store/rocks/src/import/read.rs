@@ -33,7 +33,7 @@ impl<'a> Archive<'a> {
         fill(self.from, &mut prefix)?;
         let length = self.decoder.length(prefix)?;
         self.frame.clear();
-        // No more memory than there are bytes, whatever the length says.
+        // The length is untrusted, so allocate only for the bytes that arrive.
         let mut rest = self.from.take(length as u64);
         let read = rest.read_to_end(&mut self.frame).map_err(unreadable)?;
         if read < length {
@@ -42,7 +42,7 @@ impl<'a> Archive<'a> {
         Ok(self.decoder.frame(&self.frame)?)
     }
 
-    /// Makes sure that nothing is left.
+    /// Verifies that there is no trailing data.
     pub(super) fn finish(&mut self) -> Result<(), ImportError> {
         let mut one = [0];
         match self.from.read(&mut one).map_err(unreadable)? {

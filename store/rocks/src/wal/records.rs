@@ -28,8 +28,8 @@ pub(super) struct Record<'a> {
     pub(super) end: u64,
     /// Whether unreadable bytes lie between the previous record and this one.
     pub(super) follows_hole: bool,
-    /// Whether it was reached from a block boundary by following lengths. Otherwise it was found by searching, and could
-    /// be part of a client's payload that imitates a record.
+    /// Whether it was reached from a block boundary by following lengths. Otherwise it was found by searching, and
+    /// could be part of a client's payload that imitates a record.
     pub(super) is_anchored: bool,
 }
 
@@ -122,7 +122,7 @@ impl Reader {
             if at == 0
                 && Fragment::parse(block).is_some_and(|it| it.log.is_some() && it.is_intact())
             {
-                // The whole block is from the file's previous life.
+                // The whole block is stale data from before the file was recycled.
                 self.is_recyclable = true;
                 break;
             }

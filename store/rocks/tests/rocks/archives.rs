@@ -1,4 +1,4 @@
-//! From a store to an archive and back.
+//! Export and import.
 
 use std::path::Path;
 
@@ -18,17 +18,17 @@ use crate::rig::{
     OPTIONS, ask, batch, image, numbers, open, queue, start, start_shared, stored, until,
     wait_durable, write,
 };
-use crate::script::{Actor, Dice};
+use crate::script::{Actor, TestRng};
 
-/// A store with some of everything, of which nothing is left to be kept up.
+/// A store with all kinds of records and no session left to purge.
 fn full(folder: &Path, seed: u64) -> Image {
     let (database, opened) = open(folder);
     let (store, mut ports, database) = start_shared((database, opened), 3, Settings::default());
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     for (shard, port) in (0..).zip(&mut ports) {
         let mut actor = Actor::new(ShardId(shard), opened.first);
         for _ in 0..100 {
-            let next = actor.batch(&mut dice);
+            let next = actor.batch(&mut rng);
             port.submit(batch(next.sequence.0, next.operations))
                 .expect("the ring has room");
         }
@@ -75,9 +75,9 @@ fn import_to(folder: &Path, bytes: &[u8], existing: Existing) -> Result<Imported
 }
 
 #[test]
-fn what_was_exported_comes_back_equal_to_the_byte() {
+fn export_and_import_round_trip_exactly() {
     for seed in 0..4 {
-        let folder = tempfile::tempdir().expect("there is room");
+        let folder = tempfile::tempdir().expect("the disk is writable");
         let wanted = full(folder.path(), seed);
         for family in [
             Family::Sessions,
@@ -92,13 +92,13 @@ fn what_was_exported_comes_back_equal_to_the_byte() {
             assert!(count > 0, "there is nothing in {family:?}");
         }
         let bytes = archive(folder.path());
-        let copy = tempfile::tempdir().expect("there is room");
+        let copy = tempfile::tempdir().expect("the disk is writable");
         // A folder without a store, and one whose store is empty.
         if seed % 2 == 0 {
             let other = Database::open(copy.path(), OPTIONS, Seed(99));
             drop(other.expect("a new store"));
         }
-        let imported = import_to(copy.path(), &bytes, Existing::Keep).expect("it is whole");
+        let imported = import_to(copy.path(), &bytes, Existing::Keep).expect("the data is intact");
         assert_eq!((imported.added, imported.replaced), (0, 0));
         assert_eq!(stored(copy.path()), wanted, "seed {seed}");
         let found = check(copy.path(), OPTIONS).expect("it can be opened");
@@ -108,11 +108,11 @@ fn what_was_exported_comes_back_equal_to_the_byte() {
 }
 
 #[test]
-fn an_archive_that_is_not_whole_changes_nothing() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn a_damaged_archive_changes_nothing() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     full(folder.path(), 1);
     let bytes = archive(folder.path());
-    let target = tempfile::tempdir().expect("there is room");
+    let target = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(target.path(), 1, Settings::default());
     write(&mut ports[0], 1, vec![enqueue(1, &[7], 0)]);
     drop((store, ports));
@@ -148,8 +148,8 @@ fn an_archive_that_is_not_whole_changes_nothing() {
 }
 
 #[test]
-fn a_store_that_has_something_gets_the_rest_under_new_numbers() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn import_into_a_non_empty_store_renumbers() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let retained = |topic: &str| Operation::PutRetained(message(topic, b"archive"));
     let more = vec![
@@ -162,7 +162,7 @@ fn a_store_that_has_something_gets_the_rest_under_new_numbers() {
     write(&mut ports[0], 1, more);
     drop((store, ports));
     let bytes = archive(folder.path());
-    let target = tempfile::tempdir().expect("there is room");
+    let target = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(target.path(), 1, Settings::default());
     write(
         &mut ports[0],
@@ -170,8 +170,8 @@ fn a_store_that_has_something_gets_the_rest_under_new_numbers() {
         vec![put_session(9), enqueue(600, &[9], 0)],
     );
     drop((store, ports));
-    let imported = import_to(target.path(), &bytes, Existing::Keep).expect("it is whole");
-    // A whole round above all that was there.
+    let imported = import_to(target.path(), &bytes, Existing::Keep).expect("the data is intact");
+    // The next multiple of the allocator's stride above all existing numbers.
     assert_eq!((imported.added, imported.replaced), (768, 0));
     let found = check(target.path(), OPTIONS).expect("it can be opened");
     assert!(found.is_sound(), "{found:?}");
@@ -183,8 +183,8 @@ fn a_store_that_has_something_gets_the_rest_under_new_numbers() {
 }
 
 #[test]
-fn what_is_there_stays_unless_it_is_to_make_place() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn conflicts_fail_unless_replacement_is_requested() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let put = |folder: &Path, operations| {
         let (store, mut ports) = start(folder, 1, Settings::default());
         write(&mut ports[0], 1, operations);
@@ -196,7 +196,7 @@ fn what_is_there_stays_unless_it_is_to_make_place() {
         vec![put_session(1), enqueue(3, &[1], 0), retained(b"new")],
     );
     let bytes = archive(folder.path());
-    let target = tempfile::tempdir().expect("there is room");
+    let target = tempfile::tempdir().expect("the disk is writable");
     put(target.path(), vec![retained(b"old")]);
     let refused = import_to(target.path(), &bytes, Existing::Keep);
     assert!(
@@ -211,11 +211,11 @@ fn what_is_there_stays_unless_it_is_to_make_place() {
         "{refused:?}"
     );
     assert_eq!(stored(target.path()), before);
-    let imported = import_to(target.path(), &bytes, Existing::Replace).expect("it is whole");
+    let imported = import_to(target.path(), &bytes, Existing::Replace).expect("the data is intact");
     assert_eq!(imported.replaced, 2);
     let image = stored(target.path());
     let values = image.prefixed(Family::Retained, &[]).next();
-    let (key, value) = values.expect("it is there");
+    let (key, value) = values.expect("it exists");
     let Ok(Stored::Retained(body)) = Stored::decode(Family::Retained, key, value) else {
         panic!("a retained message is whole");
     };
@@ -232,8 +232,8 @@ fn what_is_there_stays_unless_it_is_to_make_place() {
 }
 
 #[test]
-fn a_message_that_was_not_taken_over_whole_is_not_known_in_a_store_with_another_seed() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn incomplete_dedup_records_are_dropped_under_another_seed() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let receipt = |id, shard| Operation::PutReceipt {
         origin: Origin {
@@ -260,19 +260,20 @@ fn a_message_that_was_not_taken_over_whole_is_not_known_in_a_store_with_another_
     drop((store, ports));
     let bytes = archive(folder.path());
     for (seed, left_out) in [(5, 0), (6, 1)] {
-        let target = tempfile::tempdir().expect("there is room");
+        let target = tempfile::tempdir().expect("the disk is writable");
         let opened = Database::open(target.path(), OPTIONS, Seed(seed));
         drop(opened.expect("a new store"));
         let (store, mut ports) = start(target.path(), 1, Settings::default());
         write(&mut ports[0], 1, vec![put_session(2)]);
         drop((store, ports));
-        let imported = import_to(target.path(), &bytes, Existing::Keep).expect("it is whole");
+        let imported =
+            import_to(target.path(), &bytes, Existing::Keep).expect("the data is intact");
         assert_eq!(imported.receipts_left_out, left_out);
         let image = stored(target.path());
         let count = image.prefixed(Family::Receipts, &[]).count() as u64;
         assert_eq!(count, 5 - left_out);
         let key = MetaKey::Seed.as_bytes();
-        let value = image.value(Family::Meta, key).expect("it is there");
+        let value = image.value(Family::Meta, key).expect("it exists");
         assert_eq!(
             Stored::decode(Family::Meta, key, value),
             Ok(Stored::Seed(seed))
@@ -281,8 +282,8 @@ fn a_message_that_was_not_taken_over_whole_is_not_known_in_a_store_with_another_
 }
 
 #[test]
-fn neither_way_is_open_while_another_has_the_folder() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn import_and_export_fail_while_the_store_is_locked() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     full(folder.path(), 2);
     let bytes = archive(folder.path());
     let _held = open(folder.path());
@@ -296,8 +297,8 @@ fn neither_way_is_open_while_another_has_the_folder() {
 }
 
 #[test]
-fn damage_is_left_behind_and_the_rest_is_exported() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn export_skips_damaged_records() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let mut image = full(folder.path(), 3);
     let entries = image
         .prefixed(Family::Queue, &[])
@@ -305,7 +306,7 @@ fn damage_is_left_behind_and_the_rest_is_exported() {
     let entries: Vec<_> = entries.collect();
     let value = image
         .value_mut(Family::Queue, &entries[0])
-        .expect("it is there");
+        .expect("it exists");
     value[6] ^= 1;
     let mut bytes = Vec::new();
     let exported = store_archive::export(&image, &mut |more: &[u8]| {
@@ -313,7 +314,7 @@ fn damage_is_left_behind_and_the_rest_is_exported() {
         Ok::<(), std::convert::Infallible>(())
     });
     assert_eq!(exported.expect("it can be read").damaged, 1);
-    let target = tempfile::tempdir().expect("there is room");
+    let target = tempfile::tempdir().expect("the disk is writable");
     import_to(target.path(), &bytes, Existing::Keep).expect("what is left fits together");
     let queued = stored(target.path());
     let queued = queued.prefixed(Family::Queue, &[]).count();
@@ -322,7 +323,7 @@ fn damage_is_left_behind_and_the_rest_is_exported() {
 
 #[test]
 fn delayed_messages_that_are_there_already_do_not_come_twice() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let due = UnixMillis(9_000_000);
     let delay = |number, payload| Operation::Delay {
         number: Number(number),
@@ -334,7 +335,7 @@ fn delayed_messages_that_are_there_already_do_not_come_twice() {
     write(&mut ports[0], 1, delayed);
     drop((store, ports));
     let bytes = archive(folder.path());
-    // One of two that are equal has been published since.
+    // One of the two equal messages has since been published.
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let number = Number(2);
     write(
@@ -343,7 +344,7 @@ fn delayed_messages_that_are_there_already_do_not_come_twice() {
         vec![Operation::DropDelayed { due, number }],
     );
     drop((store, ports));
-    let imported = import_to(folder.path(), &bytes, Existing::Replace).expect("it is whole");
+    let imported = import_to(folder.path(), &bytes, Existing::Replace).expect("the data is intact");
     assert_eq!(imported.known, 2);
     let image = stored(folder.path());
     assert_eq!(image.prefixed(Family::Delayed, &[]).count(), 3);

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use store_archive::{Attachment, export_with};
 use store_model::{Family, Home, Number, Operation, Origin, Receipt, UnixMillis};
-use store_rocks::{Book, Database, Existing, RestoredState, Settings, copy_state, restore};
+use store_rocks::{Database, Existing, KvTable, RestoredState, Settings, copy_state, restore};
 use wire_message::{Seed, ShardId};
 use wire_mqtt::PacketId;
 
@@ -15,22 +15,24 @@ use crate::rig::{OPTIONS, image, open, start, stored, write};
 
 fn put(folder: &Path, path: &str, content: &[u8]) {
     let path = folder.join(path);
-    fs::create_dir_all(path.parent().expect("it is in a folder")).expect("there is room");
-    fs::write(path, content).expect("there is room");
+    fs::create_dir_all(path.parent().expect("it is in a folder")).expect("the disk is writable");
+    fs::write(path, content).expect("the disk is writable");
 }
 
-fn book(data_dir: &Path, entries: &[(&str, &str)]) -> Book {
-    let book = Book::open(&data_dir.join("feature/keys"), 1 << 20).expect("there is room");
+fn table(data_dir: &Path, entries: &[(&str, &str)]) -> KvTable {
+    let table =
+        KvTable::open(&data_dir.join("feature/keys"), 1 << 20).expect("the disk is writable");
     let entries = entries
         .iter()
         .map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
-    book.change(entries).expect("there is room");
-    book
+    table.change(entries).expect("the disk is writable");
+    table
 }
 
-fn values<const N: usize>(book: &Book, keys: [&str; N]) -> [String; N] {
+fn values<const N: usize>(table: &KvTable, keys: [&str; N]) -> [String; N] {
     let value = |key: &str| {
-        book.find(key.as_bytes())
+        table
+            .find(key.as_bytes())
             .expect("it can be read")
             .unwrap_or_default()
     };
@@ -54,8 +56,8 @@ fn restored(data_dir: &Path, mut archive: &[u8], existing: Existing) -> Restored
 }
 
 #[test]
-fn unknown_files_and_open_books_are_copied_archived_and_restored() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn unknown_files_and_open_tables_are_copied_archived_and_restored() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let [data, copy, target] = ["data", "copy", "target"].map(|name| folder.path().join(name));
     let large: Vec<u8> = (0..=250).cycle().take(2 << 20).collect();
     put(&data, "feature/modules/large.wasm", &large);
@@ -63,9 +65,9 @@ fn unknown_files_and_open_books_are_copied_archived_and_restored() {
     for local in ["api.key", "node", "log/skein.log", "checkpoints/a/secret"] {
         put(&data, local, b"x");
     }
-    let running = book(&data, &[("", "head"), ("a", "1")]);
+    let running = table(&data, &[("", "head"), ("a", "1")]);
     drop(open(&copy.join("store")));
-    copy_state(&data, &copy).expect("there is room");
+    copy_state(&data, &copy).expect("the disk is writable");
     running
         .change([(&b"late"[..], Some(&b"2"[..]))])
         .expect("it goes on");
@@ -75,34 +77,34 @@ fn unknown_files_and_open_books_are_copied_archived_and_restored() {
         ["empty", "feature/keys", "feature/modules/large.wasm"]
     );
     for folder in [&copy, &target] {
-        assert_eq!(fs::read_dir(folder).expect("it is there").count(), 3);
-        assert!(fs::read(folder.join("feature/modules/large.wasm")).expect("it is there") == large);
-        let book = book(folder, &[]);
-        assert_eq!(values(&book, ["", "a", "late"]), ["head", "1", ""]);
-        assert!(book.is_restored() && !running.is_restored());
-        book.finish_restore().expect("it can be written");
-        assert!(!book.is_restored());
+        assert_eq!(fs::read_dir(folder).expect("it exists").count(), 3);
+        assert!(fs::read(folder.join("feature/modules/large.wasm")).expect("it exists") == large);
+        let table = table(folder, &[]);
+        assert_eq!(values(&table, ["", "a", "late"]), ["head", "1", ""]);
+        assert!(table.is_restored() && !running.is_restored());
+        table.finish_restore().expect("it can be written");
+        assert!(!table.is_restored());
     }
 }
 
 #[test]
-fn books_are_merged_and_what_exists_is_replaced_only_on_request() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn tables_are_merged_and_overwritten_only_on_request() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let [source, target] = ["source", "target"].map(|name| folder.path().join(name));
     drop(open(&source.join("store")));
-    drop(book(&source, &[("a", "archive"), ("both", "archive")]));
-    drop(book(&target, &[("b", "local"), ("both", "local")]));
+    drop(table(&source, &[("a", "archive"), ("both", "archive")]));
+    drop(table(&target, &[("b", "local"), ("both", "local")]));
     put(&source, "changes.json", b"archive");
     put(&target, "changes.json", b"local");
     for (existing, winner) in [(Existing::Keep, "local"), (Existing::Replace, "archive")] {
         let state = restored(&target, &archive(&source), existing);
         assert_eq!(state.kept == ["changes.json"], existing == Existing::Keep);
         assert_eq!(
-            values(&book(&target, &[]), ["a", "b", "both"]),
+            values(&table(&target, &[]), ["a", "b", "both"]),
             ["archive", "local", winner]
         );
         assert_eq!(
-            fs::read_to_string(target.join("changes.json")).expect("it is there"),
+            fs::read_to_string(target.join("changes.json")).expect("it exists"),
             winner
         );
     }
@@ -110,7 +112,7 @@ fn books_are_merged_and_what_exists_is_replaced_only_on_request() {
 
 #[test]
 fn an_archive_that_is_cut_or_leads_outside_changes_nothing() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let [source, target] = ["source", "target"].map(|name| folder.path().join(name));
     let empty = stored(&source);
     for (path, cut, why) in [
@@ -138,7 +140,7 @@ fn an_archive_that_is_cut_or_leads_outside_changes_nothing() {
         );
         for folder in [&target, &target.join("store")] {
             assert_eq!(
-                fs::read_dir(folder).expect("it is there").count(),
+                fs::read_dir(folder).expect("it exists").count(),
                 1,
                 "only the store with its lock"
             );
@@ -148,7 +150,7 @@ fn an_archive_that_is_cut_or_leads_outside_changes_nothing() {
 
 #[test]
 fn only_a_store_that_was_just_imported_takes_the_seed_of_a_cluster() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let [source, node, alone] = ["source", "node", "alone"].map(|name| folder.path().join(name));
     let receipt = |id, parts| Operation::PutReceipt {
         origin: Origin {
@@ -170,7 +172,7 @@ fn only_a_store_that_was_just_imported_takes_the_seed_of_a_cluster() {
     drop((store, ports));
     let serve = |data_dir: &Path, cluster| {
         let opened = Database::open_to_serve(&data_dir.join("store"), OPTIONS, Seed(1), cluster);
-        let (database, opened) = opened.expect("it is sound");
+        let (database, opened) = opened.expect("the store is intact");
         (
             opened.seed,
             image(&database).prefixed(Family::Receipts, &[]).count(),

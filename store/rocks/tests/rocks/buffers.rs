@@ -23,16 +23,16 @@ fn entries(store: &Store, action: &str) -> (Vec<Number>, Vec<u8>) {
     let position = Number(0);
     let walked = store.walk_buffer(BufferKey { action, position }, &mut |position, entry| {
         positions.push(position);
-        outputs.extend(entry.expect("it is whole").output);
+        outputs.extend(entry.expect("the data is intact").output);
         ControlFlow::Continue(())
     });
-    walked.expect("the disk is sound");
+    walked.expect("the disk is readable");
     (positions, outputs)
 }
 
 #[test]
 fn entries_stay_in_order_until_they_are_released() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 2, Settings::default());
     let (told, appended) = mpsc::channel();
     store.on_append(Box::new(move || _ = told.send(())));
@@ -62,21 +62,21 @@ fn entries_stay_in_order_until_they_are_released() {
 #[test]
 fn an_import_adds_entries_behind_those_that_are_there() {
     let folders = [b"1", b"2"].map(|output| {
-        let folder = tempfile::tempdir().expect("there is room");
+        let folder = tempfile::tempdir().expect("the disk is writable");
         let (_store, mut ports) = start(folder.path(), 1, Settings::default());
         write(&mut ports[0], 1, vec![append("a", output)]);
         folder
     });
     let mut archive = Vec::new();
     let exported = open(folders[1].path()).0.export(&mut archive);
-    exported.expect("the disk is sound");
+    exported.expect("the disk is readable");
     let imported = import(
         folders[0].path(),
         OPTIONS,
         &mut &archive[..],
         Existing::Keep,
     );
-    imported.expect("it is whole");
+    imported.expect("the data is intact");
     let (store, _ports) = start(folders[0].path(), 1, Settings::default());
     assert_eq!(entries(&store, "a").1, b"12");
 }

@@ -1,4 +1,4 @@
-//! What a check finds, and that it writes nothing.
+//! The offline consistency check.
 
 use std::fs;
 use std::path::Path;
@@ -53,9 +53,9 @@ fn store(folder: &Path) {
     write(&mut ports[0], 1, operations);
 }
 
-/// What is found after something was done to the records behind the store's back.
+/// The findings after `change` has modified the database directly.
 fn found_after(change: impl FnOnce(&rocksdb::DB)) -> Vec<(Family, Wrong)> {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path());
     change(&rocks(folder.path()));
     let found = check(folder.path(), OPTIONS)
@@ -67,13 +67,15 @@ fn found_after(change: impl FnOnce(&rocksdb::DB)) -> Vec<(Family, Wrong)> {
 }
 
 fn delete(rocks: &rocksdb::DB, family: Family, key: &[u8]) {
-    let handle = rocks.cf_handle(family.name()).expect("it is there");
-    rocks.delete_cf(handle, key).expect("there is room");
+    let handle = rocks.cf_handle(family.name()).expect("it exists");
+    rocks.delete_cf(handle, key).expect("the disk is writable");
 }
 
 fn put(rocks: &rocksdb::DB, family: Family, key: &[u8], value: &[u8]) {
-    let handle = rocks.cf_handle(family.name()).expect("it is there");
-    rocks.put_cf(handle, key, value).expect("there is room");
+    let handle = rocks.cf_handle(family.name()).expect("it exists");
+    rocks
+        .put_cf(handle, key, value)
+        .expect("the disk is writable");
 }
 
 fn key(number: u64, rest: &[u8]) -> Vec<u8> {
@@ -82,7 +84,7 @@ fn key(number: u64, rest: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_sound_store_is_found_sound_and_counted() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path());
     let found = check(folder.path(), OPTIONS).expect("it can be opened");
     assert!(found.is_sound(), "{found:?}");
@@ -102,7 +104,7 @@ fn a_sound_store_is_found_sound_and_counted() {
 }
 
 #[test]
-fn records_that_miss_others_are_found() {
+fn dangling_references_are_found() {
     let missing = found_after(|rocks| delete(rocks, Family::Bodies, &key(12, &[])));
     let wanted = vec![(Family::Queue, Wrong::BodyMissing); 2];
     assert_eq!(missing, wanted);
@@ -145,19 +147,19 @@ fn crc32c(key: &[u8], version: &[u8], archive: &[u8]) -> u32 {
 }
 
 #[test]
-fn another_number_of_holders_is_found() {
+fn wrong_reference_counts_are_found() {
     for (noted, stored) in [(1_i64, 1), (3, 3), (-2, 0)] {
         let value = noted.to_be_bytes();
         let found = found_after(|rocks| put(rocks, Family::Holders, &key(12, &[]), &value));
-        let wrong = Wrong::HoldersDiffer { stored, found: 2 };
+        let wrong = Wrong::RefcountMismatch { stored, found: 2 };
         assert_eq!(found, [(Family::Holders, wrong)]);
     }
     let found = found_after(|rocks| delete(rocks, Family::Holders, &key(12, &[])));
-    assert_eq!(found, [(Family::Bodies, Wrong::HoldersMissing)]);
+    assert_eq!(found, [(Family::Bodies, Wrong::RefcountMissing)]);
     let value = 1_i64.to_be_bytes();
     let found = found_after(|rocks| put(rocks, Family::Holders, &key(9, &[]), &value));
     let (stored, found_none) = (1, 0);
-    let wrong = Wrong::HoldersDiffer {
+    let wrong = Wrong::RefcountMismatch {
         stored,
         found: found_none,
     };
@@ -181,7 +183,7 @@ fn damaged_records_are_named_and_the_rest_is_looked_at() {
         matches!(found[..], [(Family::Sessions, Wrong::Damaged(_))]),
         "{found:?}"
     );
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let entries = (1_000..1_400).map(|number| enqueue(number, &[7], 0));
     let operations = std::iter::once(put_session(7)).chain(entries);
@@ -198,7 +200,7 @@ fn damaged_records_are_named_and_the_rest_is_looked_at() {
 
 #[test]
 fn a_check_writes_nothing_and_needs_the_folder_for_itself() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path());
     let records = folder.path().join("records");
     let before = (
@@ -215,10 +217,10 @@ fn a_check_writes_nothing_and_needs_the_folder_for_itself() {
     let refused = check(folder.path(), OPTIONS);
     assert!(matches!(refused, Err(OpenError::InUse { .. })));
     drop(held);
-    // A copy without a lock is a store as well; an empty folder is none, and gets none.
-    fs::remove_file(folder.path().join("lock")).expect("it is there");
+    // A store needs no lock file. An empty directory is rejected and stays empty.
+    fs::remove_file(folder.path().join("lock")).expect("it exists");
     assert!(check(folder.path(), OPTIONS).is_ok());
-    let empty = tempfile::tempdir().expect("there is room");
+    let empty = tempfile::tempdir().expect("the disk is writable");
     for path in [empty.path(), &empty.path().join("none")] {
         let refused = check(path, OPTIONS);
         assert!(matches!(refused, Err(OpenError::Missing { .. })));

@@ -1,4 +1,4 @@
-//! Damaged records are set aside, counted, and cost nothing but themselves.
+//! Damaged records are quarantined and counted without affecting others.
 
 use std::fs;
 use std::path::Path;
@@ -24,34 +24,36 @@ fn store(folder: &Path) {
     write(&mut ports[0], 1, operations);
 }
 
-/// Changes a bit in the first record of a family whose key begins so.
+/// Flips a bit in the first record under `prefix`.
 fn damage(folder: &Path, family: Family, prefix: &[u8]) {
     let image = stored(folder);
-    let (key, value) = image.prefixed(family, prefix).next().expect("it is there");
+    let (key, value) = image.prefixed(family, prefix).next().expect("it exists");
     let mut value = value.to_vec();
     *value.last_mut().expect("not empty") ^= 1;
     let names = Family::ALL.map(Family::name);
     let path = folder.join("records");
     let rocks = rocksdb::DB::open_cf(&rocksdb::Options::default(), path, names);
     let rocks = rocks.expect("a database");
-    let handle = rocks.cf_handle(family.name()).expect("it is there");
-    rocks.put_cf(handle, key, value).expect("there is room");
+    let handle = rocks.cf_handle(family.name()).expect("it exists");
+    rocks
+        .put_cf(handle, key, value)
+        .expect("the disk is writable");
 }
 
 fn damaged(family: Family, prefix: &[u8]) -> tempfile::TempDir {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path());
     damage(folder.path(), family, prefix);
     folder
 }
 
 #[test]
-fn a_damaged_entry_is_passed_over_and_kept() {
+fn a_damaged_entry_is_skipped_and_quarantined() {
     let folder = damaged(Family::Queue, &1_u64.to_be_bytes());
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let answer = ask(&mut ports[0], queue(1));
     assert_eq!(numbers(answer), (vec![12, 13], 1));
-    until("it is set aside", || store.stats().damaged == 1);
+    until("it is quarantined", || store.stats().damaged == 1);
     assert_eq!(numbers(ask(&mut ports[0], queue(1))), (vec![12, 13], 0));
     drop((store, ports));
     let image = stored(folder.path());
@@ -59,7 +61,7 @@ fn a_damaged_entry_is_passed_over_and_kept() {
 }
 
 #[test]
-fn a_damaged_message_costs_those_who_share_it_and_nobody_else() {
+fn a_damaged_body_loses_only_its_entries() {
     let folder = damaged(Family::Bodies, &[]);
     let opened = open(folder.path());
     let (_store, mut ports, database) = start_shared(opened, 1, Settings::default());
@@ -74,12 +76,12 @@ fn a_damaged_message_costs_those_who_share_it_and_nobody_else() {
 }
 
 #[test]
-fn a_damaged_entry_gives_up_its_share_of_its_message() {
+fn a_damaged_entry_releases_its_body() {
     let folder = damaged(Family::Queue, &2_u64.to_be_bytes());
     let opened = open(folder.path());
     let (store, mut ports, database) = start_shared(opened, 1, Settings::default());
     assert_eq!(numbers(ask(&mut ports[0], queue(2))), (vec![], 1));
-    until("it is set aside", || store.stats().damaged == 1);
+    until("it is quarantined", || store.stats().damaged == 1);
     let place = EntryPlace {
         session: Number(1),
         priority: 0,
@@ -107,12 +109,12 @@ fn a_session_without_its_head_is_lost_at_the_start_and_others_are_not() {
     let clients = chunk.sessions.iter().map(|one| one.client.as_str());
     assert!(clients.eq(["c2"]) && chunk.damaged > 0);
     let (store, _ports, database) = start_shared((database, opened), 1, Settings::default());
-    until("it is set aside", || store.stats().damaged == 1);
+    until("it is quarantined", || store.stats().damaged == 1);
     let quarantined = image(&database).prefixed(Family::Quarantine, &[]).count();
     assert_eq!(quarantined, 1);
 }
 
-/// Changes a bit in the payload of the entry with this number, in the table that it is in.
+/// Flips a bit in this entry's payload, in its SST file.
 pub(crate) fn change_in_table(folder: &Path, number: u64) {
     let payload = number.to_be_bytes();
     let mut changed = 0;
@@ -122,7 +124,7 @@ pub(crate) fn change_in_table(folder: &Path, number: u64) {
             continue;
         }
         let mut bytes = fs::read(&path).expect("it can be read");
-        // The key ends with the number; the payload, further behind, is the same.
+        // The number occurs in the key and then again as the payload.
         let places = bytes
             .windows(8)
             .enumerate()
@@ -130,22 +132,22 @@ pub(crate) fn change_in_table(folder: &Path, number: u64) {
         let place = places.map(|(place, _)| place).next_back();
         if let Some(place) = place {
             bytes[place] ^= 1;
-            fs::write(&path, bytes).expect("there is room");
+            fs::write(&path, bytes).expect("the disk is writable");
             changed += 1;
         }
     }
     assert_eq!(changed, 1, "the entry is in one table");
 }
 
-/// A bit of a table changes, behind the back of the database: its block does not match any more.
+/// A flipped bit in an SST file invalidates its block's checksum.
 #[test]
 fn a_damaged_block_costs_the_records_that_are_damaged_and_not_their_neighbours() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let entries = (1_000..1_400).map(|number| enqueue(number, &[7], 0));
     write(&mut ports[0], 1, entries.collect());
     drop((store, ports));
-    // A start writes what it finds in the log to tables.
+    // Opening flushes the WAL to SST files.
     drop(open(folder.path()));
     change_in_table(folder.path(), 1_234);
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
@@ -169,32 +171,32 @@ fn a_damaged_block_costs_the_records_that_are_damaged_and_not_their_neighbours()
             .into_iter()
             .eq((1_000..1_400).filter(|number| *number != 1_234))
     );
-    // Unless the database has met the block itself while it compacted: then it writes no more.
+    // If compaction hits the block first, the database stops accepting writes.
     until("it is set aside, or nothing is written", || {
         let stats = store.stats();
         stats.damaged == 1 || stats.state == StoreState::Failed
     });
 }
 
-/// Has tables of queues written and merged until the store has met the damaged one and failed.
+/// Forces flushes until compaction hits the damaged file and the store fails.
 fn merge(store: &Store, port: &mut Port, copies: &Path) {
     let mut sequence = 0;
     until("the tables are merged", || {
         sequence += 1;
         let next = batch(sequence, vec![enqueue(10_000 + sequence, &[7], 0)]);
         port.submit(next).expect("the ring has room");
-        // A copy has what is in memory written out, and four tables are merged.
+        // Each checkpoint flushes an SST file, which eventually triggers compaction.
         _ = store.checkpoint(&copies.join(sequence.to_string()));
         store.stats().state == StoreState::Failed
     });
 }
 
 #[test]
-fn after_a_damaged_block_was_met_a_start_has_all_but_its_damaged_records_and_writes_again() {
+fn a_restart_rebuilds_a_store_with_a_damaged_block() {
     let (folder, copies) = (tempfile::tempdir(), tempfile::tempdir());
     let (folder, copies) = (
-        folder.expect("there is room"),
-        copies.expect("there is room"),
+        folder.expect("the disk is writable"),
+        copies.expect("the disk is writable"),
     );
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let entries = (1_000..1_400).map(|number| enqueue(number, &[7], 0));
@@ -226,7 +228,7 @@ fn after_a_damaged_block_was_met_a_start_has_all_but_its_damaged_records_and_wri
         }
     }
     assert_eq!(lost, 1);
-    until("it is set aside", || store.stats().damaged == 1);
+    until("it is quarantined", || store.stats().damaged == 1);
     write(&mut ports[0], 1, vec![enqueue(20_000, &[7], 0)]);
     let checked = database.check();
     assert_eq!(checked.damaged_blocks, 0);

@@ -1,22 +1,22 @@
-//! States of failure, with a disk that fails when it is told to.
+//! Failure states, with injected disk errors.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use store_model::{
-    Answer, EntryPlace, Event, Family, Holders, Number, Operation, StoreState, Stored,
+    Answer, EntryPlace, Event, Family, Number, Operation, Refcount, StoreState, Stored,
 };
 use store_rocks::{Database, Disk, DiskError, Group, Options, Port, Settings, Store, WriteSync};
 use wire_message::Seed;
 
 use crate::operations::enqueue;
 use crate::rig::{
-    CLOCK, OPTIONS, ask, batch, numbers, open, patient, queue, start, stored, until, wait,
+    CLOCK, OPTIONS, ask, batch, lazy_batch, numbers, open, queue, start, stored, until, wait,
     wait_durable, wakers, write,
 };
 
-/// What the next calls give instead of doing anything.
+/// The errors to inject, and call counters.
 #[derive(Debug, Default)]
 struct Plan {
     write: Mutex<Option<DiskError>>,
@@ -27,7 +27,7 @@ struct Plan {
 
 impl Plan {
     fn set(place: &Mutex<Option<DiskError>>, error: impl Into<Option<DiskError>>) {
-        *place.lock().expect("nobody panics with it") = error.into();
+        *place.lock().expect("the lock is not poisoned") = error.into();
     }
 }
 
@@ -38,7 +38,7 @@ struct Flaky {
 
 impl Flaky {
     fn refuse(&self, place: &Mutex<Option<DiskError>>) -> Result<(), DiskError> {
-        let error = place.lock().expect("nobody panics with it").clone();
+        let error = place.lock().expect("the lock is not poisoned").clone();
         error.map_or(Ok(()), |error| {
             self.plan.refused.fetch_add(1, Ordering::SeqCst);
             Err(error)
@@ -91,16 +91,16 @@ fn wait_state(port: &mut Port, wanted: StoreState) {
 const SOON: Settings = Settings {
     sync_interval: Duration::from_millis(20),
     readers: std::num::NonZeroUsize::MIN,
-    young_bodies_max: 0,
+    recent_bodies_max: 0,
     long_logs: false,
     prepare: || {},
 };
 
 #[test]
 fn a_group_that_waited_for_room_is_written_once_and_in_order() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let settings = Settings {
-        young_bodies_max: 0,
+        recent_bodies_max: 0,
         ..Settings::default()
     };
     let (store, mut port, plan) = flaky(folder.path(), settings);
@@ -132,14 +132,14 @@ fn a_group_that_waited_for_room_is_written_once_and_in_order() {
     assert_eq!(store.close(), StoreState::Healthy);
     let image = stored(folder.path());
     let key = 1_u64.to_be_bytes();
-    let holders = image.value(Family::Holders, &key).expect("two hold it");
-    let holders = Stored::decode(Family::Holders, &key, holders);
-    assert_eq!(holders, Ok(Stored::Holders(Number(1), Holders(2))));
+    let refcount = image.value(Family::Holders, &key).expect("two hold it");
+    let refcount = Stored::decode(Family::Holders, &key, refcount);
+    assert_eq!(refcount, Ok(Stored::Refcount(Number(1), Refcount(2))));
 }
 
 #[test]
-fn questions_are_answered_while_there_is_no_room() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn reads_are_served_while_the_disk_is_full() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (database, opened) = open(folder.path());
     let plan = Arc::new(Plan::default());
     let disk = |disk| Flaky {
@@ -159,8 +159,8 @@ fn questions_are_answered_while_there_is_no_room() {
 }
 
 #[test]
-fn a_store_that_ends_without_room_writes_nothing_behind_what_it_could_not() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn closing_on_a_full_disk_writes_no_later_group() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut port, plan) = flaky(folder.path(), Settings::default());
     write(&mut port, 1, vec![enqueue(1, &[7], 0)]);
     Plan::set(&plan.write, full());
@@ -176,14 +176,14 @@ fn a_store_that_ends_without_room_writes_nothing_behind_what_it_could_not() {
 
 #[test]
 fn after_a_failed_write_nothing_is_durable_until_the_next_start() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut port, plan) = flaky(folder.path(), Settings::default());
     write(&mut port, 1, vec![enqueue(1, &[7], 0)]);
     Plan::set(&plan.write, failed());
     port.submit(batch(2, vec![enqueue(2, &[7], 0)]))
         .expect("the ring has room");
     wait_state(&mut port, StoreState::Failed);
-    // The disk would work again; it does not count.
+    // The store stays failed even though the disk has recovered.
     Plan::set(&plan.write, None);
     for number in 3..1_000 {
         let mut next = batch(number, vec![enqueue(number, &[7], 0)]);
@@ -201,21 +201,21 @@ fn after_a_failed_write_nothing_is_durable_until_the_next_start() {
 
 #[test]
 fn reads_go_on_after_a_failure() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (_store, mut port, plan) = flaky(folder.path(), SOON);
     write(&mut port, 1, vec![enqueue(1, &[7], 0)]);
     Plan::set(&plan.sync, failed());
-    port.submit(patient(2, vec![enqueue(2, &[7], 0)]))
+    port.submit(lazy_batch(2, vec![enqueue(2, &[7], 0)]))
         .expect("the ring has room");
     wait_state(&mut port, StoreState::Failed);
     let (found, _) = numbers(ask(&mut port, queue(7)));
     assert_eq!(found, [1, 2]);
 }
 
-/// Who asks is a client that comes back: without an answer it would wait for as long as it likes.
+/// Without a reply, a reconnecting client would wait indefinitely.
 #[test]
-fn who_asks_for_what_is_never_written_is_told_so() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn a_read_after_a_failed_write_is_unreadable() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (_store, mut port, plan) = flaky(folder.path(), Settings::default());
     write(&mut port, 1, vec![enqueue(1, &[7], 0)]);
     Plan::set(&plan.write, failed());
@@ -229,17 +229,17 @@ fn who_asks_for_what_is_never_written_is_told_so() {
 
 #[test]
 fn durable_is_what_was_synced_if_syncs_come_later() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut port, plan) = flaky(folder.path(), SOON);
     for number in 1..4 {
         let before = plan.syncs.load(Ordering::SeqCst);
-        let next = patient(number, vec![enqueue(number, &[7], 0)]);
+        let next = lazy_batch(number, vec![enqueue(number, &[7], 0)]);
         port.submit(next).expect("the ring has room");
         wait_durable(&mut port, number);
         assert!(plan.syncs.load(Ordering::SeqCst) > before);
     }
     Plan::set(&plan.sync, failed());
-    port.submit(patient(4, vec![enqueue(4, &[7], 0)]))
+    port.submit(lazy_batch(4, vec![enqueue(4, &[7], 0)]))
         .expect("the ring has room");
     wait_state(&mut port, StoreState::Failed);
     assert_eq!(store.close(), StoreState::Failed);
@@ -247,8 +247,8 @@ fn durable_is_what_was_synced_if_syncs_come_later() {
 }
 
 #[test]
-fn what_is_in_reserve_is_not_used() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn reserved_space_is_not_used() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let options = Options {
         reserve_bytes: u64::MAX,
         ..OPTIONS

@@ -1,15 +1,15 @@
-//! Many batches, one write, one sync.
+//! Group commit.
 
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
-use store_model::limits::{QUESTIONS_MAX, REQUESTS_MAX};
+use store_model::limits::{PENDING_READS_MAX, REQUESTS_MAX};
 use store_model::{Event, RequestId, Sequence};
 use store_rocks::{Database, Disk, DiskError, Group, Port, Settings, Store, WriteSync};
 
 use crate::operations::enqueue;
-use crate::rig::{CLOCK, batch, open, patient, queue, start, until, wait, wait_durable, wakers};
+use crate::rig::{CLOCK, batch, lazy_batch, open, queue, start, until, wait, wait_durable, wakers};
 
 /// Stops twice at a barrier before its first write.
 struct Slow {
@@ -32,8 +32,8 @@ impl Disk for Slow {
 }
 
 #[test]
-fn what_comes_while_the_disk_is_busy_is_one_group_for_all_shards() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn batches_queued_during_a_write_form_one_group() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (database, opened) = open(folder.path());
     let barrier = Arc::new(Barrier::new(2));
     let disk = |disk| Slow {
@@ -65,14 +65,14 @@ fn what_comes_while_the_disk_is_busy_is_one_group_for_all_shards() {
     wait_durable(&mut ports[0], last);
     let stats = store.stats();
     assert_eq!(stats.batches, last + 10);
-    // The first, all that came meanwhile, the one of nothing.
+    // The first batch, those queued during its write, and the empty one.
     assert_eq!((stats.groups, stats.syncs), (3, 2));
     assert_eq!(stats.group_latency_us.len(), 3);
 }
 
 #[test]
-fn questions_are_bounded_and_every_one_is_answered() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn reads_are_bounded_and_all_are_answered() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (database, opened) = open(folder.path());
     let barrier = Arc::new(Barrier::new(2));
     let disk = |disk| Slow {
@@ -86,7 +86,7 @@ fn questions_are_bounded_and_every_one_is_answered() {
     port.submit(batch(1, vec![enqueue(1, &[7], 0)]))
         .expect("the ring has room");
     barrier.wait();
-    let most = u32::try_from(QUESTIONS_MAX).expect("a small bound");
+    let most = u32::try_from(PENDING_READS_MAX).expect("a small bound");
     for request in 0..most {
         port.ask(RequestId(request), queue(7))
             .expect("the ring has room");
@@ -110,11 +110,11 @@ fn questions_are_bounded_and_every_one_is_answered() {
         .expect("all were answered");
 }
 
-/// A store that syncs nothing of its own accord while a test runs.
+/// Settings without periodic syncs.
 const LATE: Settings = Settings {
     sync_interval: Duration::MAX,
     readers: NonZeroUsize::MIN,
-    young_bodies_max: 0,
+    recent_bodies_max: 0,
     long_logs: false,
     prepare: || {},
 };
@@ -130,18 +130,18 @@ fn wait_written(port: &mut Port) {
 }
 
 #[test]
-fn what_nobody_waits_for_is_synced_with_the_next_batch_that_somebody_waits_for() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn an_urgent_batch_syncs_earlier_batches() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 2, LATE);
     for sequence in 1..=3 {
-        let next = patient(sequence, vec![enqueue(sequence, &[7], 0)]);
+        let next = lazy_batch(sequence, vec![enqueue(sequence, &[7], 0)]);
         ports[0].submit(next).expect("the ring has room");
         wait_written(&mut ports[0]);
     }
     // The last answer may come before its group is counted.
     until("three groups are counted", || store.stats().groups == 3);
     assert_eq!(store.stats().syncs, 0);
-    // Another shard's batch takes it along.
+    // Another shard's urgent batch syncs these too.
     ports[1]
         .submit(batch(1, vec![enqueue(9, &[8], 0)]))
         .expect("the ring has room");
@@ -151,20 +151,20 @@ fn what_nobody_waits_for_is_synced_with_the_next_batch_that_somebody_waits_for()
 }
 
 #[test]
-fn a_batch_of_nothing_that_somebody_waits_for_syncs_what_is_before_it() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn an_empty_urgent_batch_syncs_earlier_batches() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, LATE);
-    // Everything is synced: nobody has to wait.
+    // With nothing unsynced, an empty batch is durable immediately.
     ports[0]
-        .submit(patient(1, Vec::new()))
+        .submit(lazy_batch(1, Vec::new()))
         .expect("the ring has room");
     wait_durable(&mut ports[0], 1);
     assert_eq!(store.stats().syncs, 0);
-    let next = patient(2, vec![enqueue(2, &[7], 0)]);
+    let next = lazy_batch(2, vec![enqueue(2, &[7], 0)]);
     ports[0].submit(next).expect("the ring has room");
     wait_written(&mut ports[0]);
     ports[0]
-        .submit(patient(3, Vec::new()))
+        .submit(lazy_batch(3, Vec::new()))
         .expect("the ring has room");
     wait_written(&mut ports[0]);
     ports[0]

@@ -10,42 +10,42 @@ use wire_message::ShardId;
 
 use crate::oracle::Oracle;
 use crate::rig::{batch, image, open, start};
-use crate::script::{Actor, Dice};
+use crate::script::{Actor, TestRng};
 
-/// The folder of the process that is to be killed, and what it writes there.
+/// Environment variables with the child process's directory and workload seed.
 const FOLDER: &str = "SKEIN_STORE_KILLED_FOLDER";
 const SEED: &str = "SKEIN_STORE_KILLED_SEED";
 
 const SHARDS: usize = 2;
 
-/// Batches of a shard that are not durable yet, at most: what may or may not be there.
+/// Maximum batches per shard that are not yet durable, and may or may not survive.
 const AHEAD: u64 = 8;
 
-/// What one shard writes in one life: the same whenever it is asked for.
+/// The deterministic workload of one shard in one run.
 struct Script {
     actor: Actor,
-    dice: Dice,
+    rng: TestRng,
     next: u64,
 }
 
 impl Script {
     fn new(shard: usize, seed: u64, first: Number) -> Self {
-        let number = u8::try_from(shard).expect("few");
+        let number = u8::try_from(shard).expect("the value is small");
         Self {
             actor: Actor::new(ShardId(number), first),
-            dice: Dice(seed * 31 + shard as u64),
+            rng: TestRng(seed * 31 + shard as u64),
             next: 1,
         }
     }
 
     fn next(&mut self) -> Batch {
-        let made = self.actor.batch(&mut self.dice);
+        let made = self.actor.batch(&mut self.rng);
         self.next += 1;
         batch(self.next - 1, made.operations)
     }
 }
 
-/// Writes until it is killed, and says what is durable.
+/// Writes until killed, and prints each durable sequence number.
 fn write_for_ever(folder: &Path, seed: u64) -> ! {
     let first = open(folder).1.first;
     let (_store, mut ports) = start(folder, SHARDS, Settings::default());
@@ -64,7 +64,7 @@ fn write_for_ever(folder: &Path, seed: u64) -> ! {
                 {
                     durable[shard] = through;
                     let line = format!("reached {shard} {through}\n");
-                    // In one call, past what the test framework captures.
+                    // A single write that bypasses the test harness's output capture.
                     let mut out = std::io::stdout().lock();
                     _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
                     is_idle = false;
@@ -81,10 +81,10 @@ fn write_for_ever(folder: &Path, seed: u64) -> ! {
     }
 }
 
-/// Lets a process write until it has said so many lines, kills it; how far its shards were durable.
+/// Kills a writing child after `lines` reports, and returns each shard's last durable batch.
 fn kill(folder: &Path, seed: u64, lines: usize) -> [u64; SHARDS] {
     let name = "kills::a_killed_process_loses_nothing_that_was_durable";
-    let mut command = Command::new(std::env::current_exe().expect("this runs"));
+    let mut command = Command::new(std::env::current_exe().expect("the executable exists"));
     command.args(["--exact", name, "--test-threads=1", "--nocapture"]);
     command.env(FOLDER, folder).env(SEED, seed.to_string());
     let mut child = command
@@ -94,7 +94,7 @@ fn kill(folder: &Path, seed: u64, lines: usize) -> [u64; SHARDS] {
     let out = BufReader::new(child.stdout.take().expect("it is piped"));
     let (mut durable, mut heard) = ([0; SHARDS], 0);
     for line in out.lines().map_while(Result::ok) {
-        // The test framework's own line may stand before the first.
+        // The harness's own output may precede the first report.
         let Some((_, said)) = line.split_once("reached ") else {
             continue;
         };
@@ -102,11 +102,11 @@ fn kill(folder: &Path, seed: u64, lines: usize) -> [u64; SHARDS] {
             .split(' ')
             .map(|part| part.parse::<u64>().expect("a number"));
         let (shard, through) = (numbers.next(), numbers.next());
-        let shard = usize::try_from(shard.expect("a shard")).expect("few");
+        let shard = usize::try_from(shard.expect("a shard")).expect("the value is small");
         durable[shard] = through.expect("a sequence");
         heard += 1;
         if heard == lines {
-            // What it says until the kill counts as well: the loop ends with its output.
+            // Keep reading, because reports printed before the kill count too.
             child.kill().expect("it runs");
         }
     }
@@ -118,7 +118,7 @@ fn kill(folder: &Path, seed: u64, lines: usize) -> [u64; SHARDS] {
     durable
 }
 
-/// The folder holds all that was durable, and of what was ahead whole batches in their order.
+/// Asserts that the store holds all durable batches and a prefix of the others.
 fn audit(folder: &Path, seed: u64, first: Number, before: &Oracle, durable: [u64; SHARDS]) {
     let found = Oracle::of(&image(&open(folder).0));
     let mut allowed = vec![before.clone()];
@@ -150,13 +150,13 @@ fn a_killed_process_loses_nothing_that_was_durable() {
         let seed = std::env::var(SEED).expect("both are set");
         write_for_ever(Path::new(&folder), seed.parse().expect("a number"));
     }
-    let folder = tempfile::tempdir().expect("there is room");
-    let mut dice = Dice(11);
+    let folder = tempfile::tempdir().expect("the disk is writable");
+    let mut rng = TestRng(11);
     for seed in 0..5 {
         let (database, opened) = open(folder.path());
         let before = Oracle::of(&image(&database));
         drop(database);
-        let durable = kill(folder.path(), seed, 1 + dice.below(200));
+        let durable = kill(folder.path(), seed, 1 + rng.below(200));
         audit(folder.path(), seed, opened.first, &before, durable);
     }
 }

@@ -1,4 +1,4 @@
-//! Logs that a loss of power has cut or changed.
+//! Recovery from truncated and corrupt write-ahead logs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::operations::enqueue;
 use crate::oracle::Oracle;
-use crate::rig::{OPTIONS, batch, image, open, patient, start, stored, until, write};
+use crate::rig::{OPTIONS, batch, image, lazy_batch, open, start, stored, until, write};
 
 const GROUPS: u64 = 20;
 
@@ -24,24 +24,24 @@ fn store(folder: &Path, groups: u64) {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to.join("records")).expect("there is room");
+    fs::create_dir_all(to.join("records")).expect("the disk is writable");
     for file in fs::read_dir(from.join("records")).expect("it is a folder") {
         let path = file.expect("it can be listed").path();
         let name = path.file_name().expect("a file has a name");
-        fs::copy(&path, to.join("records").join(name)).expect("there is room");
+        fs::copy(&path, to.join("records").join(name)).expect("the disk is writable");
     }
 }
 
-/// The log with the most in it.
+/// The largest WAL file.
 pub(crate) fn log(folder: &Path) -> PathBuf {
     let files = fs::read_dir(folder.join("records")).expect("it is a folder");
     let paths = files.map(|file| file.expect("it can be listed").path());
     let logs = paths.filter(|path| path.extension().is_some_and(|end| end == "log"));
-    let size = |path: &PathBuf| fs::metadata(path).expect("it is there").len();
+    let size = |path: &PathBuf| fs::metadata(path).expect("it exists").len();
     logs.max_by_key(size).expect("there is a log")
 }
 
-/// How many groups a start finds: always the first ones. What is written then stays.
+/// Counts the recovered groups. Asserts that they are a prefix, and that a later write survives.
 fn found(folder: &Path) -> u64 {
     let (database, _) = open(folder);
     let before = image(&database);
@@ -66,18 +66,18 @@ fn found(folder: &Path) -> u64 {
 
 #[test]
 fn a_cut_log_ends_with_the_last_whole_group() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path(), GROUPS);
-    let length = fs::metadata(log(folder.path())).expect("it is there").len();
+    let length = fs::metadata(log(folder.path())).expect("it exists").len();
     let mut last = GROUPS + 1;
     for cut in [0, 1, 10, 1_000, length - 600, length - 3] {
-        let copied = tempfile::tempdir().expect("there is room");
+        let copied = tempfile::tempdir().expect("the disk is writable");
         copy(folder.path(), copied.path());
         let file = fs::OpenOptions::new().write(true).open(log(copied.path()));
-        file.expect("it is there")
+        file.expect("it exists")
             .set_len(length - cut)
             .expect("it can be cut");
-        // At last not even the group that makes a store is whole.
+        // The largest cut also tears the group that created the store.
         let count = found(copied.path());
         assert!(count <= last, "{cut} bytes less: {count} after {last}");
         match cut {
@@ -92,12 +92,12 @@ fn a_cut_log_ends_with_the_last_whole_group() {
 
 /// Changes the bytes of the log in a copy of the store.
 fn changed(folder: &Path, change: impl FnOnce(&mut [u8])) -> TempDir {
-    let copied = tempfile::tempdir().expect("there is room");
+    let copied = tempfile::tempdir().expect("the disk is writable");
     copy(folder, copied.path());
     let path = log(copied.path());
     let mut bytes = fs::read(&path).expect("it can be read");
     change(&mut bytes);
-    fs::write(&path, bytes).expect("there is room");
+    fs::write(&path, bytes).expect("the disk is writable");
     copied
 }
 
@@ -121,7 +121,7 @@ fn damage(folder: &Path) -> Option<LogDamage> {
 
 #[test]
 fn a_changed_byte_in_the_last_group_is_a_torn_tail() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path(), GROUPS);
     let copied = changed(folder.path(), |bytes| bytes[bytes.len() - 3] ^= 0x10);
     assert_eq!(damage(copied.path()), None);
@@ -131,17 +131,17 @@ fn a_changed_byte_in_the_last_group_is_a_torn_tail() {
 
 #[test]
 fn every_changed_byte_before_the_last_group_is_found() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path(), 2);
-    let before_last = fs::metadata(log(folder.path())).expect("it is there").len();
-    let folder = tempfile::tempdir().expect("there is room");
+    let before_last = fs::metadata(log(folder.path())).expect("it exists").len();
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path(), 3);
     let path = log(folder.path());
     let bytes = fs::read(&path).expect("it can be read");
     for at in 0..usize::try_from(before_last).expect("a short log") {
         let mut changed = bytes.clone();
         changed[at] ^= 0x10;
-        fs::write(&path, changed).expect("there is room");
+        fs::write(&path, changed).expect("the disk is writable");
         let damage = damage(folder.path()).unwrap_or_else(|| panic!("byte {at}"));
         assert!(
             damage.offset <= at as u64 && damage.lost_writes > 0,
@@ -152,7 +152,7 @@ fn every_changed_byte_before_the_last_group_is_found() {
 
 #[test]
 fn a_changed_byte_costs_its_group_and_is_reported() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path(), 800);
     let copied = changed(folder.path(), |bytes| {
         assert!(bytes.len() > 3 << 15, "{} bytes", bytes.len());
@@ -171,7 +171,7 @@ fn a_changed_byte_costs_its_group_and_is_reported() {
     let checked = check(folder, OPTIONS).expect("it can be opened");
     assert_eq!(checked.damaged_files, [damage.to_string()]);
     assert_eq!(missing(folder, 800), [100]);
-    // The report outlasts further starts, and so does the log as it was.
+    // The report and the original WAL survive further restarts.
     assert_eq!(missing(folder, 800), [100]);
     let kept = folder.join("records.damaged");
     assert_eq!(damage_reports(folder), [(kept.clone(), damage.to_string())]);
@@ -180,10 +180,10 @@ fn a_changed_byte_costs_its_group_and_is_reported() {
     assert_eq!(self::damage(folder), None);
 }
 
-/// Without the lengths, what looks like a record may be a client's payload: a start goes on at the next block of 32 KiB.
+/// Without valid lengths, a payload could imitate a record, so recovery resumes at the next 32 KiB block.
 #[test]
 fn a_zeroed_sector_costs_the_rest_of_its_block() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     store(folder.path(), 800);
     let copied = changed(folder.path(), |bytes| bytes[20_480..24_576].fill(0));
     let damage = damage(copied.path()).expect("it is damaged");
@@ -199,18 +199,18 @@ fn a_zeroed_sector_costs_the_rest_of_its_block() {
 /// A power loss may keep later pages of the log and lose earlier ones, if none of them was synced.
 #[test]
 fn a_gap_among_unsynced_groups_is_a_torn_tail() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let settings = Settings {
         sync_interval: Duration::from_hours(1),
         ..Settings::default()
     };
     let (store, mut ports) = start(folder.path(), 1, settings);
     for number in 1..=GROUPS {
-        let next = patient(number, vec![enqueue(number, &[7], 0)]);
+        let next = lazy_batch(number, vec![enqueue(number, &[7], 0)]);
         ports[0].submit(next).expect("the ring has room");
         until("it is written", || store.stats().groups == number);
     }
-    let middle = fs::metadata(log(folder.path())).expect("it is there").len() / 2;
+    let middle = fs::metadata(log(folder.path())).expect("it exists").len() / 2;
     let middle = usize::try_from(middle).expect("a short log");
     let unsynced = changed(folder.path(), |bytes| bytes[middle] ^= 0x10);
     assert_eq!(damage(unsynced.path()), None);
@@ -223,16 +223,16 @@ fn a_gap_among_unsynced_groups_is_a_torn_tail() {
     assert!(damage(synced.path()).is_some());
 }
 
-/// Logs are written in the place of old ones, whose groups are still behind the end of the new.
+/// A recycled WAL file still holds stale groups after its logical end.
 #[test]
-fn what_an_old_log_held_does_not_come_back() {
+fn stale_groups_in_a_recycled_wal_are_not_replayed() {
     const ENTRIES: u64 = 1_000;
     const GROUPS: u64 = 300;
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let numbers = |group: u64| group * ENTRIES..(group + 1) * ENTRIES;
     for group in 1..=GROUPS {
-        // Each takes out what the one before has put in.
+        // Each group deletes the previous group's entries.
         let removals = numbers(group - 1).filter(|_| group > 1).map(|number| {
             Operation::Remove(EntryPlace {
                 session: Number(7),
@@ -246,8 +246,8 @@ fn what_an_old_log_held_does_not_come_back() {
     }
     let said = fs::read_to_string(folder.path().join("records/LOG")).expect("it is text");
     assert!(said.contains("reusing log"), "no log was written again");
-    // As a process leaves it that is killed.
-    let killed = tempfile::tempdir().expect("there is room");
+    // Copying a running store simulates a kill.
+    let killed = tempfile::tempdir().expect("the disk is writable");
     copy(folder.path(), killed.path());
     drop((store, ports));
     assert_eq!(damage(killed.path()), None);

@@ -9,15 +9,14 @@
 mod answers;
 mod archives;
 mod backups;
-mod books;
 mod buffers;
+mod checkpoints;
 mod checks;
-mod copies;
 mod damage;
 mod faults;
 mod groups;
 mod kills;
-mod lives;
+mod kv_tables;
 mod log;
 #[path = "../../../memory/tests/memory/operations.rs"]
 mod operations;
@@ -26,6 +25,7 @@ mod oracle;
 mod readers;
 mod refusals;
 mod repairs;
+mod restarts;
 mod rig;
 mod samples;
 #[path = "../../../memory/tests/memory/script.rs"]

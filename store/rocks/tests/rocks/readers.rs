@@ -1,4 +1,4 @@
-//! Questions to the threads that answer them.
+//! The reader threads.
 
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Condvar, Mutex};
@@ -16,8 +16,8 @@ use crate::rig::{
 };
 
 #[test]
-fn an_answer_shows_what_was_submitted_before_the_question() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn a_read_reflects_earlier_batches() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let settings = Settings {
         readers: NonZeroUsize::new(2).expect("not zero"),
         ..Settings::default()
@@ -35,8 +35,8 @@ fn an_answer_shows_what_was_submitted_before_the_question() {
 }
 
 #[test]
-fn the_records_of_an_ended_session_go() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn an_ended_session_is_purged() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let entries = (1_000..4_000).map(|number| enqueue(number, &[7], 0));
     let operations = std::iter::once(put_session(7)).chain(entries);
@@ -60,8 +60,8 @@ fn the_records_of_an_ended_session_go() {
 }
 
 #[test]
-fn a_start_reads_everything_in_pieces_from_any_thread() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn startup_reads_in_pages_from_any_thread() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let sessions = (1..=600).map(put_session).collect();
     write(&mut ports[0], 1, sessions);
@@ -106,9 +106,9 @@ fn a_start_reads_everything_in_pieces_from_any_thread() {
 }
 
 #[test]
-fn parts_of_the_sessions_are_all_of_them_and_none_twice() {
+fn session_ranges_cover_each_session_once() {
     const SESSIONS: u64 = 5_000;
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     for (batch, first) in (1..).zip((1..=SESSIONS).step_by(500)) {
         let sessions = (first..first + 500).map(put_session).collect();
@@ -137,7 +137,7 @@ fn parts_of_the_sessions_are_all_of_them_and_none_twice() {
     assert_eq!(whole.expect("it can be read"), []);
 }
 
-/// Wakes a shard, and keeps the thread that reads until it is let go.
+/// A waker that blocks the reader thread until the gate opens.
 struct Gate {
     shard: Arc<dyn Wake>,
     is_open: Mutex<bool>,
@@ -148,16 +148,16 @@ impl Wake for Gate {
     fn wake(&self) {
         self.shard.wake();
         if thread::current().name() == Some("store-read") {
-            let is_open = self.is_open.lock().expect("nobody panics");
+            let is_open = self.is_open.lock().expect("the lock is not poisoned");
             let opened = self.opened.wait_while(is_open, |is_open| !*is_open);
-            drop(opened.expect("nobody panics"));
+            drop(opened.expect("the lock is not poisoned"));
         }
     }
 }
 
 #[test]
-fn who_waits_for_an_answer_does_not_wait_for_queues_to_be_measured() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn foreground_reads_overtake_queue_measurements() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (database, opened) = open(folder.path());
     let gate = Arc::new(Gate {
         shard: wakers(1).remove(0),
@@ -173,9 +173,9 @@ fn who_waits_for_an_answer_does_not_wait_for_queues_to_be_measured() {
         let asked = ports[0].ask(RequestId(id), read);
         asked.expect("the ring has room");
     }
-    // By then the reader has the questions.
+    // Once this is durable, all reads have been dispatched.
     write(&mut ports[0], 1, vec![put_session(7)]);
-    *gate.is_open.lock().expect("nobody panics") = true;
+    *gate.is_open.lock().expect("the lock is not poisoned") = true;
     gate.opened.notify_all();
     let mut answered = Vec::new();
     wait(&mut ports[0], |event| {
@@ -189,8 +189,8 @@ fn who_waits_for_an_answer_does_not_wait_for_queues_to_be_measured() {
 }
 
 #[test]
-fn times_are_written_by_the_clock_that_a_shard_has_told_of_last() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn timestamps_use_the_latest_clock() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let retain = |topic| vec![Operation::PutRetained(message(topic, b"x"))];
     write(&mut ports[0], 1, retain("a"));

@@ -1,4 +1,4 @@
-//! Folders that are not opened, and stay as they are.
+//! Stores that fail to open and stay unmodified.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -31,7 +31,7 @@ fn some_records(folder: &Path) {
     write(&mut ports[0], 1, vec![enqueue(1, &[7, 8], 0)]);
 }
 
-/// The database itself, for what no store would do.
+/// Opens the raw database, bypassing the store.
 pub(crate) fn rocks(folder: &Path) -> rocksdb::DB {
     let names = Family::ALL.map(Family::name);
     let path = folder.join("records");
@@ -41,12 +41,12 @@ pub(crate) fn rocks(folder: &Path) -> rocksdb::DB {
 
 #[test]
 fn a_store_of_a_newer_program_is_refused_and_not_touched() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     some_records(folder.path());
     let rocks = rocks(folder.path());
-    let meta = rocks.cf_handle(Family::Meta.name()).expect("it is there");
+    let meta = rocks.cf_handle(Family::Meta.name()).expect("it exists");
     let put = rocks.put_cf(meta, MetaKey::Format.as_bytes(), 9_u32.to_be_bytes());
-    put.expect("there is room");
+    put.expect("the disk is writable");
     drop(rocks);
     let before = files(&folder.path().join("records"));
     let refused = Database::open(folder.path(), OPTIONS, Seed(5)).map(|_| ());
@@ -64,13 +64,13 @@ fn a_store_of_a_newer_program_is_refused_and_not_touched() {
 }
 
 #[test]
-fn a_family_that_nobody_knows_is_refused() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn an_unknown_family_is_refused() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     some_records(folder.path());
     let mut rocks = rocks(folder.path());
     rocks
         .create_cf("of another program", &rocksdb::Options::default())
-        .expect("there is room");
+        .expect("the disk is writable");
     drop(rocks);
     let refused = Database::open(folder.path(), OPTIONS, Seed(5)).map(|_| ());
     assert!(
@@ -82,13 +82,13 @@ fn a_family_that_nobody_knows_is_refused() {
 #[test]
 fn a_store_without_its_format_or_its_numbers_is_refused() {
     for key in [MetaKey::Format, MetaKey::Next, MetaKey::Seed] {
-        let folder = tempfile::tempdir().expect("there is room");
+        let folder = tempfile::tempdir().expect("the disk is writable");
         some_records(folder.path());
         let rocks = rocks(folder.path());
-        let meta = rocks.cf_handle(Family::Meta.name()).expect("it is there");
+        let meta = rocks.cf_handle(Family::Meta.name()).expect("it exists");
         rocks
             .delete_cf(meta, key.as_bytes())
-            .expect("there is room");
+            .expect("the disk is writable");
         drop(rocks);
         let refused = Database::open(folder.path(), OPTIONS, Seed(5)).map(|_| ());
         assert!(
@@ -100,9 +100,9 @@ fn a_store_without_its_format_or_its_numbers_is_refused() {
 
 #[test]
 fn a_store_that_lost_its_current_file_is_not_taken_for_a_new_one() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     some_records(folder.path());
-    fs::remove_file(folder.path().join("records/CURRENT")).expect("it is there");
+    fs::remove_file(folder.path().join("records/CURRENT")).expect("it exists");
     let refused = Database::open(folder.path(), OPTIONS, Seed(5)).map(|_| ());
     assert!(
         matches!(refused, Err(OpenError::Incomplete { .. })),
@@ -112,7 +112,7 @@ fn a_store_that_lost_its_current_file_is_not_taken_for_a_new_one() {
 
 #[test]
 fn the_seed_of_the_first_start_stays() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     drop(open(folder.path()));
     let opened = Database::open(folder.path(), OPTIONS, Seed(77));
     assert_eq!(opened.expect("sound").1.seed, Seed(5));
@@ -129,10 +129,10 @@ fn a_second_process_is_refused_until_the_first_has_closed() {
         };
         std::process::exit(code);
     }
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let other = || {
         let name = "refusals::a_second_process_is_refused_until_the_first_has_closed";
-        let mut command = Command::new(std::env::current_exe().expect("this runs"));
+        let mut command = Command::new(std::env::current_exe().expect("the executable exists"));
         command.args(["--exact", name, "--test-threads=1"]);
         let status = command.env(FOLDER, folder.path()).status();
         status.expect("it can be started").code()

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use store_model::Family;
 use store_rocks::{
-    Book, Database, OpenError, RepairError, Repaired, Settings, check, check_state, damage_reports,
-    repair,
+    Database, KvTable, OpenError, RepairError, Repaired, Settings, check, check_state,
+    damage_reports, repair,
 };
 use tempfile::TempDir;
 use wire_message::Seed;
@@ -22,7 +22,7 @@ const ENTRIES: u64 = 300;
 
 /// A data directory with three runs of 100 entries: two tables of the queue, and the last run in the log only.
 fn data_dir() -> TempDir {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     for run in 0..3 {
         let (_store, mut ports) = start(&folder.path().join("store"), 1, Settings::default());
         write(&mut ports[0], 1, vec![put_session(SESSION)]);
@@ -34,7 +34,7 @@ fn data_dir() -> TempDir {
             );
         }
     }
-    fs::write(folder.path().join("node"), "id").expect("there is room");
+    fs::write(folder.path().join("node"), "id").expect("the disk is writable");
     folder
 }
 
@@ -47,7 +47,10 @@ fn tables(data_dir: &Path, family: Family) -> Vec<PathBuf> {
         [family.name()],
         false,
     );
-    let mut files = rocks.expect("a database").live_files().expect("it tells");
+    let mut files = rocks
+        .expect("a database")
+        .live_files()
+        .expect("files are listed");
     files.retain(|file| file.column_family_name == family.name());
     files.sort_by(|one, other| one.start_key.cmp(&other.start_key));
     let path = |file: &rocksdb::LiveFile| records.join(file.name.trim_start_matches('/'));
@@ -98,7 +101,7 @@ fn a_zeroed_range_of_the_log_costs_only_the_groups_in_it() {
     let path = log(&folder.path().join("store"));
     let mut bytes = fs::read(&path).expect("it can be read");
     bytes[4_096..4_608].fill(0);
-    fs::write(path, bytes).expect("there is room");
+    fs::write(path, bytes).expect("the disk is writable");
     let (repaired, missing) = repaired(folder.path());
     assert!(
         (1..=5).contains(&missing.len()) && missing[0] > 200,
@@ -119,9 +122,9 @@ fn a_missing_or_truncated_table_costs_its_records() {
             &tables(folder.path(), Family::Queue)[0],
         );
         if is_missing {
-            fs::remove_file(table).expect("it is there");
+            fs::remove_file(table).expect("it exists");
         } else {
-            fs::write(table, "cut").expect("there is room");
+            fs::write(table, "cut").expect("the disk is writable");
         }
         assert!(
             !check(&store, OPTIONS)
@@ -153,7 +156,7 @@ fn the_loss_of_the_manifest_or_of_the_stores_own_tables_costs_nothing() {
         } else {
             current
         } {
-            fs::remove_file(file).expect("it is there");
+            fs::remove_file(file).expect("it exists");
         }
         let (repaired, missing) = repaired(folder.path());
         assert!(
@@ -164,28 +167,30 @@ fn the_loss_of_the_manifest_or_of_the_stores_own_tables_costs_nothing() {
 }
 
 #[test]
-fn a_damaged_log_of_a_book_is_found_repaired_and_reported() {
+fn wal_damage_in_a_key_value_table_is_found_repaired_and_reported() {
     let folder = data_dir();
     let bans = folder.path().join("bans");
-    let book = Book::open(&bans, 1 << 20).expect("there is room");
+    let table = KvTable::open(&bans, 1 << 20).expect("the disk is writable");
     let keys: [&[u8]; 3] = [b"first", b"second", b"third"];
     for key in keys {
-        book.change([(key, Some(key))]).expect("there is room");
+        table
+            .change([(key, Some(key))])
+            .expect("the disk is writable");
     }
-    drop(book);
+    drop(table);
     let mut files = files(&bans).into_iter();
     let (path, mut bytes) = files
         .rfind(|(name, _)| Path::new(name).extension().is_some_and(|end| end == "log"))
         .expect("there is a log");
     let at = bytes.windows(6).position(|bytes| bytes == keys[1]);
     bytes[at.expect("it is in the log")] ^= 1;
-    fs::write(path, bytes).expect("there is room");
+    fs::write(path, bytes).expect("the disk is writable");
     let damage = check_state(folder.path()).expect("it can be listed");
     assert_eq!(damage.len(), 1);
     assert_eq!(repaired(folder.path()).0.damage, damage);
     for bans in [folder.path().join("repaired/bans"), bans] {
-        let book = Book::open(&bans, 1 << 20).expect("it is salvaged");
-        let found = keys.map(|key| book.find(key).expect("it can be read").is_some());
+        let table = KvTable::open(&bans, 1 << 20).expect("it is salvaged");
+        let found = keys.map(|key| table.find(key).expect("it can be read").is_some());
         assert_eq!(found, [true, false, true]);
     }
     assert_eq!(
@@ -210,7 +215,7 @@ fn compressions(folder: &Path) -> BTreeSet<String> {
 #[test]
 fn no_table_is_compressed_so_every_build_of_rocksdb_reads_it() {
     let folder = data_dir();
-    drop(Book::open(&folder.path().join("users"), 1 << 20).expect("it opens"));
+    drop(KvTable::open(&folder.path().join("users"), 1 << 20).expect("it opens"));
     for database in ["store/records", "users"] {
         let found = compressions(&folder.path().join(database));
         assert_eq!(found, ["kNoCompression".to_owned()].into(), "{database}");

@@ -1,4 +1,4 @@
-//! A store in a folder of its own, and how a test waits for it.
+//! Fixtures: a store in a temporary directory, and ways to wait for it.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -15,8 +15,8 @@ use store_rocks::{Database, Opened, Options, Port, Settings, Store, Wake};
 use tempfile::TempDir;
 use wire_message::Seed;
 
-/// Nothing here takes as long, however slow the machine is.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// A timeout that is generous even on a slow machine.
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(crate) const OPTIONS: Options = Options {
     memory_bytes: 16 << 20,
@@ -25,9 +25,9 @@ pub(crate) const OPTIONS: Options = Options {
 
 pub(crate) const CLOCK: WallClock = WallClock::new(UnixMillis(1_000));
 
-/// What the tests of answers need of a store.
+/// The store interface that the shared read tests use.
 pub(crate) struct Rig {
-    // Ends before its folder goes.
+    // Dropped before its directory is removed.
     _store: Store,
     port: Port,
     sequence: u64,
@@ -36,7 +36,7 @@ pub(crate) struct Rig {
 
 impl Rig {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().expect("there is room");
+        let folder = tempfile::tempdir().expect("the disk is writable");
         let (store, mut ports) = start(folder.path(), 1, Settings::default());
         Self {
             _store: store,
@@ -80,7 +80,7 @@ pub(crate) fn start(folder: &Path, shards: usize, settings: Settings) -> (Store,
     started.expect("threads can be started")
 }
 
-/// Starts a store whose database can be looked into while it runs.
+/// Starts a store and also returns its database for inspection.
 pub(crate) fn start_shared(
     (database, opened): (Database, Opened),
     shards: usize,
@@ -96,9 +96,9 @@ pub(crate) fn start_shared(
     (store, ports, seen.expect("the store asks for its disk"))
 }
 
-/// Waits until something holds that nobody tells of.
+/// Polls a condition for which there is no event.
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < end, "never: {what}");
         thread::park_timeout(Duration::from_millis(5));
@@ -107,7 +107,7 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// Polls until `seen` finds what it looks for.
 pub(crate) fn wait<T>(port: &mut Port, mut seen: impl FnMut(Event) -> Option<T>) -> T {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         while let Some(event) = port.poll() {
             if let Some(found) = seen(event) {
@@ -128,7 +128,7 @@ pub(crate) fn wait_durable(port: &mut Port, sequence: u64) {
     });
 }
 
-/// A batch that somebody waits for.
+/// An urgent batch.
 pub(crate) fn batch(sequence: u64, operations: Vec<Operation>) -> Batch {
     let sequence = Sequence(sequence);
     Batch {
@@ -138,8 +138,8 @@ pub(crate) fn batch(sequence: u64, operations: Vec<Operation>) -> Batch {
     }
 }
 
-/// A batch that nobody waits for.
-pub(crate) fn patient(sequence: u64, operations: Vec<Operation>) -> Batch {
+/// A batch that is not urgent.
+pub(crate) fn lazy_batch(sequence: u64, operations: Vec<Operation>) -> Batch {
     Batch {
         urgent: false,
         ..batch(sequence, operations)
@@ -191,7 +191,7 @@ pub(crate) fn image(database: &Database) -> Image {
     image
 }
 
-/// Every record of a store that nobody has open.
+/// Every record of a closed store.
 pub(crate) fn stored(folder: &Path) -> Image {
     image(&open(folder).0)
 }

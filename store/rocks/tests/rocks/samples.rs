@@ -1,7 +1,7 @@
-//! A store of each format there was, as a process left it that was killed: what was once written must be opened for ever.
+//! Sample stores of every format, as left by a killed process, all of which must stay readable.
 //!
-//! `SKEIN_WRITE_SAMPLE=1 cargo test -p store-rocks samples` writes that of this program's format, for the
-//! commit that raises it. Those of earlier formats stay as they are.
+//! When raising the format, write its sample with `SKEIN_WRITE_SAMPLE=1 cargo test -p store-rocks samples`. Keep the
+//! earlier samples unchanged.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -19,7 +19,7 @@ use crate::rig::{OPTIONS, image, start, stored, write};
 /// A folder for each format, named by its number.
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats");
 
-/// What is in a sample, in this program's format.
+/// The file that lists a sample's expected records.
 fn records_file(format: u32) -> PathBuf {
     Path::new(SAMPLES).join(format!("{format}.txt"))
 }
@@ -27,7 +27,7 @@ fn records_file(format: u32) -> PathBuf {
 /// An archive with a record of each kind.
 const ARCHIVE: &str = include_str!("../../../archive/tests/archive/version_1.txt");
 
-/// Files that the database does without, and that say where and when they were made.
+/// Inessential files, omitted because they contain paths and timestamps.
 const LEFT_OUT: [&str; 3] = ["LOCK", "LOG", "OPTIONS-"];
 
 fn sample(format: u32) -> PathBuf {
@@ -35,19 +35,19 @@ fn sample(format: u32) -> PathBuf {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("there is room");
+    fs::create_dir_all(to).expect("the disk is writable");
     for file in fs::read_dir(from).expect("it is a folder") {
         let name = file.expect("it can be listed").file_name();
         let text = name.to_string_lossy();
         if !LEFT_OUT.iter().any(|other| text.starts_with(other)) {
-            fs::copy(from.join(&name), to.join(&name)).expect("there is room");
+            fs::copy(from.join(&name), to.join(&name)).expect("the disk is writable");
         }
     }
 }
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a string takes all");
+        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
         text
     })
 }
@@ -62,20 +62,20 @@ fn text(image: &Image) -> String {
     for family in Family::ALL {
         for (key, value) in image.prefixed(family, &[]) {
             let (name, key, value) = (family.name(), hex(key), hex(value));
-            writeln!(text, "{name} {key} {value}").expect("a string takes all");
+            writeln!(text, "{name} {key} {value}").expect("writing to a string cannot fail");
         }
     }
     text
 }
 
-/// Some records in tables, some in the log only, and no orderly end.
+/// Writes a sample with records both in SST files and only in the WAL, without a clean shutdown.
 fn write_sample() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let digit = |digit: char| u8::try_from(digit.to_digit(16).expect("a digit")).expect("small");
     let digits: Vec<_> = ARCHIVE.lines().flat_map(str::chars).map(digit).collect();
     let archive: Vec<_> = digits.chunks(2).map(|two| 16 * two[0] + two[1]).collect();
     let imported = import(folder.path(), OPTIONS, &mut &archive[..], Existing::Keep);
-    imported.expect("it is whole");
+    imported.expect("the data is intact");
     let (_store, mut ports) = start(folder.path(), 1, Settings::default());
     let more = vec![
         put_session(1_000),
@@ -87,32 +87,32 @@ fn write_sample() {
     let to = sample(FORMAT);
     _ = fs::remove_dir_all(&to);
     copy(&folder.path().join("records"), &to);
-    let there = tempfile::tempdir().expect("there is room");
+    let there = tempfile::tempdir().expect("the disk is writable");
     copy(&to, &there.path().join("records"));
     let records = text(&stored(there.path()));
-    fs::write(records_file(FORMAT), records).expect("there is room");
+    fs::write(records_file(FORMAT), records).expect("the disk is writable");
 }
 
 #[test]
-fn a_store_of_every_format_there_was_is_opened_with_all_that_is_in_it() {
+fn stores_of_all_formats_open_with_all_records() {
     if std::env::var_os("SKEIN_WRITE_SAMPLE").is_some() {
         write_sample();
     }
-    let records = fs::read_to_string(records_file(FORMAT)).expect("it is there");
+    let records = fs::read_to_string(records_file(FORMAT)).expect("it exists");
     for family in Family::ALL {
         let is_there = records.lines().any(|line| line.starts_with(family.name()));
         let is_rare = matches!(family, Family::Dropped | Family::Quarantine);
         assert!(is_there || is_rare, "there is nothing in {family:?}");
     }
     for format in 1..=FORMAT {
-        let folder = tempfile::tempdir().expect("there is room");
+        let folder = tempfile::tempdir().expect("the disk is writable");
         copy(&sample(format), &folder.path().join("records"));
         let unopened = check(folder.path(), OPTIONS).expect("it can be read as it is");
         assert!(unopened.is_sound(), "format {format}: {unopened:?}");
-        let records = fs::read_to_string(records_file(format)).expect("it is there");
+        let records = fs::read_to_string(records_file(format)).expect("it exists");
         let records = records.replace(&format_line(format), &format_line(FORMAT));
         let opened = Database::open(folder.path(), OPTIONS, Seed(77));
-        let (database, opened) = opened.expect("it is sound");
+        let (database, opened) = opened.expect("the store is intact");
         assert_eq!(opened.seed, Seed(5), "format {format}");
         assert_eq!(text(&image(&database)), records, "format {format}");
         drop(database);

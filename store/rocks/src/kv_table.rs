@@ -1,6 +1,7 @@
-//! A list on the disk for threads that may wait for it: keys, and what is known of each.
+//! An on-disk key-value table for threads that may block.
 //!
-//! Apart from the store and its threads: nothing here delays a shard. However long the list, memory has one bound.
+//! It is independent of the store and its threads, so it never delays a shard. Its memory use is bounded regardless
+//! of its size.
 
 mod backup;
 
@@ -20,47 +21,47 @@ use thiserror::Error;
 pub(crate) use self::backup::Loader;
 use crate::{families, open_files, wal};
 
-/// Bytes of one memory table. Full: it is written out, while the next is filled.
+/// Size of one memtable. Full: it is flushed while the next one fills.
 const TABLE_BYTES: usize = 4 << 20;
 
-/// What is said of a folder that another process has locked.
+/// The error text for a directory that another process has locked.
 const IN_USE: &str = "it is in use by another process";
 
-/// The disk does not do what a book needs, in the words of the database. What was to change has not.
+/// A failed table operation, with the database's error text. No change was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}: {reason}", folder.display())]
-pub struct BookError {
+pub struct KvTableError {
     folder: PathBuf,
     reason: String,
 }
 
-/// What becomes of a key: `None` removes it.
+/// A key and its new value; `None` deletes the key.
 pub type Entry<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// Keys in their order, with a text for each. Any number of threads may use it.
-pub struct Book {
-    // Closed before the lock is released.
+/// An ordered, thread-safe key-value table.
+pub struct KvTable {
+    // Declared first, so that it closes before the lock is released.
     rocks: Arc<DB>,
     folder: PathBuf,
     _lock: File,
 }
 
-impl std::fmt::Debug for Book {
+impl std::fmt::Debug for KvTable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut book = f.debug_struct("Book");
-        book.field("folder", &self.folder).finish_non_exhaustive()
+        let mut table = f.debug_struct("KvTable");
+        table.field("folder", &self.folder).finish_non_exhaustive()
     }
 }
 
-impl Book {
-    /// Opens the book in a folder, for this process alone; there may be none. Nobody but the process's user may read it.
-    /// `cache_bytes` bound the memory for what was read, indexes and filters included.
+impl KvTable {
+    /// Opens or creates the table in `folder` and locks it. Only the process's user may read the directory.
+    /// `cache_bytes` bounds the block cache, including indexes and filters.
     ///
     /// # Errors
     ///
-    /// [`BookError`], also if another process has it.
-    pub fn open(folder: &Path, cache_bytes: usize) -> Result<Self, BookError> {
-        let failed = |reason: String| BookError {
+    /// [`KvTableError`], also if another process holds the lock.
+    pub fn open(folder: &Path, cache_bytes: usize) -> Result<Self, KvTableError> {
+        let failed = |reason: String| KvTableError {
             folder: folder.into(),
             reason,
         };
@@ -71,58 +72,60 @@ impl Book {
         wal::salvage(folder).map_err(|error| failed(error.to_string()))?;
         let rocks = DB::open(&options(cache_bytes), folder).map_err(|error| {
             let reason = error.into_string();
-            // The database has no kind of its own for it.
+            // RocksDB has no error kind for a held lock.
             let is_locked = reason.contains("lock file");
             failed(if is_locked { IN_USE.to_owned() } else { reason })
         });
-        let book = Self {
+        let table = Self {
             rocks: Arc::new(rocks?),
             folder: folder.into(),
             _lock: lock,
         };
-        book.register().map_err(|error| failed(error.to_string()))?;
-        Ok(book)
+        table
+            .register()
+            .map_err(|error| failed(error.to_string()))?;
+        Ok(table)
     }
 
-    /// What is known of a key.
+    /// Returns the value of `key`.
     ///
     /// # Errors
     ///
-    /// [`BookError`].
-    pub fn find(&self, key: &[u8]) -> Result<Option<Vec<u8>>, BookError> {
+    /// [`KvTableError`].
+    pub fn find(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvTableError> {
         let found = self.rocks.get(key);
         found.map_err(|error| self.failed(error))
     }
 
-    /// Shows the keys behind `after` in their order, until `visit` breaks.
+    /// Visits the entries after the key `after` in order, until `visit` breaks.
     ///
     /// # Errors
     ///
-    /// [`BookError`]; some may have been shown.
-    pub fn walk(&self, after: &[u8], visit: &mut Visit<'_>) -> Result<(), BookError> {
+    /// [`KvTableError`]; some entries may have been visited.
+    pub fn walk(&self, after: &[u8], visit: &mut Visit<'_>) -> Result<(), KvTableError> {
         let from = IteratorMode::From(after, Direction::Forward);
         for entry in self.rocks.iterator(from) {
-            let (key, text) = entry.map_err(|error| self.failed(error))?;
-            if *key != *after && visit(&key, &text).is_break() {
+            let (key, value) = entry.map_err(|error| self.failed(error))?;
+            if *key != *after && visit(&key, &value).is_break() {
                 break;
             }
         }
         Ok(())
     }
 
-    /// Makes all of these changes or none. When this is over, they are on the disk.
+    /// Applies the changes atomically and syncs them.
     ///
     /// # Errors
     ///
-    /// [`BookError`].
+    /// [`KvTableError`].
     pub fn change<'a>(
         &self,
         entries: impl IntoIterator<Item = Entry<'a>>,
-    ) -> Result<(), BookError> {
+    ) -> Result<(), KvTableError> {
         let mut batch = WriteBatch::default();
-        for (key, text) in entries {
-            match text {
-                Some(text) => batch.put(key, text),
+        for (key, value) in entries {
+            match value {
+                Some(value) => batch.put(key, value),
                 None => batch.delete(key),
             }
         }
@@ -132,15 +135,16 @@ impl Book {
         written.map_err(|error| self.failed(error))
     }
 
-    fn failed(&self, error: rocksdb::Error) -> BookError {
-        BookError {
+    fn failed(&self, error: rocksdb::Error) -> KvTableError {
+        KvTableError {
             folder: self.folder.clone(),
             reason: error.into_string(),
         }
     }
 }
 
-/// Locks a book's folder. The database's own lock comes too late for work on its logs, and readers don't take it.
+/// Locks a table's directory. The database takes its own lock too late to cover WAL salvage, and not at all when
+/// read-only.
 fn lock(folder: &Path) -> io::Result<File> {
     let file = File::open(folder)?;
     match file.try_lock() {
@@ -155,9 +159,9 @@ fn options(cache_bytes: usize) -> Options {
     tables.set_block_cache(&Cache::new_lru_cache(cache_bytes));
     tables.set_cache_index_and_filter_blocks(true);
     tables.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    // Most who are looked for and not there cost no read.
+    // Most lookups of missing keys then need no disk read.
     tables.set_bloom_filter(10.0, false);
-    // In small pieces: the filter of a large file would not fit into the cache, and be read anew for each key.
+    // Partitioned, because a large file's filter would not fit in the cache and would be reread for each key.
     tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     tables.set_partition_filters(true);
     tables.set_pin_top_level_index_and_filter(true);
@@ -166,7 +170,7 @@ fn options(cache_bytes: usize) -> Options {
     options.set_block_based_table_factory(&tables);
     options.set_write_buffer_size(TABLE_BYTES);
     options.set_level_compaction_dynamic_level_bytes(true);
-    // The log ends at the first change that is not whole, as a loss of power leaves it.
+    // Recovery stops at the first torn write, as left by a power loss.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_max_open_files(open_files::of_others());
     options.set_keep_log_file_num(2);

@@ -1,14 +1,14 @@
-//! Damage at every place.
+//! Truncation and corruption at every offset.
 
 use store_archive::{ArchiveError, Encoder, Header};
 use store_memory::Image;
-use store_model::{Check, Family, FormatError, Holders, Number, Sink, check};
+use store_model::{Check, Family, FormatError, Number, Refcount, Sink, check};
 use wire_message::Seed;
 
 use crate::record::{archive, read, store};
 
 #[test]
-fn a_whole_archive_has_every_record_and_what_a_store_begins_with() {
+fn an_archive_holds_all_records_and_the_metadata() {
     let image = store();
     let bytes = archive(&image);
     let mut copy = Image::default();
@@ -20,12 +20,12 @@ fn a_whole_archive_has_every_record_and_what_a_store_begins_with() {
             copy.put(family, key, value);
         }
     });
-    let (header, records) = read.expect("it is whole");
+    let (header, records) = read.expect("the data is intact");
     let (next, seed) = (Number(15), Seed(5));
     assert_eq!(header, Header { next, seed });
-    // All but the store's own three and the one that counts who shares a message.
+    // All except three metadata records and one reference count.
     assert_eq!(records, image.len() - 4);
-    copy.add(Family::Holders, &11_u64.to_be_bytes(), Holders(2));
+    copy.add(Family::Holders, &11_u64.to_be_bytes(), Refcount(2));
     for family in Family::ALL.into_iter().filter(|one| *one != Family::Meta) {
         let (found, wanted) = (copy.prefixed(family, &[]), image.prefixed(family, &[]));
         assert!(found.eq(wanted), "{family:?}");
@@ -119,7 +119,7 @@ fn records_out_of_order_or_unreadable_are_errors_although_their_sums_are_right()
 }
 
 #[test]
-fn what_is_no_archive_of_this_version_is_told_as_such() {
+fn wrong_magic_version_and_format_are_reported() {
     let bytes = archive(&store());
     let changed = |place: usize, byte: u8| {
         let mut bytes = bytes.clone();
@@ -135,7 +135,7 @@ fn what_is_no_archive_of_this_version_is_told_as_such() {
 }
 
 #[test]
-fn the_rest_of_what_ended_and_what_is_damaged_is_left_out() {
+fn ended_and_damaged_records_are_skipped() {
     let mut image = store();
     let mut writer = store_model::Writer::new(store_model::WallClock::default(), Number(15), 0);
     let session = Number(1);
@@ -150,16 +150,17 @@ fn the_rest_of_what_ended_and_what_is_damaged_is_left_out() {
     };
     writer.apply(&of_link, &mut image);
     let body = image.value_mut(Family::Bodies, &11_u64.to_be_bytes());
-    body.expect("it is there")[9] ^= 1;
+    body.expect("it exists")[9] ^= 1;
     let mut bytes = Vec::new();
     let exported = store_archive::export(&image, &mut |more: &[u8]| {
         bytes.extend_from_slice(more);
         Ok::<(), std::convert::Infallible>(())
     });
     let exported = exported.expect("it can be read");
-    // The first session's subscription, entry, flight and receipt, and that of the link; the message, and what shares it.
+    // Ended: the first session's subscription, entry, in-flight and dedup records, and the link's dedup record.
+    // Damaged: the body and its two entries.
     assert_eq!((exported.ended, exported.damaged), (5, 3));
-    let (_, records) = read(&bytes, &mut |_| ()).expect("it is whole");
+    let (_, records) = read(&bytes, &mut |_| ()).expect("the data is intact");
     assert_eq!(records as u64, exported.records.iter().sum::<u64>());
     let Check { wrong, .. } = check(&image);
     assert!(wrong > 0);

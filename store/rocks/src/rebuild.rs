@@ -1,4 +1,4 @@
-//! What a start does about a damaged table.
+//! Rebuilds the database at startup after an SST file was found damaged.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -11,18 +11,18 @@ use tracing::{error, warn};
 use crate::checkpoint::sync_folder;
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::open::{RECORDS, failed, stored_format};
-use crate::swap::{clear, take_place};
+use crate::swap::{clear, swap_in};
 use crate::{Database, DiskError, OpenError, Options};
 
-/// The file that tells of it, beside the records.
+/// The marker file that requests a rebuild, next to the database.
 const MARK: &str = "damaged";
 
-/// Where the new records are made.
+/// The directory in which the new database is built.
 const WORK: &str = "records.mended";
 
 impl Database {
-    /// Notes, if that is what an error says, that a table is damaged: the next start is to write all
-    /// tables anew. Until then the database takes no more writes.
+    /// Requests a rebuild at the next startup if the error reports corruption. Until then the database rejects
+    /// writes.
     pub(crate) fn note_damage(&self, text: &str) {
         if !text.contains("Corruption") {
             return;
@@ -41,14 +41,13 @@ impl Database {
     }
 }
 
-/// Writes all tables anew if one is noted to be damaged.
+/// Rebuilds the database if the marker file exists.
 ///
-/// Every record is read, where a block is damaged as it stands, and put into new tables beside the old
-/// ones, which take their place in one step. A record that is damaged is then one like any other that
-/// is: it is set aside when it is read.
-pub(crate) fn mend(folder: &Path, options: Options) -> Result<(), OpenError> {
+/// Copies all records, reading damaged blocks unverified, and atomically swaps in the copy. Damaged records are then
+/// quarantined when read, like any others.
+pub(crate) fn rebuild(folder: &Path, options: Options) -> Result<(), OpenError> {
     let (mark, records, work) = (folder.join(MARK), folder.join(RECORDS), folder.join(WORK));
-    // The format comes first: what is of another program is not touched.
+    // Check the format first, so that an unsupported store is never modified.
     if !mark.exists() || stored_format(folder, &records)?.is_none() {
         return Ok(());
     }
@@ -63,10 +62,10 @@ pub(crate) fn mend(folder: &Path, options: Options) -> Result<(), OpenError> {
     clear(&work).map_err(in_folder)?;
     let copied = copy(folder, &records, &work, options);
     let taken = copied.and_then(|()| {
-        take_place(&work, &records, false).map_err(in_folder)?;
+        swap_in(&work, &records, false).map_err(in_folder)?;
         sync_folder(folder).map_err(in_folder)
     });
-    // The old records, or what there is of the new ones.
+    // Removes either the old records or a partial copy.
     let cleared = clear(&work).map_err(in_folder);
     taken?;
     fs::remove_file(&mark).map_err(in_folder)?;

@@ -1,27 +1,27 @@
-//! Long questions that let short ones pass.
+//! Long scans that yield to other reads.
 
 use std::cell::RefCell;
 use std::ops::Bound;
 
 use store_model::{Family, Source, Visit};
 
-/// Records after which others get their turn: about a millisecond.
-const PIECE: usize = 1024;
+/// Records between yields: about a millisecond.
+const CHUNK: usize = 1024;
 
-/// Records that are read for something that nobody waits for: now and then `others` are served.
-pub(crate) struct Patient<S, F> {
+/// A source for background reads that periodically calls `others` during a scan.
+pub(crate) struct YieldingRead<S, F> {
     source: S,
     others: RefCell<F>,
 }
 
-impl<S: Source, F: FnMut()> Patient<S, F> {
+impl<S: Source, F: FnMut()> YieldingRead<S, F> {
     pub(crate) const fn new(source: S, others: F) -> Self {
         let others = RefCell::new(others);
         Self { source, others }
     }
 }
 
-impl<S: Source, F: FnMut()> Source for Patient<S, F> {
+impl<S: Source, F: FnMut()> Source for YieldingRead<S, F> {
     type Error = S::Error;
 
     fn last_key(&self, family: Family, prefix: &[u8]) -> Result<Option<Vec<u8>>, S::Error> {
@@ -42,7 +42,7 @@ impl<S: Source, F: FnMut()> Source for Patient<S, F> {
         let mut shown = 0_usize;
         self.source.walk(family, prefix, from, &mut |key, value| {
             shown += 1;
-            if shown.is_multiple_of(PIECE) {
+            if shown.is_multiple_of(CHUNK) {
                 (self.others.borrow_mut())();
             }
             visit(key, value)
@@ -60,13 +60,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_are_served_between_the_pieces_of_a_long_walk() {
+    fn a_long_scan_yields_between_chunks() {
         let mut image = Image::default();
         for number in 0..2_500_u32 {
             image.put(Family::Queue, &number.to_be_bytes(), &[]);
         }
         let (mut served, mut shown) = (0, 0);
-        let source = Patient::new(image, || served += 1);
+        let source = YieldingRead::new(image, || served += 1);
         let walked = source.walk(Family::Queue, &[], Bound::Unbounded, &mut |_, _| {
             shown += 1;
             ControlFlow::Continue(())

@@ -1,18 +1,17 @@
-//! From a publisher on one shard to sessions on others: what may be acknowledged, and what of it a
-//! crash leaves.
+//! Cross-shard publishes: acknowledgements, and what survives a crash.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use store_memory::{Disk, FaultPlan, MemoryStore};
 use store_model::{
     Answer, Batch, Enqueue, Event, Family, Home, Number, Numbers, Operation, Origin, Queued, Read,
-    Receipt, RequestId, Sequence, Stored, Trail, UnixMillis, WallClock,
+    Receipt, RequestId, Sequence, Stored, UnixMillis, WallClock, WatermarkMap,
 };
 use wire_message::{Qos, Seed, ShardId};
 use wire_mqtt::PacketId;
 
 use crate::operations::message;
-use crate::script::Dice;
+use crate::script::TestRng;
 
 /// The publisher's session; its home is shard 0, which has no other.
 const PUBLISHER: Number = Number(1_000_000);
@@ -26,7 +25,7 @@ const SHARDS: usize = 4;
 /// A QoS 2 message as the publisher's shard sends it to others.
 #[derive(Clone, Debug)]
 struct Entry {
-    /// In the ring from shard 0 to the receiver.
+    /// The position in the ring from shard 0.
     number: u64,
     packet_id: u16,
     parts: u16,
@@ -39,12 +38,12 @@ struct Receiver {
     numbers: Numbers,
     ring: VecDeque<Entry>,
     sent: u64,
-    trail: Trail,
+    watermark_map: WatermarkMap,
     filling: Vec<Operation>,
     sequence: u64,
     /// Watermarks on their way back to the publisher.
-    told: VecDeque<u64>,
-    /// As the publisher knows it.
+    reported: VecDeque<u64>,
+    /// The last watermark that the publisher has received.
     known: u64,
 }
 
@@ -55,20 +54,20 @@ impl Receiver {
             numbers: Numbers::new(first, shard),
             ring: VecDeque::new(),
             sent: 0,
-            trail: Trail::new(),
+            watermark_map: WatermarkMap::new(),
             filling: Vec::new(),
             sequence: 0,
-            told: VecDeque::new(),
+            reported: VecDeque::new(),
             known: 0,
         }
     }
 
-    /// Takes an entry: the receipt goes into the batch in which the session's entry is.
+    /// Processes a ring message, writing the dedup record and the queue entry in one batch.
     fn take(&mut self) {
         let Some(entry) = self.ring.pop_front() else {
             return;
         };
-        let part = Home::new(self.shard, SHARDS).expect("one of them");
+        let part = Home::new(self.shard, SHARDS).expect("the shard is in range");
         let receipt = Receipt {
             parts: entry.parts,
             taken_at: UnixMillis(0),
@@ -90,7 +89,8 @@ impl Receiver {
             entries: vec![queued],
             receipt: Some((origin(entry.packet_id), part, receipt)),
         })));
-        self.trail.taken(entry.number, Sequence(self.sequence + 1));
+        self.watermark_map
+            .processed(entry.number, Sequence(self.sequence + 1));
     }
 
     fn submit(&mut self, store: &mut MemoryStore) {
@@ -111,10 +111,10 @@ impl Receiver {
     fn listen(&mut self, store: &mut MemoryStore) {
         while let Some(event) = store.poll(self.shard) {
             if let Event::Durable { through } = event {
-                self.trail.durable(through);
+                self.watermark_map.durable(through);
             }
         }
-        self.told.extend(self.trail.tell());
+        self.reported.extend(self.watermark_map.take_update());
     }
 }
 
@@ -134,11 +134,11 @@ struct Publisher {
 }
 
 impl Publisher {
-    fn publish(&mut self, dice: &mut Dice, receivers: &mut [Receiver]) {
-        let packet_id = u16::try_from(self.sent.len() + 1).expect("few");
-        let chosen = 1 + dice.below(7);
+    fn publish(&mut self, rng: &mut TestRng, receivers: &mut [Receiver]) {
+        let packet_id = u16::try_from(self.sent.len() + 1).expect("the value is small");
+        let chosen = 1 + rng.below(7);
         let chosen: Vec<_> = (0..3).filter(|index| chosen & 1 << index != 0).collect();
-        let parts = u16::try_from(chosen.len()).expect("few");
+        let parts = u16::try_from(chosen.len()).expect("the value is small");
         let waits = chosen.into_iter().map(|index| {
             let receiver = &mut receivers[index];
             receiver.sent += 1;
@@ -163,24 +163,24 @@ impl Publisher {
     }
 }
 
-/// Runs until chance has the power go.
-fn live(seed: u64) -> (Disk, Publisher) {
-    let mut dice = Dice(seed);
+/// Runs a random workload until a power loss.
+fn run_until_crash(seed: u64) -> (Disk, Publisher) {
+    let mut rng = TestRng(seed);
     let (plan, clock) = (FaultPlan::new(seed), WallClock::default());
     let opened = MemoryStore::open(Disk::new(), plan, SHARDS, clock, Seed(5));
     let (mut store, opened) = opened.expect("a new disk");
     let mut receivers = RECEIVERS.map(|shard| Receiver::new(shard, opened.first));
     let mut publisher = Publisher::default();
-    for _ in 0..dice.below(300) {
-        let index = dice.below(3);
-        match dice.below(6) {
-            0 => publisher.publish(&mut dice, &mut receivers),
+    for _ in 0..rng.below(300) {
+        let index = rng.below(3);
+        match rng.below(6) {
+            0 => publisher.publish(&mut rng, &mut receivers),
             1 => receivers[index].take(),
             2 => receivers[index].submit(&mut store),
             3 => receivers[index].listen(&mut store),
             4 => {
                 let receiver = &mut receivers[index];
-                receiver.known = receiver.told.pop_front().unwrap_or(receiver.known);
+                receiver.known = receiver.reported.pop_front().unwrap_or(receiver.known);
                 publisher.acknowledge(&receivers);
             }
             _ => {
@@ -191,7 +191,7 @@ fn live(seed: u64) -> (Disk, Publisher) {
     (store.crash(), publisher)
 }
 
-/// Which shards have a record of a message: its entry, and its receipt.
+/// For each packet ID, the shards that have its entry or dedup record.
 type Parts = BTreeMap<u16, BTreeSet<ShardId>>;
 
 fn found(disk: &Disk) -> (Parts, Parts) {
@@ -201,7 +201,7 @@ fn found(disk: &Disk) -> (Parts, Parts) {
         let Ok(Stored::Entry(key, entry)) = Stored::decode(Family::Queue, key, value) else {
             unreachable!("nothing is damaged");
         };
-        let payload = entry.body.expect("nobody shares it").payload;
+        let payload = entry.body.expect("the body is inline").payload;
         let packet_id = u16::from_be_bytes(payload.try_into().expect("two bytes"));
         let shard = ShardId(u8::try_from(key.session.0).expect("a receiver"));
         entries.entry(packet_id).or_default().insert(shard);
@@ -220,10 +220,10 @@ fn found(disk: &Disk) -> (Parts, Parts) {
 }
 
 #[test]
-fn what_was_acknowledged_is_there_and_receipts_tell_exactly_who_has_what() {
+fn acknowledged_messages_survive_and_dedup_records_match_entries() {
     let (mut acknowledged, mut partial) = (0, 0);
     for seed in 0..500 {
-        let (disk, publisher) = live(seed);
+        let (disk, publisher) = run_until_crash(seed);
         let (entries, receipts) = found(&disk);
         assert_eq!(entries, receipts, "seed {seed}");
         for (packet_id, waits) in &publisher.sent {
@@ -243,7 +243,7 @@ fn what_was_acknowledged_is_there_and_receipts_tell_exactly_who_has_what() {
 #[test]
 fn the_publishers_shard_finds_the_receipts_of_all_parts() {
     let (disk, publisher) = (0..500)
-        .map(live)
+        .map(run_until_crash)
         .find(|(_, p)| !p.acknowledged.is_empty())
         .expect("some seed gets that far");
     let (plan, clock) = (FaultPlan::calm(1), WallClock::default());

@@ -1,4 +1,4 @@
-//! What was submitted is there after an orderly end, whatever it was.
+//! Random workloads survive a clean shutdown.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
@@ -9,19 +9,19 @@ use wire_message::ShardId;
 
 use crate::oracle::Oracle;
 use crate::rig::{OPTIONS, image, open, start, start_shared, stored, until, wait_durable};
-use crate::script::{Actor, Dice};
+use crate::script::{Actor, TestRng};
 
-/// One run with `shards` shards that submit what chance has them; changes the oracle alike.
-fn live(folder: &std::path::Path, settings: Settings, dice: &mut Dice, oracle: &mut Oracle) {
+/// Runs three shards with random batches, which are also applied to the oracle.
+fn run_once(folder: &std::path::Path, settings: Settings, rng: &mut TestRng, oracle: &mut Oracle) {
     let first = open(folder).1.first;
     let (store, mut ports) = start(folder, 3, settings);
     let mut actors: Vec<_> = (0..3)
         .map(|shard| Actor::new(ShardId(shard), first))
         .collect();
     let mut submitted = [0; 3];
-    for _ in 0..dice.below(150) {
-        let shard = dice.below(3);
-        let next = actors[shard].batch(dice);
+    for _ in 0..rng.below(150) {
+        let shard = rng.below(3);
+        let next = actors[shard].batch(rng);
         submitted[shard] += 1;
         next.operations
             .iter()
@@ -29,20 +29,20 @@ fn live(folder: &std::path::Path, settings: Settings, dice: &mut Dice, oracle: &
         let sequence = Sequence(submitted[shard]);
         let next = Batch { sequence, ..next };
         ports[shard].submit(next).expect("the ring has room");
-        if dice.below(10) == 0 {
+        if rng.below(10) == 0 {
             wait_durable(&mut ports[shard], submitted[shard]);
         }
     }
-    if dice.below(2) == 0 {
+    if rng.below(2) == 0 {
         assert_eq!(store.close(), store_model::StoreState::Healthy);
     }
 }
 
 fn run(seed: u64, settings: Settings) {
-    let folder = tempfile::tempdir().expect("there is room");
-    let (mut dice, mut oracle) = (Dice(seed), Oracle::default());
+    let folder = tempfile::tempdir().expect("the disk is writable");
+    let (mut rng, mut oracle) = (TestRng(seed), Oracle::default());
     for life in 0..3 {
-        live(folder.path(), settings, &mut dice, &mut oracle);
+        run_once(folder.path(), settings, &mut rng, &mut oracle);
         let found = Oracle::of(&stored(folder.path()));
         assert_eq!(found, oracle, "seed {seed}, life {life}");
         let checked = check(folder.path(), OPTIONS).expect("it can be opened");
@@ -51,7 +51,7 @@ fn run(seed: u64, settings: Settings) {
     let highest = oracle.entries().map(|key| key.number.0).max();
     let (database, opened) = open(folder.path());
     assert!(highest.is_none_or(|highest| opened.first > Number(highest)));
-    // The next start finishes the store's own work.
+    // Garbage collection completes after the restart.
     let needed: BTreeSet<_> = oracle.entries().map(|key| key.number.0).collect();
     let (store, _ports, database) = start_shared((database, opened), 1, settings);
     until("only what is needed is left", || {
@@ -72,10 +72,10 @@ fn run(seed: u64, settings: Settings) {
 }
 
 #[test]
-fn an_orderly_end_keeps_everything_that_was_submitted() {
+fn a_clean_shutdown_keeps_everything() {
     for seed in 0..6 {
         let settings = Settings {
-            young_bodies_max: [0, 1, 1024][usize::try_from(seed % 3).expect("small")],
+            recent_bodies_max: [0, 1, 1024][usize::try_from(seed % 3).expect("small")],
             sync_interval: std::time::Duration::from_millis(3),
             ..Settings::default()
         };
@@ -84,12 +84,12 @@ fn an_orderly_end_keeps_everything_that_was_submitted() {
 }
 
 #[test]
-fn so_it_does_if_everything_is_synced_at_once() {
+fn a_clean_shutdown_keeps_everything_with_immediate_syncs() {
     for seed in 100..103 {
         let settings = Settings {
             sync_interval: std::time::Duration::ZERO,
             readers: NonZeroUsize::new(2).expect("not zero"),
-            young_bodies_max: 4,
+            recent_bodies_max: 4,
             ..Settings::default()
         };
         run(seed, settings);

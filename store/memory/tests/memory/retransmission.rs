@@ -1,4 +1,4 @@
-//! QoS 2 messages whose publisher repeats them after crashes, with other numbers of shards.
+//! QoS 2 retransmissions after crashes that change the shard count.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,13 @@ use store_memory::{Disk, FaultPlan, Image, MemoryStore, Opened};
 use store_model::{
     Answer, Batch, Enqueue, Event, Family, Home, Number, Numbers, Operation, Origin, Queued, Read,
     Receipt, RequestId, Sequence, Stored, StoredReceipt, UnixMillis, WallClock, has_message,
-    is_taken_over,
+    is_fully_stored,
 };
 use wire_message::{ClientId, Qos, Seed, ShardId};
 use wire_mqtt::PacketId;
 
 use crate::operations::message;
-use crate::script::Dice;
+use crate::script::TestRng;
 
 const PUBLISHER: Number = Number(1_000_000);
 const SESSIONS: u64 = 8;
@@ -22,7 +22,7 @@ fn client(session: u64) -> String {
     format!("client-{session}")
 }
 
-/// All receipts of the publisher.
+/// All dedup records of the publisher.
 fn receipts(store: &mut MemoryStore) -> Vec<StoredReceipt> {
     let origin = PUBLISHER;
     store.ask(ShardId(0), RequestId(1), Read::Receipts { origin });
@@ -39,7 +39,7 @@ fn receipts(store: &mut MemoryStore) -> Vec<StoredReceipt> {
     unreachable!("an answer comes, whatever the state of the store")
 }
 
-/// What each shard stores of a message: its sessions that have not got it, and a receipt.
+/// Each shard's operation: entries for the sessions that lack the message, and a dedup record.
 fn parts(
     packet_id: u16,
     known: &[StoredReceipt],
@@ -52,7 +52,7 @@ fn parts(
         let home = ClientId::home(&client(session), shards, seed);
         homes.entry(home).or_default().push(session);
     }
-    let count = u16::try_from(homes.len()).expect("few");
+    let count = u16::try_from(homes.len()).expect("the value is small");
     let part = |(shard, sessions): (ShardId, Vec<u64>)| {
         let queued = |session: u64| Queued {
             session: Number(session),
@@ -87,14 +87,19 @@ fn parts(
     homes.into_iter().map(part).collect()
 }
 
-/// The publisher repeats what was not taken over; then the power goes, or not. Says how many
-/// messages a crash had cut in two.
-fn live(disk: Disk, shards: usize, plan: FaultPlan, ends: bool, dice: &mut Dice) -> (Disk, usize) {
+/// Retransmits incompletely stored messages, then closes or crashes. Also returns how many were found partly stored.
+fn run_once(
+    disk: Disk,
+    shards: usize,
+    plan: FaultPlan,
+    ends: bool,
+    rng: &mut TestRng,
+) -> (Disk, usize) {
     let clock = WallClock::default();
     let opened = MemoryStore::open(disk, plan, shards, clock, Seed(5));
     let (mut store, Opened { first, seed }) = opened.expect("a sound disk");
     let known = receipts(&mut store);
-    let shard = |index: usize| ShardId(u8::try_from(index).expect("few"));
+    let shard = |index: usize| ShardId(u8::try_from(index).expect("the value is small"));
     let mut numbers: Vec<_> = (0..shards)
         .map(|index| Numbers::new(first, shard(index)))
         .collect();
@@ -104,7 +109,7 @@ fn live(disk: Disk, shards: usize, plan: FaultPlan, ends: bool, dice: &mut Dice)
         let id = PacketId::new(packet_id);
         let own = known.iter().filter(|one| one.key.packet_id == id);
         let own: Vec<_> = own.copied().collect();
-        if is_taken_over(&own) {
+        if is_fully_stored(&own) {
             continue;
         }
         cut += usize::from(!own.is_empty());
@@ -118,18 +123,18 @@ fn live(disk: Disk, shards: usize, plan: FaultPlan, ends: bool, dice: &mut Dice)
         }));
     }
     while !waiting.is_empty() {
-        if !ends && dice.below(12) == 0 {
+        if !ends && rng.below(12) == 0 {
             break;
         }
-        // In no order between shards; one shard keeps its own.
-        let (chosen, _) = waiting[dice.below(waiting.len())];
+        // Interleave shards randomly, preserving each shard's order.
+        let (chosen, _) = waiting[rng.below(waiting.len())];
         let place = waiting.iter().position(|(shard, _)| *shard == chosen);
         let (shard, operation) = waiting.remove(place.expect("it was chosen among them"));
         sequences[shard.index()] += 1;
         let batch = Batch {
             sequence: Sequence(sequences[shard.index()]),
             operations: vec![operation],
-            urgent: dice.below(2) == 0,
+            urgent: rng.below(2) == 0,
         };
         if store.submit(shard, batch).is_err() {
             break;
@@ -154,20 +159,20 @@ fn shared(image: &Image, number: Number) -> Vec<u8> {
 fn every_session_gets_every_message_once_whatever_crashes_come_between() {
     let mut cut = 0;
     for seed in 0..400 {
-        let mut dice = Dice(seed);
+        let mut rng = TestRng(seed);
         let mut disk = Disk::new();
         for _ in 0..3 {
-            let shards = 1 + dice.below(5);
+            let shards = 1 + rng.below(5);
             let plan = FaultPlan {
                 batches_max: 1_000,
                 ..FaultPlan::new(seed)
             };
-            let lived = live(disk, shards, plan, false, &mut dice);
-            disk = lived.0;
-            cut += lived.1;
+            let outcome = run_once(disk, shards, plan, false, &mut rng);
+            disk = outcome.0;
+            cut += outcome.1;
         }
-        let shards = 1 + dice.below(5);
-        let (disk, more) = live(disk, shards, FaultPlan::calm(seed), true, &mut dice);
+        let shards = 1 + rng.below(5);
+        let (disk, more) = run_once(disk, shards, FaultPlan::calm(seed), true, &mut rng);
         cut += more;
         let image = disk.recovered();
         let mut got: BTreeMap<(u64, Vec<u8>), u32> = BTreeMap::new();

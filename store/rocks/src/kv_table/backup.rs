@@ -1,4 +1,4 @@
-//! Books in backups: copied, checked, repaired and restored.
+//! Backup, check, repair and restore of key-value tables.
 
 use std::fs::{self, File};
 use std::io;
@@ -8,24 +8,24 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, IteratorMode, WriteBatch, WriteOptions};
 
-use super::{Book, BookError, lock, options};
+use super::{KvTable, KvTableError, lock, options};
 use crate::checkpoint::sync_folder;
 use crate::data_dir::{copy_file, create_private};
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::{Existing, wal};
 
-/// The file that marks a book as restored, see [`Book::is_restored`].
+/// The file that marks a KV table as restored, see [`KvTable::is_restored`].
 const RESTORED: &str = "RESTORED";
 
-/// Cache of a book that is only copied.
+/// Cache of a KV table that is only copied.
 const CACHE_BYTES: usize = 4 << 20;
 
-/// The books that this process has open, so that a backup finds them by their folders without knowing their owners.
+/// The KV tables that this process has open, so that a backup finds them by their folders without knowing their owners.
 static OPEN: Mutex<Vec<(PathBuf, Weak<DB>)>> = Mutex::new(Vec::new());
 
-impl Book {
-    /// Whether the content comes from a backup, wholly or merged with what was there. The owner must rebuild whatever it
-    /// derives from the entries, such as counts and replication state, and then call [`Self::finish_restore`].
+impl KvTable {
+    /// Whether the content comes from a backup, wholly or merged with what was there. The owner must rebuild whatever
+    /// it derives from the entries, such as counts and replication state, and then call [`Self::finish_restore`].
     #[must_use]
     pub fn is_restored(&self) -> bool {
         self.folder.join(RESTORED).exists()
@@ -52,16 +52,16 @@ impl Book {
         Ok(())
     }
 
-    /// Whether a folder holds a book, damaged or not.
+    /// Whether a folder holds a KV table, damaged or not.
     pub(crate) fn is_in(folder: &Path) -> bool {
         ["CURRENT", "IDENTITY"]
             .iter()
             .any(|name| folder.join(name).is_file())
     }
 
-    /// Opens a book that no process has open, and writes nothing.
-    pub(crate) fn open_to_read(folder: &Path) -> Result<Self, BookError> {
-        let failed = |reason: String| BookError {
+    /// Opens a KV table that no process has open, and writes nothing.
+    pub(crate) fn open_to_read(folder: &Path) -> Result<Self, KvTableError> {
+        let failed = |reason: String| KvTableError {
             folder: folder.into(),
             reason,
         };
@@ -83,7 +83,7 @@ impl Book {
         Ok(())
     }
 
-    /// Makes a consistent copy in the new folder `to`, whether or not this process has the book open.
+    /// Makes a consistent copy in the new folder `to`, whether or not this process has the KV table open.
     pub(crate) fn snapshot(folder: &Path, to: &Path) -> io::Result<()> {
         let wanted = folder.canonicalize()?;
         let open = OPEN.lock().unwrap_or_else(PoisonError::into_inner);
@@ -106,16 +106,16 @@ impl Book {
         mark_restored(to)
     }
 
-    /// Reads a whole book that no process has open; the error describes the damage.
+    /// Reads a whole KV table that no process has open; the error describes the damage.
     pub(crate) fn check(folder: &Path) -> io::Result<()> {
-        let book = Self::open_to_read(folder).map_err(io::Error::other)?;
+        let table = Self::open_to_read(folder).map_err(io::Error::other)?;
         match wal::scan(folder)? {
             Some(damage) => Err(io::Error::other(damage.to_string())),
-            None => book.entries(&mut |_, _| Ok(())),
+            None => table.entries(&mut |_, _| Ok(())),
         }
     }
 
-    /// Makes a usable book in the new folder `to` of what is readable in `folder`; describes the damage, if any.
+    /// Makes a usable KV table in the new folder `to` of what is readable in `folder`; describes the damage, if any.
     pub(crate) fn repair(folder: &Path, to: &Path) -> io::Result<Option<String>> {
         Self::snapshot(folder, to)?;
         let Err(damage) = Self::check(folder) else {
@@ -124,9 +124,9 @@ impl Book {
         wal::salvage(to)?;
         // The original has the damaged logs.
         crate::swap::clear(&to.with_extension(wal::DAMAGED))?;
-        let book = Self::open_to_read(to).map_err(io::Error::other);
-        if book
-            .and_then(|book| book.entries(&mut |_, _| Ok(())))
+        let table = Self::open_to_read(to).map_err(io::Error::other);
+        if table
+            .and_then(|table| table.entries(&mut |_, _| Ok(())))
             .is_err()
         {
             DB::repair(&options(CACHE_BYTES), to).map_err(io::Error::other)?;
@@ -144,19 +144,19 @@ fn mark_restored(folder: &Path) -> io::Result<()> {
     sync_folder(folder)
 }
 
-/// Adds entries of a backup to a book, in batches.
+/// Adds entries of a backup to a KV table, in batches.
 pub(crate) struct Loader {
-    book: Book,
+    table: KvTable,
     existing: Existing,
     batch: WriteBatch,
 }
 
 impl Loader {
     pub(crate) fn open(folder: &Path, existing: Existing) -> io::Result<Self> {
-        let book = Book::open(folder, CACHE_BYTES).map_err(io::Error::other)?;
+        let table = KvTable::open(folder, CACHE_BYTES).map_err(io::Error::other)?;
         mark_restored(folder)?;
         Ok(Self {
-            book,
+            table,
             existing,
             batch: WriteBatch::default(),
         })
@@ -164,7 +164,7 @@ impl Loader {
 
     pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         if self.existing == Existing::Replace
-            || self.book.find(key).map_err(io::Error::other)?.is_none()
+            || self.table.find(key).map_err(io::Error::other)?.is_none()
         {
             self.batch.put(key, value);
         }
@@ -182,9 +182,9 @@ impl Loader {
         let mut options = WriteOptions::default();
         options.set_sync(true);
         let written = self
-            .book
+            .table
             .rocks
             .write_opt(core::mem::take(&mut self.batch), &options);
-        written.map_err(|error| io::Error::other(self.book.failed(error)))
+        written.map_err(|error| io::Error::other(self.table.failed(error)))
     }
 }

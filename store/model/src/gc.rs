@@ -1,5 +1,4 @@
-//! What the store does of its own accord: ended sessions' entries, bodies that nobody holds,
-//! damaged records.
+//! Garbage collection of ended sessions and unreferenced bodies, and quarantine of damaged records.
 
 use core::ops::{Bound, ControlFlow};
 use std::collections::BTreeSet;
@@ -10,52 +9,50 @@ use crate::{
     Stored, Writer,
 };
 
-/// A record that is to be set aside.
-type Place = (Family, Vec<u8>);
+/// The family and key of a record to quarantine.
+type RecordKey = (Family, Vec<u8>);
 
 /// A key and its value.
 type Record = (Vec<u8>, Vec<u8>);
 
-/// How far the store's own work has come. Done in pieces, on the thread that writes: each piece is
-/// read and written before anything else is.
+/// The incremental garbage collector. It runs on the writer thread, so no other write comes between the reads and
+/// writes of a step.
 #[derive(Clone, Debug)]
-pub struct Upkeep {
-    /// The key after which the sweep goes on, while there is one.
+pub struct Gc {
+    /// Cursor of the sweep in progress.
     sweep: Option<Vec<u8>>,
     /// Whether there may be an ended session with records left.
     dropped: bool,
-    /// The key of the one whose records were removed last. Those before it are gone, and the database would go over
-    /// what is left of each.
+    /// Key of the session purged last. Resuming there avoids scanning deleted keys.
     purged: Option<Vec<u8>>,
     purge: Purge,
-    damaged: Vec<Place>,
+    damaged: Vec<RecordKey>,
 }
 
 /// Families that have records of sessions.
-const OF_SESSIONS: [Family; 4] = [
+const SESSION_FAMILIES: [Family; 4] = [
     Family::Sessions,
     Family::Flight,
     Family::Receipts,
     Family::Queue,
 ];
 
-/// How far the records of an ended session are removed: those before are gone, but the database would go over what is
-/// left of each, at every piece of a long queue.
+/// Cursors of a session purge, so that each step skips the keys that earlier steps deleted.
 #[derive(Clone, Debug, Default)]
 struct Purge {
     session: Option<Number>,
     /// The last key of each family; empty: none.
-    last: [Vec<u8>; OF_SESSIONS.len()],
+    last: [Vec<u8>; SESSION_FAMILIES.len()],
 }
 
-impl Default for Upkeep {
+impl Default for Gc {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Upkeep {
-    /// That of a store that starts: sessions may have ended in the run before.
+impl Gc {
+    /// The state at startup, when sessions that ended in the previous run may need purging.
     #[must_use]
     pub const fn new() -> Self {
         Self {
@@ -64,36 +61,35 @@ impl Upkeep {
             purged: None,
             purge: Purge {
                 session: None,
-                last: [const { Vec::new() }; OF_SESSIONS.len()],
+                last: [const { Vec::new() }; SESSION_FAMILIES.len()],
             },
             damaged: Vec::new(),
         }
     }
 
-    /// Notices what an operation leaves to be done; to be called for each that is written.
+    /// Notes any garbage that an operation creates. Call it for every operation written.
     pub const fn note(&mut self, operation: &Operation) {
         if matches!(operation, Operation::DropSession { .. }) {
             self.dropped = true;
         }
     }
 
-    /// Records found damaged, to be set aside. Those for which there is no room stay where they
-    /// are until they are read again.
+    /// Queues damaged records for quarantine. Those over the limit stay in place until they are read again.
     pub fn found_damaged(&mut self, records: impl IntoIterator<Item = (Family, Vec<u8>)>) {
         let room = DAMAGED_MAX.saturating_sub(self.damaged.len());
         self.damaged.extend(records.into_iter().take(room));
-        // A message that several share may have been found by each of them.
+        // A shared body may have been reported once per entry.
         self.damaged.sort_unstable();
         self.damaged.dedup();
     }
 
-    /// Damaged records that the next piece sets aside.
+    /// The records that the next step quarantines.
     #[must_use]
     pub fn damaged(&self) -> &[(Family, Vec<u8>)] {
         &self.damaged
     }
 
-    /// Whether there is something to do, for a store that may have nothing else to do.
+    /// Whether a step is due. An idle store sweeps even after few releases.
     #[must_use]
     pub const fn is_due(&self, writer: &Writer, is_idle: bool) -> bool {
         !self.damaged.is_empty()
@@ -103,17 +99,17 @@ impl Upkeep {
             || is_idle && writer.unswept() > 0
     }
 
-    /// Whether messages that nobody holds are being looked for.
+    /// Whether a sweep for unreferenced bodies is in progress.
     #[must_use]
     pub const fn is_sweeping(&self) -> bool {
         self.sweep.is_some()
     }
 
-    /// Writes one piece of it.
+    /// Performs one step.
     ///
     /// # Errors
     ///
-    /// The source's. Nothing was written then.
+    /// If the source cannot be read, in which case nothing is written.
     pub fn write<S: Source>(
         &mut self,
         source: &S,
@@ -121,11 +117,11 @@ impl Upkeep {
         sink: &mut impl Sink,
     ) -> Result<(), S::Error> {
         if !self.damaged.is_empty() {
-            let headless = headless(&self.damaged, source)?;
-            set_aside(look_up(&self.damaged, source)?, writer, sink);
+            let orphaned = orphaned(&self.damaged, source)?;
+            quarantine(still_damaged(&self.damaged, source)?, writer, sink);
             self.damaged.clear();
-            for session in headless {
-                // Nobody knows whose it was: what waits for it goes like that of any session that ended.
+            for session in orphaned {
+                // The client ID is unknown, so purge the session as if it had ended.
                 writer.apply(&Operation::DropSession { session }, sink);
                 self.dropped = true;
             }
@@ -140,7 +136,7 @@ impl Upkeep {
                 {
                     return self.purge(session, source, writer, sink);
                 }
-                writer.set_aside(Family::Dropped, &key, &value, sink);
+                writer.quarantine(Family::Dropped, &key, &value, sink);
                 return Ok(());
             }
             self.dropped = false;
@@ -152,8 +148,7 @@ impl Upkeep {
         Ok(())
     }
 
-    /// The next ended session with records left. Those that have ended since then may be before the one that was purged
-    /// last: when there is none behind it, the search begins anew.
+    /// The next session tombstone. The search wraps around, because sessions before the cursor may have ended since.
     fn next_dropped<S: Source>(&mut self, source: &S) -> Result<Option<Record>, S::Error> {
         let mut next = None;
         if let Some(purged) = self.purged.take() {
@@ -180,7 +175,7 @@ impl Upkeep {
         };
         let prefix = session.0.to_be_bytes();
         let (mut places, mut damaged, mut others) = (Vec::new(), Vec::new(), Vec::new());
-        for (family, last) in OF_SESSIONS.into_iter().zip(&mut last) {
+        for (family, last) in SESSION_FAMILIES.into_iter().zip(&mut last) {
             let (known, mut count) = (last.clone(), 0);
             let from = match &*known {
                 [] => Bound::Unbounded,
@@ -203,13 +198,13 @@ impl Upkeep {
                 stop_at(count, SWEEP_CHUNK)
             })?;
         }
-        let found = look_up(&damaged, source)?;
+        let found = still_damaged(&damaged, source)?;
         let purged = if others.len() + places.len() + damaged.len() < SWEEP_CHUNK {
             Purged::All
         } else {
             Purged::Some
         };
-        set_aside(found, writer, sink);
+        quarantine(found, writer, sink);
         let others = others.iter().map(|(family, key)| (*family, key.as_slice()));
         writer.purge(session, places, others, purged, sink);
         let session = Some(session);
@@ -225,15 +220,15 @@ impl Upkeep {
     ) -> Result<(), S::Error> {
         let from = self.sweep.as_deref();
         let from = from.map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut looked_at, mut last, mut found) = (0, None, Vec::new());
+        let (mut scanned, mut last, mut found) = (0, None, Vec::new());
         source.walk(Family::Holders, &[], from, &mut |key, value| {
-            looked_at += 1;
-            if let Ok(Stored::Holders(number, holders)) =
+            scanned += 1;
+            if let Ok(Stored::Refcount(number, refcount)) =
                 Stored::decode(Family::Holders, key, value)
             {
-                found.push((number, holders));
+                found.push((number, refcount));
             }
-            if looked_at < SWEEP_CHUNK {
+            if scanned < SWEEP_CHUNK {
                 return ControlFlow::Continue(());
             }
             last = Some(key.to_vec());
@@ -262,16 +257,19 @@ fn first<S: Source>(
     Ok(first)
 }
 
-/// A damaged record as it is, with the place that an entry gives up.
-type Found<'a> = (&'a Place, Vec<u8>, Option<EntryPlace>);
+/// A damaged record's key and raw value, and its location if it is a queue entry.
+type Found<'a> = (&'a RecordKey, Vec<u8>, Option<EntryPlace>);
 
-/// Records that are still there, and still damaged: some may have been written anew since they were found.
-fn look_up<'a, S: Source>(places: &'a [Place], source: &S) -> Result<Vec<Found<'a>>, S::Error> {
+/// The records that still exist and are still damaged; some may have been overwritten since they were reported.
+fn still_damaged<'a, S: Source>(
+    places: &'a [RecordKey],
+    source: &S,
+) -> Result<Vec<Found<'a>>, S::Error> {
     let mut found = Vec::new();
     for place in places {
         let (family, key) = place;
         if let Some(value) = source.value(*family, key)?
-            && !is_whole(*family, key, &value, source)?
+            && !is_intact(*family, key, &value, source)?
         {
             found.push((place, value, entry_place(*family, key, source)?));
         }
@@ -279,8 +277,8 @@ fn look_up<'a, S: Source>(places: &'a [Place], source: &S) -> Result<Vec<Found<'
     Ok(found)
 }
 
-/// Whether a record can be read, and what it needs: an entry its message, a part of a session the head.
-fn is_whole<S: Source>(
+/// Whether a record is intact, along with the body or session record that it depends on.
+fn is_intact<S: Source>(
     family: Family,
     key: &[u8],
     value: &[u8],
@@ -299,7 +297,7 @@ fn is_whole<S: Source>(
     }
 }
 
-/// Whether a session's head is there and whole.
+/// Whether the session record exists and is intact.
 fn has_head<S: Source>(session: Number, source: &S) -> Result<bool, S::Error> {
     let (part, mut key) = (SessionPart::Head, Vec::new());
     SessionKey { session, part }.write_to(&mut key);
@@ -307,21 +305,21 @@ fn has_head<S: Source>(session: Number, source: &S) -> Result<bool, S::Error> {
     Ok(head.is_some_and(|head| Stored::decode(Family::Sessions, &key, &head).is_ok()))
 }
 
-/// Sessions of which only records without a head are left.
-fn headless<S: Source>(places: &[Place], source: &S) -> Result<BTreeSet<Number>, S::Error> {
-    let mut headless = BTreeSet::new();
+/// The sessions among `places` without an intact session record.
+fn orphaned<S: Source>(places: &[RecordKey], source: &S) -> Result<BTreeSet<Number>, S::Error> {
+    let mut orphaned = BTreeSet::new();
     for (family, key) in places {
         let session = key.first_chunk().filter(|_| *family == Family::Sessions);
         if let Some(session) = session.map(|session| Number(u64::from_be_bytes(*session)))
             && !has_head(session, source)?
         {
-            headless.insert(session);
+            orphaned.insert(session);
         }
     }
-    Ok(headless)
+    Ok(orphaned)
 }
 
-/// A damaged entry's place, if the record is one.
+/// The location of a damaged record, if it is a queue entry.
 fn entry_place<S: Source>(
     family: Family,
     key: &[u8],
@@ -333,7 +331,7 @@ fn entry_place<S: Source>(
     let Ok(place) = EntryKey::decode(key) else {
         return Ok(None);
     };
-    // A message that is inside its entry shares its number with no body.
+    // Numbers are unique, so an inline body never has a reference count.
     let body = place.number.0.to_be_bytes();
     Ok(Some(EntryPlace {
         session: place.session,
@@ -343,18 +341,18 @@ fn entry_place<S: Source>(
     }))
 }
 
-/// Sets damaged records aside. An entry gives up its share of its message.
-fn set_aside(found: Vec<Found<'_>>, writer: &mut Writer, sink: &mut impl Sink) {
+/// Quarantines damaged records and releases their references to shared bodies.
+fn quarantine(found: Vec<Found<'_>>, writer: &mut Writer, sink: &mut impl Sink) {
     for ((family, key), value, entry) in found {
-        writer.set_aside(*family, key, &value, sink);
+        writer.quarantine(*family, key, &value, sink);
         if let Some(place) = entry {
             writer.apply(&Operation::Remove(place), sink);
         }
     }
 }
 
-const fn stop_at(count: usize, most: usize) -> ControlFlow<()> {
-    if count < most {
+const fn stop_at(count: usize, limit: usize) -> ControlFlow<()> {
+    if count < limit {
         ControlFlow::Continue(())
     } else {
         ControlFlow::Break(())

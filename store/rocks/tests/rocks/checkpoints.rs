@@ -1,4 +1,4 @@
-//! Copies of a store that runs, and what it takes.
+//! Checkpoints and space usage.
 
 use std::fs;
 
@@ -9,8 +9,8 @@ use crate::operations::{enqueue, put_session};
 use crate::rig::{ask, image, numbers, open, queue, start, start_shared, stored, write};
 
 #[test]
-fn a_copy_holds_what_was_written_before_and_nothing_after() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn a_checkpoint_holds_only_earlier_writes() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (database, opened) = open(&folder.path().join("data"));
     let (store, mut ports, database) = start_shared((database, opened), 1, Settings::default());
     let before = (1_000..1_400).map(|number| enqueue(number, &[7, 8], 0));
@@ -18,7 +18,7 @@ fn a_copy_holds_what_was_written_before_and_nothing_after() {
     write(&mut ports[0], 1, operations.collect());
     let wanted = image(&database);
     let copy = folder.path().join("copy");
-    store.checkpoint(&copy).expect("there is room");
+    store.checkpoint(&copy).expect("the disk is writable");
     let place = EntryPlace {
         session: Number(7),
         priority: 0,
@@ -31,7 +31,7 @@ fn a_copy_holds_what_was_written_before_and_nothing_after() {
         vec![Operation::Remove(place), enqueue(2_000, &[7], 0)],
     );
     assert_eq!(stored(&copy), wanted);
-    // It is a store like any other.
+    // The checkpoint is an independent, writable store.
     let (_copied, mut others) = start(&copy, 1, Settings::default());
     write(&mut others[0], 1, vec![enqueue(9_000, &[9], 0)]);
     assert_eq!(numbers(ask(&mut others[0], queue(9))).0, [9_000]);
@@ -40,18 +40,18 @@ fn a_copy_holds_what_was_written_before_and_nothing_after() {
 
 #[test]
 fn a_folder_that_is_there_is_not_touched() {
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(&folder.path().join("data"), 1, Settings::default());
     write(&mut ports[0], 1, vec![enqueue(1, &[7], 0)]);
     let copy = folder.path().join("copy");
-    fs::create_dir(&copy).expect("there is room");
-    fs::write(copy.join("mine"), b"x").expect("there is room");
+    fs::create_dir(&copy).expect("the disk is writable");
+    fs::write(copy.join("mine"), b"x").expect("the disk is writable");
     let refused = store.checkpoint(&copy);
     assert!(
         matches!(refused, Err(CheckpointError::Folder { .. })),
         "{refused:?}"
     );
-    let files = fs::read_dir(&copy).expect("it is there");
+    let files = fs::read_dir(&copy).expect("it exists");
     assert_eq!(files.count(), 1);
     let missing = folder.path().join("no/such");
     let refused = store.checkpoint(&missing);
@@ -62,8 +62,8 @@ fn a_folder_that_is_there_is_not_touched() {
 }
 
 #[test]
-fn space_tells_logs_tables_and_records() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn space_reports_logs_tables_and_records() {
+    let folder = tempfile::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let empty = store.space().expect("it can be read");
     let entries = (1_000..2_000).map(|number| enqueue(number, &[7], 0));
@@ -75,9 +75,9 @@ fn space_tells_logs_tables_and_records() {
     assert_eq!(logged.records_of(Family::Queue), 1_000);
     assert_eq!((logged.quarantined, logged.background_errors), (0, 0));
     assert!(logged.free_bytes > 0 && !logged.is_write_stopped);
-    // A copy has the tables written out.
+    // A checkpoint flushes the memtables.
     let copy = folder.path().join("copy");
-    store.checkpoint(&copy).expect("there is room");
+    store.checkpoint(&copy).expect("the disk is writable");
     let written = store.space().expect("it can be read");
     assert!(
         written.tables_bytes > logged.tables_bytes + 50_000,

@@ -1,4 +1,4 @@
-//! What is left of ended sessions, and how it is found.
+//! Purging of ended sessions.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -6,11 +6,11 @@ use std::ops::Bound;
 
 use store_memory::Image;
 use store_model::limits::SWEEP_CHUNK;
-use store_model::{EntryKey, Family, Number, Operation, Source, Upkeep, Visit, WallClock, Writer};
+use store_model::{EntryKey, Family, Gc, Number, Operation, Source, Visit, WallClock, Writer};
 
 use crate::operations::enqueue;
 
-/// An image that notes from where records of a family are looked for.
+/// An image that records where each scan of a family starts.
 struct Watched {
     image: Image,
     family: Family,
@@ -47,34 +47,34 @@ impl Source for Watched {
 }
 
 #[test]
-fn ended_sessions_are_looked_for_behind_the_last_one_and_none_is_missed() {
+fn the_tombstone_scan_resumes_and_wraps_around() {
     let mut writer = Writer::new(WallClock::default(), Number(100), 8);
-    let (mut upkeep, mut image) = (Upkeep::new(), Image::default());
-    let end = |session: u64, upkeep: &mut Upkeep, writer: &mut Writer, image: &mut Image| {
+    let (mut gc, mut image) = (Gc::new(), Image::default());
+    let end = |session: u64, gc: &mut Gc, writer: &mut Writer, image: &mut Image| {
         let session = Number(session);
         let ended = Operation::DropSession { session };
-        upkeep.note(&ended);
+        gc.note(&ended);
         writer.apply(&ended, image);
     };
     for session in [5, 6, 7] {
-        end(session, &mut upkeep, &mut writer, &mut image);
+        end(session, &mut gc, &mut writer, &mut image);
     }
     let mut searches = Vec::new();
     for piece in 0..7 {
         if piece == 3 {
-            end(1, &mut upkeep, &mut writer, &mut image);
+            end(1, &mut gc, &mut writer, &mut image);
         }
         let watched = Watched {
             image: image.clone(),
             family: Family::Dropped,
             searches: RefCell::default(),
         };
-        let Ok(()) = upkeep.write(&watched, &mut writer, &mut image);
+        let Ok(()) = gc.write(&watched, &mut writer, &mut image);
         searches.push(watched.searches.into_inner());
     }
     let key = |session: u64| Some(session.to_be_bytes().to_vec());
     let expected = [
-        // A start sweeps first.
+        // The first step is the startup sweep.
         Vec::new(),
         vec![None],
         vec![key(5)],
@@ -88,10 +88,10 @@ fn ended_sessions_are_looked_for_behind_the_last_one_and_none_is_missed() {
 }
 
 #[test]
-fn a_long_queue_of_an_ended_session_is_removed_from_where_the_last_piece_ended() {
+fn a_purge_resumes_at_its_cursor() {
     const ENTRIES: u64 = 2_500;
     let mut writer = Writer::new(WallClock::default(), Number(9_000), 8);
-    let (mut upkeep, mut image) = (Upkeep::new(), Image::default());
+    let (mut gc, mut image) = (Gc::new(), Image::default());
     for number in 1_000..1_000 + ENTRIES {
         writer.apply(&enqueue(number, &[7], 0), &mut image);
     }
@@ -104,7 +104,7 @@ fn a_long_queue_of_an_ended_session_is_removed_from_where_the_last_piece_ended()
             family: Family::Queue,
             searches: RefCell::default(),
         };
-        let Ok(()) = upkeep.write(&watched, &mut writer, &mut image);
+        let Ok(()) = gc.write(&watched, &mut writer, &mut image);
         searches.extend(watched.searches.into_inner());
     }
     let key = |number: u64| {

@@ -1,16 +1,15 @@
-//! What to do with a QoS 2 message that comes again after a start.
+//! Deduplication of QoS 2 messages that are retransmitted after a restart.
 
 use wire_message::Seed;
 
 use crate::StoredReceipt;
 
-/// Whether the message of these receipts, all of one origin, was taken over whole, so that its
-/// repetition is a duplicate.
+/// Whether these dedup records of one origin show a fully stored message, so that a retransmission is a duplicate.
 ///
-/// So if one run of the process left as many receipts as there are parts. A repetition that went
-/// to fewer shards than the first attempt is as whole as the larger number of parts says.
+/// That needs one record per part, all with the same shard count. If attempts disagree on the number of parts, the
+/// largest applies.
 #[must_use]
-pub fn is_taken_over(receipts: &[StoredReceipt]) -> bool {
+pub fn is_fully_stored(receipts: &[StoredReceipt]) -> bool {
     receipts.iter().any(|one| {
         let shards = one.key.part.shards();
         let same = receipts
@@ -21,8 +20,7 @@ pub fn is_taken_over(receipts: &[StoredReceipt]) -> bool {
     })
 }
 
-/// Whether the session of `client` has the message of these receipts, all of one origin, or had it:
-/// a repetition is not for it.
+/// Whether these dedup records of one origin show that the session of `client` already received the message.
 #[must_use]
 pub fn has_message(receipts: &[StoredReceipt], client: &str, seed: Seed) -> bool {
     receipts.iter().any(|one| one.key.part.is_of(client, seed))
@@ -40,7 +38,7 @@ mod tests {
             key: ReceiptKey {
                 origin: Number(1),
                 packet_id: None,
-                part: Home::new(ShardId(shard), shards).expect("one of them"),
+                part: Home::new(ShardId(shard), shards).expect("the shard is in range"),
             },
             receipt: Receipt {
                 parts,
@@ -52,21 +50,21 @@ mod tests {
     }
 
     #[test]
-    fn all_parts_of_one_number_of_shards_are_the_whole() {
-        assert!(!is_taken_over(&[]));
-        assert!(is_taken_over(&[receipt(0, 1, 1)]));
+    fn all_parts_of_one_shard_count_complete_a_message() {
+        assert!(!is_fully_stored(&[]));
+        assert!(is_fully_stored(&[receipt(0, 1, 1)]));
         let (one, other) = (receipt(0, 4, 2), receipt(3, 4, 2));
-        assert!(!is_taken_over(&[one]));
-        assert!(is_taken_over(&[one, other]));
+        assert!(!is_fully_stored(&[one]));
+        assert!(is_fully_stored(&[one, other]));
         let of_another_run = receipt(2, 3, 2);
-        assert!(!is_taken_over(&[one, of_another_run]));
-        assert!(is_taken_over(&[one, of_another_run, receipt(1, 3, 2)]));
+        assert!(!is_fully_stored(&[one, of_another_run]));
+        assert!(is_fully_stored(&[one, of_another_run, receipt(1, 3, 2)]));
     }
 
     #[test]
-    fn a_repetition_to_fewer_shards_is_not_the_whole_sooner() {
+    fn the_largest_part_count_applies() {
         let (first, repeated) = (receipt(2, 4, 3), receipt(0, 4, 2));
-        assert!(!is_taken_over(&[first, repeated]));
-        assert!(is_taken_over(&[first, repeated, receipt(1, 4, 2)]));
+        assert!(!is_fully_stored(&[first, repeated]));
+        assert!(is_fully_stored(&[first, repeated, receipt(1, 4, 2)]));
     }
 }

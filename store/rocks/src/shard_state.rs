@@ -1,14 +1,14 @@
-//! A shard as the writing thread sees it.
+//! The writer thread's state for each shard.
 
 use std::sync::Arc;
 
 use rtrb::{Consumer, Producer};
 use store_model::{Batch, Event, Read, RequestId, Sequence, StoreState};
 
-use crate::port::{Ends, Request, Wake};
+use crate::port::{Request, Wake, WriterEnds};
 
-/// One shard's requests, how far they have come, and what it is to be told.
-pub(crate) struct Side {
+/// One shard's rings, batch progress and unsent notifications.
+pub(crate) struct ShardState {
     requests: Consumer<Request>,
     events: Producer<Event>,
     wake: Arc<dyn Wake>,
@@ -18,25 +18,25 @@ pub(crate) struct Side {
     written: Sequence,
     /// The last batch that is known to be synced.
     durable: Sequence,
-    /// What the shard knows of that.
-    told_durable: Sequence,
+    /// The last durable batch reported to the shard.
+    sent_durable: Sequence,
     state: StoreState,
-    told_state: StoreState,
-    /// Questions that come after batches not written yet.
+    sent_state: StoreState,
+    /// Reads that wait for earlier batches to be written.
     waiting: Vec<(RequestId, Read)>,
 }
 
 /// What was taken from a shard's ring.
-pub(crate) enum Taken {
+pub(crate) enum Dequeued {
     Batch(Batch),
-    /// A question whose answer would show all that it must.
-    Question(RequestId, Read),
-    /// A question for later, which is kept.
-    Waits,
+    /// A read that can run now, because all earlier batches are written.
+    Ready(RequestId, Read),
+    /// A read that was deferred until earlier batches are written.
+    Deferred,
 }
 
-impl Side {
-    pub(crate) fn new(ends: Ends) -> Self {
+impl ShardState {
+    pub(crate) fn new(ends: WriterEnds) -> Self {
         Self {
             requests: ends.requests,
             events: ends.events,
@@ -44,26 +44,26 @@ impl Side {
             taken: Sequence(0),
             written: Sequence(0),
             durable: Sequence(0),
-            told_durable: Sequence(0),
+            sent_durable: Sequence(0),
             state: StoreState::Healthy,
-            told_state: StoreState::Healthy,
+            sent_state: StoreState::Healthy,
             waiting: Vec::new(),
         }
     }
 
     /// Takes the next request.
-    pub(crate) fn take(&mut self) -> Option<Taken> {
+    pub(crate) fn take(&mut self) -> Option<Dequeued> {
         Some(match self.requests.pop().ok()? {
             Request::Batch(batch) => {
                 self.taken = batch.sequence;
-                Taken::Batch(batch)
+                Dequeued::Batch(batch)
             }
             Request::Ask(request, read) if self.taken == self.written => {
-                Taken::Question(request, read)
+                Dequeued::Ready(request, read)
             }
             Request::Ask(request, read) => {
                 self.waiting.push((request, read));
-                Taken::Waits
+                Dequeued::Deferred
             }
         })
     }
@@ -82,29 +82,29 @@ impl Side {
         operations.sum()
     }
 
-    /// Takes the next request if it is a question that can be answered now.
-    pub(crate) fn take_question(&mut self) -> Option<(RequestId, Read)> {
+    /// Takes the next request only if it is a read that can run now.
+    pub(crate) fn take_ready_read(&mut self) -> Option<(RequestId, Read)> {
         if self.taken != self.written || !matches!(self.requests.peek(), Ok(Request::Ask(..))) {
             return None;
         }
         match self.take()? {
-            Taken::Question(request, read) => Some((request, read)),
-            Taken::Batch(_) | Taken::Waits => unreachable!("a question was seen"),
+            Dequeued::Ready(request, read) => Some((request, read)),
+            Dequeued::Batch(_) | Dequeued::Deferred => unreachable!("the request is a ready read"),
         }
     }
 
-    /// What was taken is written; the questions that waited for that.
+    /// Marks all dequeued batches as written and returns the reads that this unblocks.
     pub(crate) fn note_written(&mut self) -> Vec<(RequestId, Read)> {
         self.written = self.taken;
         self.take_waiting()
     }
 
-    /// The questions that wait for what was taken and is not written.
+    /// Takes the deferred reads.
     pub(crate) fn take_waiting(&mut self) -> Vec<(RequestId, Read)> {
         std::mem::take(&mut self.waiting)
     }
 
-    /// What is written is synced.
+    /// Marks all written batches as durable.
     pub(crate) fn note_durable(&mut self) {
         self.durable = self.written;
     }
@@ -118,21 +118,21 @@ impl Side {
         self.durable < self.written
     }
 
-    /// Tells the shard what it does not know and wakes it; false if there was no room for all.
-    pub(crate) fn tell(&mut self) -> bool {
+    /// Sends pending events and wakes the shard; false if its ring is full.
+    pub(crate) fn notify(&mut self) -> bool {
         let through = self.durable;
-        let mut told = false;
-        if self.told_state != self.state && self.events.push(Event::State(self.state)).is_ok() {
-            self.told_state = self.state;
-            told = true;
+        let mut notified = false;
+        if self.sent_state != self.state && self.events.push(Event::State(self.state)).is_ok() {
+            self.sent_state = self.state;
+            notified = true;
         }
-        if self.told_durable < through && self.events.push(Event::Durable { through }).is_ok() {
-            self.told_durable = through;
-            told = true;
+        if self.sent_durable < through && self.events.push(Event::Durable { through }).is_ok() {
+            self.sent_durable = through;
+            notified = true;
         }
-        if told {
+        if notified {
             self.wake.wake();
         }
-        self.told_durable == through && self.told_state == self.state
+        self.sent_durable == through && self.sent_state == self.state
     }
 }

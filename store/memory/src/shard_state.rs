@@ -1,29 +1,29 @@
-//! What the store holds for one shard.
+//! The store's state for each shard.
 
 use std::collections::VecDeque;
 
 use store_model::{Batch, Event, Read, RequestId, Sequence};
 
-/// One shard as the store sees it.
+/// One shard's pending requests and events.
 #[derive(Debug, Default)]
-pub(crate) struct Side {
+pub(crate) struct ShardState {
     /// Batches that are not written yet.
     pub(crate) batches: VecDeque<Batch>,
-    /// The last batch that came.
+    /// The last batch submitted.
     pub(crate) submitted: Sequence,
     /// The last batch that is written.
     pub(crate) written: Sequence,
-    /// The last batch that is known to be synced, and told.
+    /// The last batch reported durable.
     pub(crate) synced: Sequence,
-    /// Questions, each with the batch that its answer must show.
-    pub(crate) questions: VecDeque<(RequestId, Read, Sequence)>,
+    /// Pending reads, each with the last batch that it must reflect.
+    pub(crate) reads: VecDeque<(RequestId, Read, Sequence)>,
     /// Events on their way, each with the step at which it arrives.
     events: VecDeque<(u64, Event)>,
 }
 
-impl Side {
+impl ShardState {
     /// Sends an event that arrives at step `due`, and not before those sent earlier.
-    pub(crate) fn tell(&mut self, event: Event, due: u64) {
+    pub(crate) fn notify(&mut self, event: Event, due: u64) {
         let due = self.events.back().map_or(due, |(last, _)| due.max(*last));
         self.events.push_back((due, event));
     }
@@ -41,18 +41,18 @@ impl Side {
         self.events.back().is_some_and(|(due, _)| *due > step)
     }
 
-    /// Whether there is a question that can be answered.
-    pub(crate) fn has_question(&self) -> bool {
-        let first = self.questions.front();
+    /// Whether the next read is ready to run.
+    pub(crate) fn has_ready_read(&self) -> bool {
+        let first = self.reads.front();
         first.is_some_and(|(_, _, wanted)| *wanted <= self.written)
     }
 
-    /// The next question that can be answered.
-    pub(crate) fn take_question(&mut self) -> Option<(RequestId, Read)> {
-        if !self.has_question() {
+    /// Takes the next read if it is ready.
+    pub(crate) fn take_ready_read(&mut self) -> Option<(RequestId, Read)> {
+        if !self.has_ready_read() {
             return None;
         }
-        let (request, read, _) = self.questions.pop_front()?;
+        let (request, read, _) = self.reads.pop_front()?;
         Some((request, read))
     }
 }
