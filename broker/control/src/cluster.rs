@@ -149,7 +149,7 @@ impl Cluster {
     ) -> Result<Self, ClusterError> {
         let (listener, socket, address) = bind(&start).await?;
         let shards = ports.ports.len();
-        let metrics = ports.ports.iter().map(ClusterPort::figures).collect();
+        let metrics = ports.ports.iter().map(ClusterPort::metrics).collect();
         let (orders, order_receiver) = mpsc::unbounded_channel();
         let mut profile = Profile::new(&start.name, address);
         profile.weight = scale_weight(start.weight);

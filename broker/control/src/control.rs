@@ -10,7 +10,7 @@ use axum::Router;
 use broker_access::Policy;
 use broker_config::Effective;
 use shard_engine::{AdminQuery, SlowSettings};
-use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreWatch};
+use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreHandle};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -52,7 +52,7 @@ pub struct ControlSettings {
     /// Receives requests to reload or change the configuration.
     pub reload: mpsc::Sender<ReloadRequest>,
     /// A handle to the store, if there is one.
-    pub store: Option<StoreWatch>,
+    pub store: Option<StoreHandle>,
     /// The directory of checkpoints.
     pub checkpoints: Checkpoints,
     /// The settings of the metric history and the alarms.

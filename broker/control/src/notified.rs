@@ -3,12 +3,12 @@
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd, RawFd};
 
-use shard_runtime::Bell;
+use shard_runtime::Notifier;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// Adapts the eventfd for [`AsyncFd`].
-pub(crate) struct Notified(Bell);
+pub(crate) struct Notified(Notifier);
 
 impl AsRawFd for Notified {
     fn as_raw_fd(&self) -> RawFd {
@@ -24,14 +24,14 @@ impl Notified {
         deprecated,
         reason = "sound here: the notifier owns its descriptor and never changes it"
     )]
-    pub(crate) fn watch(notifier: Bell) -> io::Result<AsyncFd<Self>> {
+    pub(crate) fn watch(notifier: Notifier) -> io::Result<AsyncFd<Self>> {
         AsyncFd::with_interest(Self(notifier), Interest::READABLE)
     }
 
     /// Waits for a notification, and resets the eventfd.
     pub(crate) async fn wait(notifier: &AsyncFd<Self>) -> io::Result<()> {
         let mut ready = notifier.readable().await?;
-        ready.get_inner().0.silence();
+        ready.get_inner().0.reset();
         ready.clear_ready();
         Ok(())
     }

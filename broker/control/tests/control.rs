@@ -36,7 +36,7 @@ pub(crate) fn node() -> Node {
         listeners: vec![BoundListener {
             name: "tcp:default".into(),
             address: ListenAddress::Internet("127.0.0.1:4711".parse().unwrap()),
-            door: Arc::default(),
+            limiter: Arc::default(),
         }],
         open_files_max: 1024,
     }

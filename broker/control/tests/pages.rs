@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use broker_backends::BackendFigures;
+use broker_backends::BackendMetrics;
 use broker_control::{
     AuthStats, LoopMetrics, Node, ProcessMetrics, ShardMetrics, Snapshot, metrics, status,
     sys_topics,
 };
 use shard_engine::{Counters, Gauges, Latencies};
-use shard_runtime::{BoundListener, GroupLatency, ListenAddress, StoreFigures, StoreSpace};
+use shard_runtime::{BoundListener, GroupLatency, ListenAddress, StoreMetrics, StoreSpace};
 use store_model::StoreState;
 
-fn store() -> StoreFigures {
-    StoreFigures {
+fn store() -> StoreMetrics {
+    StoreMetrics {
         state: StoreState::Full,
         groups: 7,
         latency: GroupLatency {
@@ -36,7 +36,7 @@ fn store() -> StoreFigures {
             is_write_stopped: true,
             ..StoreSpace::default()
         }),
-        ..StoreFigures::default()
+        ..StoreMetrics::default()
     }
 }
 
@@ -85,10 +85,10 @@ fn snapshot() -> Snapshot {
         },
         backends: vec![(
             "authentication[0]".into(),
-            BackendFigures {
+            BackendMetrics {
                 answered: 6,
                 is_up: true,
-                ..BackendFigures::default()
+                ..BackendMetrics::default()
             },
         )],
         process: ProcessMetrics {
@@ -225,7 +225,7 @@ fn the_status_shows_where_tls_is_encrypted() {
     let listener = |name: &str| BoundListener {
         name: name.into(),
         address: ListenAddress::Internet("127.0.0.1:4711".parse().unwrap()),
-        door: Arc::default(),
+        limiter: Arc::default(),
     };
     snapshot.node.listeners = vec![listener("tcp:ssl"), listener("quic:a")];
     assert!(!status::text(&snapshot).contains("\ntls "));

@@ -76,13 +76,13 @@ pub(crate) fn families(bridges: &Bridges) -> Vec<Family> {
                 .filter(|it| it.is_enabled)
                 .map(|report| Sample {
                     labels: vec![("role", role.name().to_owned()), ("id", report.id.clone())],
-                    figure: u64::from(report.status == Status::Connected).into(),
+                    value: u64::from(report.status == Status::Connected).into(),
                 }),
         );
         for (name, help, value) in series {
             let samples = reports.iter().map(|report| Sample {
                 labels: vec![("id", report.id.clone())],
-                figure: value(&report.metrics).into(),
+                value: value(&report.metrics).into(),
             });
             families.push(Family {
                 name: format!("skein_{}_{name}", role.name()),

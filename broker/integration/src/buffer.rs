@@ -10,7 +10,7 @@ use broker_connectors::{Buffer, Depth, Entry};
 use broker_control::BrokerHandle;
 use bytes::Bytes;
 use shard_engine::BufferLevel;
-use shard_runtime::StoreWatch;
+use shard_runtime::StoreHandle;
 use store_model::{Append, BufferEntry, BufferKey, Number, Release};
 use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
@@ -36,7 +36,7 @@ pub(crate) struct Buffers {
 #[derive(Debug, Default)]
 struct Backing {
     /// The store, and the position from which its entries are of this run. Set before the first read.
-    store: OnceLock<(StoreWatch, Number)>,
+    store: OnceLock<(StoreHandle, Number)>,
     /// Changes when any buffer has new entries.
     appended: watch::Sender<()>,
     released: Notify,
@@ -70,7 +70,7 @@ struct State {
 
 impl Buffers {
     /// Has the buffers be those of `store`.
-    pub(crate) fn attach(&self, store: StoreWatch) {
+    pub(crate) fn attach(&self, store: StoreHandle) {
         let appended = self.backing.appended.clone();
         let first = store.on_append(Box::new(move || appended.send_replace(())));
         _ = self.backing.store.set((store, first));

@@ -163,7 +163,7 @@ pub(crate) fn families(catalog: &Catalog) -> Vec<Family> {
             if let Some((family, result)) = place {
                 families[family].samples.push(Sample {
                     labels: vec![("rule", id.clone()), ("result", result.to_owned())],
-                    figure: rule.state.counters.total(count).into(),
+                    value: rule.state.counters.total(count).into(),
                 });
             }
         }

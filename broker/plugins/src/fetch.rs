@@ -32,7 +32,7 @@ pub(crate) async fn fetch(broker: &BrokerHandle, sha256: &str) -> Option<Bytes> 
 async fn ask(broker: &BrokerHandle, node: NodeId, sha256: &str) -> Option<Bytes> {
     let request = Request::get(format!("{PACKAGES_PATH}/{sha256}"));
     let request = request.body(Body::empty()).ok()?;
-    let body = broker.ask_node(node, request).await.ok()?.into_body();
+    let body = broker.send_to_node(node, request).await.ok()?.into_body();
     let archive = to_bytes(body, PACKAGE_BYTES_MAX).await.ok()?;
     (checksum(&archive) == sha256).then_some(archive)
 }

@@ -76,6 +76,6 @@ fn add(family: &mut Family, labels: &[(&'static str, &str)], value: u64) {
         .map(|(name, text)| (*name, (*text).to_owned()));
     family.samples.push(Sample {
         labels: labels.collect(),
-        figure: value.into(),
+        value: value.into(),
     });
 }

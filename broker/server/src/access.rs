@@ -31,7 +31,7 @@ use backends::{Database, Place};
 pub(crate) use basis::agree;
 pub(crate) use beginning::begin;
 pub(crate) use check::problems;
-use rights::{asked_each_time, name_listeners, rules_of, sources};
+use rights::{acl_cache_excludes, name_listeners, rules_of, sources};
 
 /// What decides about clients.
 #[derive(Clone)]
@@ -94,14 +94,14 @@ pub(crate) fn load(
             chain: Arc::new(chain),
             policy,
             backends: Arc::new(backends),
-            rights_last: if cache.enable {
+            acl_cache_ttl: if cache.enable {
                 cache.ttl.0
             } else {
                 Duration::ZERO
             },
-            asked_each_time: asked_each_time(cache)?,
+            acl_cache_excludes: acl_cache_excludes(cache)?,
             dynamic: dynamic.clone(),
-            kept: beginning::kept(config),
+            hash_form: beginning::kept(config),
             attributes: Arc::new(attributes),
             tenants: Arc::new(tenants(config)),
             providers: Arc::new(providers(config)),

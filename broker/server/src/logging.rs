@@ -85,7 +85,7 @@ pub(crate) fn start(
             tracing::info!(code = "log_level_changed", level = %*held, "Log level changed");
             Ok(())
         }),
-        left_out: Arc::new(move || left_out.left_out() + unwritten.load(Ordering::Relaxed)),
+        dropped_records: Arc::new(move || left_out.left_out() + unwritten.load(Ordering::Relaxed)),
     };
     Ok((log_levels, guard))
 }

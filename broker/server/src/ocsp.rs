@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, bail};
-use shard_tls::{OcspQuestion, OcspValidity, file_label};
+use shard_tls::{OcspQuery, OcspValidity, file_label};
 use tokio::task::JoinHandle;
 use tracing::{debug, info, warn};
 
@@ -50,7 +50,7 @@ impl Wanted {
     ///
     /// If nobody can be asked about this certificate.
     pub(crate) fn new(chain: &Path, responder: &str, data_dir: &Path) -> anyhow::Result<Self> {
-        let question = OcspQuestion::new(chain)?;
+        let question = OcspQuery::new(chain)?;
         if responder == NAMED && question.responder().is_none() {
             bail!("{} names no OCSP responder", file_label(chain));
         }
@@ -76,7 +76,7 @@ impl Wanted {
 
     /// Makes sure that there is a response; returns when to come back.
     fn fetch(&self) -> anyhow::Result<SystemTime> {
-        let question = OcspQuestion::new(&self.chain)?;
+        let question = OcspQuery::new(&self.chain)?;
         let now = SystemTime::now();
         // From before a restart, perhaps.
         if let Ok(known) = fs::read(&self.file)

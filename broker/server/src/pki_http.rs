@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: u32 = 10;
 
 /// Verifies HTTPS servers against the system's CA store. Keeps no idle connections.
-static AGENT: LazyLock<Agent> = LazyLock::new(|| agent(&Trust::of_machine(), 0));
+static AGENT: LazyLock<Agent> = LazyLock::new(|| agent(&Trust::system_roots(), 0));
 
 /// Downloads at most `bytes_max` bytes, following redirects. Blocks.
 pub(crate) fn get(url: &str, bytes_max: u64) -> anyhow::Result<Vec<u8>> {

@@ -125,17 +125,17 @@ impl Reload {
                 }
                 _ = hangups.recv() => drop(self.serve(ConfigAction::Read, control).await),
                 // Whoever went away needs no answer.
-                Some(request) = requests.recv() => drop(request.answer.send(self.serve(request.wish, control).await)),
+                Some(request) = requests.recv() => drop(request.answer.send(self.serve(request.action, control).await)),
             }
         }
     }
 
     /// Closes what closed listeners had left open for their clients, once those have gone.
     async fn tidy(&mut self) {
-        let untidy = self.listeners.take_if(|listeners| listeners.is_untidy());
+        let untidy = self.listeners.take_if(|listeners| listeners.is_draining());
         let Some(mut listeners) = untidy else { return };
         let tidy = move || {
-            let tidied = listeners.tidy();
+            let tidied = listeners.close_drained();
             (listeners, tidied)
         };
         if let Ok((listeners, tidied)) = tokio::task::spawn_blocking(tidy).await {
@@ -271,7 +271,7 @@ impl Reload {
             self.api_keys.ring.replace(api_keys);
         }
         self.integration.apply(catalog).await;
-        control.keep_slow(slow).await;
+        control.track_slow_subscribers(slow).await;
         self.change_cluster(control);
         if log_level != self.log_level {
             let changed = control.broker().set_log_level(&log_level);

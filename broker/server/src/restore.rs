@@ -15,7 +15,7 @@ pub(crate) fn restore(file: Option<&Path>, config: &Config) -> bool {
     let data_dir = Path::new(&config.node.data_dir);
     let before = read(data_dir);
     let merging = |archived: &[u8]| merge(file, config, &before, archived);
-    if !broker_control::read_chosen_archive(data_dir, merging) {
+    if !broker_control::restore_scheduled_archive(data_dir, merging) {
         return false;
     }
     let after = read(data_dir);

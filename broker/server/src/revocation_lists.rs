@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
 
 use anyhow::{Context as _, anyhow};
-use shard_tls::{ListError, ListSource};
+use shard_tls::{CrlDownloadError, CrlSource};
 use tokio::task::JoinHandle;
 use tracing::{debug, info, warn};
 
@@ -53,7 +53,7 @@ pub(crate) struct Lists {
     /// Lists at the most. Full: no further ones are fetched, and the log says so.
     pub(crate) capacity: usize,
     /// CRLs that clients' certificates name and that the listener has not loaded.
-    pub(crate) missing: BTreeSet<ListSource>,
+    pub(crate) missing: BTreeSet<CrlSource>,
 }
 
 /// What became of a list the last time.
@@ -98,7 +98,7 @@ impl ListFetcher {
 impl Lists {
     /// Fetches what is due and what is missing, until `end`.
     fn renew(&self, attempts: &mut Attempts, end: Instant) {
-        let kept = ListSource::kept(&self.folder);
+        let kept = CrlSource::cached(&self.folder);
         let new = self.missing.difference(&kept);
         // Those that are there go on being renewed.
         let wanted: Vec<_> = kept.iter().chain(new).collect();
@@ -162,7 +162,7 @@ impl Lists {
 }
 
 /// Makes sure that `file` has the latest list.
-fn fetch(source: &ListSource, file: &Path, now: SystemTime) -> anyhow::Result<()> {
+fn fetch(source: &CrlSource, file: &Path, now: SystemTime) -> anyhow::Result<()> {
     let former = fs::read(file).ok();
     let mut outcome = Err(anyhow!("there is no distribution point"));
     for address in source.addresses() {
@@ -171,7 +171,7 @@ fn fetch(source: &ListSource, file: &Path, now: SystemTime) -> anyhow::Result<()
         outcome = list.and_then(
             |answer| match source.check(&answer, former.as_deref(), now) {
                 // Not every copy is made at the same time.
-                Err(ListError::Older) => Ok(former.clone().unwrap_or_default()),
+                Err(CrlDownloadError::Older) => Ok(former.clone().unwrap_or_default()),
                 checked => checked.with_context(|| format!("invalid CRL from {address}")),
             },
         );
@@ -179,7 +179,8 @@ fn fetch(source: &ListSource, file: &Path, now: SystemTime) -> anyhow::Result<()
             break;
         }
     }
-    let is_over = |former: &Vec<u8>| source.check(former, None, now) == Err(ListError::Expired);
+    let is_over =
+        |former: &Vec<u8>| source.check(former, None, now) == Err(CrlDownloadError::Expired);
     match outcome {
         // What is written is read by the listener, whose tickets are void then.
         Ok(list) if former.as_ref() != Some(&list) => {

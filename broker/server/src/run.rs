@@ -131,7 +131,7 @@ async fn serve(
     let integration =
         Integration::new(config, cores.shards.len(), environment()).map_err(anyhow::Error::msg)?;
     access.access_chain.hooks = integration.plugins().access_hooks();
-    let decides = dynamic.before(
+    let decides = dynamic.wrap(
         access
             .access_chain
             .with_hooks(Arc::clone(&access.policy) as _),
@@ -261,7 +261,7 @@ async fn control(
     node.open_files_max = shards.open_files().limit;
     node.io = shards.io();
     startup_log::limits(shards.open_files(), config);
-    let mailboxes = Mailboxes::connect(shards.take_mailboxes(), shards.bell())
+    let mailboxes = Mailboxes::connect(shards.take_mailboxes(), shards.notifier())
         .context("connect to the shards")?;
     let settings = ControlSettings {
         node: node.clone(),
@@ -297,7 +297,7 @@ async fn control(
         },
         log_levels,
         reload,
-        store: shards.store_watch(),
+        store: shards.store_handle(),
         checkpoints: Checkpoints::new(
             Path::new(&config.node.data_dir).join("checkpoints"),
             config.store.checkpoints_max.into(),
@@ -308,7 +308,9 @@ async fn control(
         },
     };
     let control = Control::start(settings, mailboxes).await?;
-    control.keep_slow(config.slow_subs.settings()).await;
+    control
+        .track_slow_subscribers(config.slow_subs.settings())
+        .await;
     if let Some(budget) = memory_budget(config) {
         control.limit_memory(budget);
     }

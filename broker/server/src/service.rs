@@ -49,7 +49,7 @@ async fn show_life(control: &Control) -> ! {
     let mut beat = interval((patience / 4).max(Duration::from_millis(1)));
     loop {
         beat.tick().await;
-        if control.shards_answer().await {
+        if control.are_shards_responsive().await {
             tell(&[NotifyState::Watchdog]);
         }
     }

@@ -155,7 +155,7 @@ impl Certificates {
             settings.versions = vec![TlsVersion::Tls13];
         }
         let wanted = fetched_staples(options, &mut settings, data_dir).with_context(place)?;
-        settings.fetched_lists = options
+        settings.crl_cache = options
             .enable_crl_check
             .then(|| revocation_lists::folder(data_dir, &listener.to_string()));
         let read = Watched::read(listener.to_string(), settings, former).with_context(place)?;
@@ -336,7 +336,7 @@ impl Watched {
 
 /// Tells the operator which of his OCSP responses clients don't get.
 fn warn_of_staples(listener: &str, acceptor: &TlsAcceptor) {
-    for (path, error) in acceptor.unfit_staples() {
+    for (path, error) in acceptor.rejected_staples() {
         let file = path.display();
         warn!(code = "ocsp_unusable", listener, %file, %error, "An OCSP response is unusable and is not stapled");
     }

@@ -8,7 +8,7 @@ use shard_engine::{Durability, ExternalAccess, OverloadSettings, Settings};
 use shard_session::{Overflow, QueueLimits, Rate};
 use shard_topics::Strategy;
 use store_memory::{FaultPlan, Rng};
-use store_model::limits::{REQUESTS_MAX, YOUNG_BODIES_MAX};
+use store_model::limits::{RECENT_BODIES_MAX, REQUESTS_MAX};
 
 use crate::defect::Defect;
 
@@ -254,7 +254,7 @@ fn faults(durability: Durability, rng: &mut Rng) -> FaultPlan {
         sync_fails: rng.pick(&[0, 0, 0, fails]),
         unreadable: rng.pick(&[0, 0, 50, 300]),
         garbles: rng.pick(&[0, 500, 1000]),
-        young_bodies_max: rng.pick(&[0, 1, 8, YOUNG_BODIES_MAX]),
+        recent_bodies_max: rng.pick(&[0, 1, 8, RECENT_BODIES_MAX]),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use store_memory::{Disk, FaultPlan, Image, MemoryStore, Opened, Rng};
-use store_model::limits::{QUESTIONS_MAX, REQUESTS_MAX};
+use store_model::limits::{PENDING_READS_MAX, REQUESTS_MAX};
 use store_model::{Batch, Event, Read, RequestId, Sequence, StoreState};
 use wire_message::{Instant, Seed, ShardId};
 
@@ -151,7 +151,7 @@ impl Storage {
         let side = &mut self.sides[shard.index()];
         side.asked += 1;
         self.is_idle = false;
-        ensure(side.asked <= QUESTIONS_MAX, "bounds", || {
+        ensure(side.asked <= PENDING_READS_MAX, "bounds", || {
             format!("shard {shard} asks {} questions at once", side.asked)
         })?;
         self.store.ask(shard, request, read);

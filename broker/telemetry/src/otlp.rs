@@ -101,7 +101,7 @@ impl Collector {
             let mut reach = Reach::new(self.endpoint.clone());
             let mut spans = Spans::default();
             loop {
-                if let Some(mut events) = broker.watch(TraceTarget::Topic(topics.clone())).await {
+                if let Some(mut events) = broker.trace(TraceTarget::Topic(topics.clone())).await {
                     while let Some(sight) = events.recv().await {
                         let seen = fill(&mut spans, &sight, &mut events).await;
                         if !seen.is_empty() {

@@ -18,7 +18,7 @@ mod waiters;
 
 use std::collections::BTreeMap;
 
-use store_model::{Number, Operation, Sequence, Trail, WallClock};
+use store_model::{Number, Operation, Sequence, WallClock, WatermarkMap};
 use wire_message::{ClientId, ShardId};
 
 use self::deferred::Deferred;
@@ -63,7 +63,7 @@ struct RingProgress {
     /// Their number, without handovers.
     count: u64,
     /// Which of them wait for which batches.
-    trail: Trail,
+    watermark_map: WatermarkMap,
 }
 
 impl Persistence {
@@ -194,14 +194,15 @@ impl Persistence {
             self.journal.hurry();
         }
         let ring = &mut self.rings[from.index()];
-        ring.trail.taken(ring.count, self.journal.written());
+        ring.watermark_map
+            .processed(ring.count, self.journal.written());
         ring.count
     }
 
     /// Reports to other shards how far their ring messages are durable.
     pub(crate) fn report_durable(&mut self, out: &mut Outputs) {
         for (shard, ring) in (0..).map(ShardId).zip(&mut self.rings) {
-            if let Some(through) = ring.trail.tell() {
+            if let Some(through) = ring.watermark_map.take_update() {
                 out.actions.push(Output::Durable { to: shard, through });
             }
         }
@@ -214,7 +215,7 @@ impl Persistence {
             self.endings.retain(|_, batch| *batch > through.0);
         }
         for ring in &mut self.rings {
-            ring.trail.durable(through);
+            ring.watermark_map.durable(through);
         }
     }
 

@@ -198,7 +198,11 @@ impl Target {
             parts.headers.insert(CREDENTIAL, hash);
         }
         parts.version = axum::http::Version::HTTP_11;
-        let response = timeout(time, broker.ask_node(id, Request::from_parts(parts, body))).await;
+        let response = timeout(
+            time,
+            broker.send_to_node(id, Request::from_parts(parts, body)),
+        )
+        .await;
         let mut response = response
             .map_err(|_| timed_out())?
             .map_err(|error| error.to_string())?;

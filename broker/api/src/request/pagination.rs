@@ -196,7 +196,7 @@ pub(crate) async fn gather<F: Clone, T>(
                 filter: filter.clone(),
             };
             let batch = broker
-                .inquire(shard, to_query(request))
+                .query_shard(shard, to_query(request))
                 .await
                 .and_then(from_reply);
             let batch = batch.ok_or_else(Problem::shard_timeout)?;
@@ -253,7 +253,7 @@ pub(crate) async fn apply_on_owner(
     command: impl Fn() -> AdminQuery,
 ) -> Result<bool, Problem> {
     for shard in broker.shards() {
-        match broker.inquire(shard, command()).await {
+        match broker.query_shard(shard, command()).await {
             Some(AdminReply::Done(true)) => return Ok(true),
             Some(_) => {}
             None => return Err(Problem::shard_timeout()),

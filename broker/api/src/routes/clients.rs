@@ -341,7 +341,7 @@ pub(crate) async fn kick_clients(
 /// their caches.
 #[utoipa::path(delete, path = "/authorization/cache", operation_id = "forget_rights", tag = "Clients", responses((status = 204, description = "Cleared")))]
 pub(crate) async fn clear_acl_cache(broker: BrokerHandle) -> Result<StatusCode, Problem> {
-    let is_done = broker.clear_rights().await;
+    let is_done = broker.clear_acl_cache().await;
     is_done
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(Problem::shard_timeout)
@@ -354,7 +354,7 @@ pub(crate) async fn clear_client_acl_cache(
     PathParams(client): PathParams,
 ) -> Result<StatusCode, Problem> {
     // The backends' caches are not indexed by client, so they are cleared entirely.
-    broker.forget_rights();
+    broker.clear_backend_caches();
     let command = || AdminQuery::ForgetRights(Some(client.as_str().into()));
     let is_found = apply_on_owner(&broker, command).await?;
     is_found

@@ -94,7 +94,7 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
             backoff: BackoffSettings::default(),
         },
         log_levels: LogLevels {
-            left_out: Arc::new(|| 0),
+            dropped_records: Arc::new(|| 0),
             current: Arc::new(|| "info".to_owned()),
             change: Arc::new(|_| Ok(())),
         },
@@ -127,7 +127,7 @@ fn listener() -> BoundListener {
     BoundListener {
         name: "tcp:default".into(),
         address: ListenAddress::Internet("127.0.0.1:4711".parse().unwrap()),
-        door: Arc::default(),
+        limiter: Arc::default(),
     }
 }
 

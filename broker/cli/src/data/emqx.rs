@@ -116,7 +116,7 @@ impl Emqx {
             Some(file) => {
                 Trust::parse(&read(file)?).map_err(|error| format!("{} {error}", file.display()))?
             }
-            None => Trust::of_machine(),
+            None => Trust::system_roots(),
         };
         let place = place.trim_end_matches('/').trim_end_matches("/api/v5");
         Ok(Self {

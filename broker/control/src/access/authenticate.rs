@@ -22,7 +22,7 @@ use std::time::Instant;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use broker_access::{AuthContext, BackoffSettings, LoginBackoff, Progress, Refusal, Step};
-use broker_backends::Question;
+use broker_backends::BackendRequest;
 use shard_engine::{ClientAttributes, ConnectionKey, ControlInput, Credentials, Grant};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -264,16 +264,16 @@ impl Worker {
                 Step::Ask(backend, request) => {
                     let backends = Arc::clone(&job.access.backends);
                     let (worker, deadline) = (Arc::clone(self), job.deadline);
-                    let then = Box::new(move |answer| {
+                    let callback = Box::new(move |answer| {
                         job.progress.hear(answer);
                         worker.enqueue(job, |queues| &queues.fast);
                     });
-                    let question = Question {
+                    let question = BackendRequest {
                         request,
                         deadline,
-                        then,
+                        callback,
                     };
-                    backends.ask(backend, question);
+                    backends.submit(backend, question);
                 }
             }
         }

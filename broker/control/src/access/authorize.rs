@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::time::Instant;
 
 use broker_access::{AuthzStep, Progress};
-use broker_backends::Question;
+use broker_backends::BackendRequest;
 use shard_engine::{
     Access as _, AclRequest, AclRules as _, AclTrigger, ConnectionKey, ControlInput,
     OwnedPrincipal, Permission,
@@ -146,17 +146,17 @@ async fn verdict(
             AuthzStep::Ask(backend, request) => (backend, request),
         };
         let started = Instant::now();
-        let slot = timeout(*time_left, access.backends.place(backend)).await;
+        let slot = timeout(*time_left, access.backends.acquire_permit(backend)).await;
         let answer = match slot {
             Ok(_slot) => {
                 let (sender, response) = oneshot::channel();
-                let question = Question {
+                let question = BackendRequest {
                     request,
                     deadline: started + *time_left,
                     // The receiver may have been dropped.
-                    then: Box::new(move |answer| _ = sender.send(answer)),
+                    callback: Box::new(move |answer| _ = sender.send(answer)),
                 };
-                access.backends.ask(backend, question);
+                access.backends.submit(backend, question);
                 response.await.ok().flatten()
             }
             Err(_) => None,
@@ -191,6 +191,10 @@ async fn call_hooks(
         None => (permission, is_certain),
         Some(HookOutcome::Allow | HookOutcome::Superuser) => (Permission::Allow, is_certain),
         Some(HookOutcome::Deny) => (access.policy.deny(), is_certain),
+        // The shard denies it too, but does not acknowledge the message of an MQTT 3 client.
+        Some(HookOutcome::Failed) if access.policy.deny() == Permission::Deny => {
+            (Permission::Undecided, false)
+        }
         Some(HookOutcome::Failed) => (access.policy.deny(), false),
     }
 }
@@ -206,7 +210,7 @@ mod tests {
         AclRule, Actions, BackendId, BackendQuery, Effect, Method, OnTimeout, Pattern, Policy,
         PolicySettings, Purpose, QueryTemplate, RequestForm, RequestTemplate, Source,
     };
-    use broker_backends::{Backend, BackendSettings, Backends, Service, Site};
+    use broker_backends::{Backend, BackendSettings, Backends, HttpServer, Service};
     use wire_message::{ClientId, Qos};
 
     use super::*;
@@ -250,12 +254,12 @@ mod tests {
     fn backends<const COUNT: usize>() -> Arc<Backends> {
         let settings = BackendSettings {
             name: "test".into(),
-            questions_max: NonZeroUsize::MIN,
+            pool_size: NonZeroUsize::MIN,
             timeout: Duration::from_mins(5),
             cache_max: 1,
             cache_ttl: Duration::ZERO,
-            remembers_denials: false,
-            service: Service::Http(Site::default()),
+            caches_denials: false,
+            service: Service::Http(HttpServer::default()),
         };
         let open = |_| Backend::open(settings.clone()).expect("startup succeeds");
         Arc::new(Backends((0..COUNT).map(open).collect()))
@@ -342,7 +346,7 @@ mod tests {
             ..AccessChain::default()
         };
         let (second, mut slots) = (Duration::from_secs(1), Vec::new());
-        while let Ok(slot) = timeout(second, access.backends.place(BackendId(0))).await {
+        while let Ok(slot) = timeout(second, access.backends.acquire_permit(BackendId(0))).await {
             slots.push(slot);
         }
         assert!(!slots.is_empty());

@@ -16,7 +16,7 @@ use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use broker_access::{BannedBy, HashForm, Purpose};
-use broker_backends::BackendFigures;
+use broker_backends::BackendMetrics;
 use broker_config::Effective;
 use broker_history::{Sample, Stretch};
 use shard_engine::{AdminQuery, AdminReply, TraceTarget};
@@ -255,7 +255,7 @@ impl BrokerHandle {
     }
 
     /// The providers for `purpose` in order, each with the metrics of its backend if it has one.
-    pub async fn providers(&self, purpose: Purpose) -> Vec<(Provider, Option<BackendFigures>)> {
+    pub async fn providers(&self, purpose: Purpose) -> Vec<(Provider, Option<BackendMetrics>)> {
         let (providers, backends) = (
             self.0.access.providers().await,
             self.0.access.backend_metrics(),

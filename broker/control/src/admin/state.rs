@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use broker_config::Effective;
 use shard_engine::Gauges;
-use shard_runtime::{StoreFigures, StoreWatch, Turns};
+use shard_runtime::{StoreHandle, StoreMetrics, Turns};
 use tokio::sync::mpsc;
 use wire_message::ShardId;
 
@@ -58,7 +58,7 @@ pub(crate) struct Components {
     pub(crate) auth_counters: Arc<AuthCounters>,
     pub(crate) access: Arc<LiveAccess>,
     pub(crate) shards: usize,
-    pub(crate) store: Option<StoreWatch>,
+    pub(crate) store: Option<StoreHandle>,
     pub(crate) metrics_sources: Mutex<Vec<MetricsSource>>,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) archives: Archives,
@@ -144,7 +144,7 @@ impl Shared {
     }
 
     pub(crate) fn has_store_failed(&self) -> bool {
-        self.store.as_ref().is_some_and(StoreWatch::has_failed)
+        self.store.as_ref().is_some_and(StoreHandle::has_failed)
     }
 
     pub(crate) fn node(&self) -> Node {
@@ -152,9 +152,9 @@ impl Shared {
     }
 
     /// The store's metrics. They need disk I/O, so they are read on a blocking thread.
-    async fn store_metrics(&self) -> Option<StoreFigures> {
+    async fn store_metrics(&self) -> Option<StoreMetrics> {
         let store = self.store.clone()?;
-        let stats = tokio::task::spawn_blocking(move || store.figures());
+        let stats = tokio::task::spawn_blocking(move || store.metrics());
         stats.await.ok().flatten()
     }
 
@@ -168,14 +168,14 @@ impl Shared {
     /// Creates an archive of all state, using at most half of the free space above the reserve. Blocks on disk I/O.
     pub(crate) fn create_archive(&self, name: &str) -> Result<Archive, ArchiveError> {
         let store = self.store.as_ref().ok_or(ArchiveError::NoStore)?;
-        let space = store.figures().and_then(|stats| stats.space);
+        let space = store.metrics().and_then(|stats| stats.space);
         let bytes_max = space.map_or(0, |it| it.free_bytes.saturating_sub(it.reserve_bytes) / 2);
         self.archives
             .create(name, bytes_max, |to| self.copy_data(store, to).map(drop))
     }
 
     /// Copies the store into the new folder `to`, and the rest of the data directory beside that.
-    fn copy_data(&self, store: &StoreWatch, to: &Path) -> Result<u64, String> {
+    fn copy_data(&self, store: &StoreHandle, to: &Path) -> Result<u64, String> {
         let records = store.checkpoint(to).map_err(|error| error.to_string())?;
         if let (Ok(data_dir), Some(copy)) = (self.archives.data_dir(), to.parent()) {
             store_rocks::copy_state(data_dir, copy).map_err(|error| error.to_string())?;

@@ -8,7 +8,7 @@ use std::sync::{Mutex, TryLockError};
 use std::time::UNIX_EPOCH;
 
 use broker_config::CHANGES_FILE;
-use shard_runtime::whole_reason;
+use shard_runtime::error_chain;
 use store_model::UnixMillis;
 use store_rocks::{Database, Existing, ImportError, OpenError, Options};
 use tracing::{error, info};
@@ -216,7 +216,7 @@ impl Archives {
         let (path, data_dir) = (self.path(name)?, self.data_dir()?);
         let file = File::open(&path).map_err(|error| failed(&error))?;
         let checked = store_rocks::verify(&mut BufReader::with_capacity(1 << 20, file));
-        checked.map_err(|error| ArchiveError::Damaged(whole_reason(&error)))?;
+        checked.map_err(|error| ArchiveError::Damaged(error_chain(&error)))?;
         self.cancel_restore()?;
         let link = data_dir.join(if replace {
             SCHEDULED_REPLACE
@@ -244,7 +244,7 @@ impl Archives {
 /// Archives the copy of a data directory in `work`, and returns the archive's path.
 fn write(work: &Path, bytes_max: u64) -> Result<PathBuf, String> {
     let database = Database::open_to_read(&work.join("store"), Options::default());
-    let database = database.map_err(|error| whole_reason(&error))?;
+    let database = database.map_err(|error| error_chain(&error))?;
     let path = work.join(".archive");
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(0o600).open(&path);
@@ -257,7 +257,7 @@ fn write(work: &Path, bytes_max: u64) -> Result<PathBuf, String> {
         },
     );
     let exported = database.export_with_state(work, &mut to);
-    let exported = exported.map_err(|error| whole_reason(&error))?;
+    let exported = exported.map_err(|error| error_chain(&error))?;
     file.sync_all().map_err(|error| error.to_string())?;
     if exported.damaged > 0 {
         error!(
@@ -336,7 +336,7 @@ pub fn restore_scheduled_archive(
             return true;
         }
         Err(error) => {
-            let reason = whole_reason(&error);
+            let reason = error_chain(&error);
             error!(
                 code = "archive_refused",
                 reason, "Could not restore an archive; stored data is unchanged"

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use axum::Router;
-use shard_runtime::ClusterOrder;
+use shard_runtime::ClusterCommand;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tracing::debug;
@@ -70,7 +70,7 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Re
     let partner =
         partner.ok_or_else(|| io::Error::other("the node can't be added to the member table"))?;
     let connection = peer.into_connection(partner)?;
-    let order = ClusterOrder::Accepted(Box::new(connection));
+    let order = ClusterCommand::Accepted(Box::new(connection));
     let is_taken = nodes.connect(receiver, order);
     is_taken
         .then_some(())

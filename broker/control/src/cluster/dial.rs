@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use cluster_link::{NodeId, Peer};
-use shard_runtime::{ClusterOrder, NodeConnection};
+use shard_runtime::{ClusterCommand, NodeConnection};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tracing::debug;
@@ -95,7 +95,7 @@ impl Dial {
             match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(connection) => {
                     let is_tls = connection.stream.is_tls();
-                    let order = ClusterOrder::Connected(Box::new(connection));
+                    let order = ClusterCommand::Connected(Box::new(connection));
                     if !nodes.connect(self.shard, order) {
                         continue;
                     }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use broker_consensus::Consensus;
 use shard_engine::Evacuation;
-use shard_runtime::ClusterOrder;
+use shard_runtime::ClusterCommand;
 use tokio::sync::mpsc;
 use tracing::info;
 use wire_mqtt::ReasonCode;
@@ -229,7 +229,7 @@ impl Evacuations {
             server_reference: reference.or(self.server_reference.as_ref()).cloned(),
             is_whole: order.is_whole,
         });
-        let evacuate = || ClusterOrder::Evacuate(Arc::clone(&evacuation));
+        let evacuate = || ClusterCommand::Evacuate(Arc::clone(&evacuation));
         self.nodes.order_all(evacuate);
     }
 
@@ -268,7 +268,7 @@ impl Evacuations {
     }
 
     fn stop_moving(&self, order: &EvacuationOrder) {
-        self.nodes.order_all(|| ClusterOrder::Stay);
+        self.nodes.order_all(|| ClusterCommand::CancelEvacuation);
         if order.is_whole {
             self.announce_weight(self.weight.load(Ordering::Relaxed));
         }

@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use cluster_link::membership::{Event, Membership, Outputs, Profile, ProfileTooLong, Settings};
-use shard_runtime::ClusterOrder;
+use shard_runtime::ClusterCommand;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant as TokioInstant;
@@ -105,7 +105,7 @@ impl Gossip {
                 }
                 Some(seeds) = addresses.recv() => self.membership.set_seeds(seeds),
                 _ = anti_entropy.tick() => {
-                    self.nodes.order_all(|| ClusterOrder::Compare);
+                    self.nodes.order_all(|| ClusterCommand::Compare);
                     self.nodes.forget_absent();
                     self.nodes.add_missing(self.membership.members());
                 }

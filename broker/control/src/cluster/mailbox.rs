@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_runtime::{ClusterOrder, ClusterPort, ClusterPorts};
+use shard_runtime::{ClusterCommand, ClusterPort, ClusterPorts};
 use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc;
 use wire_message::ShardId;
@@ -19,16 +19,16 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// A shard's port, with the orders that did not fit into it.
 struct ShardPort {
     port: ClusterPort,
-    waiting: VecDeque<ClusterOrder>,
+    waiting: VecDeque<ClusterCommand>,
 }
 
 /// Spawns the task that forwards orders to the shards, and reports their lost links to the dial tasks.
 pub(super) fn start(
     ports: ClusterPorts,
-    orders: mpsc::UnboundedReceiver<(ShardId, ClusterOrder)>,
+    orders: mpsc::UnboundedReceiver<(ShardId, ClusterCommand)>,
     nodes: &Arc<Nodes>,
 ) -> io::Result<()> {
-    let notifier = Notified::watch(ports.bell)?;
+    let notifier = Notified::watch(ports.notifier)?;
     let shard_port = |port| ShardPort {
         port,
         waiting: VecDeque::new(),
@@ -41,7 +41,7 @@ pub(super) fn start(
 async fn forward(
     mut shard_ports: Vec<ShardPort>,
     notifier: AsyncFd<Notified>,
-    mut orders: mpsc::UnboundedReceiver<(ShardId, ClusterOrder)>,
+    mut orders: mpsc::UnboundedReceiver<(ShardId, ClusterCommand)>,
     nodes: Arc<Nodes>,
 ) {
     loop {

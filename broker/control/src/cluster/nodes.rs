@@ -15,7 +15,7 @@ use cluster_link::link::Greeting;
 use cluster_link::membership::Member;
 use cluster_link::{NodeId, PEERS_MAX, Peer};
 use shard_engine::{MemberInfo, MemberSet, PeerIncarnation};
-use shard_runtime::{ClusterFigures, ClusterOrder};
+use shard_runtime::{ClusterCommand, ClusterMetrics};
 use tokio::sync::{Notify, mpsc, watch};
 use tracing::{error, info, warn};
 use wire_message::ShardId;
@@ -35,9 +35,9 @@ use self::known_peers::KnownPeer;
 pub(super) struct Nodes {
     pub(super) own: LocalNode,
     shards: usize,
-    orders: mpsc::UnboundedSender<(ShardId, ClusterOrder)>,
+    orders: mpsc::UnboundedSender<(ShardId, ClusterCommand)>,
     replications: mpsc::UnboundedSender<ReplicationPeer>,
-    metrics: Vec<Arc<ClusterFigures>>,
+    metrics: Vec<Arc<ClusterMetrics>>,
     /// The nodes that operators have removed.
     removals: watch::Sender<Vec<Removal>>,
     /// Whether this node has left the cluster. Changed only under the table's lock.
@@ -85,9 +85,9 @@ impl Nodes {
         own: LocalNode,
         weight: u16,
         shards: usize,
-        orders: mpsc::UnboundedSender<(ShardId, ClusterOrder)>,
+        orders: mpsc::UnboundedSender<(ShardId, ClusterCommand)>,
         replications: mpsc::UnboundedSender<ReplicationPeer>,
-        metrics: Vec<Arc<ClusterFigures>>,
+        metrics: Vec<Arc<ClusterMetrics>>,
     ) -> Self {
         Self {
             own,
@@ -123,7 +123,7 @@ impl Nodes {
     }
 
     /// Sends an order to one shard.
-    pub(super) fn order(&self, shard: ShardId, order: ClusterOrder) {
+    pub(super) fn order(&self, shard: ShardId, order: ClusterCommand) {
         // Fails only during shutdown.
         _ = self.orders.send((shard, order));
     }
@@ -135,7 +135,7 @@ impl Nodes {
     }
 
     /// Sends an order to every shard.
-    pub(super) fn order_all(&self, order: impl Fn() -> ClusterOrder) {
+    pub(super) fn order_all(&self, order: impl Fn() -> ClusterCommand) {
         for shard in self.shards() {
             self.order(shard, order());
         }
@@ -146,7 +146,7 @@ impl Nodes {
     }
 
     /// Hands a new connection to a shard. Returns false if this node has left the cluster in the meantime.
-    pub(super) fn connect(&self, shard: ShardId, order: ClusterOrder) -> bool {
+    pub(super) fn connect(&self, shard: ShardId, order: ClusterCommand) -> bool {
         let _table = self.table();
         let has_left = self.has_left();
         if !has_left {
@@ -230,7 +230,7 @@ impl Nodes {
         } else {
             table.nodes.push(new);
         }
-        self.order_all(|| ClusterOrder::Expect(peer));
+        self.order_all(|| ClusterCommand::Expect(peer));
         for dial in dials {
             tokio::spawn(dial.run(Arc::clone(self), peer));
         }
@@ -276,7 +276,7 @@ impl Nodes {
         });
         let others: Vec<_> = others.collect();
         let members = Arc::new(MemberSet::new(own, &others, self.own.session_wait));
-        self.order_all(|| ClusterOrder::Roster(Arc::clone(&members)));
+        self.order_all(|| ClusterCommand::Members(Arc::clone(&members)));
         self.publish_known_peers(table);
     }
 
@@ -331,7 +331,7 @@ impl Nodes {
         let node = &mut table.nodes[usize::from(peer.0)];
         warn!(code = "node_down", node = %id, name = %node.name, "A node is down; its QoS 1 and 2 messages are spooled for a limited time");
         (node.state, node.since) = (MemberState::Down, Instant::now());
-        self.order_all(|| ClusterOrder::Down(peer));
+        self.order_all(|| ClusterCommand::Down(peer));
         self.publish_members(&table);
         drop(table);
         self.forget_absent();

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::io;
 
 use shard_runtime::NodeStream;
-use shard_tls::{Meeting, Side, TlsStream};
+use shard_tls::{MutualHandshake, Side, TlsStream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -63,7 +63,7 @@ impl PeerStream {
         tls: &ClusterTls,
         side: Side,
     ) -> io::Result<Self> {
-        let handshake = tls.certificates.current().meet(side);
+        let handshake = tls.certificates.current().mutual_handshake(side);
         let unusable =
             || TlsFailure::Broken("these certificates can't be used between nodes".to_owned());
         let mut handshake = handshake.ok_or_else(unusable)?;
@@ -151,7 +151,7 @@ impl PeerStream {
 async fn read_record(socket: &mut TcpStream, record: &mut Vec<u8>) -> io::Result<()> {
     let mut header = [0; HEADER];
     socket.read_exact(&mut header).await?;
-    let size = Meeting::body_bytes(header).map_err(TlsFailure::from)?;
+    let size = MutualHandshake::body_bytes(header).map_err(TlsFailure::from)?;
     record.clear();
     record.extend(header);
     record.resize(HEADER + size, 0);

@@ -241,7 +241,7 @@ fn listeners(snapshot: &Snapshot, all: &mut Families) {
     let help = "Current connections of the listener";
     all.family("skein_listener_connections", Kind::Gauge, help);
     for listener in &snapshot.node.listeners {
-        let connections = u64::from(listener.door.connections());
+        let connections = u64::from(listener.limiter.connections());
         all.sample(&[("listener", &listener.name)], connections);
     }
 }

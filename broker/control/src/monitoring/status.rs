@@ -87,7 +87,7 @@ pub fn json(snapshot: &Snapshot) -> String {
             "name": listener.name,
             "address": listener.address.to_string(),
             "port": listener.address.internet().map(|address| address.port()),
-            "connections": listener.door.connections(),
+            "connections": listener.limiter.connections(),
             "tls_records_by": uses_tls_records(listener).then_some("broker"),
         })
     });

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::{Arc, RwLock};
 
 use broker_access::{HashForm, Policy, PolicyTransition};
-use broker_backends::{Backend, BackendFigures, Backends};
+use broker_backends::{Backend, BackendMetrics, Backends};
 use shard_engine::{Access, AdminQuery};
 use tokio::sync::{Mutex, watch};
 use wire_message::ShardId;
@@ -176,12 +176,12 @@ impl LiveAccess {
         read_locked(&self.backends)
             .0
             .iter()
-            .for_each(Backend::forget_rights);
+            .for_each(Backend::clear_acl_cache);
     }
 
-    pub(crate) fn backend_metrics(&self) -> Vec<(Box<str>, BackendFigures)> {
+    pub(crate) fn backend_metrics(&self) -> Vec<(Box<str>, BackendMetrics)> {
         let backends = read_locked(&self.backends);
-        let metrics = backends.figures();
+        let metrics = backends.metrics();
         metrics
             .map(|(name, metrics)| (name.into(), metrics))
             .collect()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{ControlInput, ControlOutput};
-use shard_runtime::{Bell, Mailbox, Turns};
+use shard_runtime::{Mailbox, Notifier, Turns};
 use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc;
 use wire_message::ShardId;
@@ -39,7 +39,7 @@ impl Mailboxes {
     /// # Errors
     ///
     /// Fails if `notifier` can't be registered with the runtime.
-    pub fn connect(mailboxes: Vec<Mailbox>, notifier: Bell) -> io::Result<Self> {
+    pub fn connect(mailboxes: Vec<Mailbox>, notifier: Notifier) -> io::Result<Self> {
         let shards = mailboxes.len();
         let turns = mailboxes.iter().map(Mailbox::turns).collect();
         let notifier = Notified::watch(notifier)?;

@@ -4,10 +4,10 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use broker_backends::BackendFigures;
+use broker_backends::BackendMetrics;
 use shard_engine::{Counters, Gauges, Latencies};
 use shard_runtime::{
-    BoundListener, GatewayFigures, IoBackend, QuicFigures, StoreFigures, TurnTimes, Turns,
+    BoundListener, GatewayMetrics, IoBackend, QuicMetrics, StoreMetrics, TurnTimes, Turns,
 };
 
 use crate::access::AuthStats;
@@ -57,9 +57,9 @@ pub struct LoopMetrics {
     /// TLS handshakes refused because too many were pending.
     pub handshakes_refused: u64,
     /// The counters of QUIC listeners.
-    pub quic: QuicFigures,
+    pub quic: QuicMetrics,
     /// The counters of gateways.
-    pub gateways: GatewayFigures,
+    pub gateways: GatewayMetrics,
     /// The histogram of turn durations.
     pub times: TurnTimes,
     /// Whether the shard is overloaded and refuses new clients.
@@ -97,11 +97,11 @@ pub struct Snapshot {
     /// The authentication results.
     pub auth_stats: AuthStats,
     /// The name and metrics of each backend.
-    pub backends: Vec<(Box<str>, BackendFigures)>,
+    pub backends: Vec<(Box<str>, BackendMetrics)>,
     /// The resource usage of the process.
     pub process: ProcessMetrics,
     /// The store's metrics; `None` if there is no store or it is closing.
-    pub store: Option<StoreFigures>,
+    pub store: Option<StoreMetrics>,
     /// The highest value seen of each gauge.
     pub peaks: Gauges,
     /// Whether the broker accepts clients. False until all listeners are open, and during shutdown.

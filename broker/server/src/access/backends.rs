@@ -13,7 +13,8 @@ use broker_access::{
     ScramForm, ScramServer, SqlTemplate,
 };
 use broker_backends::{
-    Backend, BackendSettings, Backends, LdapServer, Login, Secrecy, Server, Service, Site, Trust,
+    Backend, BackendSettings, Backends, HttpServer, LdapServer, Login, Server, Service, TlsMode,
+    Trust,
 };
 use broker_config::value::{
     self, HashFunction, HttpMethod, LdapMethod, MacFunction, Pairs, SaltPosition, Secret, is_pem,
@@ -85,17 +86,16 @@ impl Place<'_> {
         &mut self,
         service: Service,
         cache_ttl: Duration,
-        remembers_denials: bool,
+        caches_denials: bool,
     ) -> anyhow::Result<BackendId> {
         let (path, questions) = (self.path, self.questions);
         let settings = BackendSettings {
             name: path.into(),
-            questions_max: NonZeroUsize::new(questions.pool_size.into())
-                .unwrap_or(NonZeroUsize::MIN),
+            pool_size: NonZeroUsize::new(questions.pool_size.into()).unwrap_or(NonZeroUsize::MIN),
             timeout: questions.timeout.0,
             cache_max: usize::try_from(questions.cache_max).unwrap_or(usize::MAX),
             cache_ttl,
-            remembers_denials,
+            caches_denials,
             service,
         };
         let backend = Backend::open(settings).with_context(|| format!("`{path}`"))?;
@@ -150,7 +150,7 @@ impl Place<'_> {
         let request = request.map_err(|error| anyhow!("`{path}.http`: {error}"))?;
         let trust = trust_in_site(path, &config.url, config)?;
         let root = root(&config.url);
-        let service = Service::Http(Site { root, trust });
+        let service = Service::Http(HttpServer { root, trust });
         self.open(QueryTemplate::Http(request), service)
     }
 
@@ -177,7 +177,7 @@ impl Place<'_> {
         })?;
         let trust = trust_in_site(path, url, config)?;
         let root = root(url);
-        let backend = self.start(Service::Http(Site { root, trust }), lasts, false)?;
+        let backend = self.start(Service::Http(HttpServer { root, trust }), lasts, false)?;
         Ok((backend, request))
     }
 
@@ -249,10 +249,10 @@ impl Place<'_> {
                 &config.username,
                 (&config.password, &config.password_file),
             )?,
-            secrecy: match (is_secure, config.starttls) {
-                (true, _) => Secrecy::Tls(trust),
-                (false, true) => Secrecy::StartTls(trust),
-                (false, false) => Secrecy::Plain,
+            tls_mode: match (is_secure, config.starttls) {
+                (true, _) => TlsMode::Tls(trust),
+                (false, true) => TlsMode::StartTls(trust),
+                (false, false) => TlsMode::Plain,
             },
         };
         self.open(QueryTemplate::Ldap(question), Service::Ldap(server))
@@ -340,7 +340,7 @@ pub(crate) fn trust(path: &str, is_used: bool, files: [&str; 3]) -> anyhow::Resu
         return Ok(Trust::default());
     }
     let trust = if authorities.is_empty() {
-        Trust::of_machine()
+        Trust::system_roots()
     } else {
         let name = format!("{path}.cacertfile");
         let trust = Trust::parse(&pem(&name, authorities)?);
@@ -351,7 +351,7 @@ pub(crate) fn trust(path: &str, is_used: bool, files: [&str; 3]) -> anyhow::Resu
         return Ok(trust);
     }
     let [own_name, key_name] = ["certfile", "keyfile"].map(|name| format!("{path}.{name}"));
-    let trust = trust.proving(pem(&own_name, own)?, pem(&key_name, key)?.into());
+    let trust = trust.with_identity(pem(&own_name, own)?, pem(&key_name, key)?.into());
     let (own, key) = (pem_name(own), pem_name(key));
     trust.map_err(|error| anyhow!("`{own_name}`, `{key_name}`: {own} and {key} {error}"))
 }

@@ -53,7 +53,7 @@ pub(super) fn kept(config: &Config) -> HashForm {
 ///
 /// In one sentence which key names a file that can't be used, and what is wrong in which line. Then nobody is there.
 pub(crate) fn begin(config: &Config, dynamic: &UserStore) -> anyhow::Result<()> {
-    if files(config).next().is_none() || !dynamic.are_new()? {
+    if files(config).next().is_none() || !dynamic.is_uninitialized()? {
         return Ok(());
     }
     let (form, mut warnings, mut assumed) = (kept(config), Vec::new(), BTreeSet::new());
@@ -71,7 +71,7 @@ pub(crate) fn begin(config: &Config, dynamic: &UserStore) -> anyhow::Result<()> 
             warning, "Part of the bootstrap file was ignored or may be unintended"
         );
     }
-    if let Some(users) = dynamic.begin_with(&users)? {
+    if let Some(users) = dynamic.bootstrap(&users)? {
         let assumed_hashes = Vec::from_iter(assumed).join(", ");
         info!(
             code = "users_begun",
@@ -252,7 +252,10 @@ mod tests {
             let error = place.outcome.expect_err("it has a mistake");
             assert!(error.contains("bootstrap_file`: "), "{error}");
             assert!(error.contains(expected), "{error}");
-            assert!(place.dynamic.users.are_new().unwrap(), "nobody is there");
+            assert!(
+                place.dynamic.users.is_uninitialized().unwrap(),
+                "nobody is there"
+            );
         }
     }
 }

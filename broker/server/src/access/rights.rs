@@ -62,7 +62,7 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
 }
 
 /// A rule that fits whatever touches a topic about which nothing is remembered.
-pub(super) fn asked_each_time(
+pub(super) fn acl_cache_excludes(
     cache: &AuthorizationCacheConfig,
 ) -> anyhow::Result<Option<Arc<AclRule>>> {
     let filters = &cache.excludes.0;

@@ -12,7 +12,7 @@ pub(super) struct Report {
     /// What waits in the file until it is read again, in words.
     pub(super) unread: Option<String>,
     /// It has changed nothing: that is what it would do.
-    pub(super) is_trial: bool,
+    pub(super) is_dry_run: bool,
 }
 
 /// The names of listeners that are new, gone or different.
@@ -28,7 +28,7 @@ pub(super) fn changed_listeners(before: &Config, after: &Config) -> Vec<String> 
 
 impl core::fmt::Display for Report {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        if self.is_trial {
+        if self.is_dry_run {
             f.write_str("dry run, nothing is applied; the result would be: ")?;
         }
         match &*self.changed {

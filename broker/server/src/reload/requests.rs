@@ -21,7 +21,7 @@ impl Reload {
     ) -> Result<String, String> {
         let report = match wish {
             ConfigAction::Apply(config) => return text(self.apply_shared(&config, control).await),
-            ConfigAction::Change(change) if change.is_trial => {
+            ConfigAction::Change(change) if change.is_dry_run => {
                 return text(self.try_out(&change).await);
             }
             ConfigAction::Plan(config, planned) => {

@@ -55,7 +55,7 @@ impl Place {
             values: BTreeMap::from([(key.to_owned(), Some(value.to_owned()))]),
             by: "ada".to_owned(),
             at: "now".to_owned(),
-            is_trial: true,
+            is_dry_run: true,
             ..ConfigChange::default()
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build();

@@ -130,7 +130,7 @@ impl Reload {
         if wanted.is_about_accounts() {
             self.read_accounts(&with_accounts(former, &changes), wanted)?;
             return Ok(Report {
-                is_trial: true,
+                is_dry_run: true,
                 ..Report::default()
             });
         }
@@ -149,7 +149,7 @@ impl Reload {
         }
         Ok(Report {
             unread,
-            is_trial: true,
+            is_dry_run: true,
             ..report
         })
     }

@@ -48,7 +48,7 @@ impl Authority {
         let first = folder.join("first.crl");
         fs::create_dir_all(folder).unwrap();
         fs::write(&first, text).unwrap();
-        let source = ListSource::kept(folder).pop_first().unwrap();
+        let source = CrlSource::cached(folder).pop_first().unwrap();
         let file = source.file(folder);
         fs::rename(first, &file).unwrap();
         file
@@ -139,7 +139,7 @@ fn no_more_lists_are_fetched_than_are_kept() {
     let authority = Authority::new();
     let file = authority.keep(folder.path(), nobody, &authority.list(2022, 2100));
     let mut lists = lists(folder.path());
-    lists.missing = ListSource::kept(other.path());
+    lists.missing = CrlSource::cached(other.path());
     let mut attempts = Attempts::new();
     renew(&lists, &mut attempts);
     let known: BTreeSet<_> = attempts.into_keys().collect();

@@ -16,10 +16,10 @@ impl Certificates {
             let cache = &watched.options.as_ref()?.crl_cache;
             Some(Lists {
                 listener: watched.listener.clone(),
-                folder: watched.settings.fetched_lists.clone()?,
+                folder: watched.settings.crl_cache.clone()?,
                 interval: cache.refresh_interval.0,
                 capacity: cache.capacity as usize,
-                missing: watched.tls.current().missing_lists(),
+                missing: watched.tls.current().missing_crls(),
             })
         };
         self.0.iter().filter_map(lists).collect()

@@ -45,8 +45,8 @@ pub(super) fn tls_settings(options: &SslOptionsConfig, protocol: &str) -> TlsSet
         outdated_allowed: true,
         certificates: own.into_iter().chain(others).collect(),
         key_passwords: password_file(&options.password_file),
-        fetched_lists: None,
-        secrets_noted: !options.sslkeylogfile.is_empty(),
+        crl_cache: None,
+        key_log_enabled: !options.sslkeylogfile.is_empty(),
         shared_keys,
         psk_format: match options.psk_format {
             PskFormat::Hex => shard_tls::PskFormat::Hex,

@@ -55,8 +55,8 @@ fn point(sample: &Sample, (start, now): &(String, String)) -> Value {
         .collect();
     let mut point =
         json!({ "attributes": labels, "startTimeUnixNano": start, "timeUnixNano": now });
-    match &sample.figure {
-        SampleValue::Whole(value) => point["asInt"] = value.to_string().into(),
+    match &sample.value {
+        SampleValue::Integer(value) => point["asInt"] = value.to_string().into(),
         SampleValue::Real(value) => point["asDouble"] = (*value).into(),
         SampleValue::Distribution(spread) => {
             // Prometheus counts all up to a bound, OTLP those between two.
@@ -87,15 +87,15 @@ mod tests {
 
     #[test]
     fn figures_have_the_form_of_the_protocol() {
-        let sample = |figure| Sample {
+        let sample = |value| Sample {
             labels: vec![("shard", "0".to_owned())],
-            figure,
+            value,
         };
-        let family = |name: &str, kind, figure| Family {
+        let family = |name: &str, kind, value| Family {
             name: name.to_owned(),
             kind,
             help: "What it is".to_owned(),
-            samples: vec![sample(figure)],
+            samples: vec![sample(value)],
         };
         let spread = Distribution {
             up_to: vec![(0.1, 2), (0.5, 5)],
@@ -105,13 +105,13 @@ mod tests {
         };
         let empty = Family {
             samples: Vec::new(),
-            ..family("none", Kind::Gauge, SampleValue::Whole(0))
+            ..family("none", Kind::Gauge, SampleValue::Integer(0))
         };
         let families = [
             family(
                 "sent_bytes_total",
                 Kind::Counter,
-                SampleValue::Whole(u64::MAX),
+                SampleValue::Integer(u64::MAX),
             ),
             family("up_seconds", Kind::Gauge, SampleValue::Real(2.5)),
             family(

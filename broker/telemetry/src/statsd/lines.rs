@@ -63,14 +63,14 @@ impl Teller {
                 add(to, &format!("{name}:{more}|c{tags}"));
             }
         };
-        match (&sample.figure, family.kind) {
+        match (&sample.value, family.kind) {
             (SampleValue::Distribution(spread), _) => {
                 count("_count", real(spread.count));
                 count("_sum", spread.sum);
             }
-            (SampleValue::Whole(value), Kind::Counter) => count("", real(*value)),
+            (SampleValue::Integer(value), Kind::Counter) => count("", real(*value)),
             (SampleValue::Real(value), Kind::Counter) => count("", *value),
-            (SampleValue::Whole(value), _) => {
+            (SampleValue::Integer(value), _) => {
                 let (name, tags) = self.named(name, sample);
                 add(to, &format!("{name}:{value}|g{tags}"));
             }
@@ -143,7 +143,7 @@ mod tests {
         name: &str,
         kind: Kind,
         labels: &[(&'static str, &str)],
-        figure: SampleValue,
+        value: SampleValue,
     ) -> Family {
         let labels = labels
             .iter()
@@ -154,7 +154,7 @@ mod tests {
             help: String::new(),
             samples: vec![Sample {
                 labels: labels.collect(),
-                figure,
+                value,
             }],
         }
     }
@@ -171,13 +171,13 @@ mod tests {
                 "mqtt_messages_received_total",
                 Kind::Counter,
                 &[],
-                SampleValue::Whole(received),
+                SampleValue::Integer(received),
             ),
             family(
                 "skein_listener_connections",
                 Kind::Gauge,
                 &[("listener", "tcp:a|b")],
-                SampleValue::Whole(7),
+                SampleValue::Integer(7),
             ),
             family(
                 "took_seconds",

@@ -5,7 +5,7 @@ mod tests;
 
 use std::collections::VecDeque;
 
-use store_model::limits::{BATCH_OPERATIONS_MAX, QUESTIONS_MAX, REQUESTS_MAX};
+use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX};
 use store_model::{Batch, Number, Numbers, Operation, Sequence, StoreState, WallClock};
 use wire_message::ShardId;
 
@@ -13,7 +13,7 @@ use crate::interface::{Output, Outputs};
 use crate::limits::{JOURNAL_BYTES_MAX, TRANSACTION_OPERATIONS_MAX};
 
 /// Batches in the ring to the store that are not durable; questions have the rest.
-const SUBMITTED_MAX: u64 = (REQUESTS_MAX - QUESTIONS_MAX) as u64;
+const SUBMITTED_MAX: u64 = (REQUESTS_MAX - PENDING_READS_MAX) as u64;
 
 /// Numbers that are passed over at a start: an earlier run may have taken so many and stored nothing under them. Other nodes
 /// know some: of a session that was on its way they ask for what has come since such a number was taken.

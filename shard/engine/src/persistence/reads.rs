@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use cluster_link::NodeId;
 use shard_table::Slab;
-use store_model::limits::QUESTIONS_MAX;
+use store_model::limits::PENDING_READS_MAX;
 use store_model::{QueueChunk, Read, RequestId};
 use wire_message::ShardId;
 
@@ -107,7 +107,7 @@ impl PendingReads {
     /// The next question that may be asked now. Those who come back don't wait for what is only counted, of which there
     /// may be much after a start.
     pub(crate) fn next(&mut self) -> Option<(RequestId, Read)> {
-        if self.open >= QUESTIONS_MAX {
+        if self.open >= PENDING_READS_MAX {
             return None;
         }
         let next = self.waiting.pop_front().or_else(|| {
@@ -124,7 +124,7 @@ impl PendingReads {
     /// Whether [`Self::next`] has one.
     pub(crate) fn has_next(&self) -> bool {
         let has_background = !self.background.is_empty() && self.open_background < COUNTS_MAX;
-        self.open < QUESTIONS_MAX && (has_background || !self.waiting.is_empty())
+        self.open < PENDING_READS_MAX && (has_background || !self.waiting.is_empty())
     }
 
     /// Questions that are not answered.

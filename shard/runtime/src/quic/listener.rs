@@ -150,7 +150,7 @@ impl QuicListener {
             return true;
         };
         let others = others.iter().map(|other| &**other);
-        self.tls.check_again(leaf, others).is_ok()
+        self.tls.verify_resumed(leaf, others).is_ok()
     }
 
     /// Picks up reloaded certificates for future connections.

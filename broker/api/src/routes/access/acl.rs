@@ -80,7 +80,7 @@ impl From<RulesError> for Problem {
         let code = match error {
             RulesError::Full(_) => ErrorCode::BadRequest,
             RulesError::Io(_) => ErrorCode::ServiceUnavailable,
-            RulesError::Known(_) => ErrorCode::AlreadyExists,
+            RulesError::Exists(_) => ErrorCode::AlreadyExists,
         };
         Self::new(code, error.to_string())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use broker_access::Purpose;
-use broker_backends::BackendFigures;
+use broker_backends::BackendMetrics;
 use broker_control::{BrokerHandle, Provider};
 use serde::Serialize;
 use serde_json::Value;
@@ -163,14 +163,14 @@ pub(crate) struct ResourceMetrics {
     latency: Option<u64>,
 }
 
-impl From<BackendFigures> for ResourceMetrics {
-    fn from(stats: BackendFigures) -> Self {
+impl From<BackendMetrics> for ResourceMetrics {
+    fn from(stats: BackendMetrics) -> Self {
         let millis = u64::try_from(stats.time.as_millis()).unwrap_or(u64::MAX);
         Self {
             success: stats.answered,
             failed: stats.failed,
-            dropped: stats.unasked,
-            remembered: stats.remembered,
+            dropped: stats.skipped,
+            remembered: stats.cache_hits,
             latency: millis.checked_div(stats.answered + stats.failed),
         }
     }
@@ -209,7 +209,7 @@ impl SourceView {
     }
 }
 
-const fn condition(provider: &Provider, backend: Option<&BackendFigures>) -> Condition {
+const fn condition(provider: &Provider, backend: Option<&BackendMetrics>) -> Condition {
     match backend {
         _ if !provider.is_enabled => Condition::Stopped,
         Some(stats) if !stats.is_up => Condition::Disconnected,
@@ -222,7 +222,7 @@ async fn find(
     broker: &BrokerHandle,
     purpose: Purpose,
     id: &str,
-) -> Result<(Provider, Option<BackendFigures>), Problem> {
+) -> Result<(Provider, Option<BackendMetrics>), Problem> {
     let mut all = broker.providers(purpose).await.into_iter();
     let found = all.find(|(provider, _)| *provider.id == *id);
     found.ok_or_else(|| {
@@ -261,10 +261,10 @@ pub(crate) async fn authenticator_status(
     let (provider, backend) = find(&broker, Purpose::Authentication, &id).await?;
     let (counts, rates) = (provider.stats(), provider.rates());
     let metrics = AuthenticatorMetrics {
-        total: counts.allowed + counts.denied + counts.unsure,
+        total: counts.allowed + counts.denied + counts.no_match,
         success: counts.allowed,
         failed: counts.denied,
-        nomatch: counts.unsure,
+        nomatch: counts.no_match,
         rate: rates.last,
         rate_last5m: rates.last_five_minutes,
         rate_max: rates.highest,
@@ -310,10 +310,10 @@ pub(crate) async fn source_status(
     let (provider, backend) = find(&broker, Purpose::Authorization, &id).await?;
     let (counts, rates) = (provider.stats(), provider.rates());
     let metrics = SourceMetrics {
-        total: counts.allowed + counts.denied + counts.unsure,
+        total: counts.allowed + counts.denied + counts.no_match,
         allow: counts.allowed,
         deny: counts.denied,
-        nomatch: counts.unsure,
+        nomatch: counts.no_match,
         rate: rates.last,
         rate_last5m: rates.last_five_minutes,
         rate_max: rates.highest,

@@ -189,7 +189,7 @@ pub(crate) async fn add_user(
     let added = run_blocking(move || {
         let user = user(&imported, Algorithm::form(new.algorithm, form))?;
         let name: Box<str> = new.user_id.into();
-        let added = users.revise(&name, |existing| {
+        let added = users.update(&name, |existing| {
             let is_new = existing.is_none();
             is_new.then(|| UserChange::Set(name.clone(), user))
         });
@@ -247,7 +247,7 @@ pub(crate) async fn change_user(
         let user_id: Box<str> = user_id.into();
         let mut is_superuser = false;
         // The user may have been deleted or modified while the password was hashed.
-        let stored = users.revise(&user_id, |existing| {
+        let stored = users.update(&user_id, |existing| {
             let before = existing?;
             is_superuser = changed.is_superuser.unwrap_or(before.superuser);
             let after = User {
@@ -277,7 +277,7 @@ pub(crate) async fn delete_user(
 ) -> Result<StatusCode, Problem> {
     let (users, _) = users(&broker, &id).await?;
     run_blocking(move || {
-        let removed = users.revise(&user_id, |existing| {
+        let removed = users.update(&user_id, |existing| {
             existing.map(|_| UserChange::Remove(user_id.as_str().into()))
         });
         let existed = removed.map_err(|error| write_error(&error))?;

@@ -51,7 +51,7 @@ async fn read(
     for shard in broker.shards() {
         let client = client.into();
         let query = AdminQuery::Messages(MessagesOf { client, are_sent });
-        match broker.inquire(shard, query).await {
+        match broker.query_shard(shard, query).await {
             Some(AdminReply::Messages(Some(messages))) => {
                 let data = messages.into_iter().map(ClientMessage::from).collect();
                 return Ok(Json(ClientMessages { data }));

@@ -81,7 +81,7 @@ async fn slowest(
     let live_threshold = threshold.unwrap_or(Duration::from_millis(THRESHOLD_MS));
     for shard in broker.shards() {
         let Some(AdminReply::KeptSlow(recorded)) =
-            broker.inquire(shard, AdminQuery::KeptSlow).await
+            broker.query_shard(shard, AdminQuery::KeptSlow).await
         else {
             return Err(Problem::shard_timeout());
         };
@@ -95,7 +95,7 @@ async fn slowest(
                 rows_max: usize::MAX,
                 filter: live_threshold,
             });
-            let Some(AdminReply::Slow(batch)) = broker.inquire(shard, query).await else {
+            let Some(AdminReply::Slow(batch)) = broker.query_shard(shard, query).await else {
                 return Err(Problem::shard_timeout());
             };
             slow.extend(batch.rows);
@@ -147,7 +147,7 @@ pub(crate) async fn list_slow(
 #[utoipa::path(delete, path = "/slow_subscriptions", operation_id = "forget_slow", tag = "Clients", responses((status = 204, description = "Cleared")))]
 pub(crate) async fn clear_slow(broker: BrokerHandle) -> Result<StatusCode, Problem> {
     for shard in broker.shards() {
-        let cleared = broker.inquire(shard, AdminQuery::ForgetSlow).await;
+        let cleared = broker.query_shard(shard, AdminQuery::ForgetSlow).await;
         cleared.ok_or_else(Problem::shard_timeout)?;
     }
     Ok(StatusCode::NO_CONTENT)

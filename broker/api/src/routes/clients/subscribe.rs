@@ -65,7 +65,7 @@ async fn reason_code(
     query: impl Fn() -> AdminQuery,
 ) -> Result<ReasonCode, Problem> {
     for shard in broker.shards() {
-        match broker.inquire(shard, query()).await {
+        match broker.query_shard(shard, query()).await {
             Some(AdminReply::Subscribed(Some(code))) => return Ok(code),
             Some(_) => {}
             None => return Err(Problem::shard_timeout()),

@@ -98,7 +98,7 @@ async fn diagnostics(
     let mut all = Vec::new();
     for shard in broker.shards() {
         let request = AdminQuery::Troubles(client.into());
-        let Some(AdminReply::Troubles(found)) = broker.inquire(shard, request).await else {
+        let Some(AdminReply::Troubles(found)) = broker.query_shard(shard, request).await else {
             return Err(Problem::shard_timeout());
         };
         all.extend(found);

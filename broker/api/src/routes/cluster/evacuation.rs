@@ -101,9 +101,9 @@ impl From<Option<EvacuationView>> for EvacuationStatus {
 impl From<EvacuationError> for Problem {
     fn from(error: EvacuationError) -> Self {
         let code = match error {
-            EvacuationError::Alone | EvacuationError::Reference => ErrorCode::BadRequest,
-            EvacuationError::NoTaker => ErrorCode::ServiceUnavailable,
-            EvacuationError::UnderWay => ErrorCode::AlreadyExists,
+            EvacuationError::Standalone | EvacuationError::Reference => ErrorCode::BadRequest,
+            EvacuationError::NoTarget => ErrorCode::ServiceUnavailable,
+            EvacuationError::InProgress => ErrorCode::AlreadyExists,
         };
         Self::new(code, error.to_string())
     }
@@ -135,7 +135,7 @@ fn start(
         rate: request.conn_evict_rate,
         wait: Duration::from_secs(request.wait_health_check.into()),
         server_reference: request.redirect_to,
-        is_for_good: request.permanent,
+        is_permanent: request.permanent,
     })?;
     Ok(StatusCode::OK)
 }

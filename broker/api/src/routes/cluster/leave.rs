@@ -8,7 +8,7 @@ use crate::request::{ErrorCode, PathParams, Problem};
 impl From<DepartureError> for Problem {
     fn from(error: DepartureError) -> Self {
         let code = match error {
-            DepartureError::Alone
+            DepartureError::Standalone
             | DepartureError::Left
             | DepartureError::Own
             | DepartureError::Up => ErrorCode::BadRequest,
@@ -21,7 +21,7 @@ impl From<DepartureError> for Problem {
 /// Leave the cluster and run standalone until the next restart
 #[utoipa::path(post, path = "/cluster/leave", tag = "Nodes", responses((status = 204, description = "The node has left the cluster")))]
 pub(crate) async fn leave_cluster(broker: BrokerHandle) -> Result<StatusCode, Problem> {
-    broker.part().await?;
+    broker.detach_from_cluster().await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

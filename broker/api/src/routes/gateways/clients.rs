@@ -106,7 +106,7 @@ impl Gateway {
             for clients in clients.chunks(INQUIRY_ROWS_MAX) {
                 let (clients, command) = (clients.to_vec(), command.clone());
                 let query = AdminQuery::Gateway { clients, command };
-                let found = self.context.broker.inquire(shard, query).await;
+                let found = self.context.broker.query_shard(shard, query).await;
                 let Some(AdminReply::Gateway(found)) = found else {
                     return Err(Problem::shard_timeout());
                 };

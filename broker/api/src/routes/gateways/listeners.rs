@@ -37,7 +37,7 @@ impl Gateway {
                     json!({"bind": own["bind"], "enable": own["enable"]})
                 };
                 shown["running"] = open.is_some().into();
-                shown["current_connections"] = open.map_or(0, |it| it.door.connections()).into();
+                shown["current_connections"] = open.map_or(0, |it| it.limiter.connections()).into();
                 (shown["id"], shown["type"], shown["name"]) = (id.into(), json!(kind), json!(name));
                 all.push(shown);
             }

@@ -119,7 +119,7 @@ impl DelayedMessage {
 /// Reads the next batch from a shard.
 async fn read_batch(broker: &BrokerHandle, after: Id) -> Result<Vec<DelayedView>, Problem> {
     let query = AdminQuery::Delayed(after.message);
-    match broker.inquire(after.shard, query).await {
+    match broker.query_shard(after.shard, query).await {
         Some(AdminReply::Delayed(views)) => Ok(views),
         Some(_) | None => Err(Problem::shard_timeout()),
     }
@@ -207,7 +207,7 @@ pub(crate) async fn cancel_delayed(
 ) -> Result<StatusCode, Problem> {
     let id = id(&broker, &node, &text)?;
     match broker
-        .inquire(id.shard, AdminQuery::Cancel(id.message))
+        .query_shard(id.shard, AdminQuery::Cancel(id.message))
         .await
     {
         Some(AdminReply::Done(true)) => Ok(StatusCode::NO_CONTENT),

@@ -167,7 +167,9 @@ async fn publish_all(
             );
             published.push(Published { id });
         }
-        let reply = broker.inquire(ShardId(0), AdminQuery::Publish(batch)).await;
+        let reply = broker
+            .query_shard(ShardId(0), AdminQuery::Publish(batch))
+            .await;
         let (accepted, full) = match reply {
             Some(AdminReply::Published(accepted)) => (accepted, "the publish queue".to_owned()),
             Some(AdminReply::BufferFull(accepted, name)) => {

@@ -162,7 +162,7 @@ async fn read_batch(
     after: Option<RetainedCursor>,
 ) -> Result<shard_engine::RetainedPage, Problem> {
     let query = AdminQuery::Retained(RetainedQuery { filter, after });
-    match broker.inquire(shard, query).await {
+    match broker.query_shard(shard, query).await {
         Some(AdminReply::Retained(batch)) => Ok(batch),
         Some(_) | None => Err(Problem::shard_timeout()),
     }
@@ -250,7 +250,7 @@ pub(crate) async fn delete_matching(
             let batch = read_batch(&broker, shard, filter.clone(), after).await?;
             for view in batch.rows {
                 let topic = name(view.message.topic().as_str())?;
-                match broker.inquire(shard, AdminQuery::Forget(topic)).await {
+                match broker.query_shard(shard, AdminQuery::Forget(topic)).await {
                     Some(AdminReply::Done(is_deleted)) => count += u64::from(is_deleted),
                     Some(_) | None => return Err(Problem::shard_timeout()),
                 }

@@ -92,7 +92,7 @@ async fn find(broker: &BrokerHandle, topic: &str) -> Result<Vec<Topic>, Problem>
         is_local |= flags.contains(&true);
         if cluster.is_some() {
             let found = broker
-                .inquire(shard, AdminQuery::WantedFar(topic.into()))
+                .query_shard(shard, AdminQuery::WantedFar(topic.into()))
                 .await;
             let Some(AdminReply::WantedFar(nodes)) = found else {
                 return Err(Problem::shard_timeout());
@@ -119,7 +119,7 @@ async fn has_subscribers(
     shard: ShardId,
     topics: Vec<Box<str>>,
 ) -> Result<Vec<bool>, Problem> {
-    let found = broker.inquire(shard, AdminQuery::Wants(topics)).await;
+    let found = broker.query_shard(shard, AdminQuery::Wants(topics)).await;
     let Some(AdminReply::Wants(flags)) = found else {
         return Err(Problem::shard_timeout());
     };
@@ -142,7 +142,7 @@ async fn read(
             rows_max: skip.saturating_add(paging.limit - rows.len()),
             filter: (),
         };
-        let found = broker.inquire(shard, AdminQuery::Topics(request)).await;
+        let found = broker.query_shard(shard, AdminQuery::Topics(request)).await;
         let Some(AdminReply::Topics(page)) = found else {
             return Err(Problem::shard_timeout());
         };

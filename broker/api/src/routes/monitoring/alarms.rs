@@ -91,6 +91,6 @@ pub(crate) async fn list_alarms(
 /// Delete the history of cleared alarms
 #[utoipa::path(delete, path = "/alarms", operation_id = "forget_alarms", tag = "Alarms", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn clear_alarms(broker: BrokerHandle) -> StatusCode {
-    broker.forget_past_alarms();
+    broker.clear_alarm_history();
     StatusCode::NO_CONTENT
 }

@@ -87,7 +87,7 @@ pub(crate) async fn stats(
 ) -> Result<Json<Metrics>, Problem> {
     let read = collect(&broker, &query, |snapshot| {
         let gauges = snapshot.gauges();
-        let gauges = gauges.iter().chain(snapshot.most.highest());
+        let gauges = gauges.iter().chain(snapshot.peaks.highest());
         gauges.map(|(name, _, it)| (name, it)).collect()
     });
     read.await

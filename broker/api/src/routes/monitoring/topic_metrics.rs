@@ -135,7 +135,11 @@ impl TopicCounter {
     async fn counts(&self) -> Result<BTreeMap<TopicFilter, TopicCounts>, Problem> {
         let mut sums = BTreeMap::<_, TopicCounts>::new();
         for shard in self.0.broker.shards() {
-            let found = self.0.broker.inquire(shard, AdminQuery::TopicCounts).await;
+            let found = self
+                .0
+                .broker
+                .query_shard(shard, AdminQuery::TopicCounts)
+                .await;
             let Some(AdminReply::TopicCounts(counts)) = found else {
                 return Err(Problem::shard_timeout());
             };

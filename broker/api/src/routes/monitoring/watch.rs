@@ -83,7 +83,7 @@ pub(crate) async fn watch(
             )
         }
     };
-    let events = context.broker.watch(target).await.ok_or_else(|| {
+    let events = context.broker.trace(target).await.ok_or_else(|| {
         let message = "the limit of concurrent watches is reached";
         Problem::unavailable(message)
     })?;

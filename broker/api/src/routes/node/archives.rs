@@ -102,7 +102,7 @@ pub(crate) async fn make_archive(broker: BrokerHandle) -> Result<Json<ArchiveVie
     let now = time::text(time::now());
     let now = now.get(..23).unwrap_or_default().replace([':', '.'], "-");
     let archive = broker
-        .make_archive(format!("skein-export-{now}.skein"))
+        .create_archive(format!("skein-export-{now}.skein"))
         .await?;
     Ok(Json(ArchiveView::new(broker.node().name, archive)))
 }
@@ -170,7 +170,7 @@ pub(crate) async fn schedule_restore(
     Body(request): Body<RestoreRequest>,
 ) -> Result<(StatusCode, Json<ImportReport>), Problem> {
     let replace = request.replace.unwrap_or_default();
-    broker.choose_archive(request.filename, replace).await?;
+    broker.schedule_restore(request.filename, replace).await?;
     let message = "the archive will be restored at the broker's next start";
     Ok((StatusCode::ACCEPTED, Json(ImportReport { message })))
 }
@@ -178,7 +178,7 @@ pub(crate) async fn schedule_restore(
 /// Cancel a scheduled restore
 #[utoipa::path(delete, path = "/data/import", operation_id = "forget_chosen_archive", tag = "Archives", responses((status = 204, description = "Cancelled")))]
 pub(crate) async fn cancel_restore(broker: BrokerHandle) -> Result<StatusCode, Problem> {
-    let was_scheduled = broker.forget_chosen_archive().await?;
+    let was_scheduled = broker.cancel_restore().await?;
     let nothing = || Problem::not_found("no restore is scheduled");
     was_scheduled
         .then_some(StatusCode::NO_CONTENT)

@@ -117,7 +117,7 @@ pub(crate) fn changes_from_body(
 pub(crate) async fn change(
     context: &Context,
     values: BTreeMap<String, Option<String>>,
-    is_trial: bool,
+    is_dry_run: bool,
 ) -> Result<Json<ConfigReport>, Problem> {
     if !context.caller.scopes.is_unrestricted()
         && values
@@ -129,7 +129,7 @@ pub(crate) async fn change(
     }
     let change = ConfigChange {
         values,
-        is_trial,
+        is_dry_run,
         ..ConfigChange::default()
     };
     commit(context, change).await

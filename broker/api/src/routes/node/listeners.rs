@@ -8,7 +8,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use broker_config::{Changes, Effective, GatewayKind, Origin};
 use broker_control::BrokerHandle;
-use broker_control::status::has_records;
+use broker_control::status::uses_tls_records;
 use serde::Serialize;
 use serde_json::Value;
 use shard_runtime::BoundListener;
@@ -79,9 +79,9 @@ impl Listener {
             enable: true,
             status: ListenerStatus {
                 running: true,
-                current_connections: listener.door.connections(),
+                current_connections: listener.limiter.connections(),
                 max_connections: None,
-                tls: has_records(&listener).then_some(TlsMode {
+                tls: uses_tls_records(&listener).then_some(TlsMode {
                     records_by: "broker",
                     kernel_available,
                 }),
@@ -301,7 +301,7 @@ mod tests {
             let bound = BoundListener {
                 name: name.into(),
                 address: ListenAddress::Internet("127.0.0.1:1".parse().unwrap()),
-                door: Arc::default(),
+                limiter: Arc::default(),
             };
             let shown = serde_json::to_value(Listener::open(bound, true)).unwrap();
             let mode = json!({"records_by": "broker", "kernel_available": true});

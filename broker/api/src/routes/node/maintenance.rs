@@ -89,7 +89,7 @@ pub(crate) async fn create_checkpoint(
     broker: BrokerHandle,
     Body(request): Body<CheckpointRequest>,
 ) -> Result<(StatusCode, Json<CheckpointView>), Problem> {
-    let checkpoint = broker.copy_store(request.name).await?;
+    let checkpoint = broker.create_checkpoint(request.name).await?;
     let checkpoint = CheckpointView {
         path: checkpoint.path.display().to_string(),
         bytes: checkpoint.bytes,

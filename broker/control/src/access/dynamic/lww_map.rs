@@ -15,8 +15,8 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 
 use cluster_link::link::Change;
-use store_model::{Stamp, UnixMillis, Visit};
-use store_rocks::{Book, Entry};
+use store_model::{LwwTimestamp, UnixMillis, Visit};
+use store_rocks::{Entry, KvTable};
 use tokio::sync::watch;
 use wire_message::Seed;
 
@@ -46,7 +46,7 @@ const METADATA_BATCH: usize = 10_000;
 /// The map. Its methods may block on disk I/O.
 #[derive(Debug)]
 pub(crate) struct LwwMap {
-    table: Book,
+    table: KvTable,
     /// Also serializes writes.
     clock: Mutex<Clock>,
     /// Publishes the ID and last position of the change log.
@@ -74,7 +74,7 @@ impl LwwMap {
     ///
     /// Fails if the table is unreadable, or another process has it open.
     pub(crate) fn open(folder: &Path, cache_bytes: usize) -> io::Result<Self> {
-        let table = Book::open(folder, cache_bytes).map_err(io::Error::other)?;
+        let table = KvTable::open(folder, cache_bytes).map_err(io::Error::other)?;
         if table.is_restored() {
             clear_metadata(&table)?;
         }
@@ -168,7 +168,7 @@ impl LwwMap {
         header: HeaderFn<'_>,
     ) -> io::Result<()> {
         let mut clock = self.lock_clock();
-        let time = Stamp::at(wall_time()).time.max(clock.time + 1);
+        let time = LwwTimestamp::at(wall_time()).time.max(clock.time + 1);
         self.put(&mut clock, time, entries, header)
     }
 
@@ -288,7 +288,7 @@ impl LwwMap {
         let before = wall_time()
             .0
             .saturating_sub(TOMBSTONE_TTL.as_millis().try_into().unwrap_or(u64::MAX));
-        let before = Stamp::at(UnixMillis(before)).time;
+        let before = LwwTimestamp::at(UnixMillis(before)).time;
         let mut expired = Vec::new();
         let mut visit = |key: &[u8], _: &[u8]| {
             let found = split_tombstone_key(key).filter(|(time, _)| *time < before);
@@ -322,7 +322,7 @@ impl LwwMap {
 }
 
 /// Removes all replication metadata, leaving the values and the header.
-fn clear_metadata(table: &Book) -> io::Result<()> {
+fn clear_metadata(table: &KvTable) -> io::Result<()> {
     let mut after = vec![TOMBSTONE];
     loop {
         let mut keys = Vec::new();
@@ -344,9 +344,9 @@ fn clear_metadata(table: &Book) -> io::Result<()> {
     }
 }
 
-fn stamp(change: &Change) -> Stamp {
+fn stamp(change: &Change) -> LwwTimestamp {
     let Change { time, mark, .. } = *change;
-    Stamp { time, mark }
+    LwwTimestamp { time, mark }
 }
 
 /// Orders writes with equal timestamps. It depends only on the value, so identical concurrent writes compare equal.

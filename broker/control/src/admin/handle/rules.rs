@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shard_engine::{RuleEffects, RuleReport, RuleSet};
-use shard_runtime::StoreWatch;
+use shard_runtime::StoreHandle;
 use store_model::Release;
 use tokio::sync::{broadcast, mpsc};
 use wire_message::ShardId;
@@ -37,7 +37,7 @@ impl BrokerHandle {
 
     /// The store, if there is one.
     #[must_use]
-    pub fn store(&self) -> Option<StoreWatch> {
+    pub fn store(&self) -> Option<StoreHandle> {
         self.0.store.clone()
     }
 

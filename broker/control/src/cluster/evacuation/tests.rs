@@ -11,7 +11,7 @@ use super::*;
 struct Node {
     evacuations: Arc<Evacuations>,
     nodes: Arc<Nodes>,
-    orders: UnboundedReceiver<(ShardId, ClusterOrder)>,
+    orders: UnboundedReceiver<(ShardId, ClusterCommand)>,
     commands: mpsc::Receiver<GossipCommand>,
 }
 
@@ -51,9 +51,9 @@ impl Node {
     fn sent(&mut self) -> (Vec<Option<Arc<Evacuation>>>, Vec<u16>) {
         let (mut orders, mut weights) = (Vec::new(), Vec::new());
         while let Ok((_, order)) = self.orders.try_recv() {
-            if let ClusterOrder::Evacuate(evacuation) = order {
+            if let ClusterCommand::Evacuate(evacuation) = order {
                 orders.push(Some(evacuation));
-            } else if matches!(order, ClusterOrder::Stay) {
+            } else if matches!(order, ClusterCommand::CancelEvacuation) {
                 orders.push(None);
             }
         }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use cluster_link::link::Removed;
 use cluster_link::{NodeId, Peer};
-use shard_runtime::ClusterOrder;
+use shard_runtime::ClusterCommand;
 use store_model::UnixMillis;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -64,7 +64,7 @@ impl Nodes {
             }
             (node.state, node.since) = (MemberState::Gone, Instant::now());
             node.address.send_replace(None);
-            self.order_all(|| ClusterOrder::Forget(peer));
+            self.order_all(|| ClusterCommand::Forget(peer));
         }
         self.publish_known_peers(&table);
     }

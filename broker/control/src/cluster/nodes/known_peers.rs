@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use cluster_link::{NodeId, PEERS_MAX};
 use serde::{Deserialize, Serialize};
-use shard_runtime::ClusterOrder;
+use shard_runtime::ClusterCommand;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
@@ -77,8 +77,8 @@ impl Nodes {
             (node.state, node.since) = (MemberState::Down, Instant::now());
             node.address.send_replace(Some(known.address));
             self.publish_members(&table);
-            self.order_all(|| ClusterOrder::Recall(peer));
-            self.order_all(|| ClusterOrder::Down(peer));
+            self.order_all(|| ClusterCommand::Recall(peer));
+            self.order_all(|| ClusterCommand::Down(peer));
         }
     }
 

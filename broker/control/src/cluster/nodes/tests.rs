@@ -18,7 +18,7 @@ const OTHER: NodeId = NodeId([2; 16]);
 const NOW: UnixMillis = UnixMillis(1000);
 
 /// An empty member table, and the receiver of its orders to the shards.
-pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, ClusterOrder)>) {
+pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, ClusterCommand)>) {
     let (orders, ordered) = mpsc::unbounded_channel();
     let own = LocalNode {
         cluster: "c".into(),
@@ -97,13 +97,13 @@ async fn a_detached_node_marks_its_peers_down_and_stops_dialling() {
     assert_eq!((known.state, known.address), (MemberState::Down, None));
     let mut down = 0;
     while let Ok((_, order)) = orders.try_recv() {
-        down += usize::from(matches!(order, ClusterOrder::Down(_)));
+        down += usize::from(matches!(order, ClusterCommand::Down(_)));
     }
     assert_eq!(down, SHARDS);
     nodes.add_missing([other(5, 100)].into_iter());
     assert_eq!(nodes.view().members[0].state, MemberState::Down);
     assert!(!admits(&nodes, 6), "no peer is admitted");
-    assert!(!nodes.connect(ShardId(0), ClusterOrder::Compare));
+    assert!(!nodes.connect(ShardId(0), ClusterCommand::Compare));
     assert!(
         orders.try_recv().is_err(),
         "a pending connection is dropped"
@@ -112,9 +112,9 @@ async fn a_detached_node_marks_its_peers_down_and_stops_dialling() {
 }
 
 /// The number of `Forget` orders since the last call.
-fn forgotten(orders: &mut UnboundedReceiver<(ShardId, ClusterOrder)>) -> usize {
+fn forgotten(orders: &mut UnboundedReceiver<(ShardId, ClusterCommand)>) -> usize {
     let orders = core::iter::from_fn(|| orders.try_recv().ok());
-    let forget = orders.filter(|(_, order)| matches!(order, ClusterOrder::Forget(_)));
+    let forget = orders.filter(|(_, order)| matches!(order, ClusterCommand::Forget(_)));
     forget.count()
 }
 
@@ -210,7 +210,7 @@ async fn a_full_table_reuses_the_number_of_a_forgotten_node() {
     assert!(!numbers.contains_key(&member(9).node));
     let first = orders.try_recv();
     assert!(
-        matches!(first, Ok((_, ClusterOrder::Roster(_)))),
+        matches!(first, Ok((_, ClusterCommand::Members(_)))),
         "the member set is sent first: {first:?}"
     );
 }

@@ -1,7 +1,7 @@
 //! The table of nodes as a [`ClusterView`].
 
 use cluster_link::membership::Profile;
-use shard_runtime::ClusterFigures;
+use shard_runtime::ClusterMetrics;
 
 use super::{Node, Nodes, Table};
 use crate::cluster::view::{ClusterView, ConfigGroup, MemberState, MemberView};
@@ -31,7 +31,7 @@ impl Nodes {
             weight: node.weight / Profile::WEIGHT,
             is_replaced: self.is_replaced(node, &table),
         });
-        let sum = |metric: fn(&ClusterFigures) -> u64| {
+        let sum = |metric: fn(&ClusterMetrics) -> u64| {
             let metrics = self.metrics.iter();
             metrics.map(|metrics| metric(metrics)).sum()
         };
@@ -41,9 +41,9 @@ impl Nodes {
             id: self.own.node,
             address: self.own.address,
             members: members.collect(),
-            frames_sent: sum(ClusterFigures::frames_sent),
-            frames_received: sum(ClusterFigures::frames_received),
-            frames_dropped: sum(ClusterFigures::dropped),
+            frames_sent: sum(ClusterMetrics::frames_sent),
+            frames_received: sum(ClusterMetrics::frames_received),
+            frames_dropped: sum(ClusterMetrics::dropped),
             kept_bytes: self.kept_bytes(),
             disk_bytes: self.disk_bytes(),
             has_left: self.has_left(),

@@ -1,7 +1,7 @@
 //! Metrics of authentication, backends and ACL sources.
 
 use broker_access::Purpose;
-use broker_backends::BackendFigures;
+use broker_backends::BackendMetrics;
 use shard_engine::Histogram;
 
 use super::{Distribution, Families, Family, Kind, SampleValue};
@@ -9,7 +9,7 @@ use crate::access::Providers;
 use crate::shards::Snapshot;
 
 /// The name, kind, help text and accessor of a backend metric.
-type BackendMetric = (&'static str, Kind, &'static str, fn(&BackendFigures) -> f64);
+type BackendMetric = (&'static str, Kind, &'static str, fn(&BackendMetrics) -> f64);
 
 #[expect(
     clippy::cast_precision_loss,
@@ -38,13 +38,13 @@ const BACKENDS: [BackendMetric; 6] = [
         "skein_backend_remembered_total",
         Kind::Counter,
         "Backend requests served from the cache",
-        |metrics| metrics.remembered as f64,
+        |metrics| metrics.cache_hits as f64,
     ),
     (
         "skein_backend_unasked_total",
         Kind::Counter,
         "Backend requests skipped because the backend was down or too many were pending",
-        |metrics| metrics.unasked as f64,
+        |metrics| metrics.skipped as f64,
     ),
     (
         "skein_backend_seconds_total",

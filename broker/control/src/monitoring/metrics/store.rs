@@ -1,12 +1,12 @@
 //! Metrics of the store.
 
-use shard_runtime::{GroupLatency, StoreFigures, StoreSpace};
+use shard_runtime::{GroupLatency, StoreMetrics, StoreSpace};
 use store_model::StoreState;
 
 use super::{Distribution, Families, Kind, SampleValue};
 
 /// Adds all metrics of the store.
-pub(super) fn write(store: &StoreFigures, all: &mut Families) {
+pub(super) fn write(store: &StoreMetrics, all: &mut Families) {
     state(store.state, all);
     counters(store, all);
     latency(&store.latency, all);
@@ -27,7 +27,7 @@ fn state(now: StoreState, all: &mut Families) {
     }
 }
 
-fn counters(store: &StoreFigures, all: &mut Families) {
+fn counters(store: &StoreMetrics, all: &mut Families) {
     for (name, help, value) in [
         ("groups", "Group commits", store.groups),
         (

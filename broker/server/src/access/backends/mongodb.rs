@@ -37,11 +37,11 @@ impl Place<'_> {
         let collection = or(&config.collection, usual_collection(purpose));
         let question = MongoTemplate::new(collection, &config.filter.0, purpose, hash);
         let question = question.map_err(|error| anyhow!("`{path}.database.filter`: {error}"))?;
-        let places = hosts_and_ports(&config.server, 27017).ok_or_else(|| {
+        let addresses = hosts_and_ports(&config.server, 27017).ok_or_else(|| {
             anyhow!("`{path}.database.server` is not a list of hosts with optional ports")
         })?;
         let servers = MongoServers {
-            places,
+            addresses,
             login: login(
                 &format!("{path}.database"),
                 &config.username,

@@ -29,9 +29,9 @@ pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<Red
         RedisType::Single => (RedisTopology::Single, 6379),
     };
     let server = &config.server;
-    let places = hosts_and_ports(server, usual_port)
+    let addresses = hosts_and_ports(server, usual_port)
         .ok_or_else(|| anyhow!("`{section}.server` is not a list of hosts with optional ports"))?;
-    if places.len() > 1 && config.redis_type == RedisType::Single {
+    if addresses.len() > 1 && config.redis_type == RedisType::Single {
         bail!("`{section}.server`: several servers need `redis_type = sentinel` or `cluster`");
     }
     let database = match config.name.as_str() {
@@ -41,7 +41,7 @@ pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<Red
             .map_err(|_| anyhow!("`{section}.name`: a Redis database is a number, not `{name}`"))?,
     };
     Ok(RedisServers {
-        places,
+        addresses,
         topology,
         login: login(
             &section,

@@ -1,6 +1,6 @@
 //! Replication of retained messages: every node has all of them, each in the shard that owns its topic.
 //!
-//! Every write has a [`Stamp`], and the last writer wins. A removal leaves a tombstone for a while, or
+//! Every write has a [`LwwTimestamp`], and the last writer wins. A removal leaves a tombstone for a while, or
 //! a node that was unreachable would bring the message back. Local writes (`writes.rs`) are pushed
 //! at once (`push.rs`); what was missed is found by comparing digests (`anti_entropy.rs`); and after a
 //! start, what subscribers ask for is fetched first (`read_through.rs`).
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use cluster_link::{Peer, PeerSet};
 use shard_topics::Retained;
-use store_model::{Stamp, UnixMillis, WallClock};
+use store_model::{LwwTimestamp, UnixMillis, WallClock};
 use wire_message::{Instant, Message, Seed, TopicRef};
 
 use self::anti_entropy::AntiEntropy;
@@ -48,7 +48,7 @@ struct Share {
 /// The last write to a topic: a message or a tombstone.
 #[derive(Clone, Debug)]
 struct Replica {
-    stamp: Stamp,
+    stamp: LwwTimestamp,
     /// Without a payload it is a tombstone, and expires when that is dropped.
     message: Arc<Message>,
     /// There is a message, but not here: it exceeds a limit of this node.
@@ -137,7 +137,7 @@ impl Share {
 }
 
 impl Replica {
-    const fn new(stamp: Stamp, message: Arc<Message>) -> Self {
+    const fn new(stamp: LwwTimestamp, message: Arc<Message>) -> Self {
         Self {
             stamp,
             message,
@@ -195,17 +195,19 @@ impl Replicas {
     }
 
     /// A stamp for what is written now, after all that this shard knows.
-    fn next_stamp(&mut self, wall: UnixMillis, message: &Message) -> Stamp {
-        let time = Stamp::at(wall).time.max(self.latest.saturating_add(1));
+    fn next_stamp(&mut self, wall: UnixMillis, message: &Message) -> LwwTimestamp {
+        let time = LwwTimestamp::at(wall)
+            .time
+            .max(self.latest.saturating_add(1));
         self.latest = time;
         let publisher = Seed(message.publisher().0 ^ u64::from(message.qos().bits()));
         let properties = Seed(publisher.hash(message.properties()));
         let mark = properties.hash(message.payload());
-        Stamp { time, mark }
+        LwwTimestamp { time, mark }
     }
 
     /// Whether a write is later than what is known of its topic.
-    fn is_later(&self, position: u64, stamp: Stamp) -> bool {
+    fn is_later(&self, position: u64, stamp: LwwTimestamp) -> bool {
         let known = self.entries.get(&position);
         known.is_none_or(|known| known.stamp < stamp)
     }
@@ -232,7 +234,7 @@ impl Replicas {
     }
 
     /// Adds a topic to the digest of its slice, or takes it out: that is the same.
-    fn toggle_digest(&mut self, position: u64, stamp: Stamp) {
+    fn toggle_digest(&mut self, position: u64, stamp: LwwTimestamp) {
         let shards = usize::from(self.own.shards);
         if self.digests.is_empty() {
             self.digests = vec![0; (1 << 16) / shards + 1];

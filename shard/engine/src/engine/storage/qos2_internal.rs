@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use store_model::{
     Answer, DelayedKey, Home, Number, Operation, Origin, Read, Receipt, StoredReceipt,
-    is_taken_over,
+    is_fully_stored,
 };
 use wire_message::{Instant, Message, Qos};
 
@@ -97,7 +97,7 @@ impl Engine {
         let Some(once) = self.internal.once(key) else {
             return;
         };
-        let has_all = is_taken_over(&own);
+        let has_all = is_fully_stored(&own);
         once.receipts = own;
         match has_all.then(|| self.internal.give_up(key)).flatten() {
             Some((once, gone)) => {

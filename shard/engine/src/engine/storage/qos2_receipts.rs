@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 
 use cluster_link::link::Sought;
-use store_model::{Home, Number, Operation, Origin, Receipt, StoredReceipt, Ticket, is_taken_over};
+use store_model::{
+    Home, Number, Operation, Origin, Receipt, StoredReceipt, Ticket, is_fully_stored,
+};
 use wire_message::{Instant, MessageRef, Qos, ShardId, ShardSet};
 use wire_mqtt::{PacketId, Publish};
 
@@ -315,7 +317,7 @@ impl Engine {
             return;
         };
         for (id, receipts) in by_id {
-            let is_whole = is_taken_over(&receipts);
+            let is_whole = is_fully_stored(&receipts);
             if is_whole {
                 session.inbound.restore(id, now);
             }

@@ -150,7 +150,7 @@ pub(crate) async fn import_rules(
     let on_existing = query.existing.map_or(OnExisting::Replace, OnExisting::from);
     let change = RulesChange::Set(lists, on_existing);
     let difference = if query.dry_run {
-        run_blocking(move || rules.try_out(change).map_err(Problem::from)).await?
+        run_blocking(move || rules.dry_run(change).map_err(Problem::from)).await?
     } else {
         broker.change_rules(change).await?.unwrap_or_default()
     };

@@ -300,7 +300,7 @@ impl Recorder {
     async fn events(&self) -> TraceEvents {
         loop {
             if let Ok(target) = self.spec.target()
-                && let Some(events) = self.broker.watch(target).await
+                && let Some(events) = self.broker.trace(target).await
             {
                 return events;
             }

@@ -80,7 +80,7 @@ pub(crate) async fn roll_back_config(
     }
     let change = ConfigChange {
         restores: Some(rollback.version),
-        is_trial: rollback.dry_run,
+        is_dry_run: rollback.dry_run,
         ..ConfigChange::default()
     };
     commit(&context, change).await

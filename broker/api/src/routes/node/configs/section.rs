@@ -71,10 +71,10 @@ pub(crate) async fn write(
     context: &Context,
     name: &str,
     values: BTreeMap<String, Value>,
-    is_trial: bool,
+    is_dry_run: bool,
 ) -> Result<Json<ConfigReport>, Problem> {
     let values = changes_from_body(values, |key| format!("{name}.{key}"))?;
-    change(context, values, is_trial).await
+    change(context, values, is_dry_run).await
 }
 
 /// Show a section of the configuration, such as `mqtt`, as one object

@@ -1,6 +1,6 @@
 //! Tests of the ban store: persistence, atomicity and limits.
 
-use store_rocks::Book;
+use store_rocks::KvTable;
 
 use super::*;
 
@@ -93,7 +93,7 @@ fn damaged_data_and_unknown_formats_are_refused() {
         ("", "2", "has an unsupported format version"),
     ] {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let table = Book::open(folder.path(), CACHE_BYTES).expect("not in use");
+        let table = KvTable::open(folder.path(), CACHE_BYTES).expect("not in use");
         let entry = (key.as_bytes(), Some(text.as_bytes()));
         table.change([entry]).expect("written");
         drop(table);

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::ControlFlow;
 
 use cluster_link::link::Change;
-use store_model::Stamp;
+use store_model::LwwTimestamp;
 use tokio::sync::watch;
 
 use super::keys::{
@@ -147,7 +147,7 @@ impl LwwMap {
             };
             let text = self.find(&key)?;
             bytes += text.as_ref().map_or(0, Vec::len);
-            let Stamp { time, mark } = stamp;
+            let LwwTimestamp { time, mark } = stamp;
             changes.push(Change {
                 key,
                 text,

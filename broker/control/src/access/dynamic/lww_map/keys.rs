@@ -10,7 +10,7 @@
 //! | 0xFE, key | time 8, tie-breaker 8, log position 8, deleted flag 1 |
 //! | 0xFF, position 8 | ID of the log that the change came from 16, key |
 
-use store_model::Stamp;
+use store_model::LwwTimestamp;
 
 use super::Clock;
 
@@ -27,7 +27,7 @@ pub(crate) type ChangeLogId = [u8; 16];
 /// The replication metadata of a key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeyVersion {
-    pub(super) stamp: Stamp,
+    pub(super) stamp: LwwTimestamp,
     pub(super) position: u64,
     pub(super) is_deleted: bool,
 }
@@ -38,7 +38,7 @@ pub(super) struct Batch(pub(super) Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
 impl KeyVersion {
     pub(super) fn write(self) -> Vec<u8> {
-        let Stamp { time, mark } = self.stamp;
+        let LwwTimestamp { time, mark } = self.stamp;
         let numbers = [time, mark, self.position].map(u64::to_be_bytes);
         let numbers = numbers.into_iter().flatten();
         numbers.chain([u8::from(self.is_deleted)]).collect()
@@ -49,7 +49,7 @@ impl KeyVersion {
         let (mark, rest) = read_u64(rest)?;
         let (position, rest) = read_u64(rest)?;
         Some(Self {
-            stamp: Stamp { time, mark },
+            stamp: LwwTimestamp { time, mark },
             position,
             is_deleted: rest == [1],
         })

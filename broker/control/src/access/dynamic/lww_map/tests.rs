@@ -168,7 +168,7 @@ fn expiry_does_not_override_a_newer_write() {
 #[test]
 fn legacy_entries_are_replicated_and_lose_conflicts() {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let table = Book::open(folder.path(), 1 << 20).expect("not in use");
+    let table = KvTable::open(folder.path(), 1 << 20).expect("not in use");
     let entries = [("a", "old"), ("b", "old"), ("", "1")];
     let entries = entries.map(|(key, text)| (key.as_bytes(), Some(text.as_bytes())));
     table.change(entries).expect("written");

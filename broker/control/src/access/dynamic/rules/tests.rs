@@ -1,7 +1,7 @@
 //! Tests of the ACL rule store: persistence, validation and dry runs.
 
 use broker_access::{Actions, Effect, Pattern};
-use store_rocks::Book;
+use store_rocks::KvTable;
 
 use super::*;
 
@@ -122,7 +122,7 @@ fn unparsable_rules_are_neither_stored_nor_loaded() {
         ("ualice", "nonsense", "`alice` are damaged"),
         ("", "99", "has an unsupported format version"),
     ] {
-        let table = Book::open(folder.path(), CACHE_BYTES).expect("not in use");
+        let table = KvTable::open(folder.path(), CACHE_BYTES).expect("not in use");
         let entry = (key.as_bytes(), Some(text.as_bytes()));
         table.change([entry]).expect("written");
         drop(table);

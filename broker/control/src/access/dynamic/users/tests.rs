@@ -1,6 +1,6 @@
 //! Tests of the user store: persistence, updates and bootstrapping.
 
-use store_rocks::Book;
+use store_rocks::KvTable;
 
 use super::*;
 
@@ -114,7 +114,7 @@ fn operator_changes_win_over_bootstrapped_users() {
 fn damaged_data_and_unknown_formats_are_refused() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let write = |key: &[u8], text: &[u8]| {
-        let table = Book::open(folder.path(), CACHE_BYTES).expect("not in use");
+        let table = KvTable::open(folder.path(), CACHE_BYTES).expect("not in use");
         table.change([(key, Some(text))]).expect("written");
     };
     write(b"alice", b"nonsense");

@@ -21,7 +21,7 @@ async fn known_peers_are_restored_as_down() {
     assert_eq!((&*member.name, member.state), ("other", MemberState::Down));
     assert!(member.address.is_some(), "the peer is dialled");
     let orders = core::iter::from_fn(|| orders.try_recv().ok());
-    let down = orders.filter(|(_, order)| matches!(order, ClusterOrder::Down(_)));
+    let down = orders.filter(|(_, order)| matches!(order, ClusterCommand::Down(_)));
     assert_eq!(down.count(), SHARDS);
     after.up(&other(6, 100));
     assert_eq!(after.view().members.len(), 1, "it is the same one");

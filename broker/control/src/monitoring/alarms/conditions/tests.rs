@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
-use broker_backends::BackendFigures;
-use shard_runtime::{GroupLatency, StoreFigures, StoreSpace};
+use broker_backends::BackendMetrics;
+use shard_runtime::{GroupLatency, StoreMetrics, StoreSpace};
 
 use super::*;
 use crate::access::AuthStats;
@@ -74,19 +74,19 @@ fn snapshot() -> Snapshot {
         auth_stats: AuthStats::default(),
         backends: vec![(
             "http".into(),
-            BackendFigures {
+            BackendMetrics {
                 is_up: true,
-                ..BackendFigures::default()
+                ..BackendMetrics::default()
             },
         )],
         process: ProcessMetrics::default(),
-        store: Some(StoreFigures {
+        store: Some(StoreMetrics {
             space: Some(StoreSpace {
                 free_bytes: 10 << 30,
                 reserve_bytes: 1 << 30,
                 ..StoreSpace::default()
             }),
-            ..StoreFigures::default()
+            ..StoreMetrics::default()
         }),
         ready: true,
     }
@@ -109,7 +109,7 @@ fn evaluate(change: impl FnOnce(&mut Sampled)) -> Vec<(String, State)> {
     unhealthy.map(|it| (it.name.into(), it.state)).collect()
 }
 
-fn store(now: &mut Snapshot) -> &mut StoreFigures {
+fn store(now: &mut Snapshot) -> &mut StoreMetrics {
     now.store.as_mut().expect("it exists")
 }
 

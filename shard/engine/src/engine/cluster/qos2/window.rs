@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_link::link::Witness;
 use store_model::{
-    Home, Number, Operation, Origin, ReceiptKey, StoredReceipt, Ticket, UnixMillis, is_taken_over,
+    Home, Number, Operation, Origin, ReceiptKey, StoredReceipt, Ticket, UnixMillis, is_fully_stored,
 };
 use wire_message::Instant;
 use wire_mqtt::PacketId;
@@ -232,7 +232,7 @@ impl DedupWindow {
             .filter_map(|key| Some((key.packet_id?, key.part)))
             .collect();
         let known = self.enter(ticket, &places);
-        known.is_whole |= is_taken_over(receipts);
+        known.is_whole |= is_fully_stored(receipts);
         if is_new {
             let receipts = receipts.iter().map(|one| one.receipt);
             known.at = receipts

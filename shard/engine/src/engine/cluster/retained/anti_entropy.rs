@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_link::link::{Differing, Letter, Missing, Sums};
 use cluster_link::{Peer, link};
-use store_model::Stamp;
+use store_model::LwwTimestamp;
 use wire_message::Instant;
 
 use super::push::Page;
@@ -130,7 +130,7 @@ impl Replicas {
                     .known
                     .binary_search_by_key(&position, |known| known.0);
                 let is_wanted = match known.map(|at| missing.known[at]) {
-                    Ok((_, time, mark)) => replica.stamp > Stamp { time, mark },
+                    Ok((_, time, mark)) => replica.stamp > LwwTimestamp { time, mark },
                     Err(_) if replica.is_tombstone() => missing.takes_removals,
                     Err(_) => missing.takes_messages,
                 };

@@ -41,7 +41,10 @@ fn message(topic: &str, payload: &[u8]) -> Arc<Message> {
 fn put(replicas: &mut Replicas, topic: &str, payload: &[u8], time: u64) -> u64 {
     let message = message(topic, payload);
     let position = replicas.position_of(message.topic());
-    replicas.put(position, Replica::new(Stamp { time, mark: 1 }, message));
+    replicas.put(
+        position,
+        Replica::new(LwwTimestamp { time, mark: 1 }, message),
+    );
     position
 }
 
@@ -50,13 +53,13 @@ fn a_stamp_is_later_than_all_that_its_writer_knows() {
     let mut replicas = replicas(0, 1);
     let message = message("t", b"x");
     let first = replicas.next_stamp(WALL, &message);
-    assert_eq!(first.time, Stamp::at(WALL).time);
+    assert_eq!(first.time, LwwTimestamp::at(WALL).time);
     let second = replicas.next_stamp(WALL, &message);
     let earlier = UnixMillis(WALL.0 - 5_000);
     let third = replicas.next_stamp(earlier, &message);
     assert!(first < second && second < third);
     // Another node's clock is ahead by an hour.
-    let ahead = Stamp::at(UnixMillis(WALL.0 + 3_600_000));
+    let ahead = LwwTimestamp::at(UnixMillis(WALL.0 + 3_600_000));
     put(&mut replicas, "t", b"y", ahead.time);
     assert!(replicas.next_stamp(WALL, &message) > ahead);
 }

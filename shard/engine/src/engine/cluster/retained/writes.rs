@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use cluster_link::link;
-use store_model::{Operation, Stamp, StoredRetained, UnixMillis};
+use store_model::{LwwTimestamp, Operation, StoredRetained, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
 use super::{Replica, Replicator, slice_of};
@@ -48,7 +48,10 @@ impl Replicator<'_> {
             return;
         };
         let (time, mark) = (remote.time, remote.mark);
-        let (position, stamp) = (self.replicas.position_of(topic), Stamp { time, mark });
+        let (position, stamp) = (
+            self.replicas.position_of(topic),
+            LwwTimestamp { time, mark },
+        );
         if !self.replicas.own.has(slice_of(position)) || !self.replicas.is_later(position, stamp) {
             return;
         }
@@ -112,7 +115,7 @@ impl Replicator<'_> {
     }
 
     /// Remembers what a topic has, here and on the disk.
-    fn store(&mut self, position: u64, message: Arc<Message>, stamp: Stamp) {
+    fn store(&mut self, position: u64, message: Arc<Message>, stamp: LwwTimestamp) {
         if self.journal.is_on() {
             let message = Arc::clone(&message);
             let operation = Operation::PutReplica { message, stamp };
@@ -126,7 +129,7 @@ impl Replicator<'_> {
     }
 
     /// A message of another node exceeds a limit of this one, where its topic has none then.
-    fn refuse(&mut self, position: u64, message: &Message, stamp: Stamp, excess: Excess) {
+    fn refuse(&mut self, position: u64, message: &Message, stamp: LwwTimestamp, excess: Excess) {
         excess.count(self.counters);
         let topic = message.topic();
         self.retained.clear(topic);

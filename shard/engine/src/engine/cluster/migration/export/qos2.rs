@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_link::link::Found;
 use store_model::{
-    Home, Number, Receipt, ReceiptKey, Record, Stay, Stays, StoredReceipt, is_taken_over,
+    Home, Number, Receipt, ReceiptKey, Record, Stay, Stays, StoredReceipt, is_fully_stored,
 };
 use wire_message::Instant;
 use wire_mqtt::PacketId;
@@ -32,7 +32,7 @@ impl Engine {
         let closed = closed.max(self.clients.cluster.closed(key));
         let mut partial = Vec::new();
         for (id, receipts) in by_id {
-            if is_taken_over(&receipts) {
+            if is_fully_stored(&receipts) {
                 awaited.extend(session.unread.then_some(id));
             } else if !awaited.contains(&id) {
                 partial.extend(receipts);
