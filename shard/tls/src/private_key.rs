@@ -65,7 +65,8 @@ impl Passwords {
                 "it is encrypted, and no password is configured; `openssl pkey` decrypts it",
             );
         }
-        let mut passwords = self.0.iter();
+        // The bindings panic on a NUL byte.
+        let mut passwords = self.0.iter().filter(|password| !password.contains(&0));
         let key = passwords
             .find_map(|password| PKey::private_key_from_pem_passphrase(text, password).ok());
         let key = key.and_then(|key| key.private_key_to_pkcs8().ok());

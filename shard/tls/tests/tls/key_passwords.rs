@@ -48,7 +48,7 @@ fn a_key_is_decrypted_with_the_matching_password() {
     let path = settings.certificates[0].key.clone();
     let plain = fs::read(&path).unwrap();
     settings.key_passwords =
-        Some(authority.write("passwords", "another one\r\n\nopen, sesame\r\n"));
+        Some(authority.write("passwords", "another one\r\nn\0l\n\nopen, sesame\r\n"));
     assert!(
         settings
             .files()
