@@ -1,4 +1,4 @@
-//! What a decision costs, by the number of rules: `cargo bench -p broker-access --bench decide`.
+//! Decision time by number of rules: `cargo bench -p broker-access --bench decide`.
 #![expect(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -16,7 +16,7 @@ use wire_message::Qos;
 const ROUNDS: u32 = 51;
 const DECISIONS: u32 = 1_000;
 
-/// Rules of the kinds that fleets have; the last is for everybody and decides here.
+/// Builds rules typical of a device fleet. Only the last one matches.
 fn rules(count: usize, kind: &str) -> RuleSet {
     let mut text = String::new();
     for number in 1..count {
@@ -30,19 +30,19 @@ fn rules(count: usize, kind: &str) -> RuleSet {
                 number % 250
             ),
         };
-        written.expect("a string takes everything");
+        written.expect("writing to a String cannot fail");
     }
     text.push_str("allow all publish fleet/${clientid}/#\n");
     RuleSet::new(parse_rules(&text).expect("valid"))
 }
 
-/// Nanoseconds of a decision, the middle of many rounds.
-fn measure(rules: &RuleSet, who: &Principal<'_>, intent: &AclAction<'_>) -> f64 {
+/// Median nanoseconds per decision.
+fn measure(rules: &RuleSet, principal: &Principal<'_>, action: &AclAction<'_>) -> f64 {
     let mut rounds: Vec<f64> = (0..ROUNDS)
         .map(|_| {
             let start = Instant::now();
             for _ in 0..DECISIONS {
-                let decided = black_box(rules).decide(black_box(who), black_box(intent));
+                let decided = black_box(rules).decide(black_box(principal), black_box(action));
                 assert_eq!(decided.map(|(_, effect)| effect), Some(Effect::Allow));
             }
             start.elapsed().as_secs_f64() * 1e9 / f64::from(DECISIONS)
@@ -53,7 +53,7 @@ fn measure(rules: &RuleSet, who: &Principal<'_>, intent: &AclAction<'_>) -> f64 
 }
 
 fn main() {
-    let who = Principal {
+    let principal = Principal {
         client: "device-4711",
         username: Some("u-4711"),
         is_user: true,
@@ -62,16 +62,16 @@ fn main() {
         zone: "",
         grant: None,
     };
-    let intent = AclAction::Publish {
+    let action = AclAction::Publish {
         topic: "fleet/device-4711/engine/temperature",
         qos: Qos::AtMostOnce,
         retain: false,
     };
     println!("rules   for topics   for users   for networks, all on one topic");
     for count in [10, 100, 1_000, 10_000] {
-        let figures =
-            ["topics", "users", "networks"].map(|kind| measure(&rules(count, kind), &who, &intent));
-        let [topics, users, networks] = figures;
+        let times = ["topics", "users", "networks"]
+            .map(|kind| measure(&rules(count, kind), &principal, &action));
+        let [topics, users, networks] = times;
         println!("{count:>5} {topics:>9.0} ns {users:>8.0} ns {networks:>9.0} ns");
     }
 }

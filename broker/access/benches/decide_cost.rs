@@ -1,7 +1,8 @@
-//! What it costs a shard to judge a publish by rules that are compiled.
+//! The cost of authorizing a publish on a shard.
 //!
-//! Judges as often as it is told and prints nothing but how often: made to be counted from outside, as `perf gate` does. Half of
-//! the rules are about other topics, half about other users of the same one; the last one decides.
+//! Makes the given number of decisions and prints only that number, so that `perf gate` can count
+//! instructions. Half of the rules are for other topics and half for other users of the same topic.
+//! The last one matches.
 //!
 //! ```sh
 //! cargo run --release -p broker-access --example decide_cost -- --rules 1000 --decisions 20000
@@ -25,7 +26,7 @@ fn policy(rules: usize) -> Policy {
         } else {
             writeln!(text, "deny user u{number} publish fleet/#")
         };
-        written.expect("a string takes everything");
+        written.expect("writing to a String cannot fail");
     }
     text.push_str("allow all publish fleet/${clientid}/#\n");
     let rules = RuleSet::new(parse_rules(&text).expect("valid"));
@@ -48,7 +49,7 @@ fn main() {
         }
     }
     let policy = policy(rules);
-    let who = Principal {
+    let principal = Principal {
         client: "device-4711",
         username: Some("u-4711"),
         is_user: true,
@@ -57,13 +58,13 @@ fn main() {
         zone: "",
         grant: None,
     };
-    let intent = AclAction::Publish {
+    let action = AclAction::Publish {
         topic: "fleet/device-4711/engine/temperature",
         qos: Qos::AtMostOnce,
         retain: false,
     };
     let allowed = (0..decisions).filter(|_| {
-        let permission = black_box(&policy).permit(black_box(&who), black_box(&intent));
+        let permission = black_box(&policy).permit(black_box(&principal), black_box(&action));
         permission == Permission::Allow
     });
     println!("{} decisions", allowed.count());

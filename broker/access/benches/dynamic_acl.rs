@@ -1,4 +1,5 @@
-//! Rules for each of many clients: what a change costs, a decision, and a rule in memory. `cargo bench -p broker-access --bench dynamic_acl`.
+//! Update time, decision time and memory per rule of the dynamic ACL:
+//! `cargo bench -p broker-access --bench dynamic_acl`.
 #![expect(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -26,7 +27,7 @@ fn name(number: u32) -> Box<str> {
     format!("device-{number}").into()
 }
 
-/// The middle of many.
+/// The median duration of `run`.
 fn median(mut run: impl FnMut(u32)) -> Duration {
     let mut spent: Vec<_> = (0..ROUNDS)
         .map(|round| {
@@ -43,12 +44,12 @@ fn main() {
     let list = rules(
         "allow all publish fleet/${clientid}/#\nallow all subscribe orders/${clientid}\ndeny all subscribe fleet/#",
     );
-    let intent = AclAction::Publish {
+    let action = AclAction::Publish {
         topic: "fleet/device-7/engine/temperature",
         qos: Qos::AtMostOnce,
         retain: false,
     };
-    let who = Principal {
+    let principal = Principal {
         client: "device-7",
         username: Some("u-7"),
         is_user: true,
@@ -62,18 +63,18 @@ fn main() {
         let mut acl = DynamicAcl::default();
         let taken = allocation_counter::measure(|| {
             let lists = (0..count).map(|number| (RuleScope::Client, name(number), list.clone()));
-            acl = acl.changed(lists).expect("there is room");
+            acl = acl.changed(lists).expect("within the limits");
         });
         let bytes = taken.bytes_current / i64::from(3 * count);
         let change = median(|round| {
             let changed = (RuleScope::Client, name(round * 7 % count), list.clone());
-            acl = acl.changed([changed]).expect("there is room");
+            acl = acl.changed([changed]).expect("within the limits");
         });
         let decisions = median(|_| {
             for _ in 0..1000 {
                 assert!(
                     black_box(&acl)
-                        .decide(black_box(&who), black_box(&intent))
+                        .decide(black_box(&principal), black_box(&action))
                         .is_some()
                 );
             }

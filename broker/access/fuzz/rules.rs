@@ -1,18 +1,18 @@
-//! Whatever stands in a file of rules: it is refused, or means the same to the index and to those who
-//! read it line by line. What is asked stands in the file, too, so that the fuzzer finds what fits.
+//! For any ACL file that parses, the index agrees with a linear scan. Names and topics are taken
+//! from the file itself, so that rules match often.
 
 use broker_access::{Bans, RuleSet, parse_rules};
 use shard_engine::{AclAction, Principal};
 use wire_message::{Qos, Seed};
 
-/// Names and topics that are tried at the most.
+/// Maximum number of names and topics to try.
 const WORDS_MAX: usize = 24;
 
 pub fn rules(data: &[u8]) {
     let Ok(text) = core::str::from_utf8(data) else {
         return;
     };
-    // Only that it ends.
+    // Only checks that parsing terminates without a panic.
     _ = Bans::parse(text, Seed(1));
     let Ok(rules) = parse_rules(text) else {
         return;
@@ -25,7 +25,7 @@ pub fn rules(data: &[u8]) {
         .collect();
     for (at, topic) in words.iter().enumerate() {
         let other = words[(at * 7 + 3) % words.len()];
-        let who = Principal {
+        let principal = Principal {
             client: other,
             username: (at % 3 > 0).then_some(words[(at * 5 + 1) % words.len()]),
             is_user: true,
@@ -39,13 +39,16 @@ pub fn rules(data: &[u8]) {
         // Topics have no wildcards.
         let publish =
             (!topic.contains(['+', '#'])).then_some(AclAction::Publish { topic, qos, retain });
-        for intent in publish
+        for action in publish
             .into_iter()
             .chain([AclAction::Subscribe { filter: topic, qos }])
         {
-            let naive = set.rules().iter().position(|rule| rule.fits(&who, &intent));
-            let found = set.decide(&who, &intent).map(|(place, _)| place);
-            assert_eq!(found, naive, "{who:?} {intent:?}");
+            let naive = set
+                .rules()
+                .iter()
+                .position(|rule| rule.matches(&principal, &action));
+            let found = set.decide(&principal, &action).map(|(index, _)| index);
+            assert_eq!(found, naive, "{principal:?} {action:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Claims that somebody has signed whom we trust: whatever they are, they bring no more than they say.
+//! A validly signed token with arbitrary claims grants no more than they state.
 
 use std::sync::LazyLock;
 
@@ -38,19 +38,22 @@ pub fn tokens(claims: &[u8]) {
     let auth = AuthRequest {
         username: Some("alice"),
         password: Some(token.as_bytes()),
-        ..AuthRequest::nobody()
+        ..AuthRequest::anonymous()
     };
-    let step = CHAIN.go_on(&auth, &mut Progress::default(), &AuthContext::at(NOW));
+    let step = CHAIN.advance(&auth, &mut Progress::default(), &AuthContext::at(NOW));
     let Step::Done(Ok(grant)) = step else {
         return;
     };
-    let said: Value = serde_json::from_slice(claims).expect("only JSON opens");
-    assert_eq!(said["sub"], "alice", "it is about the client");
-    assert_eq!(grant.superuser, said["is_superuser"] == Value::Bool(true));
+    let payload: Value = serde_json::from_slice(claims).expect("accepted claims are JSON");
+    assert_eq!(payload["sub"], "alice", "the subject must match");
+    assert_eq!(
+        grant.superuser,
+        payload["is_superuser"] == Value::Bool(true)
+    );
     assert!(grant.expires_at.is_none_or(|at| at > NOW));
-    assert_eq!(grant.rules.is_some(), !said["acl"].is_null());
+    assert_eq!(grant.rules.is_some(), !payload["acl"].is_null());
     let Some(rules) = &grant.rules else { return };
-    let who = Principal {
+    let principal = Principal {
         client: "c",
         username: Some("alice"),
         is_user: true,
@@ -59,11 +62,11 @@ pub fn tokens(claims: &[u8]) {
         zone: "",
         grant: Some(&grant),
     };
-    // No claim is about this topic but those that are about more than one.
+    // Only a wildcard rule can match this topic.
     let topic = "a topic that nobody has heard of";
     let qos = Qos::AtMostOnce;
     let is_wide = claims.contains(&b'#') || claims.contains(&b'+') || claims.contains(&b'\\');
-    for intent in [
+    for action in [
         AclAction::Publish {
             topic,
             qos,
@@ -71,7 +74,7 @@ pub fn tokens(claims: &[u8]) {
         },
         AclAction::Subscribe { filter: topic, qos },
     ] {
-        let permission = rules.permit(&who, &intent);
+        let permission = rules.permit(&principal, &action);
         assert!(permission == Permission::Undecided || is_wide);
     }
 }

@@ -1,6 +1,6 @@
-//! Somebody outside of the process who knows clients: what he is asked, and what his answer means.
+//! Builds requests to external backends and interprets their answers, without I/O.
 //!
-//! Nothing here asks. What a client calls itself is a value in the question and never a part of its form.
+//! Client input only ever appears as a value in a request and cannot change its structure.
 
 mod breaker;
 pub(crate) mod claims;
@@ -21,92 +21,92 @@ use crate::acl::Effect;
 use crate::credentials::{AuthContext, AuthRequest, Outcome, Password, Refusal};
 
 pub use breaker::Breaker;
-pub use ldap::{Attributes, Comparison, LdapFilter, LdapForm, LdapRequest, LdapTemplate};
+pub use ldap::{Attributes, Comparison, LdapFilter, LdapRequest, LdapSettings, LdapTemplate};
 pub use mongo::{MongoRequest, MongoTemplate};
 pub use query::{QueryError, QueryTemplate, Request};
 pub use record::{ReplyError, Row};
 pub use redis::{RedisRequest, RedisTemplate};
 pub use reply::{Answer, StoredUser, read_answer};
-pub use request::{HttpRequest, Method, RequestError, RequestForm, RequestTemplate};
+pub use request::{HttpRequest, Method, RequestError, RequestSettings, RequestTemplate};
 pub use sql::{Dialect, SqlRequest, SqlTemplate};
-pub use template::{Facts, Purpose, TemplateError};
+pub use template::{Purpose, TemplateError, TemplateValues};
 
-/// What holds if he does not answer.
+/// What to do if a backend does not answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnTimeout {
-    /// The client is refused.
+    /// Deny the client or action.
     #[default]
     Deny,
-    /// Whoever stands behind him is asked.
+    /// Continue with the next authenticator or source.
     Ignore,
 }
 
-/// The place of a backend in the list of all.
+/// An index into the list of backends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackendId(pub usize);
 
-/// How one backend is asked.
+/// A backend and the query to send to it.
 #[derive(Debug)]
 pub struct BackendQuery {
-    /// Who.
+    /// The backend.
     pub backend: BackendId,
-    /// What.
-    pub question: QueryTemplate,
-    /// What no answer means.
+    /// The request template.
+    pub template: QueryTemplate,
+    /// What to do if it does not answer.
     pub on_timeout: OnTimeout,
-    /// What the operator wrote: if that is the same, so is the backend.
-    pub written: Box<str>,
+    /// The backend's configuration as text, which identifies it across reloads.
+    pub config_text: Box<str>,
 }
 
 impl BackendQuery {
-    /// What to ask about a client, or what holds for one that can't be asked about.
-    #[expect(
-        clippy::result_large_err,
-        reason = "it is made once for each client that connects"
-    )]
-    pub(crate) fn question(&self, auth: &AuthRequest<'_>) -> Result<Request, Outcome> {
-        // None is not the same as an empty one, which some servers take for anybody's.
-        if auth.password.is_none() && self.question.needs_password() {
+    /// Builds the authentication request, or returns the outcome if none can be built.
+    #[expect(clippy::result_large_err, reason = "created only once per connection")]
+    pub(crate) fn authentication_request(
+        &self,
+        auth: &AuthRequest<'_>,
+    ) -> Result<Request, Outcome> {
+        // Never send a missing password as an empty one, which some servers accept for any user.
+        if auth.password.is_none() && self.template.needs_password() {
             return Err(Outcome::Ignore);
         }
         let password = auth.password.map(core::str::from_utf8).transpose();
         let password = match password {
-            Err(_) if self.question.sends_password() => return Err(Outcome::Ignore),
+            Err(_) if self.template.sends_password() => return Err(Outcome::Ignore),
             other => other.unwrap_or_default(),
         };
-        let facts = Facts {
+        let inputs = TemplateValues {
             client: auth.client,
             username: auth.username,
             password,
             peer: auth.peer,
-            wish: None,
+            acl_request: None,
             attributes: auth.attributes,
             certificate: auth.certificate,
             listener: auth.listener,
             zone: auth.zone,
         };
-        self.question.fill(&facts).ok_or(Outcome::Ignore)
+        self.template.fill(&inputs).ok_or(Outcome::Ignore)
     }
 
-    /// What an answer means for the client.
-    pub(crate) fn judge(
+    /// Interprets the answer to an authentication request.
+    pub(crate) fn authenticate(
         &self,
         answer: Option<Answer>,
         auth: &AuthRequest<'_>,
         context: &AuthContext<'_>,
     ) -> Outcome {
-        let is_user = self.question.names_user();
+        let is_user = self.template.verifies_username();
         match answer {
             Some(Answer::Allow(grant)) if grant.expires_at.is_some_and(|at| at <= context.now) => {
-                Outcome::Deny(Refusal::OUTDATED)
+                Outcome::Deny(Refusal::STALE)
             }
             Some(Answer::Allow(grant)) => Outcome::Allow(Grant { is_user, ..grant }),
             Some(Answer::Deny) => Outcome::Deny(Refusal::UNKNOWN),
             Some(Answer::User(user)) => {
                 let mut stored = core::iter::once(&user.password).chain(&user.alternatives);
-                let is = |given| stored.any(|stored| (context.compare)(stored, given));
-                let is_right = auth.password.is_some_and(is);
-                if !is_right {
+                let verify = |given| stored.any(|stored| (context.compare)(stored, given));
+                let is_match = auth.password.is_some_and(verify);
+                if !is_match {
                     return Outcome::Deny(Refusal::UNKNOWN);
                 }
                 Outcome::Allow(Grant {
@@ -115,14 +115,14 @@ impl BackendQuery {
                     ..Grant::default()
                 })
             }
-            // Answers to other questions, and none that is one.
-            Some(Answer::Keys(_) | Answer::Kept(..) | Answer::Rules(_) | Answer::Unusable) => {
-                Outcome::Deny(Refusal::UNANSWERED)
-            }
-            None if self.on_timeout == OnTimeout::Deny => Outcome::Deny(Refusal::UNANSWERED),
+            // The answer is unusable or of the wrong kind.
+            Some(
+                Answer::Keys(_) | Answer::ScramVerifier(..) | Answer::Rules(_) | Answer::Unusable,
+            ) => Outcome::Deny(Refusal::UNAVAILABLE),
+            None if self.on_timeout == OnTimeout::Deny => Outcome::Deny(Refusal::UNAVAILABLE),
             Some(Answer::Ignore) => {
-                // It takes as long as a wrong password, so that nobody learns who is there.
-                if let Some(password) = auth.password.filter(|_| self.question.is_compared()) {
+                // Take as long as for a wrong password, to prevent user enumeration by timing.
+                if let Some(password) = auth.password.filter(|_| self.template.compares_locally()) {
                     _ = (context.compare)(&Password::decoy(), password);
                 }
                 Outcome::Ignore
@@ -131,49 +131,49 @@ impl BackendQuery {
         }
     }
 
-    /// What to ask about something that a client wants to do, or what holds if that can't be asked; in it `None`:
-    /// nothing.
-    pub(crate) fn question_about(
+    /// Builds the authorization request. If none can be built, fails with the effect to apply, or
+    /// `None` to skip the source.
+    pub(crate) fn authorization_request(
         &self,
-        asker: &OwnedPrincipal,
+        client: &OwnedPrincipal,
         acl_request: &AclRequest,
     ) -> Result<Request, Option<Effect>> {
-        let who = asker.who();
-        let facts = Facts {
-            client: who.client,
-            // Anybody can call himself anything.
-            username: asker.username.as_deref().filter(|_| asker.is_user),
+        let principal = client.who();
+        let inputs = TemplateValues {
+            client: principal.client,
+            // An unverified user name must not select a user's rules.
+            username: client.username.as_deref().filter(|_| client.is_user),
             password: None,
-            peer: asker.peer,
-            wish: Some(acl_request),
-            attributes: who.grant.map(|grant| &grant.attributes),
-            certificate: who.certificate(),
-            listener: who.listener,
-            zone: who.zone,
+            peer: client.peer,
+            acl_request: Some(acl_request),
+            attributes: principal.grant.map(|grant| &grant.attributes),
+            certificate: principal.certificate(),
+            listener: principal.listener,
+            zone: principal.zone,
         };
-        let request = self.question.fill(&facts);
-        // Databases know nothing of those who have no name.
-        let is_asked = matches!(self.question, QueryTemplate::Http(_));
-        request.ok_or(is_asked.then_some(Effect::Deny))
+        let request = self.template.fill(&inputs);
+        // A database has no rules for a client that lacks the lookup key. HTTP fails closed.
+        let is_http = matches!(self.template, QueryTemplate::Http(_));
+        request.ok_or(is_http.then_some(Effect::Deny))
     }
 
-    /// What an answer means for that; `None`: nothing.
+    /// Interprets the answer to an authorization request; `None` if it does not decide.
     pub(crate) fn effect(
         &self,
         answer: Option<&Answer>,
-        asker: &OwnedPrincipal,
+        client: &OwnedPrincipal,
         acl_request: &AclRequest,
     ) -> Option<Effect> {
         match answer {
             Some(Answer::Allow(_)) => Some(Effect::Allow),
             Some(Answer::Rules(rules)) => {
-                let decided = rules.decide(&asker.who(), &acl_request.intent());
+                let decided = rules.decide(&client.who(), &acl_request.intent());
                 decided.map(|(_, effect)| effect)
             }
             Some(
                 Answer::Deny
                 | Answer::Keys(_)
-                | Answer::Kept(..)
+                | Answer::ScramVerifier(..)
                 | Answer::Unusable
                 | Answer::User(_),
             ) => Some(Effect::Deny),

@@ -9,12 +9,12 @@ mod user_import;
 mod users;
 
 pub use self::key_set::KeySet;
-pub use self::password::{HashError, HashForm, HashMemory, Password, hash_password};
+pub use self::password::{HashError, HashMemory, HashSettings, Password, hash_password};
 pub(crate) use self::password::{hex_digest, unhex};
 pub(crate) use self::request::Outcome;
 pub use self::request::{AuthContext, AuthRequest, Refusal};
 pub(crate) use self::scram::{ITERATIONS_MAX, Verifier};
-pub use self::scram::{ScramForm, ScramHash, scram_password};
+pub use self::scram::{ScramHash, ScramSettings, scram_password};
 pub use self::token_key::{Algorithm, KeyError, TokenKey};
 pub use self::user_import::{ImportedUser, Secret, UserImport};
-pub use self::users::{User, UserKey, UserProblem, Users, UsersError, can_be_user};
+pub use self::users::{User, UserKey, UserProblem, Users, UsersError, is_valid_username};

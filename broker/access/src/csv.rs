@@ -7,7 +7,7 @@ use csv::{Reader, ReaderBuilder, StringRecord};
 use crate::acl::RuleError;
 use header::Header;
 
-/// Warnings about one table. Full: one more says that the rest is omitted.
+/// Maximum number of warnings per table. One more then says that the rest are omitted.
 const WARNINGS_MAX: usize = 100;
 
 /// A cell that starts with one of these is a formula to a spreadsheet.
@@ -40,7 +40,7 @@ pub enum Cells {
 /// The rows of a table, after its header. A row with an error does not end the iteration.
 #[derive(Debug)]
 pub struct Table<'a> {
-    /// From the header on.
+    /// The input, starting at the header.
     text: &'a str,
     reader: Reader<&'a [u8]>,
     header: Header,
@@ -158,8 +158,8 @@ impl<'a> Table<'a> {
             return Err(format!("there are {found} values for {width} columns"));
         }
         let mut fields = Vec::new();
-        for (place, (cell, is_quoted)) in record.iter().zip(quoted).enumerate().take(width) {
-            let Some(Column { name, cells, .. }) = self.header.columns[place] else {
+        for (index, (cell, is_quoted)) in record.iter().zip(quoted).enumerate().take(width) {
+            let Some(Column { name, cells, .. }) = self.header.columns[index] else {
                 continue;
             };
             let is_padded = self.header.is_padded && !is_quoted;
@@ -168,8 +168,8 @@ impl<'a> Table<'a> {
                 Cells::Trimmed => cell.trim().to_owned(),
                 Cells::Password | Cells::Text => {
                     let cell = if is_padded { cell.trim() } else { cell };
-                    let has_stray_space = place > 0 && cell.starts_with([' ', '\t'])
-                        || place + 1 == record.len() && cell.ends_with([' ', '\t']);
+                    let has_stray_space = index > 0 && cell.starts_with([' ', '\t'])
+                        || index + 1 == record.len() && cell.ends_with([' ', '\t']);
                     if has_stray_space && !is_quoted {
                         let kept = "starts or ends with a space, which is kept";
                         self.warn(
@@ -250,15 +250,15 @@ pub(crate) fn unquoted(text: &str) -> Option<(String, &str)> {
     let mut from = 0;
     loop {
         let end = from + text[from..].find('"')?;
-        let behind = &text[end + 1..];
-        if !behind.starts_with('"') {
-            return Some((text[..end].replace("\"\"", "\""), behind));
+        let rest = &text[end + 1..];
+        if !rest.starts_with('"') {
+            return Some((text[..end].replace("\"\"", "\""), rest));
         }
         from = end + 2;
     }
 }
 
-/// A text in quotes.
+/// Encloses `text` in quotes, doubling those inside it.
 pub(crate) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }

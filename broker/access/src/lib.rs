@@ -1,14 +1,14 @@
-//! Who may connect and what clients may do.
+//! Authentication and authorization logic, without I/O.
 //!
-//! Text and data go in (rules, users, bans, keys), immutable snapshots come out: a [`Policy`], which
-//! every shard holds and asks without lock or allocation, and a [`Chain`] of authenticators, whose
-//! work takes time and is done on threads of its own. Nothing here reads a clock, a file or chance.
+//! Rules, users, bans and keys are compiled into two immutable snapshots. Each shard evaluates a
+//! [`Policy`] without locking or allocating. The [`Chain`] of authenticators is slower and runs on
+//! worker threads. The caller supplies time, file contents and randomness.
 //!
-//! Invariants: the first rule that fits decides; what a client calls itself is compared, never parsed,
-//! so that no name widens a rule; what can't be decided is denied.
+//! Invariants: the first matching rule decides; client-supplied names are compared, never parsed,
+//! so they cannot widen a rule; an action that cannot be decided is denied.
 //!
-//! Modules in import order: `acl`, `csv`, `credentials`, `backend`, `authn`, `policy`.
-//! Start with `acl/rule.rs` for what a rule means, then `acl/index.rs` for how it is found.
+//! Modules in import order: `acl`, `csv`, `credentials`, `backend`, `authn`, `policy`. Start with
+//! `acl/rule.rs` for rule semantics, then `acl/index.rs` for lookup.
 
 mod acl;
 mod authn;
@@ -29,16 +29,17 @@ pub use authn::{
     TokenSettings, Tokens, UserSource,
 };
 pub use backend::{
-    Answer, Attributes, BackendId, BackendQuery, Breaker, Comparison, Dialect, Facts, HttpRequest,
-    LdapFilter, LdapForm, LdapRequest, LdapTemplate, Method, MongoRequest, MongoTemplate,
+    Answer, Attributes, BackendId, BackendQuery, Breaker, Comparison, Dialect, HttpRequest,
+    LdapFilter, LdapRequest, LdapSettings, LdapTemplate, Method, MongoRequest, MongoTemplate,
     OnTimeout, Purpose, QueryError, QueryTemplate, RedisRequest, RedisTemplate, ReplyError,
-    Request, RequestError, RequestForm, RequestTemplate, Row, SqlRequest, SqlTemplate, StoredUser,
-    TemplateError, read_answer,
+    Request, RequestError, RequestSettings, RequestTemplate, Row, SqlRequest, SqlTemplate,
+    StoredUser, TemplateError, TemplateValues, read_answer,
 };
 pub use credentials::{
-    Algorithm, AuthContext, AuthRequest, HashError, HashForm, HashMemory, ImportedUser, KeyError,
-    KeySet, Password, Refusal, ScramForm, ScramHash, Secret, TokenKey, User, UserImport, UserKey,
-    UserProblem, Users, UsersError, can_be_user, hash_password, scram_password,
+    Algorithm, AuthContext, AuthRequest, HashError, HashMemory, HashSettings, ImportedUser,
+    KeyError, KeySet, Password, Refusal, ScramHash, ScramSettings, Secret, TokenKey, User,
+    UserImport, UserKey, UserProblem, Users, UsersError, hash_password, is_valid_username,
+    scram_password,
 };
 pub use csv::{Cells, Column, Table, TableRow, table_record};
 pub use policy::{

@@ -1,4 +1,4 @@
-//! The snapshot that shards hold.
+//! The immutable access policy that each shard holds.
 
 mod admission;
 mod changes;
@@ -25,115 +25,117 @@ pub use self::admission::Anonymous;
 pub use self::diff::{Excerpt, PolicyDiff};
 pub use self::transition::PolicyTransition;
 
-/// Changes of rules that are remembered. More: what backends said before them is asked again.
+/// Maximum length of the rule change history. Decisions cached under an older version are invalid.
 const CHANGES_MAX: usize = 8;
 
-/// Somebody who knows what clients may do.
+/// An authorization source.
 #[derive(Debug)]
 pub enum Source {
-    /// A server elsewhere. What is left to it, and everything behind it, is decided on the control side.
+    /// An external backend. The control plane evaluates it and all later sources.
     Backend(BackendQuery),
-    /// Rules that come and go while the broker runs: see [`Policy::with_dynamic_acl`].
+    /// The rules that can be edited at run time: see [`Policy::with_dynamic_acl`].
     Dynamic,
-    /// Rules.
+    /// A static list of rules.
     Rules(RuleSet),
 }
 
-/// What a decision rests on.
+/// The reason for an authorization decision.
 #[derive(Clone, Copy, Debug)]
 pub enum DecisionReason<'a> {
-    /// What a backend has said, or one behind it.
+    /// This backend decided, or a source after it.
     Backend(BackendId),
-    /// A rule that came while the broker was running, and whose it is.
+    /// This rule of the dynamic ACL matched, in this scope.
     Dynamic(RuleScope, &'a DynamicRule),
-    /// Nobody has allowed it.
+    /// No rule matched.
     NoMatch,
-    /// A rule that the client has brought.
-    Own,
-    /// This rule.
+    /// A rule from the client's token or authentication response matched.
+    ClientRule,
+    /// This static rule matched.
     Rule(&'a AclRule),
 }
 
-/// What follows for a client's wish.
+/// The next step in authorizing an action.
 #[derive(Debug)]
 pub enum AuthzStep {
-    /// A backend has to be asked; then it goes on with [`Progress::hear`].
+    /// Send this request to the backend, and pass its answer to [`Progress::set_answer`].
     Ask(BackendId, Request),
-    /// This is so.
-    Known(Permission),
+    /// The final decision.
+    Done(Permission),
 }
 
-/// What a policy is made of. By default, whoever is on the same machine may do everything.
+/// The settings of a [`Policy`]. The default accepts loopback clients and allows every action.
 #[derive(Debug, Default)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "independent switches of the operator"
+    reason = "independent configuration flags"
 )]
 pub struct PolicySettings {
-    /// Who comes in without proof.
+    /// Where clients may connect from without credentials.
     pub anonymous: Anonymous,
-    /// Whether there is a [`crate::Chain`] that can tell who a client is.
+    /// Whether an authenticator [`crate::Chain`] is configured.
     pub authenticated: bool,
-    /// Whether the chain may let in clients that bring nothing, and refuse those that need not.
-    pub asks_unproved: bool,
-    /// Whether clients can come with rules of their own.
-    pub own_rules: bool,
-    /// Whether clients have attributes, which are made on the control side: those who need no proof, too.
+    /// Whether the chain has client info checks, which can also allow or deny clients without
+    /// credentials.
+    pub has_client_checks: bool,
+    /// Whether authentication can return per-client ACL rules.
+    pub has_client_rules: bool,
+    /// Whether client attributes are configured. The control plane computes them, even for
+    /// anonymous clients.
     pub has_attributes: bool,
-    /// Listeners whose clients are not asked who they are: `tcp:default`.
+    /// Listeners with authentication disabled, such as `tcp:default`.
     pub open_listeners: Vec<Box<str>>,
-    /// Listeners of gateways with a chain of their own, which is asked about every client that its
-    /// transport has not identified. `anonymous` and `authenticated` are not about them.
+    /// Listeners of gateways that have their own authenticator chain. It handles every client that
+    /// the transport has not authenticated, regardless of `anonymous` and `authenticated`.
     pub own_chain_listeners: Vec<Box<str>>,
-    /// Who does not come in.
+    /// Banned clients.
     pub bans: Bans,
-    /// What clients may do: the first that knows decides. None: everything.
+    /// Authorization sources in order; the first match decides. If empty, every action is allowed.
     pub sources: Vec<Source>,
-    /// What holds where nobody knows.
+    /// The effect if no source matches.
     pub no_match: Effect,
-    /// Whether a client has to go that tries what it may not.
+    /// Whether a denied action disconnects the client.
     pub deny_disconnects: bool,
-    /// Answers of backends about what one client may do that its shard remembers; `None`: as many as it can.
-    pub remembered_max: Option<u32>,
-    /// How, as it is written: if that changes, all are forgotten.
-    pub remembers: Box<str>,
+    /// Maximum number of backend decisions cached per client; `None` for the shard's own limit.
+    pub cached_decisions_max: Option<u32>,
+    /// The ACL cache configuration as text. A change invalidates all cached decisions.
+    pub cache_config: Box<str>,
 }
 
-/// Everything that a shard decides by itself about clients. Immutable.
+/// An immutable snapshot from which a shard makes access decisions without the control plane.
 #[derive(Debug, Default)]
 pub struct Policy {
     settings: Arc<PolicySettings>,
     dynamic_acl: DynamicAcl,
-    /// Whether somebody may be connected who has brought rules of his own.
-    own_rules: bool,
-    /// Which of those that have held one after the other.
-    edition: u64,
-    /// Rules that came or went with the last editions, the newest last.
+    /// Whether a connected client may have per-client rules.
+    has_client_rules: bool,
+    /// Incremented each time the settings are replaced.
+    version: u64,
+    /// The rules added or removed by each recent version, newest last.
     changes: Vec<Arc<RuleSet>>,
 }
 
 impl Policy {
-    /// The policy of these settings.
+    /// Creates a policy with an empty dynamic ACL.
     #[must_use]
     pub fn new(settings: PolicySettings) -> Self {
         Self {
-            own_rules: settings.own_rules,
+            has_client_rules: settings.has_client_rules,
             settings: Arc::new(settings),
             dynamic_acl: DynamicAcl::default(),
-            edition: 1,
+            version: 1,
             changes: Vec::new(),
         }
     }
 
-    /// The same in place of `former`: what backends have said about rights goes on to hold, but for what a rule is about that
-    /// has come or gone.
+    /// Makes this the successor of `previous`. Cached backend decisions stay valid unless a changed
+    /// rule matches them.
     #[must_use]
-    pub fn after(mut self, former: &Self) -> Self {
-        self.edition = former.edition + 1;
-        // Clients that are there stay bound by theirs, even if nobody can bring any from now on.
-        self.own_rules |= former.own_rules;
-        if let Some(rules) = changes::between(&former.settings, &self.settings) {
-            self.changes.clone_from(&former.changes);
+    pub fn after(mut self, previous: &Self) -> Self {
+        self.version = previous.version + 1;
+        // Connected clients keep their rules even if the new chain cannot return any.
+        self.has_client_rules |= previous.has_client_rules;
+        if let Some(rules) = changes::between(&previous.settings, &self.settings) {
+            self.changes.clone_from(&previous.changes);
             self.changes.push(Arc::new(rules));
             let old = self.changes.len().saturating_sub(CHANGES_MAX);
             self.changes.drain(..old);
@@ -141,79 +143,75 @@ impl Policy {
         self
     }
 
-    fn lets_in_unknown(&self, who: &Principal<'_>) -> bool {
-        match self.settings.anonymous {
-            Anonymous::Anywhere => true,
-            Anonymous::Loopback => who.address.is_loopback(),
-            Anonymous::Nowhere => false,
-        }
-    }
-
-    /// Goes on with what a client wants where its shard has left off, until that is clear or a backend has to be
-    /// asked.
-    pub fn go_on(
+    /// Evaluates the sources for an action that a shard left undecided, until one decides or a
+    /// backend must be queried.
+    pub fn advance(
         &self,
-        asker: &OwnedPrincipal,
+        client: &OwnedPrincipal,
         acl_request: &AclRequest,
         progress: &mut Progress,
     ) -> AuthzStep {
-        let (who, intent) = (asker.who(), acl_request.intent());
-        while let Some(source) = self.settings.sources.get(progress.place) {
+        let (principal, action) = (client.who(), acl_request.intent());
+        while let Some(source) = self.settings.sources.get(progress.position) {
             let effect = match source {
-                Source::Dynamic | Source::Rules(_) => self.say(source, &who, &intent),
-                Source::Backend(query) => match progress.take() {
-                    Some(answer) => query.effect(answer.as_ref(), asker, acl_request),
-                    None => match query.question_about(asker, acl_request) {
+                Source::Dynamic | Source::Rules(_) => {
+                    self.evaluate_source(source, &principal, &action)
+                }
+                Source::Backend(query) => match progress.take_answer() {
+                    Some(answer) => query.effect(answer.as_ref(), client, acl_request),
+                    None => match query.authorization_request(client, acl_request) {
                         Ok(request) => return AuthzStep::Ask(query.backend, request),
                         Err(effect) => effect,
                     },
                 },
             };
             if let Some(effect) = effect {
-                return AuthzStep::Known(self.permission(effect));
+                return AuthzStep::Done(self.permission(effect));
             }
-            progress.pass(true);
+            progress.move_next(true);
         }
-        AuthzStep::Known(self.permission(self.settings.no_match))
+        AuthzStep::Done(self.permission(self.settings.no_match))
     }
 
-    /// Whether no source has decided about a wish.
+    /// Whether all sources were evaluated without a match.
     #[must_use]
-    pub fn has_passed_all(&self, progress: &Progress) -> bool {
-        progress.place >= self.settings.sources.len()
+    pub fn is_unmatched(&self, progress: &Progress) -> bool {
+        progress.position >= self.settings.sources.len()
     }
 
-    /// Of those who were asked about a wish, the backends that did not know, and the one that has decided, if one has.
+    /// Returns the backends that had no match, and the backend that decided, if any.
     #[must_use]
-    pub fn asked(&self, progress: &Progress) -> (Vec<BackendId>, Option<BackendId>) {
-        let backend = |place: usize| match self.settings.sources.get(place)? {
+    pub fn queried_backends(&self, progress: &Progress) -> (Vec<BackendId>, Option<BackendId>) {
+        let backend = |position: usize| match self.settings.sources.get(position)? {
             Source::Backend(query) => Some(query.backend),
             Source::Dynamic | Source::Rules(_) => None,
         };
-        let unsure = progress.unsure.iter();
-        let unsure = unsure.filter_map(|place| backend(*place)).collect();
-        (unsure, backend(progress.place))
+        let undecided = progress.undecided.iter();
+        let undecided = undecided
+            .filter_map(|position| backend(*position))
+            .collect();
+        (undecided, backend(progress.position))
     }
 
-    /// Why a client may not do what it wants. For people: decisions are made elsewhere.
+    /// Explains a decision. For diagnostics only: enforcement does not use it.
     #[must_use]
-    pub fn reason(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> DecisionReason<'_> {
-        let own = who.grant.and_then(|grant| grant.rules.as_ref());
-        let own = own.map(|rules| rules.permit(who, intent));
-        if own.is_some_and(|own| own != Permission::Undecided) {
-            return DecisionReason::Own;
+    pub fn reason(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> DecisionReason<'_> {
+        let client_rules = principal.grant.and_then(|grant| grant.rules.as_ref());
+        let permission = client_rules.map(|rules| rules.permit(principal, action));
+        if permission.is_some_and(|permission| permission != Permission::Undecided) {
+            return DecisionReason::ClientRule;
         }
         for source in &self.settings.sources {
             match source {
                 Source::Backend(query) => return DecisionReason::Backend(query.backend),
                 Source::Dynamic => {
-                    if let Some((scope, rule)) = self.dynamic_acl.decide(who, intent) {
+                    if let Some((scope, rule)) = self.dynamic_acl.decide(principal, action) {
                         return DecisionReason::Dynamic(scope, rule);
                     }
                 }
                 Source::Rules(rules) => {
-                    if let Some((place, _)) = rules.decide(who, intent) {
-                        return DecisionReason::Rule(&rules.rules()[place]);
+                    if let Some((position, _)) = rules.decide(principal, action) {
+                        return DecisionReason::Rule(&rules.rules()[position]);
                     }
                 }
             }
@@ -221,7 +219,7 @@ impl Policy {
         DecisionReason::NoMatch
     }
 
-    /// The rules that stand in files, as they are written there.
+    /// The source text of each static rule.
     pub(crate) fn lines(&self) -> impl Iterator<Item = &str> {
         let sources = self.settings.sources.iter();
         let rules = sources.filter_map(|source| match source {
@@ -232,32 +230,41 @@ impl Policy {
         origins.map(|origin| &*origin.text)
     }
 
-    /// Who does not come in.
+    /// The configured bans.
     #[must_use]
     pub fn bans(&self) -> &Bans {
         &self.settings.bans
     }
 
-    /// What the sources say, as far as that is known here, and whether one of them has said it.
-    fn effect(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Option<(Effect, bool)> {
+    /// Returns the effect and whether a rule matched, or `None` if evaluation reaches a backend.
+    fn evaluate_locally(
+        &self,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> Option<(Effect, bool)> {
         for source in &self.settings.sources {
             if matches!(source, Source::Backend(_)) {
                 return None;
             }
-            if let Some(effect) = self.say(source, who, intent) {
+            if let Some(effect) = self.evaluate_source(source, principal, action) {
                 return Some((effect, true));
             }
         }
         Some((self.settings.no_match, false))
     }
 
-    /// What a source says that is here; `None`: nothing, or it is elsewhere.
+    /// Evaluates one source. `None` if no rule matches or the source is a backend.
     #[inline]
-    fn say(&self, source: &Source, who: &Principal<'_>, intent: &AclAction<'_>) -> Option<Effect> {
+    fn evaluate_source(
+        &self,
+        source: &Source,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> Option<Effect> {
         match source {
             Source::Backend(_) => None,
-            Source::Dynamic => Some(self.dynamic_acl.decide(who, intent)?.1.effect),
-            Source::Rules(rules) => Some(rules.decide(who, intent)?.1),
+            Source::Dynamic => Some(self.dynamic_acl.decide(principal, action)?.1.effect),
+            Source::Rules(rules) => Some(rules.decide(principal, action)?.1),
         }
     }
 
@@ -268,7 +275,7 @@ impl Policy {
         }
     }
 
-    /// What a denial means for the client.
+    /// The permission that a denial maps to: deny or disconnect.
     #[must_use]
     pub fn deny(&self) -> Permission {
         if self.settings.deny_disconnects {
@@ -280,49 +287,57 @@ impl Policy {
 }
 
 impl AclRules for Policy {
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
-        self.judge(who, intent).0
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        self.judge(principal, action).0
     }
 
-    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
-        let own = match who.grant {
+    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+        let client_rules = match principal.grant {
             Some(grant) if grant.superuser => return (Permission::Allow, true),
             Some(grant) => grant.rules.as_ref(),
             None => None,
         };
-        match own.map(|own| own.permit(who, intent)) {
+        match client_rules.map(|rules| rules.permit(principal, action)) {
             Some(Permission::Allow) => return (Permission::Allow, true),
             Some(Permission::Deny | Permission::Disconnect) => return (self.deny(), true),
             Some(Permission::Undecided) | None => {}
         }
-        // Who brings rules is bound by them, even if nobody else is.
-        if self.settings.sources.is_empty() && own.is_none() {
+        // Without sources everything is allowed, but `no_match` still applies to a client with its
+        // own rules.
+        if self.settings.sources.is_empty() && client_rules.is_none() {
             return (Permission::Allow, true);
         }
-        match self.effect(who, intent) {
-            Some((effect, is_said)) => (self.permission(effect), is_said),
+        match self.evaluate_locally(principal, action) {
+            Some((effect, is_matched)) => (self.permission(effect), is_matched),
             None => (Permission::Undecided, true),
         }
     }
 }
 
 impl Access for Policy {
-    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
-        match self.first_word(who, proof, now) {
-            AuthDecision::Accept if self.asks_about_all(who) => AuthDecision::Ask,
-            word @ (AuthDecision::Accept | AuthDecision::Ask | AuthDecision::Refuse(_)) => word,
+    fn welcome(
+        &self,
+        principal: &Principal<'_>,
+        credentials: CredentialKind,
+        now: UnixMillis,
+    ) -> AuthDecision {
+        match self.admission(principal, credentials, now) {
+            AuthDecision::Accept if self.always_needs_control_plane(principal) => AuthDecision::Ask,
+            decision @ (AuthDecision::Accept | AuthDecision::Ask | AuthDecision::Refuse(_)) => {
+                decision
+            }
         }
     }
 
-    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
         self.settings
             .bans
-            .include(who, now)
+            .is_banned(principal, now)
             .then_some(ReasonCode::Banned)
     }
 
     fn permits_all(&self) -> bool {
-        self.settings.sources.is_empty() && !self.own_rules
+        self.settings.sources.is_empty() && !self.has_client_rules
     }
 
     fn proves_names(&self) -> bool {
@@ -335,60 +350,21 @@ impl Access for Policy {
     }
 
     fn edition(&self) -> u64 {
-        self.number()
+        self.combined_version()
     }
 
     fn decisions_max(&self) -> u32 {
-        let max = self.settings.remembered_max;
+        let max = self.settings.cached_decisions_max;
         max.unwrap_or(DECISIONS_PER_CLIENT_MAX)
     }
 
-    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.agrees_with(edition, who, intent)
+    fn keeps(&self, version: u64, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.is_unchanged_since(version, principal, action)
     }
 
-    fn rests_on(&self, rule: &str, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.is_asked(who) && self.reason(who, intent).is_called(rule, who)
-    }
-}
-
-impl Policy {
-    /// Whether a client may connect by what its transport has proved, unless something about it forbids it.
-    #[must_use]
-    pub fn knows(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> bool {
-        self.asks_about_all(who) && self.first_word(who, proof, now) == AuthDecision::Accept
-    }
-
-    fn asks_about_all(&self, who: &Principal<'_>) -> bool {
-        let settings = &self.settings;
-        settings.has_attributes || settings.asks_unproved && !self.is_open(who.listener)
-    }
-
-    /// Whether clients of a listener are not asked who they are.
-    #[must_use]
-    pub fn is_open(&self, listener: &str) -> bool {
-        let mut open = self.settings.open_listeners.iter();
-        open.any(|name| **name == *listener)
-    }
-
-    fn first_word(
-        &self,
-        who: &Principal<'_>,
-        proof: CredentialKind,
-        now: UnixMillis,
-    ) -> AuthDecision {
-        let (word, bans) = (self.word_without_bans(who, proof), &self.settings.bans);
-        let is_banned = if word == AuthDecision::Ask {
-            // Whether it is anonymous shows later, and then it is looked at again.
-            bans.include_named(who, now)
-        } else {
-            bans.include(who, now)
-        };
-        if is_banned {
-            AuthDecision::Refuse(ReasonCode::Banned)
-        } else {
-            word
-        }
+    fn rests_on(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.is_subject_to_rules(principal)
+            && self.reason(principal, action).has_name(rule, principal)
     }
 }
 

@@ -15,7 +15,7 @@ mod tokens;
 
 use std::path::Path;
 
-/// The inputs that are kept for a target.
+/// The committed inputs of a fuzz target.
 #[expect(clippy::disallowed_methods, reason = "the corpus is files")]
 fn corpus(name: &str) -> Vec<Vec<u8>> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -27,7 +27,7 @@ fn corpus(name: &str) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn the_corpus_of_rules_holds() {
+fn the_rules_corpus_passes() {
     let inputs = corpus("rules");
     assert!(inputs.len() > 20);
     for input in &inputs {
@@ -36,7 +36,7 @@ fn the_corpus_of_rules_holds() {
 }
 
 #[test]
-fn the_corpus_of_clients_holds() {
+fn the_clients_corpus_passes() {
     let inputs = corpus("clients");
     assert!(inputs.len() >= 15);
     for input in &inputs {
@@ -44,8 +44,8 @@ fn the_corpus_of_clients_holds() {
     }
 }
 
-/// Tries each input of a target, and changes of it that are the same in every run.
-fn try_changed(name: &str, signs: &[u8], target: fn(&[u8])) {
+/// Runs a target on its corpus and on deterministic mutations of it.
+fn run_mutated(name: &str, alphabet: &[u8], target: fn(&[u8])) {
     let mut random = 1_u64;
     let mut next = |below: usize| {
         random = random
@@ -62,7 +62,7 @@ fn try_changed(name: &str, signs: &[u8], target: fn(&[u8])) {
             for _ in 0..=next(4) {
                 let at = next(input.len());
                 match next(3) {
-                    0 => input.insert(at.min(input.len()), signs[next(signs.len())]),
+                    0 => input.insert(at.min(input.len()), alphabet[next(alphabet.len())]),
                     1 if !input.is_empty() => _ = input.remove(at),
                     _ if !input.is_empty() => input[at] ^= 1 << next(8),
                     _ => {}
@@ -74,16 +74,16 @@ fn try_changed(name: &str, signs: &[u8], target: fn(&[u8])) {
 }
 
 #[test]
-fn nobody_comes_in_by_a_changed_corpus() {
-    try_changed("clients", b",=.\t\n\"/%$&", clients::clients);
+fn mutated_credentials_never_authenticate() {
+    run_mutated("clients", b",=.\t\n\"/%$&", clients::clients);
 }
 
 #[test]
-fn signed_claims_bring_no_more_than_they_say() {
-    try_changed("tokens", b"\"{}[]:,0-.\\ ", tokens::tokens);
+fn mutated_claims_grant_no_more_than_they_state() {
+    run_mutated("tokens", b"\"{}[]:,0-.\\ ", tokens::tokens);
 }
 
 #[test]
-fn questions_have_the_same_parts_for_everybody() {
-    try_changed("templates", b"\"'{}()$\\%\n,*", templates::templates);
+fn mutated_templates_have_a_fixed_structure() {
+    run_mutated("templates", b"\"'{}()$\\%\n,*", templates::templates);
 }

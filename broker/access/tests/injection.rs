@@ -1,11 +1,11 @@
-//! Names, topics and filters that were made to reach further than a rule does, or to be more than a value in a question.
+//! Injection attempts against ACL rules and backend requests.
 
 use std::sync::Arc;
 
 use broker_access::{
-    Comparison, Dialect, Effect, Facts, HashForm, LdapFilter, LdapForm, LdapTemplate, Method,
-    MongoTemplate, Purpose, QueryTemplate, RedisTemplate, Request, RequestForm, RequestTemplate,
-    RuleSet, SqlTemplate, parse_rules,
+    Comparison, Dialect, Effect, HashSettings, LdapFilter, LdapSettings, LdapTemplate, Method,
+    MongoTemplate, Purpose, QueryTemplate, RedisTemplate, Request, RequestSettings,
+    RequestTemplate, RuleSet, SqlTemplate, TemplateValues, parse_rules,
 };
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
@@ -19,11 +19,11 @@ fn no_name_and_no_filter_widens_a_rule() {
     let mut tried = 0;
     for line in attempts.filter(|line| !line.starts_with('#')) {
         let fields: Vec<_> = line.split('\t').collect();
-        let [rule, username, client, action, topic] = fields[..] else {
+        let [rule, username, client, operation, topic] = fields[..] else {
             panic!("five fields: {line}");
         };
         let qos = Qos::AtMostOnce;
-        let intent = match action {
+        let action = match operation {
             "publish" => AclAction::Publish {
                 topic,
                 qos,
@@ -41,7 +41,7 @@ fn no_name_and_no_filter_widens_a_rule() {
             certificate: certificate.map(Arc::new),
             ..Grant::default()
         };
-        let who = Principal {
+        let principal = Principal {
             client,
             username: name,
             is_user: true,
@@ -50,38 +50,38 @@ fn no_name_and_no_filter_widens_a_rule() {
             zone: name.unwrap_or_default(),
             grant: Some(&grant),
         };
-        // A denying rule has to hold though everything else is allowed.
+        // A deny rule must match even though everything else is allowed.
         let rules = if rule.starts_with("deny") {
             format!("{rule}\nallow all")
         } else {
             rule.to_owned()
         };
-        // Whatever else is called so reaches no further than a user name.
-        for place in [
+        // The other placeholders must be as safe as the user name.
+        for placeholder in [
             "username",
             "cert_common_name",
             "cert_subject",
             "listener",
             "zone",
         ] {
-            let rules = rules.replace("${username}", &format!("${{{place}}}"));
+            let rules = rules.replace("${username}", &format!("${{{placeholder}}}"));
             let rules = RuleSet::new(parse_rules(&rules).expect("valid"));
-            let decided = rules.decide(&who, &intent).map(|(_, effect)| effect);
-            assert_ne!(decided, Some(Effect::Allow), "{place}: {line}");
+            let decided = rules.decide(&principal, &action).map(|(_, effect)| effect);
+            assert_ne!(decided, Some(Effect::Allow), "{placeholder}: {line}");
         }
         tried += 1;
     }
     assert!(tried > 30, "the list was read");
 }
 
-/// A client that calls itself so, its password, and what it wants to publish to.
-fn facts<'a>(name: &'a str, wish: Option<&'a AclRequest>) -> Facts<'a> {
-    Facts {
+/// Uses `name` as client ID, user name and, for authentication, password.
+fn inputs<'a>(name: &'a str, acl_request: Option<&'a AclRequest>) -> TemplateValues<'a> {
+    TemplateValues {
         client: name,
         username: Some(name),
-        password: Some(name).filter(|_| wish.is_none()),
+        password: Some(name).filter(|_| acl_request.is_none()),
         peer: ([192, 0, 2, 1], 5000).into(),
-        wish,
+        acl_request,
         attributes: None,
         certificate: None,
         listener: "tcp:default",
@@ -89,10 +89,10 @@ fn facts<'a>(name: &'a str, wish: Option<&'a AclRequest>) -> Facts<'a> {
     }
 }
 
-/// What a server reads of a part of a URL, or of a form.
+/// Decodes percent-encoding.
 fn decoded(text: &str) -> String {
     let mut parts = text.split('%');
-    let mut bytes = parts.next().expect("there is one").as_bytes().to_vec();
+    let mut bytes = parts.next().expect("present").as_bytes().to_vec();
     for part in parts {
         bytes.push(u8::from_str_radix(&part[..2], 16).expect("two digits"));
         bytes.extend_from_slice(&part.as_bytes()[2..]);
@@ -109,19 +109,19 @@ fn fields(text: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Names of the list, and as many again of whatever characters.
+/// The listed injection strings, plus deterministic random ones.
 fn attempts() -> Vec<String> {
-    let lines = include_str!("questions.txt").lines();
+    let lines = include_str!("backend_injection.txt").lines();
     let lines = lines.filter(|line| line.starts_with('"'));
     let attempts = lines.map(|line| serde_json::from_str(line).expect(line));
     let mut attempts: Vec<_> = attempts.collect();
     assert!(attempts.len() > 100, "the list was read");
     let mut runner = TestRunner::deterministic();
-    let signs = r#"[a-z0-9.,/?&=%$#+*()\\'"`{}:; \r\n\u{0}\u{fc}-]{0,12}"#;
-    for strategy in [any::<String>().boxed(), signs.boxed()] {
+    let alphabet = r#"[a-z0-9.,/?&=%$#+*()\\'"`{}:; \r\n\u{0}\u{fc}-]{0,12}"#;
+    for strategy in [any::<String>().boxed(), alphabet.boxed()] {
         attempts.extend((0..1000).map(|_| {
             let tree = strategy.new_tree(&mut runner);
-            tree.expect("nothing is left out").current()
+            tree.expect("the strategy rejects nothing").current()
         }));
     }
     attempts
@@ -129,11 +129,11 @@ fn attempts() -> Vec<String> {
 
 #[test]
 fn no_name_is_a_part_of_a_statement() {
-    for (dialect, places) in [
+    for (dialect, parameters) in [
         (Dialect::PostgreSql, ["$1", "$2", "$3"]),
         (Dialect::MySql, ["?"; 3]),
     ] {
-        let [first, second, third] = places;
+        let [first, second, third] = parameters;
         let expected = format!("SELECT a FROM t WHERE a={first} AND b = {second} OR c = {third}");
         for (purpose, last) in [
             (Purpose::Authentication, "${password}"),
@@ -142,13 +142,13 @@ fn no_name_is_a_part_of_a_statement() {
             let text = format!(
                 "SELECT a FROM t WHERE a=${{username}} AND b = '${{clientid}}' OR c = {last}"
             );
-            let template = SqlTemplate::new(&text, dialect, purpose, HashForm::default());
+            let template = SqlTemplate::new(&text, dialect, purpose, HashSettings::default());
             let template = QueryTemplate::Sql(template.expect("valid"));
             for name in attempts() {
-                let wish = publish(&name);
-                let wish = Some(&wish).filter(|_| purpose == Purpose::Authorization);
-                let Some(Request::Sql(request)) = template.fill(&facts(&name, wish)) else {
-                    assert!(name.contains('\0'), "{name:?} can be asked about");
+                let acl_request = publish(&name);
+                let acl_request = Some(&acl_request).filter(|_| purpose == Purpose::Authorization);
+                let Some(Request::Sql(request)) = template.fill(&inputs(&name, acl_request)) else {
+                    assert!(name.contains('\0'), "no request for {name:?}");
                     continue;
                 };
                 assert_eq!(*request.statement, *expected, "{name:?}");
@@ -167,20 +167,20 @@ fn publish(topic: &str) -> AclRequest {
 }
 
 #[test]
-fn no_name_is_more_than_a_value_in_a_directory() {
-    let form = LdapForm {
+fn names_cannot_inject_into_an_ldap_search() {
+    let form = LdapSettings {
         base: "ou=${clientid},dc=example".to_owned(),
         filter: "(&(a=b)(uid=${username}))".to_owned(),
-        ..LdapForm::default()
+        ..LdapSettings::default()
     };
     let template = LdapTemplate::new(&form, Purpose::Authentication).expect("valid");
     let template = QueryTemplate::Ldap(template);
     let equal = |attribute: &str, value: &str| {
-        LdapFilter::Compares(attribute.to_owned(), Comparison::Equal, value.to_owned())
+        LdapFilter::Comparison(attribute.to_owned(), Comparison::Equal, value.to_owned())
     };
     for name in attempts() {
-        let Some(Request::Ldap(request)) = template.fill(&facts(&name, None)) else {
-            assert!(name.is_empty(), "{name:?} can be asked about");
+        let Some(Request::Ldap(request)) = template.fill(&inputs(&name, None)) else {
+            assert!(name.is_empty(), "no request for {name:?}");
             continue;
         };
         let expected = LdapFilter::All(vec![equal("a", "b"), equal("uid", &name)]);
@@ -189,10 +189,10 @@ fn no_name_is_more_than_a_value_in_a_directory() {
             Some(expected),
             "{name:?}"
         );
-        // All that could end a value in a name is written as a number.
+        // Every character that could end a DN value is escaped.
         let value = request.base.strip_prefix("ou=");
         let value = value.and_then(|base| base.strip_suffix(",dc=example"));
-        let value = value.expect("the rest is the operator's");
+        let value = value.expect("the rest of the DN is unchanged");
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'\\';
         assert!(value.bytes().all(is_plain), "{value}");
         assert_eq!(decoded(&value.replace('\\', "%")), name);
@@ -202,11 +202,11 @@ fn no_name_is_more_than_a_value_in_a_directory() {
 #[test]
 fn no_name_is_a_command_or_another_key() {
     let text = "HMGET user:${username}:${clientid} password_hash is_superuser";
-    let template = RedisTemplate::new(text, Purpose::Authentication, HashForm::default());
+    let template = RedisTemplate::new(text, Purpose::Authentication, HashSettings::default());
     let template = QueryTemplate::Redis(template.expect("valid"));
     for name in attempts() {
-        let Some(Request::Redis(request)) = template.fill(&facts(&name, None)) else {
-            panic!("{name:?} can be asked about");
+        let Some(Request::Redis(request)) = template.fill(&inputs(&name, None)) else {
+            panic!("no request for {name:?}");
         };
         let key = format!("user:{name}:{name}");
         assert_eq!(
@@ -220,15 +220,15 @@ fn no_name_is_a_command_or_another_key() {
 fn no_name_is_an_operator_or_a_field() {
     let filter = |name: &str, id: &str| {
         let filter = serde_json::json!({"username": name, "$or": [{"id": {"$eq": id}}, {"id": {"$in": [id, 1]}}]});
-        filter.as_object().expect("it is one").clone()
+        filter.as_object().expect("an object").clone()
     };
-    let asked = filter("${username}", "x/${clientid}");
+    let configured = filter("${username}", "x/${clientid}");
     for purpose in [Purpose::Authentication, Purpose::Authorization] {
-        let template = MongoTemplate::new("c", &asked, purpose, HashForm::default());
+        let template = MongoTemplate::new("c", &configured, purpose, HashSettings::default());
         let template = QueryTemplate::Mongo(template.expect("valid"));
         for name in attempts() {
-            let Some(Request::Mongo(request)) = template.fill(&facts(&name, None)) else {
-                panic!("{name:?} can be asked about");
+            let Some(Request::Mongo(request)) = template.fill(&inputs(&name, None)) else {
+                panic!("no request for {name:?}");
             };
             assert_eq!(request.filter, filter(&name, &format!("x/{name}")));
         }
@@ -250,43 +250,46 @@ fn no_name_is_a_header_a_path_or_a_field() {
         (Method::Post, "application/json"),
         (Method::Post, form),
     ] {
-        let form_of = RequestForm {
+        let settings = RequestSettings {
             method,
             url: "https://host/for/${clientid}/x?c=${clientid}".to_owned(),
             headers: pairs(&[("content-type", kind), ("x-who", "${username}")]),
             body: pairs(&body),
         };
-        let template = RequestTemplate::new(&form_of, Purpose::Authorization).expect("valid");
+        let template = RequestTemplate::new(&settings, Purpose::Authorization).expect("valid");
         let template = QueryTemplate::Http(template);
         for name in attempts() {
-            let wish = publish(&name);
-            let Some(Request::Http(request)) = template.fill(&facts(&name, Some(&wish))) else {
-                let leaves = [".", ".."].contains(&name.as_str());
-                assert!(leaves || name.contains(char::is_control), "{name:?}");
+            let acl_request = publish(&name);
+            let Some(Request::Http(request)) = template.fill(&inputs(&name, Some(&acl_request)))
+            else {
+                let is_traversal = [".", ".."].contains(&name.as_str());
+                assert!(is_traversal || name.contains(char::is_control), "{name:?}");
                 continue;
             };
-            let (path, query) = request.url.split_once('?').expect("there is one");
+            let (path, query) = request.url.split_once('?').expect("present");
             let path: Vec<_> = path.split('/').collect();
             assert_eq!(path[..4], ["https:", "", "host", "for"], "{name:?}");
             assert_eq!(
                 (decoded(path[4]), path[5], path.len()),
                 (name.clone(), "x", 6)
             );
-            let said = [
+            let sent_fields = [
                 ("u".to_owned(), name.clone()),
                 ("t".to_owned(), name.clone()),
             ];
-            let mut asked = vec![("c".to_owned(), name.clone())];
+            let mut expected_query = vec![("c".to_owned(), name.clone())];
             match (method, request.body) {
-                (Method::Get, None) => asked.extend(said),
-                (Method::Post, Some(body)) if kind == form => assert_eq!(fields(&body), said),
+                (Method::Get, None) => expected_query.extend(sent_fields),
+                (Method::Post, Some(body)) if kind == form => {
+                    assert_eq!(fields(&body), sent_fields);
+                }
                 (Method::Post, Some(body)) => {
                     let body: serde_json::Value = serde_json::from_str(&body).expect("JSON");
                     assert_eq!(body, serde_json::json!({"u": name, "t": name}));
                 }
                 other => panic!("{other:?}"),
             }
-            assert_eq!(fields(query), asked, "{name:?}");
+            assert_eq!(fields(query), expected_query, "{name:?}");
             let headers = [("content-type", kind), ("x-who", name.as_str())];
             let sent = request.headers.iter();
             assert!(sent.map(|(name, text)| (&**name, &**text)).eq(headers));

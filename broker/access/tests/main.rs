@@ -2,4 +2,4 @@
 
 mod corpus;
 mod injection;
-mod meaning;
+mod semantics;

@@ -1,4 +1,4 @@
-//! Who may not come in at all, one ban a line:
+//! The ban list, with one ban per line:
 //!
 //! ```text
 //! user mallory
@@ -6,7 +6,7 @@
 //! from 198.51.100.0/24
 //! ```
 //!
-//! They are read as the conditions of a rule, so several in a line have to hold together.
+//! A ban has the syntax of a rule's conditions. All conditions on a line must match.
 
 mod by;
 
@@ -27,30 +27,29 @@ use super::syntax::{RuleError, parse_conditions, without_comment};
 
 pub use by::BannedBy;
 
-/// Everybody who is banned. Immutable. Asked for each client that comes: bans of names and of single addresses
-/// are found without trying the others.
+/// The ban list, checked on every connect. Exact names and single addresses are indexed.
 #[derive(Clone, Debug, Default)]
 pub struct Bans {
-    /// In the order of their lines.
+    /// In file order. The other fields hold indices into this list.
     all: Vec<Ban>,
     clients: Map<Box<str>, Vec<usize>>,
     users: Map<Box<str>, Vec<usize>>,
     addresses: Map<IpAddr, Vec<usize>>,
-    /// Those of networks and expressions.
-    others: Vec<usize>,
+    /// Bans that are scanned linearly, such as networks and regular expressions.
+    unindexed: Vec<usize>,
 }
 
 #[derive(Clone, Debug)]
 struct Ban {
-    who: Vec<Condition>,
-    /// Not from then on; `None`: for ever.
+    conditions: Vec<Condition>,
+    /// Expiry time, exclusive; `None` if permanent.
     until: Option<UnixMillis>,
-    /// As it is written.
+    /// Source text.
     text: Box<str>,
 }
 
 impl Bans {
-    /// None yet. `seed` keys what clients are looked up in.
+    /// Creates an empty list whose hash tables use `seed`.
     #[must_use]
     pub fn new(seed: Seed) -> Self {
         Self {
@@ -61,34 +60,37 @@ impl Bans {
         }
     }
 
-    /// Bans somebody, for ever or until then.
+    /// Adds a ban that expires at `until`, or never.
     ///
     /// # Errors
     ///
-    /// In one sentence why there can't be anybody like that; nothing has changed.
+    /// If the regular expression, address or network is invalid. The list is then unchanged.
     pub fn add(
         &mut self,
         by: BannedBy,
-        who: &str,
+        value: &str,
         until: Option<UnixMillis>,
     ) -> Result<(), String> {
-        let text = format!("{} {who}", by.name()).into();
-        let who = vec![by.condition(who)?];
-        self.push(Ban { who, until, text });
+        let text = format!("{} {value}", by.name()).into();
+        let conditions = vec![by.condition(value)?];
+        self.push(Ban {
+            conditions,
+            until,
+            text,
+        });
         Ok(())
     }
 
-    /// Reads a list of bans. Empty lines and those that begin with `#` say nothing. `seed` keys what clients
-    /// are looked up in.
+    /// Parses a ban file, skipping blank lines and comments. The hash tables use `seed`.
     ///
     /// # Errors
     ///
-    /// Everything that is wrong, not just the first mistake.
+    /// One error for each invalid line.
     pub fn parse(text: &str, seed: Seed) -> Result<Self, Vec<RuleError>> {
         let mut bans = Self::new(seed);
         let mut errors = Vec::new();
         for (line, text) in wire_text::lines(text) {
-            match without_comment(text, ban) {
+            match without_comment(text, parse_ban) {
                 Ok(ban) => bans.push(ban),
                 Err(message) => errors.push(RuleError { line, message }),
             }
@@ -101,24 +103,24 @@ impl Bans {
     }
 
     fn push(&mut self, ban: Ban) {
-        let number = self.all.len();
-        // Enough to find it by one condition; the others are looked at then.
-        let is_listed = ban.who.iter().any(|condition| match condition {
+        let index = self.all.len();
+        // Index the ban by one condition. A lookup checks all of them.
+        let is_indexed = ban.conditions.iter().any(|condition| match condition {
             Condition::Client(names) if names.patterns.is_empty() => {
                 let names = names.exact.iter().cloned();
-                names.for_each(|name| self.clients.entry(name).or_default().push(number));
+                names.for_each(|name| self.clients.entry(name).or_default().push(index));
                 true
             }
             Condition::User(names) if names.patterns.is_empty() => {
                 let names = names.exact.iter().cloned();
-                names.for_each(|name| self.users.entry(name).or_default().push(number));
+                names.for_each(|name| self.users.entry(name).or_default().push(index));
                 true
             }
-            Condition::Address(networks) if networks.iter().all(is_single) => {
+            Condition::Address(networks) if networks.iter().all(is_single_address) => {
                 let networks = networks.iter();
                 networks.for_each(|network| {
                     let bans = self.addresses.entry(network.addr()).or_default();
-                    bans.push(number);
+                    bans.push(index);
                 });
                 true
             }
@@ -130,115 +132,130 @@ impl Bans {
             | Condition::User(_)
             | Condition::Zone(_) => false,
         });
-        if !is_listed {
-            self.others.push(number);
+        if !is_indexed {
+            self.unindexed.push(index);
         }
         self.all.push(ban);
     }
 
-    /// All of them, as they are written.
+    /// The source text of each ban.
     pub(crate) fn lines(&self) -> impl Iterator<Item = &str> {
         self.all.iter().map(|ban| &*ban.text)
     }
 
     /// Whether the client is banned.
     #[must_use]
-    pub fn include(&self, who: &Principal<'_>, now: UnixMillis) -> bool {
-        self.find(who, now).is_some()
+    pub fn is_banned(&self, principal: &Principal<'_>, now: UnixMillis) -> bool {
+        self.find(principal, now).is_some()
     }
 
-    /// The same for one that may prove yet who it is: no ban of anonymous clients is for it.
-    pub(crate) fn include_named(&self, who: &Principal<'_>, now: UnixMillis) -> bool {
-        self.search(who, false, now).is_some()
+    /// Whether a client that has yet to authenticate is banned. Skips bans on anonymous clients.
+    pub(crate) fn is_banned_before_authentication(
+        &self,
+        principal: &Principal<'_>,
+        now: UnixMillis,
+    ) -> bool {
+        self.search(principal, false, now).is_some()
     }
 
-    /// By what the client is banned, as it is written.
+    /// Returns the source text of a ban that matches the client.
     #[must_use]
-    pub fn find(&self, who: &Principal<'_>, now: UnixMillis) -> Option<&str> {
-        self.search(who, Condition::Anonymous.holds(who), now)
+    pub fn find(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<&str> {
+        self.search(principal, Condition::Anonymous.matches(principal), now)
     }
 
     /// All conditions of all bans.
     pub fn conditions_mut(&mut self) -> impl Iterator<Item = &mut Condition> {
-        self.all.iter_mut().flat_map(|ban| &mut ban.who)
+        self.all.iter_mut().flat_map(|ban| &mut ban.conditions)
     }
 
-    fn search(&self, who: &Principal<'_>, is_anonymous: bool, now: UnixMillis) -> Option<&str> {
+    fn search(
+        &self,
+        principal: &Principal<'_>,
+        is_anonymous: bool,
+        now: UnixMillis,
+    ) -> Option<&str> {
         if self.all.is_empty() {
             return None;
         }
-        // Whoever calls himself by a banned name is not let in for want of proof.
-        let who = &Principal {
+        // Unlike ACL rules, bans also match an unverified user name.
+        let principal = &Principal {
             is_user: true,
-            ..*who
+            ..*principal
         };
-        let by_name = who.username.and_then(|name| self.users.get(name));
-        let listed = [
-            self.clients.get(who.client),
+        let by_name = principal.username.and_then(|name| self.users.get(name));
+        let candidates = [
+            self.clients.get(principal.client),
             by_name,
-            self.addresses.get(&who.address),
-            Some(&self.others),
+            self.addresses.get(&principal.address),
+            Some(&self.unindexed),
         ];
-        let numbers = listed.into_iter().flatten().flatten();
-        let mut bans = numbers.map(|number| &self.all[*number]);
-        let holds = |condition: &Condition| match condition {
+        let indices = candidates.into_iter().flatten().flatten();
+        let mut bans = indices.map(|index| &self.all[*index]);
+        let is_met = |condition: &Condition| match condition {
             Condition::Anonymous => is_anonymous,
             Condition::Address(_)
             | Condition::Attribute(..)
             | Condition::Client(_)
             | Condition::Listener(_)
             | Condition::User(_)
-            | Condition::Zone(_) => condition.holds(who),
+            | Condition::Zone(_) => condition.matches(principal),
         };
-        let found =
-            bans.find(|ban| ban.until.is_none_or(|until| now < until) && ban.who.iter().all(holds));
+        let found = bans.find(|ban| {
+            ban.until.is_none_or(|until| now < until) && ban.conditions.iter().all(is_met)
+        });
         found.map(|ban| &*ban.text)
     }
 
-    /// How many there are.
+    /// The number of bans.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no bans.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 }
 
-/// Bans that stand before whatever else decides about clients.
+/// Checks a ban list before delegating to another policy.
 #[derive(Debug)]
 pub struct BanFilter {
-    /// Who does not come in.
+    /// Banned clients.
     pub bans: Arc<Bans>,
-    /// What holds for all others.
+    /// The policy for all other clients.
     pub rest: Arc<dyn Access>,
 }
 
 impl AclRules for BanFilter {
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
-        self.rest.permit(who, intent)
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        self.rest.permit(principal, action)
     }
 
-    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
-        self.rest.judge(who, intent)
+    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+        self.rest.judge(principal, action)
     }
 }
 
 impl Access for BanFilter {
-    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
-        if self.bans.include(who, now) {
+    fn welcome(
+        &self,
+        principal: &Principal<'_>,
+        proof: CredentialKind,
+        now: UnixMillis,
+    ) -> AuthDecision {
+        if self.bans.is_banned(principal, now) {
             return AuthDecision::Refuse(ReasonCode::Banned);
         }
-        self.rest.welcome(who, proof, now)
+        self.rest.welcome(principal, proof, now)
     }
 
-    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
-        let is_banned = self.bans.include(who, now);
+    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        let is_banned = self.bans.is_banned(principal, now);
         let banned = is_banned.then_some(ReasonCode::Banned);
-        banned.or_else(|| self.rest.expels(who, now))
+        banned.or_else(|| self.rest.expels(principal, now))
     }
 
     fn permits_all(&self) -> bool {
@@ -253,8 +270,8 @@ impl Access for BanFilter {
         self.rest.has_own_chain(listener)
     }
 
-    fn rests_on(&self, rule: &str, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.rest.rests_on(rule, who, intent)
+    fn rests_on(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.rest.rests_on(rule, principal, action)
     }
 
     fn edition(&self) -> u64 {
@@ -265,17 +282,17 @@ impl Access for BanFilter {
         self.rest.decisions_max()
     }
 
-    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.rest.keeps(edition, who, intent)
+    fn keeps(&self, edition: u64, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.rest.keeps(edition, principal, action)
     }
 }
 
-fn is_single(network: &IpNet) -> bool {
+fn is_single_address(network: &IpNet) -> bool {
     network.prefix_len() == network.max_prefix_len()
 }
 
-fn ban(line: &str) -> Result<Ban, String> {
-    let (who, until) = parse_conditions(line, "until")?;
+fn parse_ban(line: &str) -> Result<Ban, String> {
+    let (conditions, until) = parse_conditions(line, "until")?;
     let until = until.map(|text| {
         let time = text.parse::<DateTime>();
         let time =
@@ -284,7 +301,7 @@ fn ban(line: &str) -> Result<Ban, String> {
         Ok::<_, String>(UnixMillis(millis.unwrap_or(u64::MAX)))
     });
     Ok(Ban {
-        who,
+        conditions,
         until: until.transpose()?,
         text: line.into(),
     })

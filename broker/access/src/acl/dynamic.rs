@@ -1,7 +1,7 @@
-//! Rules that come and go while the broker runs: for a client, for a user, and for all.
+//! ACL rules that can be edited at run time: per client, per user and for all clients.
 //!
-//! A dynamic ACL is immutable. The next one shares with it what has not changed, so that a change costs little however many rules
-//! there are.
+//! Each version is immutable and shares unchanged data with its predecessor, so an update is cheap
+//! regardless of the number of rules.
 
 mod content;
 mod rule;
@@ -15,71 +15,73 @@ use content::Content;
 
 pub use rule::DynamicRule;
 
-/// Rules of one client or user, or of all, at the most: they are tried one by one. More: refused.
+/// Maximum number of rules in one list, which is scanned linearly. Longer lists are rejected.
 const LIST_RULES_MAX: usize = 100;
 
-/// Rules of everybody together: each takes some 200 bytes of memory, and counts for several if it takes more. More: refused.
+/// Maximum total number of rules. A rule larger than the typical 200 bytes counts as several.
+/// Updates beyond it are rejected.
 const DYNAMIC_RULES_MAX: usize = 500_000;
 
-/// Earlier versions that are remembered. Full: what backends have said under the oldest is asked again.
-const FORMER_MAX: usize = 64;
+/// Maximum number of previous versions. Dropping the oldest invalidates the decisions cached under
+/// it.
+const HISTORY_MAX: usize = 64;
 
-/// Rules, and as much memory as they take, that are kept for those. Full: the same.
-const FORMER_RULES_MAX: usize = 10_000;
+/// Maximum memory held by previous versions, in typical rules. Beyond it, the oldest is dropped.
+const HISTORY_RULES_MAX: usize = 10_000;
 
-/// Whose rules. They are asked in this order.
+/// The clients that a rule list applies to, in evaluation order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RuleScope {
-    /// Those of the client with an id.
+    /// One client ID.
     Client,
-    /// Those of a user, who has to have proved to be that.
+    /// One authenticated user.
     User,
-    /// Those of everybody, which go by an empty name.
+    /// All clients. This list has an empty name.
     All,
 }
 
-/// Somebody's rules: whose they are, and the name.
+/// A scope, a client ID or user name, and its rules.
 pub type RuleList = (RuleScope, Box<str>, Vec<DynamicRule>);
 
-/// Rules that there can't be; nothing has changed.
+/// Why an update was rejected. The ACL is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DynamicAclError {
-    /// For all together.
+    /// The total limit would be exceeded.
     #[error(
         "the rules would exceed the limit of {DYNAMIC_RULES_MAX}, in number or in size; use an external database for more"
     )]
     Full,
-    /// For one of them, who is named.
+    /// The named list would be too long.
     #[error("{0} would have more than {LIST_RULES_MAX} rules")]
     ListFull(String),
 }
 
-/// All these rules. A decision takes no lock and allocates nothing.
+/// One version of the dynamic ACL. Evaluation neither locks nor allocates.
 #[derive(Clone, Debug, Default)]
 pub struct DynamicAcl {
     content: Arc<Content>,
-    /// Which of those that have held one after the other.
-    edition: u32,
-    /// What has held before, the newest last.
-    former: VecDeque<Former>,
+    /// Incremented by each update.
+    version: u32,
+    /// Previous versions, newest last.
+    history: VecDeque<PreviousVersion>,
 }
 
 #[derive(Clone, Debug)]
-struct Former {
+struct PreviousVersion {
     content: Arc<Content>,
-    /// Rules that nobody but this one has.
+    /// Memory not shared with the next version, in typical rules.
     rules: usize,
 }
 
 impl DynamicAcl {
-    /// Rules of everybody together, at the most: see [`DynamicRule::weight`].
+    /// Maximum total [weight](DynamicRule::weight) of all rules.
     pub const RULES_MAX: usize = DYNAMIC_RULES_MAX;
 
-    /// The next one, in which these have such rules and nobody else's have changed. An empty list takes them away.
+    /// Returns the next version, with `lists` replaced. An empty list deletes the entry.
     ///
     /// # Errors
     ///
-    /// [`DynamicAclError`].
+    /// If a list or the total would exceed its limit.
     pub fn changed(
         &self,
         lists: impl IntoIterator<Item = RuleList>,
@@ -99,33 +101,34 @@ impl DynamicAcl {
         if content.rules() > DYNAMIC_RULES_MAX {
             return Err(DynamicAclError::Full);
         }
-        let mut former = self.former.clone();
-        former.push_back(Former {
+        let mut history = self.history.clone();
+        history.push_back(PreviousVersion {
             content: Arc::clone(&self.content),
             rules: replaced,
         });
-        let kept = |former: &VecDeque<Former>| former.iter().map(|it| it.rules).sum::<usize>();
-        while former.len() > FORMER_MAX || kept(&former) > FORMER_RULES_MAX {
-            former.pop_front();
+        let held_rules =
+            |history: &VecDeque<PreviousVersion>| history.iter().map(|it| it.rules).sum::<usize>();
+        while history.len() > HISTORY_MAX || held_rules(&history) > HISTORY_RULES_MAX {
+            history.pop_front();
         }
         Ok(Self {
             content: Arc::new(content),
-            edition: self.edition.wrapping_add(1),
-            former,
+            version: self.version.wrapping_add(1),
+            history,
         })
     }
 
-    /// The first rule that fits, and whose it is.
+    /// Returns the first matching rule and its scope.
     #[must_use]
     pub fn decide(
         &self,
-        who: &Principal<'_>,
-        intent: &AclAction<'_>,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
     ) -> Option<(RuleScope, &DynamicRule)> {
-        self.content.decide(who, intent)
+        self.content.decide(principal, action)
     }
 
-    /// The rules of a client or a user, or of all.
+    /// The rule list with this scope and name; empty if there is none.
     #[must_use]
     pub fn rules(&self, scope: RuleScope, name: &str) -> &[DynamicRule] {
         self.content.find(scope, name).unwrap_or_default()
@@ -137,31 +140,35 @@ impl DynamicAcl {
         self.content.count(scope)
     }
 
-    /// Whose rules there are, in no order.
+    /// The scope and name of each list, in unspecified order.
     pub fn names(&self) -> impl Iterator<Item = (RuleScope, &str)> {
         self.content.names()
     }
 
-    /// The number of this version among those that have held one after the other.
-    pub(crate) const fn edition(&self) -> u32 {
-        self.edition
+    pub(crate) const fn version(&self) -> u32 {
+        self.version
     }
 
-    /// Whether it says the same about this as that edition did.
-    pub(crate) fn agrees_with(
+    /// Whether an earlier version gave this action the same effect. False if that version has been
+    /// dropped.
+    pub(crate) fn is_unchanged_since(
         &self,
-        edition: u32,
-        who: &Principal<'_>,
-        intent: &AclAction<'_>,
+        version: u32,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
     ) -> bool {
-        if edition == self.edition {
+        if version == self.version {
             return true;
         }
-        let age = self.edition.checked_sub(edition);
+        let age = self.version.checked_sub(version);
         let age = age.and_then(|age| usize::try_from(age).ok());
-        let place = age.and_then(|age| self.former.len().checked_sub(age));
-        let effect = |content: &Content| content.decide(who, intent).map(|(_, rule)| rule.effect);
-        place.is_some_and(|place| effect(&self.former[place].content) == effect(&self.content))
+        let index = age.and_then(|age| self.history.len().checked_sub(age));
+        let effect = |content: &Content| {
+            content
+                .decide(principal, action)
+                .map(|(_, rule)| rule.effect)
+        };
+        index.is_some_and(|index| effect(&self.history[index].content) == effect(&self.content))
     }
 }
 

@@ -26,7 +26,10 @@ impl Translation {
             let reasons = reasons.collect::<Vec<_>>().join("; ");
             format!("cannot be translated: {reasons}")
         })?;
-        for warning in rules.iter().flat_map(|rule| differences::of(rule, origin)) {
+        for warning in rules
+            .iter()
+            .flat_map(|rule| differences::warnings(rule, origin))
+        {
             self.warn(line, warning);
         }
         Ok(())
@@ -52,23 +55,23 @@ impl Translation {
 ///
 /// Every line that is not understood.
 pub fn rules_of_mosquitto(text: &str) -> Result<Translation, Vec<RuleError>> {
-    // Of users and of patterns, denying and allowing.
+    // Output order: user deny, user allow, pattern deny, pattern allow.
     let mut rules = [const { String::new() }; 4];
     let (mut translation, mut errors) = (Translation::default(), Vec::new());
     // Lines before the first user are for clients without a user name.
-    let mut whom = "anonymous".to_owned();
+    let mut clients = "anonymous".to_owned();
     for (line, text) in wire_text::lines(text) {
         let (word, rest) = split(text);
         let rule = match word {
             "user" if rest.is_empty() => Err("has no user name"),
             "user" => {
-                whom = format!("user {}", quote(rest));
+                clients = format!("user {}", quote(rest));
                 continue;
             }
             "topic" | "pattern" if rest.contains("${") => {
                 Err("contains `${`, which is text in Mosquitto but a placeholder in Skein")
             }
-            "topic" => translate(&whom, rest),
+            "topic" => translate(&clients, rest),
             "pattern" => {
                 let filled = rest.replace("%c", "${clientid}");
                 translate("all", &filled.replace("%u", "${username}"))
@@ -104,21 +107,21 @@ fn split(text: &str) -> (&str, &str) {
     (word, rest.trim())
 }
 
-fn translate(whom: &str, rest: &str) -> Result<String, &'static str> {
+fn translate(clients: &str, rest: &str) -> Result<String, &'static str> {
     let (first, after) = split(rest);
     let (effect, actions, topic) = match (first, after) {
         ("", _) => return Err("has no topic"),
-        // Without a word for what it is for, it is for both.
+        // The access type defaults to `readwrite`.
         (topic, "") | ("readwrite", topic) => ("allow", "publish,subscribe", topic),
         ("deny", topic) => ("deny", "publish,subscribe", topic),
         ("read", topic) => ("allow", "subscribe", topic),
         ("write", topic) => ("allow", "publish", topic),
         _ => return Err("has an access type other than read, write, readwrite or deny"),
     };
-    Ok(format!("{effect} {whom} {actions} {}\n", quote(topic)))
+    Ok(format!("{effect} {clients} {actions} {}\n", quote(topic)))
 }
 
-/// A text that stands for itself.
+/// Quotes `text` if the parser would not otherwise read it literally.
 pub(crate) fn quote(text: &str) -> String {
     let is_special = |character: char| character.is_whitespace() || [',', '"'].contains(&character);
     let is_word = ["", "eq", "qos", "retain"].contains(&text);
@@ -128,7 +131,7 @@ pub(crate) fn quote(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// An expression that matches whole names.
+/// Formats a regular expression in rule syntax.
 pub(crate) fn quote_pattern(pattern: &str) -> String {
     let escaped = pattern.replace('\\', "\\\\").replace('"', "\\\"");
     format!("~\"{escaped}\"")
@@ -139,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_stand_in_the_order_in_which_they_are_asked_there() {
+    fn rules_follow_the_evaluation_order_of_mosquitto() {
         let text = "# ours\ntopic read news\nuser roger\ntopic foo/bar\ntopic read $SYS/#\n\
                     topic deny foo/secret\nuser a b\ntopic write x, y\n\
                     pattern write clients/%c/%u/state\npattern deny foo/#\ntopic qos";
@@ -155,7 +158,7 @@ mod tests {
              deny all publish,subscribe foo/#\n\
              allow all publish clients/${clientid}/${username}/state\n"
         );
-        assert_eq!(parse_rules(&rules).expect("our words").len(), 8);
+        assert_eq!(parse_rules(&rules).expect("valid rule syntax").len(), 8);
     }
 
     #[test]
@@ -177,10 +180,10 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_translated_is_told() {
+    fn untranslatable_rules_are_reported() {
         let errors =
             rules_of_mosquitto("user u\ntopic read\nwrite a\ntopic\ntopic a b\nuser\ntopic a#");
-        let errors = errors.expect_err("wrong");
+        let errors = errors.expect_err("invalid");
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
         assert_eq!(
             errors,

@@ -1,8 +1,8 @@
-//! Rules by topic: the first that fits a topic is found without trying the others.
+//! A topic trie that finds the first matching rule without scanning all rules.
 //!
-//! A tree of levels. At its leaves stand the rules for the topics that end there or go on below; those
-//! for users or clients by name are listed under the name, so that a rule for each device costs no
-//! more than one for all.
+//! A node can have two leaves: rules for topics that end there, and rules for its whole subtree.
+//! Within a leaf, rules for exact user names or client IDs are indexed by name, so a lookup with
+//! one rule per device costs no more than with one rule for all.
 
 mod search;
 
@@ -15,42 +15,43 @@ use wire_message::{Seed, Table};
 use super::pattern::{Level, Pattern, Placeholder};
 use super::rule::{AclRule, Condition, Effect};
 
-/// Where nothing is.
+/// Sentinel for an absent node, leaf, rule or placeholder.
 const NONE: u32 = u32::MAX;
 
-/// The leaf of rules for all topics.
-const EVERYWHERE: u32 = 0;
+/// The leaf for rules without a topic list, which match every topic.
+const ANY_TOPIC: u32 = 0;
 
-/// The leaf of all rules, for subscriptions with wildcards, which have no one place in the tree.
-const ALL: u32 = 1;
+/// The leaf that lists every rule. Wildcard subscriptions use it, as they have no single path in
+/// the trie.
+const ALL_RULES: u32 = 1;
 
-/// Rules by topic.
+/// The topic trie of a rule list.
 #[derive(Debug)]
 pub(crate) struct Index {
     nodes: Vec<Node>,
     edges: Table<Edge>,
     leaves: Vec<Leaf>,
-    named: Table<Named>,
-    /// Those that entries name.
+    named: Table<NamedEntries>,
+    /// The placeholders that entries refer to by index.
     placeholders: Vec<Placeholder>,
 }
 
 #[derive(Debug)]
 struct Node {
-    /// The first rule at or below the node.
+    /// Lowest rule index in this subtree.
     first: u32,
-    /// Below `+`.
-    one: u32,
-    /// Topics that end here.
-    here: u32,
-    /// Topics that end here or go on.
-    rest: u32,
-    /// Whether there are edges with names.
+    /// Child node for `+`.
+    plus_child: u32,
+    /// Leaf for topics that end at this node.
+    exact_leaf: u32,
+    /// Leaf for `#`: topics that end at or below this node.
+    subtree_leaf: u32,
+    /// Whether the node has children for literal levels.
     has_edges: bool,
-    filled: Vec<Filled>,
+    placeholder_edges: Vec<PlaceholderEdge>,
 }
 
-/// From a node to the one below a name.
+/// An edge for a literal level.
 #[derive(Debug)]
 struct Edge {
     from: u32,
@@ -58,37 +59,37 @@ struct Edge {
     name: Box<str>,
 }
 
-/// From a node to the one below a placeholder.
+/// An edge for a level that contains a placeholder.
 #[derive(Debug)]
-struct Filled {
+struct PlaceholderEdge {
     before: Box<str>,
     placeholder: Placeholder,
     after: Box<str>,
     to: u32,
 }
 
-/// The rules for some topics.
+/// The rules that share a topic pattern.
 #[derive(Clone, Debug)]
 struct Leaf {
-    /// The first rule, whomever it is for.
+    /// Lowest rule index in the leaf, including rules indexed by name.
     first: u32,
-    common: Box<[Entry]>,
-    /// The marks of those names under which some are listed, of users and of clients.
+    unnamed: Box<[Entry]>,
+    /// Bloom filters of the user names and client IDs that have rules in this leaf.
     users: u64,
     clients: u64,
 }
 
 /// The rules of a leaf for one name.
 #[derive(Debug)]
-struct Named {
+struct NamedEntries {
     leaf: u32,
-    kind: Kind,
+    kind: NameKind,
     name: Box<str>,
     entries: Box<[Entry]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+enum NameKind {
     Client,
     User,
 }
@@ -96,14 +97,14 @@ enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Entry {
     rule: u32,
-    /// Only if the client has nothing to put into this placeholder; [`NONE`]: always.
-    unfilled: u32,
-    /// Whether it fits everybody who comes to this list, if it is about what he wants to do.
-    is_sure: bool,
+    /// A placeholder that must have no usable value for the entry to apply, or [`NONE`].
+    missing_placeholder: u32,
+    /// Whether reaching this entry already implies all of the rule's client conditions.
+    is_unconditional: bool,
 }
 
-/// What a leaf lists while the index is built: by name, and for everybody.
-type Lists = BTreeMap<(u32, Option<(Kind, Box<str>)>), Vec<Entry>>;
+/// The entries by leaf and optional name, while the index is being built.
+type Lists = BTreeMap<(u32, Option<(NameKind, Box<str>)>), Vec<Entry>>;
 
 impl Index {
     pub(crate) fn new(rules: &[AclRule]) -> Self {
@@ -116,13 +117,14 @@ impl Index {
         };
         let mut lists = Lists::new();
         for (number, rule) in (0..).zip(rules) {
-            let names = listed_under(rule);
+            let names = index_names(rule);
             let by_name = usize::from(names != [None]);
-            let mut list = |leaf, unfilled| {
+            let mut list = |leaf, missing_placeholder| {
                 let entry = Entry {
                     rule: number,
-                    unfilled,
-                    is_sure: rule.who.len() == by_name && unfilled == NONE,
+                    missing_placeholder,
+                    is_unconditional: rule.conditions.len() == by_name
+                        && missing_placeholder == NONE,
                 };
                 for name in names.clone() {
                     let entries = lists.entry((leaf, name)).or_default();
@@ -131,72 +133,76 @@ impl Index {
                     }
                 }
             };
-            list(ALL, NONE);
+            list(ALL_RULES, NONE);
             if rule.topics.is_empty() {
-                list(EVERYWHERE, NONE);
+                list(ANY_TOPIC, NONE);
             }
             for topic in &rule.topics {
                 index.add(topic, rule.effect, number, &mut list);
             }
         }
-        index.hang(lists);
+        index.attach(lists);
         index
     }
 
     fn add(&mut self, topic: &Pattern, effect: Effect, rule: u32, list: &mut impl FnMut(u32, u32)) {
-        let exactly: Vec<Level>;
+        let literals: Vec<Level>;
         let levels = match topic {
-            // Only a subscription can be that.
+            // Only a wildcard subscription can equal this, and those do not use the trie.
             Pattern::Exactly(text) if text.contains(['+', '#']) => return,
             Pattern::Exactly(text) => {
                 let texts = text.split('/');
-                exactly = texts.map(|text| Level::Literal(text.into())).collect();
-                &exactly
+                literals = texts.map(|text| Level::Literal(text.into())).collect();
+                &literals
             }
             Pattern::Filter(levels) => levels,
         };
         let mut at = 0;
-        self.note_first(at, rule);
+        self.update_first(at, rule);
         for level in levels {
             at = match level {
-                Level::Rest => {
+                Level::MultiWildcard => {
                     list(self.leaf(at, true), NONE);
                     return;
                 }
-                Level::One => self.below_one(at),
-                Level::Literal(name) => self.below(at, name),
-                Level::Filled(before, placeholder, after) => {
+                Level::SingleWildcard => self.wildcard_child(at),
+                Level::Literal(name) => self.literal_child(at, name),
+                Level::Placeholder(before, placeholder, after) => {
                     if effect == Effect::Deny {
-                        let unfilled = self.number_of(placeholder);
-                        list(self.leaf(at, true), unfilled);
+                        let missing_placeholder = self.intern_placeholder(placeholder);
+                        list(self.leaf(at, true), missing_placeholder);
                     }
-                    self.below_filled(at, before, placeholder, after)
+                    self.placeholder_child(at, before, placeholder, after)
                 }
             };
-            self.note_first(at, rule);
+            self.update_first(at, rule);
         }
         list(self.leaf(at, false), NONE);
     }
 
-    /// The place of a placeholder in the list of all.
-    fn number_of(&mut self, placeholder: &Placeholder) -> u32 {
+    /// Returns the index of a placeholder, adding it if it is new.
+    fn intern_placeholder(&mut self, placeholder: &Placeholder) -> u32 {
         let mut all = self.placeholders.iter();
         let known = all.position(|known| known == placeholder);
-        number(known.unwrap_or_else(|| {
+        to_u32(known.unwrap_or_else(|| {
             self.placeholders.push(placeholder.clone());
             self.placeholders.len() - 1
         }))
     }
 
-    fn note_first(&mut self, node: u32, rule: u32) {
+    fn update_first(&mut self, node: u32, rule: u32) {
         let first = &mut self.nodes[node as usize].first;
         *first = rule.min(*first);
     }
 
-    fn leaf(&mut self, node: u32, rest: bool) -> u32 {
-        let next = number(self.leaves.len());
+    fn leaf(&mut self, node: u32, is_subtree: bool) -> u32 {
+        let next = to_u32(self.leaves.len());
         let node = &mut self.nodes[node as usize];
-        let leaf = if rest { &mut node.rest } else { &mut node.here };
+        let leaf = if is_subtree {
+            &mut node.subtree_leaf
+        } else {
+            &mut node.exact_leaf
+        };
         if *leaf == NONE {
             *leaf = next;
             self.leaves.push(Leaf::new());
@@ -206,17 +212,17 @@ impl Index {
 
     fn new_node(&mut self) -> u32 {
         self.nodes.push(Node::new());
-        number(self.nodes.len() - 1)
+        to_u32(self.nodes.len() - 1)
     }
 
-    fn below_one(&mut self, from: u32) -> u32 {
-        if self.nodes[from as usize].one == NONE {
-            self.nodes[from as usize].one = self.new_node();
+    fn wildcard_child(&mut self, from: u32) -> u32 {
+        if self.nodes[from as usize].plus_child == NONE {
+            self.nodes[from as usize].plus_child = self.new_node();
         }
-        self.nodes[from as usize].one
+        self.nodes[from as usize].plus_child
     }
 
-    fn below(&mut self, from: u32, name: &str) -> u32 {
+    fn literal_child(&mut self, from: u32, name: &str) -> u32 {
         if let Some(to) = self.edge(from, name.as_bytes()) {
             return to;
         }
@@ -233,51 +239,57 @@ impl Index {
         to
     }
 
-    fn below_filled(
+    fn placeholder_child(
         &mut self,
         from: u32,
         before: &str,
         placeholder: &Placeholder,
         after: &str,
     ) -> u32 {
-        let same = |filled: &&Filled| {
-            (&*filled.before, &filled.placeholder, &*filled.after) == (before, placeholder, after)
+        let same = |edge: &&PlaceholderEdge| {
+            (&*edge.before, &edge.placeholder, &*edge.after) == (before, placeholder, after)
         };
-        if let Some(filled) = self.nodes[from as usize].filled.iter().find(same) {
-            return filled.to;
+        if let Some(edge) = self.nodes[from as usize]
+            .placeholder_edges
+            .iter()
+            .find(same)
+        {
+            return edge.to;
         }
         let to = self.new_node();
-        self.nodes[from as usize].filled.push(Filled {
-            before: before.into(),
-            placeholder: placeholder.clone(),
-            after: after.into(),
-            to,
-        });
+        self.nodes[from as usize]
+            .placeholder_edges
+            .push(PlaceholderEdge {
+                before: before.into(),
+                placeholder: placeholder.clone(),
+                after: after.into(),
+                to,
+            });
         to
     }
 
-    /// Puts the lists to their leaves.
-    fn hang(&mut self, lists: Lists) {
+    /// Moves the entry lists into their leaves.
+    fn attach(&mut self, lists: Lists) {
         for ((leaf, name), entries) in lists {
-            let of = &mut self.leaves[leaf as usize];
-            of.first = of.first.min(entries[0].rule);
+            let target = &mut self.leaves[leaf as usize];
+            target.first = target.first.min(entries[0].rule);
             let entries = entries.into();
             let Some((kind, name)) = name else {
-                of.common = entries;
+                target.unnamed = entries;
                 continue;
             };
             match kind {
-                Kind::Client => of.clients |= mark(&name),
-                Kind::User => of.users |= mark(&name),
+                NameKind::Client => target.clients |= bloom_bit(&name),
+                NameKind::User => target.users |= bloom_bit(&name),
             }
             let key = hash(leaf, name.as_bytes());
-            let named = Named {
+            let named = NamedEntries {
                 leaf,
                 kind,
                 name,
                 entries,
             };
-            let rehash = |named: &Named| hash(named.leaf, named.name.as_bytes());
+            let rehash = |named: &NamedEntries| hash(named.leaf, named.name.as_bytes());
             self.named.insert_unique(key, named, rehash);
         }
     }
@@ -288,8 +300,9 @@ impl Index {
         Some(edge.to)
     }
 
-    fn named(&self, leaf: u32, kind: Kind, name: &str) -> Option<&[Entry]> {
-        let same = |named: &Named| named.leaf == leaf && named.kind == kind && *named.name == *name;
+    fn named(&self, leaf: u32, kind: NameKind, name: &str) -> Option<&[Entry]> {
+        let same =
+            |named: &NamedEntries| named.leaf == leaf && named.kind == kind && *named.name == *name;
         let named = self.named.find(hash(leaf, name.as_bytes()), same)?;
         Some(&named.entries)
     }
@@ -299,17 +312,16 @@ impl Node {
     const fn new() -> Self {
         Self {
             first: NONE,
-            one: NONE,
-            here: NONE,
-            rest: NONE,
+            plus_child: NONE,
+            exact_leaf: NONE,
+            subtree_leaf: NONE,
             has_edges: false,
-            filled: Vec::new(),
+            placeholder_edges: Vec::new(),
         }
     }
 
-    /// Whether there are nodes below.
-    const fn goes_on(&self) -> bool {
-        self.has_edges || self.one != NONE || !self.filled.is_empty()
+    const fn has_children(&self) -> bool {
+        self.has_edges || self.plus_child != NONE || !self.placeholder_edges.is_empty()
     }
 }
 
@@ -317,34 +329,39 @@ impl Leaf {
     fn new() -> Self {
         Self {
             first: NONE,
-            common: Box::default(),
+            unnamed: Box::default(),
             users: 0,
             clients: 0,
         }
     }
 }
 
-impl Filled {
-    /// Whether `level`, one of a topic, is what the client makes of it.
-    fn fits(&self, level: &[u8], who: &Principal<'_>) -> bool {
+impl PlaceholderEdge {
+    /// Whether a topic level equals this edge with the client's value substituted.
+    fn matches(&self, level: &[u8], principal: &Principal<'_>) -> bool {
         self.placeholder
-            .fills(level, &self.before, &self.after, who)
+            .matches_level(level, &self.before, &self.after, principal)
     }
 }
 
-/// The names under which a rule is found, if it is for some names only; one of `None`: for everybody.
-fn listed_under(rule: &AclRule) -> Vec<Option<(Kind, Box<str>)>> {
-    let listed = rule.who.iter().find_map(|condition| match condition {
-        Condition::Client(names) if names.patterns.is_empty() => Some((Kind::Client, names)),
-        Condition::User(names) if names.patterns.is_empty() => Some((Kind::User, names)),
-        Condition::Address(_)
-        | Condition::Anonymous
-        | Condition::Attribute(..)
-        | Condition::Client(_)
-        | Condition::Listener(_)
-        | Condition::User(_)
-        | Condition::Zone(_) => None,
-    });
+/// The exact names to index a rule under, or a single `None` if it must be tried for every client.
+fn index_names(rule: &AclRule) -> Vec<Option<(NameKind, Box<str>)>> {
+    let listed = rule
+        .conditions
+        .iter()
+        .find_map(|condition| match condition {
+            Condition::Client(names) if names.patterns.is_empty() => {
+                Some((NameKind::Client, names))
+            }
+            Condition::User(names) if names.patterns.is_empty() => Some((NameKind::User, names)),
+            Condition::Address(_)
+            | Condition::Anonymous
+            | Condition::Attribute(..)
+            | Condition::Client(_)
+            | Condition::Listener(_)
+            | Condition::User(_)
+            | Condition::Zone(_) => None,
+        });
     let Some((kind, names)) = listed else {
         return vec![None];
     };
@@ -352,19 +369,19 @@ fn listed_under(rule: &AclRule) -> Vec<Option<(Kind, Box<str>)>> {
     names.map(|name| Some((kind, name.clone()))).collect()
 }
 
-/// One bit that says something of a name: where few are listed, most others are told apart without a hash.
-fn mark(name: &str) -> u64 {
+/// A name's bit in a leaf's Bloom filter. If the leaf has few names, most misses need no hashing.
+fn bloom_bit(name: &str) -> u64 {
     let last = name.as_bytes().last().copied().unwrap_or_default();
     1 << ((usize::from(last) + name.len() * 8) % 64)
 }
 
-/// Names come from the operator, so nobody can choose colliding ones.
-fn hash(place: u32, name: &[u8]) -> u64 {
-    let mut hasher = Seed(u64::from(place)).build_hasher();
+/// A fixed seed is safe: names come from the operator, so clients cannot flood a bucket.
+fn hash(seed: u32, name: &[u8]) -> u64 {
+    let mut hasher = Seed(u64::from(seed)).build_hasher();
     hasher.write(name);
     hasher.finish()
 }
 
-fn number(count: usize) -> u32 {
+fn to_u32(count: usize) -> u32 {
     u32::try_from(count).expect("an index of rules fits into memory")
 }

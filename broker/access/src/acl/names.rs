@@ -1,4 +1,4 @@
-//! Names of users and clients as rules and bans mean them: some exactly, some by pattern.
+//! Sets of exact names and regular expressions, used by rules and bans.
 
 use core::cell::RefCell;
 use core::error::Error;
@@ -11,19 +11,19 @@ use regex_automata::nfa::thompson;
 use regex_automata::util::syntax;
 use regex_automata::{Anchored, Input};
 
-/// Names that a rule is for; one of them has to fit.
+/// A set of names, given exactly or by regular expression.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
-    /// These.
     pub(crate) exact: BTreeSet<Box<str>>,
-    /// And those that a regular expression matches from end to end.
+    /// Each is matched against the whole name.
     pub(crate) patterns: Vec<NamePattern>,
 }
 
-/// A regular expression. Compiled whole, because a lazy one has memory of its own that shards would take turns with.
+/// A regular expression compiled to a full DFA. A lazy DFA has a mutable cache that shards would
+/// contend for.
 #[derive(Clone)]
 pub(crate) struct NamePattern {
-    /// As it was written.
+    /// Source text.
     pub(crate) text: Box<str>,
     automaton: Arc<Automaton>,
 }
@@ -31,14 +31,15 @@ pub(crate) struct NamePattern {
 type Automaton = dense::DFA<Vec<u32>>;
 
 thread_local! {
-    /// The expressions of records that were compiled last and are in use: most records repeat them, and then share them.
+    /// Cache of recently compiled record patterns. Most records repeat the same few and can share
+    /// the DFA.
     static COMPILED: RefCell<VecDeque<(Box<str>, Weak<Automaton>)>> = const { RefCell::new(VecDeque::new()) };
 }
 
-/// As many as are remembered. More: the oldest are compiled again.
+/// Capacity of the pattern cache. The oldest entry is evicted.
 const COMPILED_MAX: usize = 64;
 
-/// A regular expression that can't be used.
+/// An invalid or oversized regular expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{pattern}` is not a usable regular expression: {reason}")]
 pub struct NamesError {
@@ -46,10 +47,10 @@ pub struct NamesError {
     reason: String,
 }
 
-/// Bytes that a compiled expression may take, and that compiling it may take. More: it is refused.
+/// Memory limit for a compiled pattern and for compiling it. Larger patterns are rejected.
 const PATTERN_BYTES_MAX: usize = 4 << 20;
 
-/// The same for one of a record, of which there may be as many as there are clients. More: it is refused.
+/// The lower limit for patterns in records, of which each client may have its own.
 const RECORD_PATTERN_BYTES_MAX: usize = 512 << 10;
 
 impl Names {
@@ -58,24 +59,24 @@ impl Names {
         self.exact.insert(name.into());
     }
 
-    /// Adds the names that a regular expression matches from end to end.
+    /// Adds a regular expression that must match the whole name.
     ///
     /// # Errors
     ///
-    /// If it is none, or too large.
+    /// If the expression is invalid or too large.
     pub fn push_pattern(&mut self, pattern: &str) -> Result<(), NamesError> {
         self.patterns
             .push(NamePattern::new(pattern, PATTERN_BYTES_MAX)?);
         Ok(())
     }
 
-    /// Those that a regular expression of a record matches from end to end.
-    pub(crate) fn of_record(pattern: &str) -> Result<Self, NamesError> {
-        let known = COMPILED.with_borrow(|compiled| {
-            let known = compiled.iter().find(|(text, _)| **text == *pattern);
-            known.and_then(|(_, automaton)| automaton.upgrade())
+    /// Creates a set from the regular expression in a record field, using the pattern cache.
+    pub(crate) fn from_record(pattern: &str) -> Result<Self, NamesError> {
+        let cached = COMPILED.with_borrow(|compiled| {
+            let cached = compiled.iter().find(|(text, _)| **text == *pattern);
+            cached.and_then(|(_, automaton)| automaton.upgrade())
         });
-        let pattern = if let Some(automaton) = known {
+        let pattern = if let Some(automaton) = cached {
             let text = pattern.into();
             NamePattern { text, automaton }
         } else {
@@ -93,7 +94,7 @@ impl Names {
         })
     }
 
-    /// The regular expression, if it is one and nothing else.
+    /// Returns the regular expression if the set consists of exactly one.
     pub(crate) fn only_pattern(&self) -> Option<&str> {
         match &self.patterns[..] {
             [pattern] if self.exact.is_empty() => Some(&pattern.text),
@@ -101,7 +102,7 @@ impl Names {
         }
     }
 
-    /// Bytes that its regular expressions take.
+    /// Memory used by the regular expressions.
     pub(crate) fn pattern_bytes(&self) -> usize {
         let patterns = self.patterns.iter();
         patterns
@@ -109,16 +110,16 @@ impl Names {
             .sum()
     }
 
-    /// Whether `name` is one of them.
+    /// Whether `name` is in the set.
     #[must_use]
-    pub fn contain(&self, name: &str) -> bool {
+    pub fn contains(&self, name: &str) -> bool {
         self.exact.contains(name) || self.patterns.iter().any(|pattern| pattern.matches(name))
     }
 }
 
 impl NamePattern {
     fn new(text: &str, bytes_max: usize) -> Result<Self, NamesError> {
-        // Alone too, so that no bracket in it closes ours.
+        // Parse it alone first, so that an unbalanced `)` cannot escape the enclosing group.
         let alone = syntax::parse(text).map_err(|error| last_line(&error.to_string()));
         let whole = alone.and_then(|_| compile(&format!(r"(?:{text})\z"), bytes_max));
         let automaton = whole.map_err(|reason| NamesError {
@@ -144,7 +145,7 @@ impl fmt::Debug for NamePattern {
     }
 }
 
-/// What is written alike matches the same.
+/// Compares the source text.
 impl PartialEq for NamePattern {
     fn eq(&self, other: &Self) -> bool {
         self.text == other.text
@@ -165,14 +166,14 @@ fn compile(pattern: &str, bytes_max: usize) -> Result<Automaton, String> {
         .build(pattern);
     compiled.map_err(|error| {
         let mut cause: &dyn Error = &error;
-        while let Some(deeper) = cause.source() {
-            cause = deeper;
+        while let Some(source) = cause.source() {
+            cause = source;
         }
         last_line(&cause.to_string())
     })
 }
 
-/// The parser of expressions draws a picture first and says in the last line what is wrong.
+/// Extracts the message from a regex error, whose earlier lines only show the position.
 pub(crate) fn last_line(text: &str) -> String {
     let line = text.lines().last().unwrap_or(text);
     line.trim_start_matches("error: ").to_owned()
@@ -187,7 +188,7 @@ mod tests {
         let mut names = Names::default();
         names.push("root");
         names.push_pattern("dev-[0-9]+|gw").expect("valid");
-        for (name, fits) in [
+        for (name, expected) in [
             ("root", true),
             ("roots", false),
             ("dev-7", true),
@@ -197,7 +198,7 @@ mod tests {
             ("gw\n", false),
             ("", false),
         ] {
-            assert_eq!(names.contain(name), fits, "{name:?}");
+            assert_eq!(names.contains(name), expected, "{name:?}");
         }
     }
 
@@ -207,7 +208,7 @@ mod tests {
         let error = names.push_pattern("a(").expect_err("unclosed");
         let expected = "`a(` is not a usable regular expression: unclosed group";
         assert_eq!(error.to_string(), expected);
-        assert!(names.push_pattern("a)|(?:b").is_err(), "half of it is ours");
+        assert!(names.push_pattern("a)|(?:b").is_err(), "unbalanced group");
         assert!(names.push_pattern("(a{1000}){1000}").is_err(), "too large");
     }
 }

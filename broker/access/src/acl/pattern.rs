@@ -1,4 +1,4 @@
-//! Topics of a rule: what they match, with the client's own names in them.
+//! Topic patterns of ACL rules, with placeholders for client properties.
 
 use core::fmt;
 use core::net::IpAddr;
@@ -7,7 +7,7 @@ use std::io::Write as _;
 use shard_engine::{ClientAttributes, Principal};
 use wire_message::TopicRef;
 
-/// Something about the client that stands for itself in a topic.
+/// A client property that is substituted literally into a topic level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Placeholder {
     /// `${client_attrs.<name>}`.
@@ -18,21 +18,21 @@ pub enum Placeholder {
     CertificateSubject,
     /// `${clientid}`.
     ClientId,
-    /// `${listener}`: `tcp:default`.
+    /// `${listener}`, such as `tcp:default`.
     Listener,
     /// `${peerhost}`.
     PeerHost,
     /// `${username}`.
     Username,
-    /// `${zone}`: that of the listener.
+    /// `${zone}`: the listener's zone.
     Zone,
 }
 
-/// Bytes of the longest address, one of IPv6.
+/// Maximum length of a formatted IPv6 address.
 const ADDRESS_BYTES_MAX: usize = 39;
 
 impl Placeholder {
-    /// The one that is written so between the braces.
+    /// Parses the name inside `${...}`.
     pub(crate) fn named(word: &str) -> Option<Self> {
         Some(match word {
             "cert_common_name" => Self::CertificateName,
@@ -44,106 +44,106 @@ impl Placeholder {
             "zone" => Self::Zone,
             _ => {
                 let name = word.strip_prefix("client_attrs.")?;
-                // One that no client can have would be a mistake in writing.
+                // An invalid attribute name could never match, so it must be a typo.
                 ClientAttributes::can_have(name).then(|| Self::Attribute(name.into()))?
             }
         })
     }
 
-    /// Whether it stands for something that can be a part of one level. A name with a wildcard or a slash would
-    /// mean more than itself, and one that begins with a dollar sign would be the broker's own.
-    pub(crate) fn has_value(&self, who: &Principal<'_>) -> bool {
-        self.is_name(who, |name| {
+    /// Whether the client has a value that is safe to use within one level. A wildcard or slash
+    /// would widen the rule, and a leading `$` would reach the broker's own topics.
+    pub(crate) fn has_value(&self, principal: &Principal<'_>) -> bool {
+        self.test_value(principal, |name| {
             TopicRef::new(name).is_ok() && !name.contains('/')
         })
     }
 
-    /// Whether its value between `before` and `after` is `level`, one of a topic.
-    pub(crate) fn fills(
+    /// Whether the topic level equals `before`, the client's value and `after`, concatenated.
+    pub(crate) fn matches_level(
         &self,
         level: &[u8],
         before: &str,
         after: &str,
-        who: &Principal<'_>,
+        principal: &Principal<'_>,
     ) -> bool {
-        // No look for wildcards and slashes: a level has none, so neither has a part of it.
-        self.is_name(who, |name| {
-            !name.is_empty() && is_filled(level, before, name, after)
+        // A topic level has no wildcards or slashes, so a value that has them cannot match.
+        self.test_value(principal, |name| {
+            !name.is_empty() && is_concatenation(level, before, name, after)
         })
     }
 
-    /// Whether that is true of what it stands for, which does not begin with a dollar sign.
+    /// Applies `predicate` to the client's value. False if the value is missing or starts with `$`.
     #[inline]
-    fn is_name(&self, who: &Principal<'_>, is_true: impl Fn(&str) -> bool) -> bool {
+    fn test_value(&self, principal: &Principal<'_>, predicate: impl Fn(&str) -> bool) -> bool {
         let name = match self {
-            Self::Attribute(name) => who.attribute(name),
-            Self::CertificateName => who.certificate().map(|it| &*it.common_name),
-            Self::CertificateSubject => who.certificate().map(|it| &*it.subject),
-            Self::ClientId => Some(who.client),
-            Self::Listener => Some(who.listener),
-            Self::PeerHost => return is_true_of_address(who.address, &is_true),
-            Self::Username => who.username.filter(|_| who.is_user),
-            Self::Zone => Some(who.zone),
+            Self::Attribute(name) => principal.attribute(name),
+            Self::CertificateName => principal.certificate().map(|it| &*it.common_name),
+            Self::CertificateSubject => principal.certificate().map(|it| &*it.subject),
+            Self::ClientId => Some(principal.client),
+            Self::Listener => Some(principal.listener),
+            Self::PeerHost => return test_address(principal.address, &predicate),
+            Self::Username => principal.username.filter(|_| principal.is_user),
+            Self::Zone => Some(principal.zone),
         };
-        name.is_some_and(|name| !name.starts_with('$') && is_true(name))
+        name.is_some_and(|name| !name.starts_with('$') && predicate(name))
     }
 }
 
-/// Writes the address without taking memory for it.
+/// Formats the address on the stack to avoid an allocation.
 #[inline(never)]
-fn is_true_of_address(address: IpAddr, is_true: &dyn Fn(&str) -> bool) -> bool {
+fn test_address(address: IpAddr, predicate: &dyn Fn(&str) -> bool) -> bool {
     let mut text = [0; ADDRESS_BYTES_MAX];
-    let mut left = &mut text[..];
-    let is_written = write!(left, "{address}").is_ok();
-    let length = ADDRESS_BYTES_MAX - left.len();
+    let mut unused = &mut text[..];
+    let is_written = write!(unused, "{address}").is_ok();
+    let length = ADDRESS_BYTES_MAX - unused.len();
     let text = core::str::from_utf8(&text[..length]);
-    is_written && text.is_ok_and(is_true)
+    is_written && text.is_ok_and(predicate)
 }
 
 /// One level of a pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// Text around a placeholder.
-    Filled(Box<str>, Placeholder, Box<str>),
-    /// This text.
+    /// A prefix, a placeholder and a suffix.
+    Placeholder(Box<str>, Placeholder, Box<str>),
+    /// Literal text.
     Literal(Box<str>),
     /// `+`: any one level.
-    One,
-    /// `#`: any levels, none included.
-    Rest,
+    SingleWildcard,
+    /// `#`: zero or more levels.
+    MultiWildcard,
 }
 
-/// Topics of a rule.
+/// A topic pattern of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pattern {
-    /// `eq`: this text and nothing else, wildcards included.
+    /// `eq`: an exact string, in which wildcards are literal.
     Exactly(Box<str>),
-    /// What the filter matches.
+    /// A topic filter.
     Filter(Vec<Level>),
 }
 
-/// A text that is no pattern.
+/// Why a topic pattern is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// There is nothing.
+    /// The pattern is empty.
     #[error("is empty")]
     Empty,
-    /// More than one in one level.
+    /// A level has more than one placeholder.
     #[error("has more than one placeholder in a level")]
     Placeholders,
-    /// Not one of ours.
+    /// A placeholder is unknown or not closed.
     #[error(
         "has an unknown placeholder; supported are ${{cert_common_name}}, ${{cert_subject}}, ${{clientid}}, ${{listener}}, ${{peerhost}}, \
          ${{username}}, ${{zone}} and ${{client_attrs.<name>}}"
     )]
     Unknown,
-    /// As in `a+` or `#/a`.
+    /// A wildcard is misplaced, as in `a+` or `#/a`.
     #[error("has a wildcard that does not fill a whole level, or levels after #")]
     Wildcard,
 }
 
 impl Pattern {
-    /// Reads a topic filter with placeholders.
+    /// Parses a topic filter with placeholders.
     ///
     /// # Errors
     ///
@@ -153,7 +153,9 @@ impl Pattern {
             return Err(PatternError::Empty);
         }
         let levels: Vec<Level> = text.split('/').map(level).collect::<Result<_, _>>()?;
-        let rest = levels.iter().position(|level| *level == Level::Rest);
+        let rest = levels
+            .iter()
+            .position(|level| *level == Level::MultiWildcard);
         if rest.is_some_and(|at| at + 1 < levels.len()) {
             return Err(PatternError::Wildcard);
         }
@@ -163,8 +165,8 @@ impl Pattern {
 
 fn level(text: &str) -> Result<Level, PatternError> {
     match text {
-        "+" => return Ok(Level::One),
-        "#" => return Ok(Level::Rest),
+        "+" => return Ok(Level::SingleWildcard),
+        "#" => return Ok(Level::MultiWildcard),
         _ if text.contains(['+', '#']) => return Err(PatternError::Wildcard),
         _ => {}
     }
@@ -176,12 +178,12 @@ fn level(text: &str) -> Result<Level, PatternError> {
         return Err(PatternError::Placeholders);
     }
     let placeholder = Placeholder::named(name).ok_or(PatternError::Unknown)?;
-    Ok(Level::Filled(before.into(), placeholder, after.into()))
+    Ok(Level::Placeholder(before.into(), placeholder, after.into()))
 }
 
-/// Whether `level` is `before`, `value` and `after`.
-pub(crate) fn is_filled(level: &[u8], before: &str, value: &str, after: &str) -> bool {
-    // As in most, and to compare nothing takes time, too.
+/// Whether `level` is the concatenation of `before`, `value` and `after`.
+pub(crate) fn is_concatenation(level: &[u8], before: &str, value: &str, after: &str) -> bool {
+    // The usual case. Stripping even an empty prefix and suffix costs time.
     if before.is_empty() && after.is_empty() {
         return level == value.as_bytes();
     }
@@ -190,7 +192,7 @@ pub(crate) fn is_filled(level: &[u8], before: &str, value: &str, after: &str) ->
     middle == Some(value.as_bytes())
 }
 
-/// As it is written between the braces.
+/// Writes the name without `${` and `}`.
 impl fmt::Display for Placeholder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -206,7 +208,7 @@ impl fmt::Display for Placeholder {
     }
 }
 
-/// As it was written.
+/// Writes the pattern's source text.
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let levels = match self {
@@ -218,12 +220,12 @@ impl fmt::Display for Pattern {
                 f.write_str("/")?;
             }
             match level {
-                Level::Filled(before, placeholder, after) => {
+                Level::Placeholder(before, placeholder, after) => {
                     write!(f, "{before}${{{placeholder}}}{after}")?;
                 }
                 Level::Literal(text) => f.write_str(text)?,
-                Level::One => f.write_str("+")?,
-                Level::Rest => f.write_str("#")?,
+                Level::SingleWildcard => f.write_str("+")?,
+                Level::MultiWildcard => f.write_str("#")?,
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Rules as records: objects of JSON, rows of databases and lines of tables, which all have the same fields.
+//! ACL rules as records. JSON objects, database rows and CSV rows share the same fields.
 
 use serde_json::{Map, Value};
 use wire_message::check_text;
@@ -7,29 +7,32 @@ use super::names::Names;
 use super::pattern::Pattern;
 use super::rule::{AclRule, Actions, Condition, Effect, network};
 
-/// Rules that a client may bring at the most. More: the token is refused.
+/// Maximum number of per-client rules. A token or reply with more is rejected.
 pub(crate) const RULES_MAX: usize = 256;
 
-/// Bytes that the regular expressions in these may take: each client has its own. More: as above.
+/// Memory limit for all regular expressions in one client's rules. A token or reply that exceeds it
+/// is rejected.
 pub(crate) const PATTERNS_BYTES_MAX: usize = 1 << 20;
 
-/// Longest text, bytes: MQTT has no longer ones.
+/// Maximum length of an MQTT string.
 const TEXT_BYTES_MAX: usize = 65_535;
 
-/// Reads `{"permission": "allow", "action": "publish", "topic": "a/${clientid}", "qos": [0, 1], "retain": false}`. There may be
-/// `clientid_re`, `username_re`, `ipaddr`, `zone_re` and `listener_re` besides, which all have to hold.
+/// Parses
+/// `{"permission": "allow", "action": "publish", "topic": "a/${clientid}", "qos": [0, 1], "retain": false}`.
+/// The optional conditions `clientid_re`, `username_re`, `ipaddr`, `zone_re` and `listener_re` must
+/// all match.
 ///
 /// # Errors
 ///
-/// What is wrong, in a sentence without a dot.
-pub(crate) fn rule_of_record(record: &Value) -> Result<AclRule, String> {
+/// If a field is missing, unknown or invalid.
+pub(crate) fn rule_from_record(record: &Value) -> Result<AclRule, String> {
     let record = record.as_object().ok_or("a rule must be an object")?;
-    let mut who = Vec::new();
+    let mut conditions = Vec::new();
     for (name, value) in record {
         match name.as_str() {
             "permission" | "action" | "topic" | "qos" | "retain" => {}
-            "ipaddress" if record.contains_key("ipaddr") => return Err(twice("ipaddr")),
-            name => who.push(condition(name, value)?),
+            "ipaddress" if record.contains_key("ipaddr") => return Err(duplicate_field("ipaddr")),
+            name => conditions.push(condition(name, value)?),
         }
     }
     let text = |name: &str| record.get(name).and_then(Value::as_str);
@@ -49,7 +52,7 @@ pub(crate) fn rule_of_record(record: &Value) -> Result<AclRule, String> {
     let topic = text("topic").ok_or("`topic` is missing or not a string")?;
     Ok(AclRule {
         effect,
-        who,
+        conditions,
         actions: Actions {
             publish,
             subscribe,
@@ -61,12 +64,13 @@ pub(crate) fn rule_of_record(record: &Value) -> Result<AclRule, String> {
     })
 }
 
-/// A record of texts alone, as databases and tables have them. Whoever leaves something open means all.
+/// Builds a record from the strings of a database or CSV row. An empty optional field imposes no
+/// restriction.
 ///
 /// # Errors
 ///
-/// As above.
-pub(crate) fn record_of_texts<'a>(
+/// If a field is repeated, or `qos` or `retain` is invalid.
+pub(crate) fn record_from_strings<'a>(
     fields: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Result<Map<String, Value>, String> {
     let mut record = Map::new();
@@ -80,32 +84,36 @@ pub(crate) fn record_of_texts<'a>(
                 Value::from(levels.map_err(|_| format!("`qos`: `{text}` is not a valid QoS"))?)
             }
             "retain" if text != "all" => {
-                let retain = truth(text).ok_or("`retain` must be `all`, true or false")?;
+                let retain = parse_bool(text).ok_or("`retain` must be `all`, true or false")?;
                 Value::from(retain)
             }
             _ => Value::from(text),
         };
         if record.insert(name.to_owned(), value).is_some() {
-            return Err(twice(name));
+            return Err(duplicate_field(name));
         }
     }
     Ok(record)
 }
 
-fn twice(name: &str) -> String {
+fn duplicate_field(name: &str) -> String {
     format!("`{name}` is given twice")
 }
 
-/// The rules that one client may have.
+/// Parses the rules of one client.
 ///
 /// # Errors
 ///
-/// As above, or that they are too many or too large.
-pub(crate) fn rules_of_records(records: &[Value]) -> Result<Vec<AclRule>, String> {
+/// If a record is invalid, or the rules exceed the per-client limits.
+pub(crate) fn rules_from_records(records: &[Value]) -> Result<Vec<AclRule>, String> {
     let (mut rules, mut bytes) = (Vec::new(), 0);
     for record in records {
-        let rule = rule_of_record(record)?;
-        bytes += rule.who.iter().map(Condition::pattern_bytes).sum::<usize>();
+        let rule = rule_from_record(record)?;
+        bytes += rule
+            .conditions
+            .iter()
+            .map(Condition::pattern_bytes)
+            .sum::<usize>();
         if rules.len() == RULES_MAX || bytes > PATTERNS_BYTES_MAX {
             return Err("there are too many rules, or too large ones".to_owned());
         }
@@ -114,8 +122,8 @@ pub(crate) fn rules_of_records(records: &[Value]) -> Result<Vec<AclRule>, String
     Ok(rules)
 }
 
-/// How databases write that something is so.
-pub(crate) fn truth(text: &str) -> Option<bool> {
+/// Parses the spellings of a Boolean that databases use. An empty string is false.
+pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     match &*text.to_ascii_lowercase() {
         "1" | "t" | "true" => Some(true),
         "" | "0" | "f" | "false" => Some(false),
@@ -123,30 +131,30 @@ pub(crate) fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// A topic filter of a rule, or `eq` and what is meant to the letter.
+/// Parses a record's topic: a filter, or `eq` followed by an exact string.
 ///
 /// # Errors
 ///
-/// As above.
+/// If the topic is empty, too long or malformed.
 pub(crate) fn pattern(text: &str) -> Result<Pattern, String> {
-    let wrong = |why: String| format!("the topic `{text}` {why}");
-    let exactly = text.strip_prefix("eq ");
-    let topic = exactly.unwrap_or(text);
+    let invalid = |reason: String| format!("the topic `{text}` {reason}");
+    let exact = text.strip_prefix("eq ");
+    let topic = exact.unwrap_or(text);
     if topic.len() > TEXT_BYTES_MAX {
-        return Err(wrong("is too long".to_owned()));
+        return Err(invalid("is too long".to_owned()));
     }
     if check_text(topic.as_bytes()).is_err() {
-        return Err(wrong("has a control character".to_owned()));
+        return Err(invalid("has a control character".to_owned()));
     }
-    match exactly {
-        Some("") => Err(wrong("is empty".to_owned())),
-        Some(exactly) => Ok(Pattern::Exactly(exactly.into())),
-        None => Pattern::parse(text).map_err(|error| wrong(error.to_string())),
+    match exact {
+        Some("") => Err(invalid("is empty".to_owned())),
+        Some(exact) => Ok(Pattern::Exactly(exact.into())),
+        None => Pattern::parse(text).map_err(|error| invalid(error.to_string())),
     }
 }
 
 impl Condition {
-    /// The field of a record that says the same, and its text; `None`: there is none.
+    /// The name and value of the equivalent record field, if there is one.
     #[must_use]
     pub fn field(&self) -> Option<(&'static str, String)> {
         let (field, names) = match self {
@@ -164,20 +172,20 @@ impl Condition {
     }
 }
 
-/// What has to hold of a client because of a field.
+/// Parses a record field as a client condition.
 ///
 /// # Errors
 ///
-/// As above.
+/// If the field is unknown or its value is invalid.
 pub(crate) fn condition(name: &str, value: &Value) -> Result<Condition, String> {
     let text = value.as_str().filter(|text| !text.is_empty());
     let text = text.filter(|text| check_text(text.as_bytes()).is_ok());
     let text = text
         .ok_or_else(|| format!("`{name}` must be a non-empty string without control characters"));
-    let names = || Names::of_record(text.clone()?).map_err(|error| format!("`{name}`: {error}"));
+    let names = || Names::from_record(text.clone()?).map_err(|error| format!("`{name}`: {error}"));
     Ok(match name {
         "clientid_re" => Condition::Client(names()?),
-        // Columns are called so.
+        // `ipaddress` is the usual column name in databases.
         "ipaddr" | "ipaddress" => {
             let one = |text: &str| {
                 let network = network(text.trim());
@@ -190,12 +198,12 @@ pub(crate) fn condition(name: &str, value: &Value) -> Result<Condition, String> 
         "listener_re" => Condition::Listener(names()?),
         "username_re" => Condition::User(names()?),
         "zone_re" => Condition::Zone(names()?),
-        // A condition that is not understood must not be passed over.
+        // Ignoring an unknown condition would widen the rule.
         _ => return Err(format!("unknown rule field `{name}`")),
     })
 }
 
-/// One quality of service or a list of them.
+/// Converts a QoS level, or a non-empty list of them, to a bit mask.
 fn levels(value: &Value) -> Option<u8> {
     let one = |value: &Value| match value.as_u64()? {
         level @ 0..=2 => Some(1 << level),
@@ -209,7 +217,7 @@ fn levels(value: &Value) -> Option<u8> {
     levels.filter(|levels| *levels != 0)
 }
 
-#[expect(clippy::option_option, reason = "wrong, all, some")]
+#[expect(clippy::option_option, reason = "invalid, either flag, or one flag")]
 fn retain(value: &Value) -> Option<Option<bool>> {
     match value {
         Value::Bool(retain) => Some(Some(*retain)),

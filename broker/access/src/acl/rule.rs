@@ -1,4 +1,4 @@
-//! One rule, and whether it fits: the meaning that the index has to keep.
+//! ACL rules and their matching semantics, which the index must reproduce.
 
 use core::net::IpAddr;
 use std::collections::BTreeSet;
@@ -11,86 +11,85 @@ use wire_message::Qos;
 use super::names::Names;
 use super::pattern::{Level, Pattern};
 
-/// What a rule that fits says.
+/// The result of a matching rule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Effect {
-    /// Yes.
+    /// The action is allowed.
     Allow,
-    /// No.
+    /// The action is denied.
     #[default]
     Deny,
 }
 
-/// Something that has to be true of the client.
+/// A condition on the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// Its address is in one of the networks.
     Address(Vec<IpNet>),
-    /// It has not proved to be any user.
+    /// It is not authenticated as a user.
     Anonymous,
-    /// It has an attribute of that name, whose text is one of these.
+    /// The named attribute has one of these values.
     Attribute(Box<str>, Names),
     /// Its client id is one of these.
     Client(Names),
-    /// It came through one of these listeners: `tcp:default`.
+    /// It connected to one of these listeners, such as `tcp:default`.
     Listener(Names),
-    /// It has proved to be one of these users.
+    /// It is authenticated as one of these users.
     User(Names),
     /// Its listener is in one of these zones.
     Zone(Names),
 }
 
-/// What a rule is about.
+/// The actions that a rule applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Actions {
     /// Publishing.
     pub publish: bool,
     /// Subscribing.
     pub subscribe: bool,
-    /// Qualities of service, one bit for each: that of the message, or the highest that a subscription
-    /// wants.
+    /// Bit mask of QoS levels, tested against a message's QoS or a subscription's maximum QoS.
     pub qos: u8,
-    /// Only messages that are to be retained, or only others.
+    /// The required retain flag, if any.
     pub retain: Option<bool>,
 }
 
-/// Where a rule was written.
+/// The source location of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleOrigin {
-    /// The file; empty: nobody has said.
+    /// The file name; empty if unknown.
     pub file: Arc<str>,
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// As it was written.
+    /// The source text.
     pub text: Box<str>,
 }
 
-/// One rule.
+/// An ACL rule.
 #[derive(Clone, Debug)]
 pub struct AclRule {
-    /// What it says.
+    /// Allow or deny.
     pub effect: Effect,
-    /// For whom: all of these have to hold. None: for everybody.
-    pub who: Vec<Condition>,
-    /// For what.
+    /// Client conditions, which must all match. If empty, every client matches.
+    pub conditions: Vec<Condition>,
+    /// The actions that it applies to.
     pub actions: Actions,
-    /// On which topics: one has to fit. None: on all.
+    /// Topic patterns, of which one must match. If empty, every topic matches.
     pub topics: Vec<Pattern>,
-    /// Where it was written, if it was.
+    /// The source location, if the rule was parsed from text.
     pub origin: Option<Box<RuleOrigin>>,
 }
 
-/// A cache line for each, of which many are looked at for subscriptions.
+/// Wildcard subscriptions scan many rules, so each must fit in a cache line.
 const _: () = assert!(size_of::<AclRule>() <= 64);
 
-/// An address or a network, as clients' addresses are written.
+/// Parses an address or network into canonical form.
 pub(crate) fn network(text: &str) -> Option<IpNet> {
     let address = |_| text.parse::<IpAddr>().map(IpNet::from);
     let network = text.parse::<IpNet>().or_else(address);
     network.ok().map(canonical)
 }
 
-/// The network as clients' addresses are written: IPv4 as such, and not within IPv6.
+/// Converts an IPv4-mapped IPv6 network to IPv4, the form that client addresses have.
 pub(crate) fn canonical(network: IpNet) -> IpNet {
     let IpAddr::V4(address) = network.addr().to_canonical() else {
         return network;
@@ -99,13 +98,13 @@ pub(crate) fn canonical(network: IpNet) -> IpNet {
         IpNet::V4(_) => return network,
         IpNet::V6(network) => network.prefix_len().checked_sub(96),
     };
-    // One that is wider has more than addresses of IPv4.
-    let within = length.and_then(|length| Ipv4Net::new(address, length).ok());
-    within.map_or(network, IpNet::V4)
+    // A prefix shorter than 96 bits also covers unmapped addresses, so it stays IPv6.
+    let mapped = length.and_then(|length| Ipv4Net::new(address, length).ok());
+    mapped.map_or(network, IpNet::V4)
 }
 
 impl Actions {
-    /// Everything.
+    /// Every action.
     pub const ALL: Self = Self {
         publish: true,
         subscribe: true,
@@ -113,15 +112,15 @@ impl Actions {
         retain: None,
     };
 
-    /// Whether they are about what the client wants, whatever the topic.
+    /// Whether the action's kind, QoS and retain flag match. The topic is not checked.
     #[must_use]
-    pub fn include(&self, intent: &AclAction<'_>) -> bool {
+    pub fn matches(&self, action: &AclAction<'_>) -> bool {
         let has = |qos: Qos| self.qos >> qos.bits() & 1 == 1;
-        match intent {
+        match action {
             AclAction::Publish { qos, retain, .. } => {
-                self.publish && has(*qos) && self.retain.is_none_or(|wanted| wanted == *retain)
+                self.publish && has(*qos) && self.retain.is_none_or(|flag| flag == *retain)
             }
-            // Who subscribes retains nothing: a rule for retained messages is none for him.
+            // A rule with a retain condition never applies to subscriptions.
             AclAction::Subscribe { qos, .. } => {
                 self.subscribe && has(*qos) && self.retain.is_none()
             }
@@ -130,7 +129,7 @@ impl Actions {
 }
 
 impl Condition {
-    /// The names of listeners, if it is about them.
+    /// The exact listener names, if this is a listener condition.
     pub const fn listeners_mut(&mut self) -> Option<&mut BTreeSet<Box<str>>> {
         if let Self::Listener(names) = self {
             Some(&mut names.exact)
@@ -139,7 +138,7 @@ impl Condition {
         }
     }
 
-    /// The zones that it names.
+    /// The exact zone names, if this is a zone condition.
     pub fn zones(&self) -> impl Iterator<Item = &str> {
         let names = if let Self::Zone(names) = self {
             Some(&names.exact)
@@ -149,7 +148,7 @@ impl Condition {
         names.into_iter().flatten().map(|name| &**name)
     }
 
-    /// Bytes that its regular expressions take.
+    /// Memory used by the regular expressions.
     pub(crate) fn pattern_bytes(&self) -> usize {
         match self {
             Self::Address(_) | Self::Anonymous => 0,
@@ -161,127 +160,137 @@ impl Condition {
         }
     }
 
-    /// Whether it holds.
+    /// Whether the client satisfies the condition.
     #[must_use]
-    pub fn holds(&self, who: &Principal<'_>) -> bool {
+    pub fn matches(&self, principal: &Principal<'_>) -> bool {
         match self {
             Self::Address(networks) => {
                 let mut networks = networks.iter();
-                networks.any(|network| network.contains(&who.address))
+                networks.any(|network| network.contains(&principal.address))
             }
-            Self::Anonymous => !(who.is_user && who.username.is_some()),
-            Self::Attribute(name, texts) => {
-                who.attribute(name).is_some_and(|text| texts.contain(text))
-            }
-            Self::Client(names) => names.contain(who.client),
-            Self::Listener(names) => names.contain(who.listener),
+            Self::Anonymous => !(principal.is_user && principal.username.is_some()),
+            Self::Attribute(name, values) => principal
+                .attribute(name)
+                .is_some_and(|text| values.contains(text)),
+            Self::Client(names) => names.contains(principal.client),
+            Self::Listener(names) => names.contains(principal.listener),
             Self::User(names) => {
-                who.is_user && who.username.is_some_and(|name| names.contain(name))
+                principal.is_user && principal.username.is_some_and(|name| names.contains(name))
             }
-            // An empty name is that of no zone.
-            Self::Zone(names) => !who.zone.is_empty() && names.contain(who.zone),
+            // An empty name means that the listener has no zone.
+            Self::Zone(names) => !principal.zone.is_empty() && names.contains(principal.zone),
         }
     }
 }
 
 impl AclRule {
-    /// Whether the rule decides about what the client wants.
+    /// Whether the rule matches this client and action.
     ///
-    /// A subscription stands for every topic that it matches. So an allowing rule fits one that lies
-    /// wholly within the rule's topics, a denying rule one that would receive any of them.
+    /// An allow rule matches a subscription only if one of its patterns covers every topic that the
+    /// subscription can receive. A deny rule matches if the two overlap at all.
     #[must_use]
-    pub fn fits(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.actions.include(intent) && self.is_for(who) && self.covers(who, intent)
+    pub fn matches(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.actions.matches(action) && self.applies_to(principal) && self.covers(principal, action)
     }
 
-    /// Whether it is for the client.
-    pub(crate) fn is_for(&self, who: &Principal<'_>) -> bool {
-        self.who.iter().all(|condition| condition.holds(who))
+    /// Whether the client satisfies all conditions.
+    pub(crate) fn applies_to(&self, principal: &Principal<'_>) -> bool {
+        self.conditions
+            .iter()
+            .all(|condition| condition.matches(principal))
     }
 
-    /// Whether it is about the topics of the intent.
-    pub(crate) fn covers(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
+    /// Whether a pattern matches the action's topic or filter.
+    pub(crate) fn covers(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
         let mut topics = self.topics.iter();
-        self.topics.is_empty() || topics.any(|topic| topic.fits(self.effect, who, intent))
+        self.topics.is_empty() || topics.any(|topic| topic.matches(self.effect, principal, action))
     }
 }
 
 impl Pattern {
-    /// Whether a rule with this effect is about the topics of the intent.
-    pub(crate) fn fits(&self, effect: Effect, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
+    /// Whether the pattern matches the action's topic or filter, in a rule with this effect.
+    pub(crate) fn matches(
+        &self,
+        effect: Effect,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> bool {
         let (AclAction::Publish { topic: text, .. } | AclAction::Subscribe { filter: text, .. }) =
-            *intent;
+            *action;
         let levels = match self {
-            Self::Exactly(exactly) => return **exactly == *text,
+            Self::Exactly(exact) => return **exact == *text,
             Self::Filter(levels) => levels,
         };
-        let reach = match effect {
-            Effect::Allow => Reach::Whole,
-            Effect::Deny => Reach::Part,
+        let coverage = match effect {
+            Effect::Allow => Coverage::Subset,
+            Effect::Deny => Coverage::Overlap,
         };
-        reach.fits(levels, text, who)
+        coverage.matches(levels, text, principal)
     }
 }
 
-/// How much of a subscription has to lie within a pattern.
+/// The required relation between a subscription and a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reach {
-    /// One topic is enough.
-    Part,
-    /// All of it.
-    Whole,
+enum Coverage {
+    /// At least one topic matches both.
+    Overlap,
+    /// The pattern matches every topic that the subscription does.
+    Subset,
 }
 
-impl Reach {
-    /// Compares level by level; a topic without wildcards reaches the same either way.
-    fn fits(self, levels: &[Level], text: &str, who: &Principal<'_>) -> bool {
-        if text == "#" && matches!(levels, [Level::One, Level::Rest]) {
+impl Coverage {
+    /// Compares level by level. For a topic without wildcards, overlap and subset coincide.
+    fn matches(self, levels: &[Level], text: &str, principal: &Principal<'_>) -> bool {
+        if text == "#" && matches!(levels, [Level::SingleWildcard, Level::MultiWildcard]) {
             return true;
         }
-        // [v5 4.7.2-1]: wildcards in the first level pass such topics by.
+        // [v5 4.7.2-1]: a wildcard in the first level does not match topics that start with `$`.
         let mut hidden = text.starts_with('$');
-        let mut wanted = text.split('/');
+        let mut requested = text.split('/');
         for (at, level) in levels.iter().enumerate() {
-            let name = wanted.next();
-            let fits = match (level, name) {
-                (Level::Rest, _) => return !hidden,
-                // It could mean anything from here on.
-                (Level::Filled(_, placeholder, _), _) if !placeholder.has_value(who) => {
-                    return self == Self::Part && !hidden;
+            let name = requested.next();
+            let is_match = match (level, name) {
+                (Level::MultiWildcard, _) => return !hidden,
+                // Fail closed: a deny rule matches everything from this level on, an allow rule
+                // nothing.
+                (Level::Placeholder(_, placeholder, _), _) if !placeholder.has_value(principal) => {
+                    return self == Self::Overlap && !hidden;
                 }
-                // `a/#` is for `a` too.
-                (Level::Filled(..) | Level::Literal(_) | Level::One, None) => false,
-                (Level::Filled(before, placeholder, after), Some(name)) => {
-                    placeholder.fills(name.as_bytes(), before, after, who)
-                        || self.widens(name, hides(at, before))
+                // The topic is too short. Only `#`, handled above, also matches its parent.
+                (Level::Placeholder(..) | Level::Literal(_) | Level::SingleWildcard, None) => false,
+                (Level::Placeholder(before, placeholder, after), Some(name)) => {
+                    placeholder.matches_level(name.as_bytes(), before, after, principal)
+                        || self.overlaps_by_wildcard(name, is_system_level(at, before))
                 }
                 (Level::Literal(text), Some(name)) => {
-                    **text == *name || self.widens(name, hides(at, text))
+                    **text == *name || self.overlaps_by_wildcard(name, is_system_level(at, text))
                 }
-                (Level::One, Some(name)) => !hidden && (name != "#" || self == Self::Part),
+                (Level::SingleWildcard, Some(name)) => {
+                    !hidden && (name != "#" || self == Self::Overlap)
+                }
             };
-            if !fits {
+            if !is_match {
                 return false;
             }
             if name == Some("#") {
-                // Only a part is asked for, and what is left of the pattern is below it.
+                // Overlap is enough here, and the client's `#` covers the rest of the pattern.
                 return true;
             }
             hidden = false;
         }
-        match wanted.next() {
+        match requested.next() {
             None => true,
-            Some(name) => name == "#" && self == Self::Part,
+            Some(name) => name == "#" && self == Self::Overlap,
         }
     }
 
-    /// Whether a wildcard of the client's reaches a level of the rule that has one name.
-    fn widens(self, name: &str, hidden: bool) -> bool {
-        self == Self::Part && matches!(name, "+" | "#") && !hidden
+    /// Whether `name` is a wildcard whose overlap with a literal level counts as a match.
+    fn overlaps_by_wildcard(self, name: &str, hidden: bool) -> bool {
+        self == Self::Overlap && matches!(name, "+" | "#") && !hidden
     }
 }
 
-/// Whether wildcards of the client's pass a level by, the first that is.
-fn hides(at: usize, text: &str) -> bool {
+/// Whether this is a first level that starts with `$`, which wildcards do not match.
+fn is_system_level(at: usize, text: &str) -> bool {
     at == 0 && text.starts_with('$')
 }

@@ -1,11 +1,11 @@
-//! Rules in order, ready to be asked.
+//! An ordered, indexed list of ACL rules.
 
 use shard_engine::{AclAction, AclRules, Permission, Principal};
 
 use super::index::Index;
 use super::rule::{AclRule, Effect};
 
-/// Rules of which the first that fits decides. Immutable; a decision allocates nothing.
+/// An immutable rule list in which the first match decides. Evaluation does not allocate.
 #[derive(Debug)]
 pub struct RuleSet {
     rules: Vec<AclRule>,
@@ -13,7 +13,7 @@ pub struct RuleSet {
 }
 
 impl RuleSet {
-    /// Takes the rules in their order.
+    /// Indexes the rules, preserving their order.
     #[must_use]
     pub fn new(rules: Vec<AclRule>) -> Self {
         Self {
@@ -22,11 +22,15 @@ impl RuleSet {
         }
     }
 
-    /// The place of the rule that decides, and what it says; `None` if none fits.
+    /// Returns the position and effect of the first matching rule.
     #[must_use]
-    pub fn decide(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Option<(usize, Effect)> {
-        let place = self.index.first(&self.rules, who, intent)?;
-        Some((place, self.rules[place].effect))
+    pub fn decide(
+        &self,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> Option<(usize, Effect)> {
+        let index = self.index.first(&self.rules, principal, action)?;
+        Some((index, self.rules[index].effect))
     }
 
     /// The rules.
@@ -36,10 +40,10 @@ impl RuleSet {
     }
 }
 
-/// What no rule speaks of is left to others.
+/// An action that no rule matches is undecided.
 impl AclRules for RuleSet {
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
-        match self.decide(who, intent) {
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        match self.decide(principal, action) {
             Some((_, Effect::Allow)) => Permission::Allow,
             Some((_, Effect::Deny)) => Permission::Deny,
             None => Permission::Undecided,

@@ -1,4 +1,4 @@
-//! Rules as an operator writes them, one a line:
+//! The parser for ACL files, which have one rule per line:
 //!
 //! ```text
 //! allow user dashboard                      subscribe $SYS/#
@@ -24,40 +24,40 @@ use super::rule::{AclRule, Actions, Condition, Effect, RuleOrigin, network};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {message}")]
 pub struct RuleError {
-    /// Where, counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What, in a sentence without a dot.
+    /// The message, without a final period.
     pub message: String,
 }
 
-const WHOM: &str = "expected a client condition: `all`, `anonymous`, `user`, `client`, `attribute`, `from`, `listener` or `zone`";
+const EXPECTED_CONDITION: &str = "expected a client condition: `all`, `anonymous`, `user`, `client`, `attribute`, `from`, `listener` or `zone`";
 
 const AMBIGUOUS: &str = "`#` could be a topic or start a comment here: move the comment to its own \
     line, or separate topics with commas";
 
-/// Places in a line that are tried as the start of a comment. Later ones are not.
+/// Maximum number of `#` positions in a line that are tried as the start of a comment.
 const COMMENT_STARTS_MAX: usize = 8;
 
-/// Reads rules, in order. Empty lines and those that begin with `#` say nothing.
+/// Parses rules in order, skipping blank lines and comments.
 ///
 /// # Errors
 ///
-/// Everything that is wrong, not just the first mistake.
+/// One error for each invalid line.
 pub fn parse_rules(text: &str) -> Result<Vec<AclRule>, Vec<RuleError>> {
     rules_of_file("", text)
 }
 
-/// The same for what stands in a file of that name.
+/// Like [`parse_rules`], and records `file` as the origin of each rule.
 ///
 /// # Errors
 ///
-/// As above.
+/// One error for each invalid line.
 pub fn rules_of_file(file: &str, text: &str) -> Result<Vec<AclRule>, Vec<RuleError>> {
     let file = Arc::<str>::from(file);
     let (mut rules, mut errors) = (Vec::new(), Vec::new());
     for (line, text) in wire_text::lines(text) {
         let parse = |text: &str| {
-            let rule = rule(&mut Words::read(text)?)?;
+            let rule = rule(&mut Words::tokenize(text)?)?;
             let (file, text) = (Arc::clone(&file), text.into());
             let origin = Some(Box::new(RuleOrigin { file, line, text }));
             Ok(AclRule { origin, ..rule })
@@ -103,14 +103,14 @@ pub(crate) fn without_comment<T>(
     Err(error)
 }
 
-/// Reads conditions without a rule, and one word after `last` if that follows.
+/// Parses client conditions, optionally followed by the keyword `last` and its value.
 pub(crate) fn parse_conditions(
     text: &str,
     last: &str,
 ) -> Result<(Vec<Condition>, Option<String>), String> {
-    let mut words = Words::read(text)?;
-    let who = conditions(&mut words)?;
-    if who.is_empty() {
+    let mut words = Words::tokenize(text)?;
+    let conditions = conditions(&mut words)?;
+    if conditions.is_empty() {
         return Err("`all` can't be banned".to_owned());
     }
     let after = if words.take(last) {
@@ -121,22 +121,22 @@ pub(crate) fn parse_conditions(
     };
     match words.next_topic() {
         Some(word) => Err(format!("expected the end of the line, found `{word}`")),
-        None => Ok((who, after)),
+        None => Ok((conditions, after)),
     }
 }
 
 fn rule(words: &mut Words) -> Result<AclRule, String> {
-    let effect = match words.next_plain() {
+    let effect = match words.next_keyword() {
         Some("allow") => Effect::Allow,
         Some("deny") => Effect::Deny,
         _ => return Err("a rule must begin with `allow` or `deny`".to_owned()),
     };
-    let who = conditions(words)?;
+    let conditions = conditions(words)?;
     let actions = actions(words)?;
     let topics = topics(words)?;
     Ok(AclRule {
         effect,
-        who,
+        conditions,
         actions,
         topics,
         origin: None,
@@ -157,7 +157,7 @@ fn conditions(words: &mut Words) -> Result<Vec<Condition>, String> {
             Condition::Client(names(words, "client")?)
         } else if words.take("attribute") {
             let name = words
-                .next_plain()
+                .next_keyword()
                 .filter(|name| ClientAttributes::can_have(name));
             let name = name.ok_or("`attribute` must be followed by a name and its values")?;
             let name = Box::from(name);
@@ -174,7 +174,7 @@ fn conditions(words: &mut Words) -> Result<Vec<Condition>, String> {
         conditions.push(condition);
     }
     if conditions.is_empty() {
-        return Err(WHOM.to_owned());
+        return Err(EXPECTED_CONDITION.to_owned());
     }
     Ok(conditions)
 }
@@ -204,7 +204,7 @@ fn networks(words: &mut Words) -> Result<Vec<IpNet>, String> {
     words.list("from")?.into_iter().map(one).collect()
 }
 
-/// `publish`, `subscribe` or both, for some messages only.
+/// Parses `publish`, `subscribe` or both, with optional `qos` and `retain` conditions.
 fn actions(words: &mut Words) -> Result<Actions, String> {
     if words.is_empty() {
         return Ok(Actions::ALL);
@@ -215,19 +215,19 @@ fn actions(words: &mut Words) -> Result<Actions, String> {
         ..Actions::ALL
     };
     for word in words.list("the client")? {
-        match word.plain() {
+        match word.keyword() {
             Some("publish") => actions.publish = true,
             Some("subscribe") => actions.subscribe = true,
             _ => {
-                let wanted = "`publish`, `subscribe` or `publish,subscribe`";
-                return Err(format!("unexpected `{}`, expected {wanted}", word.text));
+                let expected = "`publish`, `subscribe` or `publish,subscribe`";
+                return Err(format!("unexpected `{}`, expected {expected}", word.text));
             }
         }
     }
     if words.take("qos") {
         actions.qos = 0;
         for word in words.list("qos")? {
-            actions.qos |= match word.plain() {
+            actions.qos |= match word.keyword() {
                 Some("0") => 0b001,
                 Some("1") => 0b010,
                 Some("2") => 0b100,
@@ -236,7 +236,7 @@ fn actions(words: &mut Words) -> Result<Actions, String> {
         }
     }
     if words.take("retain") {
-        actions.retain = match words.next_plain() {
+        actions.retain = match words.next_keyword() {
             Some("true") => Some(true),
             Some("false") => Some(false),
             _ => return Err("`retain` must be followed by `true` or `false`".to_owned()),
@@ -251,9 +251,9 @@ fn actions(words: &mut Words) -> Result<Actions, String> {
 fn topics(words: &mut Words) -> Result<Vec<Pattern>, String> {
     let mut topics = Vec::new();
     while !words.is_empty() {
-        let exactly = words.take("eq");
+        let is_exact = words.take("eq");
         let text = words.next_topic().ok_or("a topic is missing")?;
-        topics.push(if exactly {
+        topics.push(if is_exact {
             Pattern::Exactly(text.into())
         } else {
             let topic = Pattern::parse(&text);

@@ -1,5 +1,5 @@
-//! What is known of clients beside their names, made of what they come with:
-//! `tenant` is `nth(1, tokens(username, '-'))`.
+//! Client attributes computed at connect time, such as `tenant` from
+//! `nth(1, tokens(username, '-'))`.
 
 mod formula;
 mod parse;
@@ -9,63 +9,65 @@ use shard_engine::{ClientAttributes, Grant};
 
 use super::chain::Progress;
 use crate::credentials::AuthRequest;
-use formula::{Inputs, Text};
+use formula::{Formula, Inputs};
 
 pub use parse::FormulaError;
 
-/// How attributes are made. Immutable.
+/// The formulas that compute client attributes, in evaluation order.
 #[derive(Debug, Default)]
-pub struct AttributeRules(Vec<(Box<str>, Text)>);
+pub struct AttributeRules(Vec<(Box<str>, Formula)>);
 
 impl AttributeRules {
-    /// Has clients get an attribute of that name. Later expressions can use it.
+    /// Defines an attribute, which later expressions can refer to.
     ///
     /// # Errors
     ///
-    /// What is wrong, in a sentence without a dot; nothing has changed.
+    /// If the name or the expression is invalid. Nothing is added then.
     pub fn add(&mut self, name: &str, expression: &str) -> Result<(), FormulaError> {
         if !ClientAttributes::can_have(name) {
             return Err(FormulaError::name(name));
         }
-        self.0.push((name.into(), Text::parse(expression)?));
+        self.0.push((name.into(), Formula::parse(expression)?));
         Ok(())
     }
 
-    /// Whether no client gets any.
+    /// Whether no attribute is defined.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether clients can get one of that name.
+    /// Whether an attribute with this name is defined.
     #[must_use]
-    pub fn make_any(&self, name: &str) -> bool {
-        self.0.iter().any(|(made, _)| **made == *name)
+    pub fn defines(&self, name: &str) -> bool {
+        self.0.iter().any(|(defined, _)| **defined == *name)
     }
 
-    /// Whether a client can choose the attribute without proof: by its client ID, its protocol version or a user property.
+    /// Whether the attribute depends on unverified input: the client ID, protocol version or a user
+    /// property.
     #[must_use]
     pub fn is_client_chosen(&self, name: &str) -> bool {
         let mut chosen = Vec::new();
-        for (made, text) in &self.0 {
-            if text.is_client_chosen(&chosen) {
-                chosen.push(&**made);
+        for (defined, formula) in &self.0 {
+            if formula.is_client_chosen(&chosen) {
+                chosen.push(&**defined);
             }
         }
         chosen.contains(&name)
     }
 
-    /// What can be said of a client that has proved nothing yet, for those who are asked about it.
+    /// Computes the attributes before authentication, from unverified input, for use by
+    /// authenticators.
     #[must_use]
     pub fn claimed(&self, auth: &AuthRequest<'_>) -> ClientAttributes {
         let username = auth.claimed_username();
-        self.make(&ClientAttributes::default(), auth, &username, None)
+        self.compute(&ClientAttributes::default(), auth, &username, None)
     }
 
-    /// What is known of a client that may connect. What its authentication has brought counts before what is made here; a
-    /// user name that it has not proved is none.
+    /// Computes the attributes of an accepted client. Those in `grant` take precedence, and an
+    /// unverified user name counts as absent.
     #[must_use]
-    pub fn proved(
+    pub fn verified(
         &self,
         auth: &AuthRequest<'_>,
         progress: &Progress,
@@ -73,33 +75,33 @@ impl AttributeRules {
     ) -> ClientAttributes {
         let username = grant.username.as_deref().or(auth.username);
         let username = username.filter(|_| grant.is_user || auth.is_named);
-        let (brought, claims) = (&grant.attributes, progress.claims.as_ref());
-        // With another id it is another client.
+        let (granted, claims) = (&grant.attributes, progress.claims.as_ref());
+        // Authentication may have overridden the client ID.
         let client = grant.client_id.as_deref().unwrap_or(auth.client);
         let auth = &AuthRequest { client, ..*auth };
-        self.make(brought, auth, username.unwrap_or_default(), claims)
+        self.compute(granted, auth, username.unwrap_or_default(), claims)
     }
 
-    fn make(
+    fn compute(
         &self,
-        brought: &ClientAttributes,
+        granted: &ClientAttributes,
         auth: &AuthRequest<'_>,
         username: &str,
         claims: Option<&Map<String, Value>>,
     ) -> ClientAttributes {
-        let mut attributes = brought.clone();
-        for (name, text) in &self.0 {
-            let known = Inputs {
+        let mut attributes = granted.clone();
+        for (name, formula) in &self.0 {
+            let inputs = Inputs {
                 auth,
                 username,
                 claims,
                 attributes: &attributes,
             };
-            if brought.find(name).is_none()
-                && let Some(text) = text.of(&known)
+            if granted.find(name).is_none()
+                && let Some(value) = formula.evaluate(&inputs)
             {
-                // What can't be one is none: a part of it may be another client's.
-                attributes.set(name, &text);
+                // An invalid value is dropped. Truncating it could produce another client's value.
+                attributes.set(name, &value);
             }
         }
         attributes

@@ -1,12 +1,12 @@
-//! Wrong passwords make the next attempt wait, longer each time.
+//! Exponential back-off after failed logins.
 //!
-//! They are counted for the user, wherever they come from, and for the address, whoever it names. Both
-//! counts go down with time, so whoever goes on guessing ends at one guess in each longest delay, and an
-//! address at [`SHARE`] of them. A user who was let in from an address before has a count of his own
-//! there: strangers who guess at his password, or at others' from his network, don't keep him out.
+//! Failures are counted per user name and per address. Both counts decay, so sustained guessing is
+//! limited to one attempt per maximum delay for a user, and [`ADDRESS_FACTOR`] attempts for an address. A
+//! user and address that have logged in together get a separate count, so attacks on that user or
+//! from that network do not lock it out.
 //!
-//! An attempt that comes too early is not looked at, and costs nothing: clients that try again and again
-//! don't lock themselves out.
+//! An attempt during the delay is neither checked nor counted, so a client that retries in a loop
+//! does not extend its own lockout.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -15,126 +15,127 @@ use ipnet::IpNet;
 use shard_table::Recent;
 use wire_message::{Instant, Seed};
 
-/// How many users may be wrong at an address before it is treated as one of them.
-const SHARE: u32 = 20;
+/// How many failures from an address weigh as much as one failure for a user.
+const ADDRESS_FACTOR: u32 = 20;
 
-/// Users and addresses that are remembered, of those with wrong passwords and of those without, each. More: who has
-/// tried nothing for longest is forgotten.
-const REMEMBERED_MAX: usize = 1 << 16;
+/// Capacity of each of the two tables. The least recently used entry is evicted.
+const ENTRIES_MAX: usize = 1 << 16;
 
-/// Doublings of the delay at the most.
+/// Maximum number of times the delay doubles.
 const DOUBLINGS_MAX: u32 = 16;
 
-/// What wrong passwords cost; by default nothing.
+/// Login back-off settings. The default disables back-off.
 #[derive(Clone, Debug, Default)]
 pub struct BackoffSettings {
-    /// How many cost nothing.
+    /// Number of failures allowed without delay.
     pub free: u32,
-    /// How long the next attempt has to wait after the first that does; doubled by each further one. Zero: never.
+    /// The initial delay, doubled by each further failure. Zero disables back-off.
     pub delay: Duration,
-    /// The longest that it waits. One wrong password is forgiven in this time.
+    /// The maximum delay, which is also the time in which one failure decays.
     pub delay_max: Duration,
-    /// Addresses that many clients have in common, as behind a proxy: nothing is counted for them.
+    /// Addresses shared by many clients, such as proxies, which are exempt from the per-address
+    /// count.
     pub shared: Vec<IpNet>,
 }
 
-/// Who tries to get in.
+/// A login attempt.
 #[derive(Clone, Copy, Debug)]
 pub struct Attempt<'a> {
-    /// By what name.
+    /// The user name or client ID being authenticated.
     pub name: &'a str,
-    /// From where.
+    /// The source address.
     pub address: IpAddr,
 }
 
-/// Who has to wait for how long. Bounded, whoever tries what.
+/// Tracks login delays in bounded memory.
 #[derive(Debug)]
 pub struct LoginBackoff {
     settings: BackoffSettings,
     seed: Seed,
-    /// Users and addresses with wrong passwords.
-    wrong: Recent<u64, Record>,
-    /// Users at the addresses where they were let in.
-    known: Recent<u64, Record>,
+    /// Failures by user and by address.
+    failures: Recent<u64, Record>,
+    /// Failures by pair of user and address, for pairs that have logged in successfully.
+    trusted: Recent<u64, Record>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
-    /// When everything is forgiven.
-    clean_at: Instant,
-    /// When the next attempt is looked at.
-    free_at: Instant,
+    /// When the failure count will have decayed to zero.
+    decayed_at: Instant,
+    /// When the next attempt is allowed.
+    retry_at: Instant,
 }
 
 impl LoginBackoff {
-    /// Nobody has to wait. `seed` has to be secret: names are kept as their hashes only.
+    /// Creates an empty tracker. `seed` must be secret, because names are identified only by their
+    /// hashes.
     #[must_use]
     pub fn new(settings: BackoffSettings, seed: Seed) -> Self {
         Self {
             settings,
             seed,
-            wrong: Recent::new(REMEMBERED_MAX, seed),
-            known: Recent::new(REMEMBERED_MAX, seed),
+            failures: Recent::new(ENTRIES_MAX, seed),
+            trusted: Recent::new(ENTRIES_MAX, seed),
         }
     }
 
-    /// How long the client has to wait before its password is looked at; zero: it may be now.
+    /// The time until this attempt is allowed; zero if it is allowed now.
     pub fn wait(&mut self, attempt: &Attempt<'_>, now: Instant) -> Duration {
         if self.settings.delay.is_zero() {
             return Duration::ZERO;
         }
         let keys = self.keys(attempt);
-        if let Some(record) = self.known.find(keys.both) {
-            return record.free_at.since(now);
+        if let Some(record) = self.trusted.find(keys.pair) {
+            return record.retry_at.since(now);
         }
-        let concerned = [Some(keys.name), keys.address].into_iter().flatten();
-        let records = concerned.filter_map(|key| self.wrong.find(key).copied());
-        let free_at = records.map(|record| record.free_at).max();
-        free_at.unwrap_or_default().since(now)
+        let applicable = [Some(keys.name), keys.address].into_iter().flatten();
+        let records = applicable.filter_map(|key| self.failures.find(key).copied());
+        let retry_at = records.map(|record| record.retry_at).max();
+        retry_at.unwrap_or_default().since(now)
     }
 
-    /// The client's password was wrong.
-    pub fn note_wrong(&mut self, attempt: &Attempt<'_>, now: Instant) {
+    /// Records a failure for the name and the address.
+    pub fn record_failure(&mut self, attempt: &Attempt<'_>, now: Instant) {
         if self.settings.delay.is_zero() {
             return;
         }
         let keys = self.keys(attempt);
-        if let Some(record) = self.known.find(keys.both) {
+        if let Some(record) = self.trusted.find(keys.pair) {
             record.add(&self.settings, 1, now);
             return;
         }
         self.count(keys.name, 1, now);
         if let Some(address) = keys.address {
-            self.count(address, SHARE, now);
+            self.count(address, ADDRESS_FACTOR, now);
         }
     }
 
-    /// The same password was wrong for another name as well, and its address is counted already.
-    pub fn note_also_wrong(&mut self, attempt: &Attempt<'_>, now: Instant) {
+    /// Records the same failure for an additional name, without counting the address again.
+    pub fn record_additional_failure(&mut self, attempt: &Attempt<'_>, now: Instant) {
         if self.settings.delay.is_zero() {
             return;
         }
         let keys = self.keys(attempt);
-        match self.known.find(keys.both) {
+        match self.trusted.find(keys.pair) {
             Some(record) => record.add(&self.settings, 1, now),
             None => self.count(keys.name, 1, now),
         }
     }
 
     fn count(&mut self, key: u64, share: u32, now: Instant) {
-        let mut record = self.wrong.find(key).copied().unwrap_or_default();
+        let mut record = self.failures.find(key).copied().unwrap_or_default();
         record.add(&self.settings, share, now);
-        self.wrong.insert(key, record);
+        self.failures.insert(key, record);
     }
 
-    /// The client's password was right.
-    pub fn note_right(&mut self, attempt: &Attempt<'_>) {
+    /// Records a successful login.
+    pub fn record_success(&mut self, attempt: &Attempt<'_>) {
         if self.settings.delay.is_zero() {
             return;
         }
         let keys = self.keys(attempt);
-        if self.known.find(keys.both).is_none() {
-            self.known.insert(keys.both, Record::default());
+        if self.trusted.find(keys.pair).is_none() {
+            self.trusted.insert(keys.pair, Record::default());
         }
     }
 
@@ -147,7 +148,7 @@ impl LoginBackoff {
             .any(|net| net.contains(&address));
         let address = match address {
             IpAddr::V4(address) => address.to_bits().into(),
-            // Whoever has one address has all of its network.
+            // Count per /64, since one host can use every address in it.
             IpAddr::V6(address) => address.to_bits() >> 64 << 64 | 1 << 63,
         };
         let address = u128::to_be_bytes(address);
@@ -155,34 +156,34 @@ impl LoginBackoff {
         Keys {
             name: self.seed.hash(&[&b"n"[..], name].concat()),
             address: (!is_shared).then(|| self.seed.hash(&address)),
-            both: self.seed.hash(&[&b"b"[..], &address, name].concat()),
+            pair: self.seed.hash(&[&b"b"[..], &address, name].concat()),
         }
     }
 }
 
-/// Under what an attempt is counted.
+/// The table keys of an attempt.
 struct Keys {
     name: u64,
     address: Option<u64>,
-    both: u64,
+    pair: u64,
 }
 
 impl Record {
-    /// Adds a wrong password of somebody who may have `share` times as many as one user.
+    /// Adds a failure with a weight of `1 / share`.
     fn add(&mut self, settings: &BackoffSettings, share: u32, now: Instant) {
-        let each = settings.delay_max / share;
+        let decay_time = settings.delay_max / share;
         let counted_max = settings.free + DOUBLINGS_MAX + 1;
-        self.clean_at = self.clean_at.max(now) + each;
-        self.clean_at = self.clean_at.min(now + settings.delay_max * counted_max);
-        // What is forgiven in part counts as a whole.
-        let left = self.clean_at.since(now).as_nanos();
+        self.decayed_at = self.decayed_at.max(now) + decay_time;
+        self.decayed_at = self.decayed_at.min(now + settings.delay_max * counted_max);
+        // Round up, so that a partly decayed failure counts in full.
+        let left = self.decayed_at.since(now).as_nanos();
         let counted = left.div_ceil(settings.delay_max.as_nanos().max(1));
         let counted = u32::try_from(counted).unwrap_or(u32::MAX);
         let Some(doublings) = counted.checked_sub(settings.free + 1) else {
             return;
         };
         let delay = settings.delay * (1 << doublings.min(DOUBLINGS_MAX));
-        self.free_at = now + delay.min(settings.delay_max);
+        self.retry_at = now + delay.min(settings.delay_max);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Authenticators in a row: the first that knows the client decides.
+//! The authenticator chain: the first authenticator that allows or denies a client decides.
 
 mod checks;
 mod kinds;
@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use shard_engine::{AuthState, Grant};
 
 use super::expression::Expression;
-use super::scram::{self, Conversation};
+use super::scram::{self, Exchange};
 use super::token::Tokens;
 use crate::backend::{BackendId, BackendQuery, Request};
 use crate::credentials::{AuthContext, AuthRequest, Outcome, Refusal, UserKey};
@@ -21,90 +21,90 @@ pub use passwords::{Passwords, UserSource};
 pub use progress::Progress;
 pub use scram_server::ScramServer;
 
-/// One way to prove who one is.
+/// An authentication mechanism.
 #[derive(Debug)]
 pub enum Authenticator {
-    /// By what a backend says.
+    /// An external backend.
     Backend(BackendQuery),
-    /// By what is true of it.
+    /// Checks on client properties.
     Checks(Checks),
-    /// By a password that a user has.
+    /// Passwords from a file or the built-in database.
     Passwords(Passwords),
-    /// By a password that is not sent, and of which a server tells what is kept.
+    /// SCRAM, with verifiers fetched over HTTP.
     Scram(ScramServer),
-    /// By a signed token.
+    /// JSON Web Tokens.
     Tokens(Tokens),
 }
 
-/// An authenticator, and for whom it is there. Others pass it by.
+/// An entry of the chain: an authenticator and the clients that it applies to.
 #[derive(Debug)]
 pub struct Link {
-    /// What operators call it: `authentication[0]`.
+    /// The name shown to operators, such as `authentication[0]`.
     pub name: Box<str>,
-    /// How clients prove who they are.
+    /// The mechanism.
     pub authenticator: Authenticator,
-    /// What has to be true of them.
+    /// Clients that do not satisfy this skip the authenticator.
     pub precondition: Option<Expression>,
-    /// Through which listeners they come: `tcp:default`. Empty: through all for which there is no link of their own.
+    /// The listeners that it serves, such as `tcp:default`. If empty, all listeners that no other
+    /// entry names.
     pub listeners: Vec<Box<str>>,
 }
 
-/// Authenticators in their order. Immutable.
+/// An immutable, ordered list of authenticators.
 #[derive(Debug, Default)]
 pub struct Chain(Vec<Link>);
 
-/// What follows.
+/// The next step in authenticating a client.
 #[derive(Debug)]
 pub enum Step {
-    /// A backend has to be asked; then it goes on with [`Progress::hear`].
+    /// Send this request to the backend, and pass its answer to [`Progress::set_answer`].
     Ask(BackendId, Request),
-    /// The client has to say more: what it is told, and what has to come with its next step.
+    /// Send this challenge to the client, and pass the state back with its response.
     Challenge(Box<[u8]>, AuthState),
-    /// The client may connect, or why not.
+    /// The final result.
     Done(Result<Grant, Refusal>),
 }
 
 impl<'a> AuthRequest<'a> {
-    /// Whom it says it is: the name for which wrong passwords count.
+    /// The identity that the client claims, against which failed logins are counted.
     #[must_use]
     pub fn name(&self) -> Cow<'a, str> {
         let plain = Cow::Borrowed(self.username.unwrap_or(self.client));
-        self.spoken_name().map_or(plain, Cow::Owned)
+        self.scram_username().map_or(plain, Cow::Owned)
     }
 
-    /// The user name that it is going to prove; empty: none. Where it says one in its steps, that in CONNECT is worth
-    /// nothing: it is replaced by the other.
+    /// The user name to be verified, or an empty string. Enhanced authentication ignores the user
+    /// name in CONNECT and replaces it with the SCRAM user name.
     pub(crate) fn claimed_username(&self) -> Cow<'a, str> {
         match self.step {
             None => Cow::Borrowed(self.username.unwrap_or_default()),
-            Some(_) => Cow::Owned(self.spoken_name().unwrap_or_default()),
+            Some(_) => Cow::Owned(self.scram_username().unwrap_or_default()),
         }
     }
 
-    /// Whom it says it is in its steps.
-    fn spoken_name(&self) -> Option<String> {
+    /// The user name in the SCRAM exchange, if there is one.
+    fn scram_username(&self) -> Option<String> {
         let step = self.step?;
         match &step.memory {
-            None => scram::name_in(&step.data),
+            None => scram::parse_username(&step.data),
             Some(memory) => {
-                let conversation = memory.0.downcast_ref::<Conversation>();
-                conversation.map(|conversation| conversation.name.clone())
+                let exchange = memory.0.downcast_ref::<Exchange>();
+                exchange.map(|exchange| exchange.name.clone())
             }
         }
     }
 
-    /// Whether it brings anything that could be wrong.
+    /// Whether the client sent a password or enhanced authentication data.
     #[must_use]
     pub const fn has_secret(&self) -> bool {
         self.password.is_some() || self.step.is_some()
     }
 
-    /// Replaces `${clientid}` and `${username}`; `None` if the client has no user name and one is
-    /// wanted.
+    /// Substitutes `${clientid}` and `${username}`. `None` if a required user name is missing.
     pub(crate) fn fill(&self, template: &str) -> Option<String> {
         let mut text = String::with_capacity(template.len());
         let mut rest = template;
-        // In one pass, so that a name with a placeholder in it stands for itself.
+        // A single pass, so that placeholders inside a substituted value are not expanded.
         while let Some((before, after)) = rest.split_once("${") {
             text.push_str(before);
             rest = if let Some(after) = after.strip_prefix("clientid}") {
@@ -124,7 +124,7 @@ impl<'a> AuthRequest<'a> {
 }
 
 impl From<Authenticator> for Link {
-    /// For everybody.
+    /// Creates an entry without a precondition or listeners.
     fn from(authenticator: Authenticator) -> Self {
         Self {
             name: Box::default(),
@@ -142,59 +142,59 @@ impl<L: Into<Link>> FromIterator<L> for Chain {
 }
 
 impl Chain {
-    /// Whether there is none in it.
+    /// Whether there are no authenticators.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether an authenticator is there for a client.
-    fn is_for(&self, link: &Link, auth: &AuthRequest<'_>) -> bool {
+    /// Whether the client satisfies the entry's listener list and precondition.
+    fn applies_to(&self, link: &Link, auth: &AuthRequest<'_>) -> bool {
         let names = |link: &Link| link.listeners.iter().any(|name| **name == *auth.listener);
-        let is_here = names(link) || link.listeners.is_empty() && !self.0.iter().any(names);
+        let serves_listener = names(link) || link.listeners.is_empty() && !self.0.iter().any(names);
         let precondition = link.precondition.as_ref();
-        is_here && precondition.is_none_or(|precondition| precondition.holds(auth))
+        serves_listener && precondition.is_none_or(|precondition| precondition.matches(auth))
     }
 
-    /// The authenticators that are there for a client.
+    /// The authenticators that apply to a client.
     fn authenticators<'a>(
         &'a self,
         auth: &'a AuthRequest<'_>,
     ) -> impl Iterator<Item = &'a Authenticator> {
-        let links = self.0.iter().filter(|link| self.is_for(link, auth));
+        let links = self.0.iter().filter(|link| self.applies_to(link, auth));
         links.map(|link| &link.authenticator)
     }
 
-    /// Goes on until it is clear whether the client may connect, as it has to be told, or a backend has to be
-    /// asked. Takes as long as passwords take to hash.
-    pub fn go_on(
+    /// Runs the chain until it has a result, a challenge or a backend request. Blocks while
+    /// passwords are hashed.
+    pub fn advance(
         &self,
         auth: &AuthRequest<'_>,
         progress: &mut Progress,
         context: &AuthContext<'_>,
     ) -> Step {
         if let Some(step) = auth.step {
-            return self.converse(step, auth, progress, context);
+            return self.scram_step(step, auth, progress, context);
         }
         let now = context.now;
-        while let Some(link) = self.0.get(progress.place) {
-            if !self.is_for(link, auth) {
-                progress.pass(false);
+        while let Some(link) = self.0.get(progress.position) {
+            if !self.applies_to(link, auth) {
+                progress.move_next(false);
                 continue;
             }
             let outcome = match &link.authenticator {
-                Authenticator::Backend(query) => match progress.take() {
-                    Some(answer) => query.judge(answer, auth, context),
-                    None => match query.question(auth) {
+                Authenticator::Backend(query) => match progress.take_answer() {
+                    Some(answer) => query.authenticate(answer, auth, context),
+                    None => match query.authentication_request(auth) {
                         Ok(request) => return Step::Ask(query.backend, request),
                         Err(outcome) => outcome,
                     },
                 },
-                Authenticator::Checks(checks) => checks.judge(auth),
-                Authenticator::Passwords(passwords) => passwords.judge(auth, context),
-                // That is for those who send none.
+                Authenticator::Checks(checks) => checks.authenticate(auth),
+                Authenticator::Passwords(passwords) => passwords.authenticate(auth, context),
+                // It handles only enhanced authentication.
                 Authenticator::Scram(_) => Outcome::Ignore,
-                Authenticator::Tokens(tokens) => match tokens.judge(auth, progress, now) {
+                Authenticator::Tokens(tokens) => match tokens.authenticate(auth, progress, now) {
                     Ok(outcome) => outcome,
                     Err((backend, request)) => return Step::Ask(backend, request),
                 },
@@ -202,35 +202,35 @@ impl Chain {
             match outcome {
                 Outcome::Allow(grant) => return Step::Done(Ok(grant)),
                 Outcome::Deny(refusal) => return Step::Done(Err(refusal)),
-                Outcome::Ignore => progress.pass(true),
+                Outcome::Ignore => progress.move_next(true),
             }
         }
         Step::Done(Err(Refusal {
-            is_guess: !progress.is_doubtful(),
+            is_guess: !progress.has_backend_failure(),
             ..Refusal::UNKNOWN
         }))
     }
 
-    /// The authenticator that a client has come to, as operators call it; `None`: it has passed all.
+    /// The name of the current authenticator; `None` at the end of the chain.
     #[must_use]
     pub fn name_at(&self, progress: &Progress) -> Option<&str> {
-        self.0.get(progress.place).map(|link| &*link.name)
+        self.0.get(progress.position).map(|link| &*link.name)
     }
 
-    /// The names whose passwords a client may be guessing: a wrong one counts for each.
+    /// The names that a failed login is counted against.
     #[must_use]
     pub fn names<'a>(&self, auth: &AuthRequest<'a>) -> Vec<Cow<'a, str>> {
         let mut names = vec![auth.name()];
-        // Whoever guesses at clients' passwords can call himself another user each time.
-        if auth.step.is_none() && *names[0] != *auth.client && self.knows_clients(auth) {
+        // Count the client ID too, or an attacker could avoid back-off by varying the user name.
+        if auth.step.is_none() && *names[0] != *auth.client && self.has_client_id_passwords(auth) {
             names.push(auth.client.into());
         }
         names
     }
 
-    /// Which of them a client has proved that may connect; `None`: none.
+    /// Which of [`Self::names`] an accepted client has authenticated as, if any.
     #[must_use]
-    pub fn proved<'a>(
+    pub fn verified_name<'a>(
         &self,
         auth: &AuthRequest<'a>,
         progress: &Progress,
@@ -239,18 +239,18 @@ impl Chain {
         if grant.is_user || auth.step.is_some() {
             return Some(auth.name());
         }
-        let link = self.0.get(progress.place);
+        let link = self.0.get(progress.position);
         let has_password =
             link.is_none_or(|link| !matches!(link.authenticator, Authenticator::Checks(_)));
-        (has_password && self.knows_clients(auth)).then_some(auth.client.into())
+        (has_password && self.has_client_id_passwords(auth)).then_some(auth.client.into())
     }
 
-    /// Whether there are passwords that go with client ids, whatever the user name.
-    fn knows_clients(&self, auth: &AuthRequest<'_>) -> bool {
+    /// Whether an applicable authenticator looks up passwords by client ID alone.
+    fn has_client_id_passwords(&self, auth: &AuthRequest<'_>) -> bool {
         let mut authenticators = self.authenticators(auth);
         authenticators.any(|authenticator| match authenticator {
-            Authenticator::Backend(query) => query.question.names_client(),
-            Authenticator::Passwords(passwords) => passwords.known_by == UserKey::ClientId,
+            Authenticator::Backend(query) => query.template.is_keyed_by_client_id(),
+            Authenticator::Passwords(passwords) => passwords.user_key == UserKey::ClientId,
             Authenticator::Checks(_) | Authenticator::Scram(_) | Authenticator::Tokens(_) => false,
         })
     }

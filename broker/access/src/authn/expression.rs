@@ -1,4 +1,5 @@
-//! What has to be true of a client: `listener == 'ssl:default' and not clientid ~ 'gw-.*'`.
+//! Boolean expressions over client properties:
+//! `listener == 'ssl:default' and not clientid ~ 'gw-.*'`.
 
 mod parse;
 
@@ -13,37 +14,37 @@ use crate::credentials::AuthRequest;
 
 pub use parse::ExpressionError;
 
-/// Something that is true of a client or not. Immutable.
+/// A parsed predicate on a connecting client.
 #[derive(Clone, Debug)]
 pub struct Expression(Term);
 
-/// A part of it.
+/// A node of the syntax tree.
 #[derive(Clone, Debug)]
 enum Term {
-    /// All of these are true.
-    All(Vec<Self>),
-    /// One of these is.
-    Any(Vec<Self>),
-    /// This is not.
+    /// `and`.
+    And(Vec<Self>),
+    /// `or`.
+    Or(Vec<Self>),
+    /// `not`.
     Not(Box<Self>),
-    /// Something is one of these names.
-    Named(Subject, Names),
-    /// Two things are the same, and there.
-    Same(Subject, Subject),
+    /// The operand's value is in this set.
+    InSet(Operand, Names),
+    /// Both operands are equal and not empty.
+    Equal(Operand, Operand),
     /// The client's address is in one of these networks.
-    Within(Vec<IpNet>),
+    InNetworks(Vec<IpNet>),
 }
 
-/// What can be asked about.
+/// An operand of a comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Subject {
-    /// `client_attrs.<name>`, as far as it is made of what is known by then.
+enum Operand {
+    /// `client_attrs.<name>`, as computed before authentication.
     Attribute(Box<str>),
-    /// What is known of every client.
+    /// A built-in client property.
     Property(Property),
 }
 
-/// What is known of a client before it has proved anything. What there is not is an empty text.
+/// A client property that is available before authentication. A missing one is an empty string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Property {
     AlternativeNames,
@@ -58,79 +59,82 @@ pub(crate) enum Property {
 }
 
 impl Expression {
-    /// Whether it is true of a client.
+    /// Evaluates the expression for a client.
     #[must_use]
-    pub fn holds(&self, auth: &AuthRequest<'_>) -> bool {
-        self.0.holds(auth)
+    pub fn matches(&self, auth: &AuthRequest<'_>) -> bool {
+        self.0.matches(auth)
     }
 
-    /// The names of attributes that it asks about.
+    /// The names of the attributes that the expression refers to.
     #[must_use]
     pub fn attributes(&self) -> Vec<&str> {
         let mut names = Vec::new();
-        self.0.name_attributes(&mut names);
+        self.0.collect_attributes(&mut names);
         names
     }
 }
 
 impl Term {
-    fn holds(&self, auth: &AuthRequest<'_>) -> bool {
+    fn matches(&self, auth: &AuthRequest<'_>) -> bool {
         match self {
-            Self::All(terms) => terms.iter().all(|term| term.holds(auth)),
-            Self::Any(terms) => terms.iter().any(|term| term.holds(auth)),
-            Self::Not(term) => !term.holds(auth),
-            Self::Named(subject, names) => subject.is(auth, &|name| names.contain(name)),
-            // Two names that are missing are not the same one.
-            Self::Same(one, other) => one.is(auth, &|one| {
-                !one.is_empty() && other.is(auth, &|other| one == other)
+            Self::And(terms) => terms.iter().all(|term| term.matches(auth)),
+            Self::Or(terms) => terms.iter().any(|term| term.matches(auth)),
+            Self::Not(term) => !term.matches(auth),
+            Self::InSet(operand, names) => operand.satisfies(auth, &|name| names.contains(name)),
+            // Two missing values are not equal.
+            Self::Equal(one, other) => one.satisfies(auth, &|one| {
+                !one.is_empty() && other.satisfies(auth, &|other| one == other)
             }),
-            Self::Within(networks) => {
+            Self::InNetworks(networks) => {
                 let address = auth.peer.ip().to_canonical();
                 networks.iter().any(|network| network.contains(&address))
             }
         }
     }
 
-    fn name_attributes<'a>(&'a self, names: &mut Vec<&'a str>) {
-        let mut note = |subject: &'a Subject| {
-            if let Subject::Attribute(name) = subject {
+    fn collect_attributes<'a>(&'a self, names: &mut Vec<&'a str>) {
+        let mut add = |operand: &'a Operand| {
+            if let Operand::Attribute(name) = operand {
                 names.push(name);
             }
         };
         match self {
-            Self::All(terms) | Self::Any(terms) => {
+            Self::And(terms) | Self::Or(terms) => {
                 for term in terms {
-                    term.name_attributes(names);
+                    term.collect_attributes(names);
                 }
             }
-            Self::Not(term) => term.name_attributes(names),
-            Self::Named(subject, _) => note(subject),
-            Self::Same(one, other) => [one, other].into_iter().for_each(note),
-            Self::Within(_) => {}
+            Self::Not(term) => term.collect_attributes(names),
+            Self::InSet(operand, _) => add(operand),
+            Self::Equal(one, other) => [one, other].into_iter().for_each(add),
+            Self::InNetworks(_) => {}
         }
     }
 }
 
-impl Subject {
-    /// Whether something is true of it; of several names, whether it is of one.
-    fn is(&self, auth: &AuthRequest<'_>, is_true: &dyn Fn(&str) -> bool) -> bool {
+impl Operand {
+    /// Whether the value satisfies `predicate`. For `cert_san`, any one name is enough.
+    fn satisfies(&self, auth: &AuthRequest<'_>, predicate: &dyn Fn(&str) -> bool) -> bool {
         if *self == Self::Property(Property::AlternativeNames)
-            && let Some(shown) = auth.certificate
-            && !shown.alternative_names.is_empty()
+            && let Some(presented) = auth.certificate
+            && !presented.alternative_names.is_empty()
         {
-            return shown.alternative_names.iter().any(|name| is_true(name));
+            return presented
+                .alternative_names
+                .iter()
+                .any(|name| predicate(name));
         }
-        is_true(&self.of(auth))
+        predicate(&self.evaluate(auth))
     }
 
-    /// What it is for a client.
-    fn of<'a>(&self, auth: &AuthRequest<'a>) -> Cow<'a, str> {
+    /// The operand's value for a client.
+    fn evaluate<'a>(&self, auth: &AuthRequest<'a>) -> Cow<'a, str> {
         match self {
             Self::Attribute(name) => {
-                let known = auth.attributes.and_then(|attributes| attributes.find(name));
-                Cow::Borrowed(known.unwrap_or_default())
+                let value = auth.attributes.and_then(|attributes| attributes.find(name));
+                Cow::Borrowed(value.unwrap_or_default())
             }
-            Self::Property(property) => property.of(auth),
+            Self::Property(property) => property.evaluate(auth),
         }
     }
 }
@@ -148,8 +152,8 @@ impl Property {
         Self::Username,
     ];
 
-    /// As it is written.
-    pub(crate) const fn word(self) -> &'static str {
+    /// The property's name in expressions.
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::AlternativeNames => "cert_san",
             Self::CertificateName => "cert_common_name",
@@ -163,25 +167,25 @@ impl Property {
         }
     }
 
-    /// The one that is written so.
-    pub(crate) fn named(word: &str) -> Option<Self> {
+    /// Looks up a property by name.
+    pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
-            .find(|property| property.word() == word)
+            .find(|property| property.name() == name)
     }
 
-    /// What it is for a client; several names have commas between them.
-    pub(crate) fn of<'a>(self, auth: &AuthRequest<'a>) -> Cow<'a, str> {
-        let shown = auth.certificate;
+    /// The property's value for a client. Multiple values are joined with commas.
+    pub(crate) fn evaluate<'a>(self, auth: &AuthRequest<'a>) -> Cow<'a, str> {
+        let presented = auth.certificate;
         Cow::Borrowed(match self {
             Self::AlternativeNames => {
-                let names = shown.map(|certificate| certificate.alternative_names.join(","));
+                let names = presented.map(|certificate| certificate.alternative_names.join(","));
                 return Cow::Owned(names.unwrap_or_default());
             }
-            Self::CertificateName => shown.map_or("", |certificate| &certificate.common_name),
-            Self::CertificateSubject => shown.map_or("", |certificate| &certificate.subject),
+            Self::CertificateName => presented.map_or("", |certificate| &certificate.common_name),
+            Self::CertificateSubject => presented.map_or("", |certificate| &certificate.subject),
             Self::ClientId => auth.client,
-            Self::Fingerprint => shown.map_or("", |certificate| &certificate.fingerprint),
+            Self::Fingerprint => presented.map_or("", |certificate| &certificate.fingerprint),
             Self::Listener => auth.listener,
             Self::PeerHost => return Cow::Owned(address(auth.peer.ip())),
             Self::Protocol => match auth.version {

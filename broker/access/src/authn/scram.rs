@@ -1,4 +1,4 @@
-//! The broker's side of a conversation: two messages from the client, two from us.
+//! The server side of a SCRAM exchange, which has two messages in each direction.
 
 mod messages;
 
@@ -9,50 +9,51 @@ use shard_engine::Grant;
 use store_model::UnixMillis;
 use subtle::ConstantTimeEq as _;
 
-use self::messages::{First, Last};
+use self::messages::{ClientFinal, ClientFirst};
 use super::chain::Progress;
 use crate::credentials::Verifier;
 
-/// What is remembered between the client's two messages.
+/// The state between the client-first and client-final messages.
 #[derive(Debug)]
-pub(crate) struct Conversation {
-    /// Who the client says it is.
+pub(crate) struct Exchange {
+    /// The claimed user name.
     pub(crate) name: String,
     verifier: Verifier,
     header: Box<str>,
     nonce: String,
-    /// The first message of either side.
-    signed: String,
-    /// What a server has said of the user; `None`: none knows him, and those who do here are asked again.
-    pub(crate) told: Option<UserLookup>,
-    /// Nobody knows him, and somebody was silent who may.
-    pub(crate) is_doubtful: bool,
+    /// The start of `AuthMessage`: the bare client-first message and the server-first message.
+    auth_message: String,
+    /// Set if a backend returned the user. Otherwise local users are looked up again at the end.
+    pub(crate) lookup: Option<UserLookup>,
+    /// Whether the user was not found and a backend that might have it failed.
+    pub(crate) has_backend_failure: bool,
 }
 
-/// What a server has said of a user.
+/// The result of looking up a user in a backend.
 #[derive(Debug)]
 pub(crate) struct UserLookup {
-    /// What he gets if he proves who he is.
+    /// The grant if the exchange succeeds.
     pub(crate) grant: Grant,
-    /// When that was.
+    /// The time of the lookup.
     pub(crate) at: UnixMillis,
-    /// Who did not know him before.
+    /// The position in the chain at that time.
     pub(crate) progress: Progress,
 }
 
-/// What the client has said at first.
-pub(crate) struct ClientHello<'a>(First<'a>);
+/// A validated client-first message.
+pub(crate) struct ClientHello<'a>(ClientFirst<'a>);
 
-/// Who a client says it is that begins like this; `None`: it says nothing that can be understood.
-pub(crate) fn name_in(data: &[u8]) -> Option<String> {
-    Some(First::parse(core::str::from_utf8(data).ok()?)?.name)
+/// The user name in a client-first message; `None` if the message is malformed.
+pub(crate) fn parse_username(data: &[u8]) -> Option<String> {
+    Some(ClientFirst::parse(core::str::from_utf8(data).ok()?)?.name)
 }
 
-/// Listens to the client's first message; `None` if it is none, or wants to act as somebody else.
+/// Parses a client-first message. `None` if it is malformed or its authorization identity is
+/// another user.
 pub(crate) fn begin(data: &[u8]) -> Option<ClientHello<'_>> {
-    let first = First::parse(core::str::from_utf8(data).ok()?)?;
+    let first = ClientFirst::parse(core::str::from_utf8(data).ok()?)?;
     let is_own = first
-        .acts_as
+        .authzid
         .as_ref()
         .is_none_or(|name| *name == first.name);
     is_own.then_some(ClientHello(first))
@@ -63,48 +64,49 @@ impl ClientHello<'_> {
         &self.0.name
     }
 
-    /// What to tell the client, and what to remember. A user whom there is not is `like` others; `nonce` is chance.
-    pub(crate) fn answer(
+    /// Builds the server-first message and the exchange state. An unknown user gets a decoy
+    /// verifier with the parameters of `example`. `nonce` must be random.
+    pub(crate) fn challenge(
         self,
         user: Option<Verifier>,
-        like: &Verifier,
+        example: &Verifier,
         (nonce, secret): (&str, &[u8]),
-    ) -> (String, Conversation) {
-        let First {
+    ) -> (String, Exchange) {
+        let ClientFirst {
             header,
             bare,
             name,
-            nonce: theirs,
+            nonce: client_nonce,
             ..
         } = self.0;
-        let verifier = user.unwrap_or_else(|| Verifier::of_nobody(like, &name, secret));
-        let nonce = format!("{theirs}{nonce}");
+        let verifier = user.unwrap_or_else(|| Verifier::decoy(example, &name, secret));
+        let nonce = format!("{client_nonce}{nonce}");
         let (salt, rounds) = (STANDARD.encode(&verifier.salt), verifier.iterations);
-        let ours = format!("r={nonce},s={salt},i={rounds}");
-        let conversation = Conversation {
-            signed: format!("{bare},{ours}"),
+        let server_first = format!("r={nonce},s={salt},i={rounds}");
+        let exchange = Exchange {
+            auth_message: format!("{bare},{server_first}"),
             header: header.into(),
             name,
             verifier,
             nonce,
-            told: None,
-            is_doubtful: false,
+            lookup: None,
+            has_backend_failure: false,
         };
-        (ours, conversation)
+        (server_first, exchange)
     }
 }
 
-impl Conversation {
-    /// Whether it is about the password of which this is kept.
-    pub(crate) fn is_about(&self, verifier: &Verifier) -> bool {
+impl Exchange {
+    /// Whether the exchange was started with this verifier.
+    pub(crate) fn uses_verifier(&self, verifier: &Verifier) -> bool {
         self.verifier == *verifier
     }
 }
 
-/// Judges the client's last message: what proves to it that we know it, or `None` if it has proved nothing.
-pub(crate) fn answer(conversation: &Conversation, data: &[u8]) -> Option<String> {
-    let last = Last::parse(core::str::from_utf8(data).ok()?)?;
-    if last.header != conversation.header.as_bytes() || last.nonce != conversation.nonce {
+/// Verifies the client-final message. Returns the server-final message if the proof is valid.
+pub(crate) fn verify_final(exchange: &Exchange, data: &[u8]) -> Option<String> {
+    let last = ClientFinal::parse(core::str::from_utf8(data).ok()?)?;
+    if last.header != exchange.header.as_bytes() || last.nonce != exchange.nonce {
         return None;
     }
     let Verifier {
@@ -112,18 +114,18 @@ pub(crate) fn answer(conversation: &Conversation, data: &[u8]) -> Option<String>
         stored_key,
         server_key,
         ..
-    } = &conversation.verifier;
-    let signed = format!("{},{}", conversation.signed, last.unproved);
-    let signature = hash.mac(stored_key, signed.as_bytes());
+    } = &exchange.verifier;
+    let auth_message = format!("{},{}", exchange.auth_message, last.without_proof);
+    let signature = hash.mac(stored_key, auth_message.as_bytes());
     if last.proof.len() != signature.len() {
         return None;
     }
     let pairs = last.proof.iter().zip(&signature);
-    let client_key: Vec<u8> = pairs.map(|(proof, sign)| proof ^ sign).collect();
-    let proved = digest::digest(hash.digest(), &client_key);
-    let is_known: bool = proved.as_ref().ct_eq(stored_key).into();
-    let signature = hash.mac(server_key, signed.as_bytes());
-    is_known.then(|| format!("v={}", STANDARD.encode(signature)))
+    let client_key: Vec<u8> = pairs.map(|(proof, mask)| proof ^ mask).collect();
+    let computed_key = digest::digest(hash.digest(), &client_key);
+    let is_valid: bool = computed_key.as_ref().ct_eq(stored_key).into();
+    let signature = hash.mac(server_key, auth_message.as_bytes());
+    is_valid.then(|| format!("v={}", STANDARD.encode(signature)))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! JSON Web Tokens that say who a client is, RFC 7519 and 7515.
+//! Authentication with JSON Web Tokens (RFC 7519 and 7515).
 //!
-//! The key decides which algorithms are taken; what a token says about that is only compared. A claim
-//! of the wrong type is invalid, never missing; `null` is missing.
+//! The key determines the accepted algorithms, and the token's `alg` must be one of them. A claim
+//! of the wrong type is invalid, while `null` counts as absent.
 
 use core::time::Duration;
 
@@ -16,23 +16,22 @@ use crate::backend::claims::Claims;
 use crate::backend::{Answer, BackendId, HttpRequest, Request};
 use crate::credentials::{AuthRequest, Outcome, Refusal, TokenKey};
 
-/// Longest token that is looked at, bytes.
+/// Maximum token length. Longer input is not treated as a token.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 
-/// What tokens have to say.
+/// The settings of a JWT authenticator.
 #[derive(Clone, Debug)]
 pub struct TokenSettings {
-    /// Whether the token stands in the user name; it stands in the password otherwise. Then the client's user
-    /// name is the claim `sub`.
+    /// Whether the token is in the user name field instead of the password. If so, `sub` becomes
+    /// the user name.
     pub in_username: bool,
-    /// Claims that have to be there, and their text, in which `${clientid}` and `${username}` stand
-    /// for the client's.
+    /// Required claims and their values, which may contain `${clientid}` and `${username}`.
     pub claims: Vec<(Box<str>, Box<str>)>,
-    /// The claim with the client's own rules.
+    /// The claim that holds per-client ACL rules.
     pub acl_claim: Box<str>,
-    /// Whether a client without a token is refused; others are asked otherwise.
+    /// Whether a client without a token is denied instead of passed to the next authenticator.
     pub is_required: bool,
-    /// Whether the client has to go when its token expires.
+    /// Whether to disconnect the client when its token expires.
     pub disconnect_after_expire: bool,
     /// How far `nbf` may be in the future, to allow for clock skew.
     pub nbf_leeway: Duration,
@@ -44,7 +43,7 @@ enum ClaimError<'a> {
     #[error("the token has expired (`exp`)")]
     Expired,
     #[error("the token is not valid yet (`nbf`)")]
-    Early,
+    NotYetValid,
     #[error("the token's claim `{0}` is invalid")]
     Invalid(&'a str),
     #[error("the token's claim `{0}` does not match `verify_claims`")]
@@ -57,23 +56,23 @@ impl<'a> From<&'a str> for ClaimError<'a> {
     }
 }
 
-/// Which keys prove tokens.
+/// The source of the verification keys.
 #[derive(Debug)]
 enum Keys {
-    /// One that stays as it is.
-    Own(TokenKey),
-    /// Those that somebody publishes.
-    Published(BackendId, HttpRequest),
+    /// A configured key.
+    Static(TokenKey),
+    /// A JWKS endpoint.
+    Jwks(BackendId, HttpRequest),
 }
 
-/// An authenticator that takes tokens.
+/// A JWT authenticator.
 #[derive(Debug)]
 pub struct Tokens {
     keys: Keys,
     settings: TokenSettings,
 }
 
-/// A token, taken apart. Nothing of it is to be believed.
+/// A parsed token whose signature has not been verified.
 struct Token<'a> {
     header: Map<String, Value>,
     algorithm: String,
@@ -83,47 +82,47 @@ struct Token<'a> {
 }
 
 impl TokenSettings {
-    /// Whether a token has to name the user. One that says nothing of the user name goes with any; and where
-    /// the client id stands beside it, a part of one name can pass for a part of the other.
-    fn names_user(&self) -> bool {
+    /// Whether a required claim binds the token to the user name. A claim that also contains the
+    /// client ID does not, because the client could shift the boundary between the two.
+    fn verifies_username(&self) -> bool {
         let mut templates = self.claims.iter().map(|(_, text)| text);
         templates.any(|text| text.contains("${username}") && !text.contains("${clientid}"))
     }
 }
 
 impl Tokens {
-    /// Takes the tokens that `key` proves.
+    /// Creates an authenticator that verifies tokens with `key`.
     #[must_use]
     pub const fn new(key: TokenKey, settings: TokenSettings) -> Self {
-        let keys = Keys::Own(key);
+        let keys = Keys::Static(key);
         Self { keys, settings }
     }
 
-    /// Takes the tokens that one of those keys proves which a backend publishes.
+    /// Creates an authenticator that fetches its keys from a JWKS endpoint.
     #[must_use]
-    pub const fn published(
+    pub const fn with_jwks(
         backend: BackendId,
         request: HttpRequest,
         settings: TokenSettings,
     ) -> Self {
-        let keys = Keys::Published(backend, request);
+        let keys = Keys::Jwks(backend, request);
         Self { keys, settings }
     }
 
-    /// Whether they stand in the user name.
+    /// Whether the token is in the user name field.
     pub(crate) const fn in_username(&self) -> bool {
         self.settings.in_username
     }
 
-    /// Who publishes the keys, and what he is asked for them; `None`: nobody does.
-    pub(crate) const fn publisher(&self) -> Option<(BackendId, &HttpRequest)> {
+    /// The JWKS backend and its request; `None` for a configured key.
+    pub(crate) const fn jwks_endpoint(&self) -> Option<(BackendId, &HttpRequest)> {
         match &self.keys {
-            Keys::Own(_) => None,
-            Keys::Published(backend, request) => Some((*backend, request)),
+            Keys::Static(_) => None,
+            Keys::Jwks(backend, request) => Some((*backend, request)),
         }
     }
 
-    /// What becomes of a client that brings none.
+    /// The outcome for a client that sends no token.
     pub(crate) const fn without_token(&self) -> Outcome {
         if self.settings.is_required {
             Outcome::Deny(Refusal::UNKNOWN)
@@ -132,16 +131,14 @@ impl Tokens {
         }
     }
 
-    /// What the token of a client says about it. What is no token of these keys is somebody else's.
+    /// Authenticates a client by its token. A token that no key verifies is left to the next
+    /// authenticator.
     ///
     /// # Errors
     ///
-    /// None: a backend has to be asked first.
-    #[expect(
-        clippy::result_large_err,
-        reason = "a question is made once for each client that connects"
-    )]
-    pub(crate) fn judge(
+    /// The request to send first, if keys must be fetched.
+    #[expect(clippy::result_large_err, reason = "created only once per connection")]
+    pub(crate) fn authenticate(
         &self,
         auth: &AuthRequest<'_>,
         progress: &mut Progress,
@@ -157,20 +154,24 @@ impl Tokens {
             return Ok(self.without_token());
         };
         let claims = match &self.keys {
-            Keys::Own(key) => token.open(|it| key.proves(it.name(), it.bytes(), &it.signature)),
-            Keys::Published(backend, request) => {
-                let ask = |is_urgent| (*backend, Request::Keys(request.clone(), is_urgent));
-                let keys = match progress.take() {
+            Keys::Static(key) => token.verified_claims(|it| {
+                key.verify(it.algorithm(), it.signing_input(), &it.signature)
+            }),
+            Keys::Jwks(backend, request) => {
+                let ask = |is_refresh| (*backend, Request::Keys(request.clone(), is_refresh));
+                let keys = match progress.take_answer() {
                     None => return Err(ask(false)),
                     Some(Some(Answer::Keys(keys))) => keys,
-                    Some(_) => return Ok(Outcome::Deny(Refusal::UNANSWERED)),
+                    Some(_) => return Ok(Outcome::Deny(Refusal::UNAVAILABLE)),
                 };
                 let id = token.header.get("kid").and_then(Value::as_str);
-                // Whoever signs with new keys has published them before.
-                if !keys.has(id) && !core::mem::replace(&mut progress.has_looked_again, true) {
+                // An unknown key ID suggests a key rotation, so refresh the set once.
+                if !keys.has(id) && !core::mem::replace(&mut progress.has_refreshed_keys, true) {
                     return Err(ask(true));
                 }
-                token.open(|it| keys.proves(id, it.name(), it.bytes(), &it.signature))
+                token.verified_claims(|it| {
+                    keys.verify(id, it.algorithm(), it.signing_input(), &it.signature)
+                })
             }
         };
         let Some(claims) = claims else {
@@ -182,7 +183,7 @@ impl Tokens {
             Ok(grant) => Outcome::Allow(grant),
             Err(error) => {
                 progress.cause = Some(error.to_string().into());
-                Outcome::Deny(Refusal::OUTDATED)
+                Outcome::Deny(Refusal::STALE)
             }
         })
     }
@@ -202,7 +203,7 @@ impl Tokens {
             .time("nbf")?
             .map_or(0, |at| at.0.saturating_sub(now.0));
         if Duration::from_millis(ahead_ms) > self.settings.nbf_leeway {
-            return Err(ClaimError::Early);
+            return Err(ClaimError::NotYetValid);
         }
         for (name, template) in &self.settings.claims {
             let expected = auth.fill(template);
@@ -210,15 +211,15 @@ impl Tokens {
                 return Err(ClaimError::Mismatch(name));
             }
         }
-        // The token itself is nobody's name, and a secret.
+        // The token is a secret and must not remain the user name.
         let username = self.settings.in_username.then(|| claims.subject());
         let username = username.transpose()?;
-        let names_user = match &username {
+        let verifies_username = match &username {
             Some(username) => !username.is_empty(),
-            None => self.settings.names_user(),
+            None => self.settings.verifies_username(),
         };
         Ok(Grant {
-            is_user: names_user,
+            is_user: verifies_username,
             username,
             superuser: claims.flag("is_superuser")?,
             rules: claims.rules(&self.settings.acl_claim)?,
@@ -238,7 +239,7 @@ impl<'a> Token<'a> {
         let (header, claims) = signed.split_once('.')?;
         let decode = |text: &str| URL_SAFE_NO_PAD.decode(text).ok();
         let header: Map<String, Value> = serde_json::from_slice(&decode(header)?).ok()?;
-        // RFC 7515 section 4.1.11: what is marked critical has to be understood, and nothing is.
+        // RFC 7515 section 4.1.11: critical extensions must be understood, and none is supported.
         if header.contains_key("crit") {
             return None;
         }
@@ -251,19 +252,19 @@ impl<'a> Token<'a> {
         })
     }
 
-    fn name(&self) -> &str {
+    fn algorithm(&self) -> &str {
         &self.algorithm
     }
 
-    /// What was signed.
-    const fn bytes(&self) -> &'a [u8] {
+    /// The bytes that the signature covers.
+    const fn signing_input(&self) -> &'a [u8] {
         self.signed.as_bytes()
     }
 
-    /// The claims, if the signature is good.
-    fn open(&self, is_proved: impl FnOnce(&Self) -> bool) -> Option<Map<String, Value>> {
-        // Only then is anything read that the token says.
-        is_proved(self).then(|| {
+    /// Returns the claims if `verify` accepts the signature.
+    fn verified_claims(&self, verify: impl FnOnce(&Self) -> bool) -> Option<Map<String, Value>> {
+        // The payload is parsed only after verification.
+        verify(self).then(|| {
             let claims = URL_SAFE_NO_PAD.decode(self.claims).ok()?;
             serde_json::from_slice(&claims).ok()
         })?

@@ -1,109 +1,112 @@
-//! Whoever does not answer is left alone for a while.
+//! A circuit breaker for backends.
 
 use core::time::Duration;
 
 use wire_message::Instant;
 
-/// Questions in a row without an answer after which no more are asked.
+/// Number of consecutive failures that opens the breaker.
 const FAILURES_MAX: u32 = 5;
 
-/// For how long at first; doubled each time that there is no answer after it.
+/// The initial pause, doubled after each failed trial request.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// How long a backend that answers may be asked nothing until somebody looks whether it is there.
-const CHECK_EVERY: Duration = Duration::from_secs(15);
+/// Idle time before a health check of a reachable backend.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The same for one of which it is not known whether it answers.
-const CHECK_SOON: Duration = Duration::from_secs(1);
+/// Idle time before a health check of a backend that is not known to be reachable.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Decides whether somebody may be asked who may be dead. After a pause one question goes out: its answer decides.
+/// Blocks requests to a failing backend. After each pause, one trial request decides whether the
+/// breaker closes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Breaker {
     failures: u32,
     pause: Duration,
-    /// Until when nothing is asked.
-    closed_until: Instant,
-    /// The question after a pause is out.
-    is_trying: bool,
-    /// It was there the last time.
-    is_there: bool,
-    /// A question had no answer since one had.
-    is_silent: bool,
+    /// The end of the current pause.
+    open_until: Instant,
+    /// Whether a trial request is in flight.
+    is_half_open: bool,
+    /// Whether the last request or health check succeeded.
+    is_reachable: bool,
+    /// Whether a request has failed since the last answer, with no failed health check to explain
+    /// it.
+    has_failed_request: bool,
 }
 
 impl Breaker {
-    /// Whether a question may go out now.
+    /// Whether a request may be sent now. If the breaker is open, that request becomes the trial.
     pub fn permits(&mut self, now: Instant) -> bool {
         if !self.is_open() {
             return true;
         }
-        let is_over = self.closed_until <= now;
-        if is_over {
-            // Nobody else until this one is answered, or has not been for as long again.
-            self.closed_until = now + self.pause;
-            self.is_trying = true;
+        let has_elapsed = self.open_until <= now;
+        if has_elapsed {
+            // Block other requests until the trial is answered or another pause has passed.
+            self.open_until = now + self.pause;
+            self.is_half_open = true;
         }
-        is_over
+        has_elapsed
     }
 
-    /// Whether no question could go out now.
+    /// Whether requests are blocked now. Does not start a trial.
     #[must_use]
-    pub fn rests(&self, now: Instant) -> bool {
-        self.is_open() && self.closed_until > now
+    pub fn is_blocking(&self, now: Instant) -> bool {
+        self.is_open() && self.open_until > now
     }
 
-    /// Whether there was an answer, whatever it was.
-    pub fn note(&mut self, is_answered: bool, now: Instant) {
+    /// Records the result of a request. Any answer counts as success.
+    pub fn record(&mut self, is_answered: bool, now: Instant) {
         if is_answered {
             *self = Self {
-                is_there: true,
+                is_reachable: true,
                 ..Self::default()
             };
             return;
         }
-        self.is_silent = true;
+        self.has_failed_request = true;
         self.fail(now);
     }
 
-    /// Whether somebody was there for one who only looked. That is no answer to those who had none: one of them may ask again.
-    pub fn note_check(&mut self, is_there: bool, now: Instant) {
-        if !is_there {
-            // That is why nobody had an answer.
-            self.is_silent = false;
+    /// Records the result of a health check. If requests fail although the backend is reachable, a
+    /// successful check only permits a trial.
+    pub fn record_health_check(&mut self, is_reachable: bool, now: Instant) {
+        if !is_reachable {
+            // The outage explains the failed requests.
+            self.has_failed_request = false;
             self.fail(now);
-        } else if self.is_silent {
-            (self.is_there, self.is_trying, self.closed_until) = (true, false, now);
+        } else if self.has_failed_request {
+            (self.is_reachable, self.is_half_open, self.open_until) = (true, false, now);
         } else {
-            self.note(true, now);
+            self.record(true, now);
         }
     }
 
     fn fail(&mut self, now: Instant) {
-        self.is_there = false;
+        self.is_reachable = false;
         self.failures = self.failures.saturating_add(1);
-        // Others that were out when the pause began say nothing new.
-        if self.failures == FAILURES_MAX || core::mem::take(&mut self.is_trying) {
+        // Requests already in flight when the breaker opened do not extend the pause.
+        if self.failures == FAILURES_MAX || core::mem::take(&mut self.is_half_open) {
             self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-            self.closed_until = now + self.pause;
+            self.open_until = now + self.pause;
         }
     }
 
-    /// How long from now on nobody may ask anything until somebody has to look whether it is there.
+    /// The idle time from `now` after which a health check is due.
     #[must_use]
     pub fn check_after(&self, now: Instant) -> Duration {
-        if self.is_there {
-            CHECK_EVERY
+        if self.is_reachable {
+            CHECK_INTERVAL
         } else if self.is_open() {
-            self.closed_until.since(now).max(CHECK_SOON)
+            self.open_until.since(now).max(RECHECK_INTERVAL)
         } else {
-            CHECK_SOON
+            RECHECK_INTERVAL
         }
     }
 
-    /// Whether it is being left alone.
+    /// Whether the breaker is open or half-open.
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.failures >= FAILURES_MAX
@@ -115,81 +118,81 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_is_silent_is_asked_less_and_less() {
+    fn pauses_grow_while_requests_fail() {
         let mut breaker = Breaker::default();
-        let mut asked = Vec::new();
+        let mut sent = Vec::new();
         for second in 0..200 {
             let now = Instant::from_secs(second);
             if breaker.permits(now) {
-                asked.push(second);
-                // It takes a while to find out.
-                breaker.note(false, now + Duration::from_millis(1500));
+                sent.push(second);
+                // Each request takes this long to time out.
+                breaker.record(false, now + Duration::from_millis(1500));
             }
         }
-        assert_eq!(asked[..5], [0, 1, 2, 3, 4]);
-        let pauses: Vec<_> = asked[5..].windows(2).map(|two| two[1] - two[0]).collect();
-        assert!(pauses.is_sorted() && pauses.last() > Some(&29), "{asked:?}");
+        assert_eq!(sent[..5], [0, 1, 2, 3, 4]);
+        let pauses: Vec<_> = sent[5..].windows(2).map(|two| two[1] - two[0]).collect();
+        assert!(pauses.is_sorted() && pauses.last() > Some(&29), "{sent:?}");
         let now = Instant::from_secs(300);
         assert!(
             breaker.permits(now) && !breaker.permits(now),
-            "one tries for all"
+            "only one trial request"
         );
-        breaker.note(true, now);
+        breaker.record(true, now);
         assert!(breaker.permits(now) && breaker.permits(now) && !breaker.is_open());
     }
 
-    /// A client is never the first to find out.
+    /// A health check should detect an outage before a client does.
     #[test]
-    fn whoever_may_not_be_there_is_looked_after_sooner() {
+    fn an_unhealthy_backend_is_checked_sooner() {
         let (mut breaker, now) = (Breaker::default(), Instant::from_secs(1));
-        assert_eq!(breaker.check_after(now), CHECK_SOON);
-        breaker.note(true, now);
-        assert_eq!(breaker.check_after(now), CHECK_EVERY);
+        assert_eq!(breaker.check_after(now), RECHECK_INTERVAL);
+        breaker.record(true, now);
+        assert_eq!(breaker.check_after(now), CHECK_INTERVAL);
         for _ in 0..FAILURES_MAX {
             assert!(breaker.check_after(now) > Duration::ZERO);
-            breaker.note(false, now);
+            breaker.record(false, now);
         }
-        // When somebody may ask again.
+        // The check is due when the pause ends.
         let pause = breaker.check_after(now);
         assert_eq!(pause, PAUSE_MIN);
-        assert!(breaker.rests(now) && !breaker.rests(now + pause));
-        assert_eq!(breaker.check_after(now + 2 * pause), CHECK_SOON);
+        assert!(breaker.is_blocking(now) && !breaker.is_blocking(now + pause));
+        assert_eq!(breaker.check_after(now + 2 * pause), RECHECK_INTERVAL);
     }
 
     #[test]
-    fn whoever_is_there_and_silent_is_tried_by_one() {
+    fn a_reachable_but_failing_backend_gets_one_trial() {
         let (mut breaker, now) = (Breaker::default(), Instant::from_secs(1));
         for _ in 0..FAILURES_MAX {
-            breaker.note_check(true, now);
-            breaker.note(false, now);
+            breaker.record_health_check(true, now);
+            breaker.record(false, now);
         }
         assert!(breaker.is_open());
         let later = now + PAUSE_MIN;
         assert!(breaker.permits(later) && !breaker.permits(later));
-        breaker.note_check(true, later);
-        assert!(breaker.is_open() && breaker.check_after(later) == CHECK_EVERY);
+        breaker.record_health_check(true, later);
+        assert!(breaker.is_open() && breaker.check_after(later) == CHECK_INTERVAL);
         assert!(breaker.permits(later) && !breaker.permits(later));
-        breaker.note(true, later);
+        breaker.record(true, later);
         assert!(!breaker.is_open());
     }
 
     #[test]
-    fn whoever_was_only_looked_for_is_there_when_he_is_found() {
+    fn a_health_check_closes_the_breaker_after_an_outage() {
         let (mut breaker, now) = (Breaker::default(), Instant::from_secs(1));
-        breaker.note(false, now);
+        breaker.record(false, now);
         for _ in 0..FAILURES_MAX {
-            breaker.note_check(false, now);
+            breaker.record_health_check(false, now);
         }
         assert!(breaker.is_open());
-        breaker.note_check(true, now);
+        breaker.record_health_check(true, now);
         assert!(!breaker.is_open());
     }
 
     #[test]
-    fn a_failure_now_and_then_is_none() {
+    fn intermittent_failures_do_not_open_the_breaker() {
         let mut breaker = Breaker::default();
         for number in 0..100 {
-            breaker.note(number % 5 == 4, Instant::ZERO);
+            breaker.record(number % 5 == 4, Instant::ZERO);
             assert!(breaker.permits(Instant::ZERO));
         }
     }

@@ -1,4 +1,4 @@
-//! What a proved token says of a client, or a backend in the same words.
+//! Reads the claims of a verified JWT, and the same fields in an HTTP response.
 
 use std::sync::Arc;
 
@@ -9,12 +9,12 @@ use wire_message::check_text;
 
 use crate::acl::{
     AclRule, Actions, Condition, Effect, PATTERNS_BYTES_MAX, RULES_MAX, RuleSet, pattern,
-    rules_of_records,
+    rules_from_records,
 };
 
-/// The rules of one client; `None`: they are too many, or too large.
-pub(crate) fn own_rules(rules: Vec<AclRule>) -> Option<Arc<RuleSet>> {
-    let conditions = rules.iter().flat_map(|rule| &rule.who);
+/// Indexes one client's rules; `None` if they exceed the count or memory limit.
+pub(crate) fn client_rule_set(rules: Vec<AclRule>) -> Option<Arc<RuleSet>> {
+    let conditions = rules.iter().flat_map(|rule| &rule.conditions);
     let bytes: usize = conditions.map(Condition::pattern_bytes).sum();
     let has_room = rules.len() <= RULES_MAX && bytes <= PATTERNS_BYTES_MAX;
     has_room.then(|| Arc::new(RuleSet::new(rules)))
@@ -56,7 +56,7 @@ impl<'a> Claims<'a> {
             #[expect(
                 clippy::cast_possible_truncation,
                 clippy::cast_sign_loss,
-                reason = "not negative, and what is too large is the end of time"
+                reason = "the value is not negative, and the cast saturates"
             )]
             let millis = (seconds * 1000.0) as u64;
             Some(UnixMillis(millis))
@@ -84,7 +84,8 @@ impl<'a> Claims<'a> {
         let attributes = self.read("client_attrs", |value| {
             let mut attributes = ClientAttributes::default();
             for (name, value) in present(value.as_object()?) {
-                // Without it, or with a part of it, the client could be somebody else.
+                // Reject an invalid attribute: dropping or truncating it could change the client's
+                // identity.
                 attributes.set(name, &text(value)?).then_some(())?;
             }
             Some(attributes)
@@ -92,12 +93,12 @@ impl<'a> Claims<'a> {
         Ok(attributes.unwrap_or_default())
     }
 
-    /// The client's own rules.
+    /// The per-client ACL rules, in either format.
     pub(crate) fn rules(self, name: &str) -> Result<Option<Arc<dyn AclRules>>, &str> {
         self.read(name, |value| {
             let rules = match value.as_array() {
-                Some(records) => by_record(records)?,
-                None => by_action(value.as_object()?)?,
+                Some(records) => parse_records(records)?,
+                None => parse_topic_lists(value.as_object()?)?,
             };
             Some(Arc::new(RuleSet::new(rules)) as Arc<dyn AclRules>)
         })
@@ -124,18 +125,18 @@ fn is_mqtt_string(text: &str) -> bool {
     u16::try_from(text.len()).is_ok() && check_text(text.as_bytes()).is_ok()
 }
 
-/// `[{"permission": "allow", "action": "publish", "topic": "a"}]`.
-fn by_record(records: &[Value]) -> Option<Vec<AclRule>> {
+/// Parses rule records: `[{"permission": "allow", "action": "publish", "topic": "a"}]`.
+fn parse_records(records: &[Value]) -> Option<Vec<AclRule>> {
     let records = records.iter().map(|record| {
         let fields = present(record.as_object()?);
         let fields = fields.map(|(name, value)| (name.clone(), value.clone()));
         Some(Value::Object(fields.collect()))
     });
-    rules_of_records(&records.collect::<Option<Vec<_>>>()?).ok()
+    rules_from_records(&records.collect::<Option<Vec<_>>>()?).ok()
 }
 
-/// `{"pub": ["a"], "sub": ["b/#"], "all": ["c"]}`: what is allowed.
-fn by_action(lists: &Map<String, Value>) -> Option<Vec<AclRule>> {
+/// Parses lists of allowed topics: `{"pub": ["a"], "sub": ["b/#"], "all": ["c"]}`.
+fn parse_topic_lists(lists: &Map<String, Value>) -> Option<Vec<AclRule>> {
     let mut rules = Vec::new();
     for (name, topics) in present(lists) {
         let (publish, subscribe) = match name.as_str() {
@@ -153,7 +154,7 @@ fn by_action(lists: &Map<String, Value>) -> Option<Vec<AclRule>> {
         let topics = topics.iter().map(|text| pattern(text.as_str()?).ok());
         rules.push(AclRule {
             effect: Effect::Allow,
-            who: Vec::new(),
+            conditions: Vec::new(),
             actions: Actions {
                 publish,
                 subscribe,

@@ -1,4 +1,4 @@
-//! Searches in directories. What a client calls itself is written so that it can only be a value, RFC 4514 and 4515.
+//! LDAP searches. Client input is escaped according to RFC 4514 and 4515.
 
 mod filter;
 
@@ -8,50 +8,52 @@ use serde_json::Value;
 use shard_engine::Grant;
 
 use super::QueryError;
-use super::record::{ReplyError, Row, allowance, deny_first};
+use super::record::{ReplyError, Row, deny_first, topic_rule};
 use super::reply::{Answer, StoredUser};
-use super::template::{Fact, Facts, Part, Purpose, Template};
-use crate::acl::{rules_of_records, truth};
+use super::template::{Part, Purpose, Template, TemplateValues, Variable};
+use crate::acl::{parse_bool, rules_from_records};
 use crate::credentials::Password;
 
 pub use filter::{Comparison, LdapFilter};
 
-/// Maximum number of password values in an entry: a wrong password is compared with each. More: the client is refused.
+/// Maximum number of passwords in an entry, since each may be hashed. With more, the client is
+/// refused.
 const PASSWORDS_MAX: usize = 8;
 
-/// How a search is written.
+/// The configuration of an LDAP search.
 #[derive(Clone, Debug, Default)]
-pub struct LdapForm {
-    /// Below which entry.
+pub struct LdapSettings {
+    /// The base DN.
     pub base: String,
-    /// For which entries; `${username}` and the like stand for the client's.
+    /// The search filter, with placeholders such as `${username}`.
     pub filter: String,
-    /// Whether the server checks the password, by letting the client's entry log in. It is compared here otherwise.
+    /// Whether to verify the password by binding as the entry, instead of comparing it locally.
     pub binds: bool,
     /// Names of attributes.
     pub attributes: Attributes,
 }
 
-/// In which attributes of an entry what stands. Empty: nowhere.
+/// The names of the LDAP attributes to read. An empty name disables the attribute.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
-    /// The name of its user, which has to be that of the client to the letter: directories take `ALICE` for `alice`.
+    /// The user name. It must equal the client's exactly, since directories search
+    /// case-insensitively.
     pub name: Box<str>,
-    /// The hash of its password.
+    /// The password hash.
     pub password: Box<str>,
-    /// Whether no rule holds for it.
+    /// The superuser flag.
     pub superuser: Box<str>,
-    /// Topics to which it may publish.
+    /// Topics allowed for publishing.
     pub publish: Box<str>,
-    /// Those to which it may subscribe.
+    /// Topics allowed for subscribing.
     pub subscribe: Box<str>,
-    /// Those to which it may do both.
+    /// Topics allowed for both.
     pub all: Box<str>,
     /// Rules as JSON objects, or lists of them.
     pub rules: Box<str>,
 }
 
-/// A search with places for what is known of a client.
+/// An LDAP search with placeholders.
 #[derive(Clone, Debug)]
 pub struct LdapTemplate {
     base: Template,
@@ -64,21 +66,21 @@ pub struct LdapTemplate {
 /// A search for one client's entry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LdapRequest {
-    /// Below which entry.
+    /// The base DN.
     pub base: String,
-    /// For which.
+    /// The search filter.
     pub filter: String,
-    /// With what the entry that was found has to log in; never empty, as that opens everything.
+    /// The password to bind with. Never empty, because an unauthenticated bind would succeed.
     pub password: Option<String>,
     username: Option<String>,
-    /// Whether it is found by its user's name.
-    is_named: bool,
+    /// Whether the search contains the user name.
+    is_by_username: bool,
     attributes: Arc<Attributes>,
     purpose: Purpose,
 }
 
-/// Everything but letters and digits is written as a number, which both RFCs allow everywhere in a value.
-fn escaped(value: &str, text: &mut String) {
+/// Hex-escapes every byte but ASCII letters and digits, which is valid in both DNs and filters.
+fn escape(value: &str, text: &mut String) {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     for byte in value.bytes() {
         if byte.is_ascii_alphanumeric() {
@@ -91,39 +93,39 @@ fn escaped(value: &str, text: &mut String) {
 }
 
 impl LdapTemplate {
-    /// Understands what the operator wrote.
+    /// Parses and validates a search.
     ///
     /// # Errors
     ///
-    /// [`QueryError::Template`], and [`QueryError::Filter`] if it is none, everybody's entry would be found, or a name
-    /// stands elsewhere than in a value.
-    pub fn new(form: &LdapForm, purpose: Purpose) -> Result<Self, QueryError> {
-        let (base, filter) = (&form.base, &form.filter);
+    /// [`QueryError::Template`], or [`QueryError::Filter`] if the filter is malformed, does not
+    /// select a client, contains the password or has a placeholder outside a value.
+    pub fn new(settings: &LdapSettings, purpose: Purpose) -> Result<Self, QueryError> {
+        let (base, filter) = (&settings.base, &settings.filter);
         let template = Self {
             base: Template::parse(base, purpose)?,
             filter: Template::parse(filter, purpose)?,
-            binds: form.binds && purpose == Purpose::Authentication,
-            attributes: Arc::new(form.attributes.clone()),
+            binds: settings.binds && purpose == Purpose::Authentication,
+            attributes: Arc::new(settings.attributes.clone()),
             purpose,
         };
-        let is_name = |fact: &Fact| fact.is_client_id() || fact.is_username();
-        // Only values have such a thing in them.
+        let is_name = |variable: &Variable| variable.is_client_id() || variable.is_username();
+        // An escape is valid only inside a value, so a placeholder elsewhere fails to parse.
         let sample = template.filter.0.iter().map(|part| match part {
-            Part::Fact(_) => "\\2a",
+            Part::Variable(_) => "\\2a",
             Part::Text(text) => text,
         });
         let is_filter = LdapFilter::parse(&sample.collect::<String>()).is_some();
         if !is_filter || !template.has(is_name) {
             return Err(QueryError::Filter(filter.clone()));
         }
-        if template.has(Fact::is_password) {
+        if template.has(Variable::is_password) {
             return Err(QueryError::Filter(filter.clone()));
         }
         Ok(template)
     }
 
-    pub(super) fn has(&self, is_wanted: fn(&Fact) -> bool) -> bool {
-        self.filter.has(is_wanted) || self.base.has(is_wanted)
+    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+        self.filter.has(predicate) || self.base.has(predicate)
     }
 
     /// Whether the password goes to the server.
@@ -131,23 +133,23 @@ impl LdapTemplate {
         self.binds
     }
 
-    /// `None` if the client lacks a name that is wanted, or a password that can be sent.
-    pub(super) fn fill(&self, facts: &Facts<'_>) -> Option<LdapRequest> {
-        let password = facts.password.filter(|password| !password.is_empty());
+    /// Builds the search; `None` if a placeholder has no value or a bind has no password.
+    pub(super) fn fill(&self, inputs: &TemplateValues<'_>) -> Option<LdapRequest> {
+        let password = inputs.password.filter(|password| !password.is_empty());
         if self.binds && password.is_none() {
             return None;
         }
-        // No entry is found by nothing.
-        let has_no_name = self.has(Fact::is_username) && facts.username == Some("");
-        if has_no_name || self.has(Fact::is_client_id) && facts.client.is_empty() {
+        // An empty name identifies no entry.
+        let has_no_name = self.has(Variable::is_username) && inputs.username == Some("");
+        if has_no_name || self.has(Variable::is_client_id) && inputs.client.is_empty() {
             return None;
         }
         Some(LdapRequest {
-            base: self.base.fill_known(facts, escaped)?,
-            filter: self.filter.fill_known(facts, escaped)?,
+            base: self.base.fill_required(inputs, escape)?,
+            filter: self.filter.fill_required(inputs, escape)?,
             password: password.filter(|_| self.binds).map(ToOwned::to_owned),
-            username: facts.username.map(ToOwned::to_owned),
-            is_named: self.has(Fact::is_username),
+            username: inputs.username.map(ToOwned::to_owned),
+            is_by_username: self.has(Variable::is_username),
             attributes: Arc::clone(&self.attributes),
             purpose: self.purpose,
         })
@@ -155,13 +157,13 @@ impl LdapTemplate {
 }
 
 impl LdapRequest {
-    /// Everything on which the answer depends.
-    pub(super) fn texts(&self) -> [Option<&str>; 4] {
+    /// The values that the answer depends on.
+    pub(super) fn cache_key_parts(&self) -> [Option<&str>; 4] {
         let (password, username) = (self.password.as_deref(), self.username.as_deref());
         [Some(&self.base), Some(&self.filter), password, username]
     }
 
-    /// Names of the attributes that are wanted.
+    /// The attributes to request.
     #[must_use]
     pub fn attributes(&self) -> Vec<&str> {
         let it = &*self.attributes;
@@ -172,11 +174,11 @@ impl LdapRequest {
         };
         let names = names.iter().copied().filter(|name| !name.is_empty());
         let names: Vec<_> = names.collect();
-        // None would mean all.
+        // An empty list would request all attributes; `1.1` requests none.
         if names.is_empty() { vec!["1.1"] } else { names }
     }
 
-    /// What the only entry that was found says. If its password had to be sent, it was right.
+    /// Interprets the single entry found. If a bind is required, it must already have succeeded.
     ///
     /// # Errors
     ///
@@ -187,11 +189,11 @@ impl LdapRequest {
         if let Some(username) = &self.username
             && !it.name.is_empty()
         {
-            let is_told = values(&it.name).next().is_some();
-            if self.is_named && !is_told {
+            let has_name = values(&it.name).next().is_some();
+            if self.is_by_username && !has_name {
                 return Err(ReplyError::NameMissing);
             }
-            if is_told && !values(&it.name).any(|name| name == username) {
+            if has_name && !values(&it.name).any(|name| name == username) {
                 return Ok(Answer::Ignore);
             }
         }
@@ -204,7 +206,7 @@ impl LdapRequest {
             ];
             for (name, action) in lists {
                 for topic in values(name) {
-                    all.push(vec![allowance(topic, action)?]);
+                    all.push(vec![topic_rule(topic, action)?]);
                 }
             }
             let mut texts: Vec<_> = values(&it.rules).collect();
@@ -212,14 +214,15 @@ impl LdapRequest {
             for text in texts {
                 let value: Value = serde_json::from_str(text)
                     .map_err(|error| ReplyError::Rule(error.to_string()))?;
-                let several = value.as_array().map(Vec::as_slice);
-                let several = several.unwrap_or(core::slice::from_ref(&value));
-                all.push(rules_of_records(several).map_err(ReplyError::Rule)?);
+                let records = value.as_array().map(Vec::as_slice);
+                let records = records.unwrap_or(core::slice::from_ref(&value));
+                all.push(rules_from_records(records).map_err(ReplyError::Rule)?);
             }
             return deny_first(all);
         }
         let superuser = values(&it.superuser).next().unwrap_or_default();
-        let superuser = truth(superuser).ok_or_else(|| ReplyError::Truth(superuser.to_owned()))?;
+        let superuser =
+            parse_bool(superuser).ok_or_else(|| ReplyError::Boolean(superuser.to_owned()))?;
         if self.password.is_some() {
             return Ok(Answer::Allow(Grant {
                 superuser,
@@ -233,11 +236,11 @@ impl LdapRequest {
 /// A user with these values of the password attribute. Values in an unsupported scheme are skipped if there are others.
 fn user(values: Vec<&str>, superuser: bool) -> Result<StoredUser, ReplyError> {
     if values.len() > PASSWORDS_MAX {
-        return Err(ReplyError::Many);
+        return Err(ReplyError::TooMany);
     }
     let (mut passwords, mut problem) = (Vec::new(), ReplyError::HashMissing);
     for value in values {
-        match Password::of_directory(value) {
+        match Password::from_ldap(value) {
             Ok(password) => passwords.push(password),
             Err(error) => problem = error.into(),
         }
@@ -250,12 +253,12 @@ fn user(values: Vec<&str>, superuser: bool) -> Result<StoredUser, ReplyError> {
     })
 }
 
-/// All values of an attribute, whose name has no case.
+/// All values of an attribute, whose name is case-insensitive.
 fn values<'a>(entry: &'a Row, wanted: &'a str) -> impl Iterator<Item = &'a str> {
-    let is_wanted = |(name, _): &&(Box<str>, String)| name.eq_ignore_ascii_case(wanted);
+    let predicate = |(name, _): &&(Box<str>, String)| name.eq_ignore_ascii_case(wanted);
     entry
         .iter()
-        .filter(is_wanted)
+        .filter(predicate)
         .map(|(_, value)| value.as_str())
 }
 
@@ -264,8 +267,8 @@ mod tests {
     use super::*;
     use crate::acl::Effect;
 
-    fn form(binds: bool) -> LdapForm {
-        LdapForm {
+    fn settings(binds: bool) -> LdapSettings {
+        LdapSettings {
             base: "ou=${clientid},dc=example".to_owned(),
             filter: "(&(objectClass=person)(uid=${username}))".to_owned(),
             binds,
@@ -280,22 +283,22 @@ mod tests {
         }
     }
 
-    fn facts<'a>(username: Option<&'a str>, password: Option<&'a str>) -> Facts<'a> {
-        Facts {
+    fn inputs<'a>(username: Option<&'a str>, password: Option<&'a str>) -> TemplateValues<'a> {
+        TemplateValues {
             client: "c,x",
             password,
-            ..super::super::template::tests::facts(username)
+            ..super::super::template::tests::inputs(username)
         }
     }
 
     fn template(binds: bool, purpose: Purpose) -> LdapTemplate {
-        LdapTemplate::new(&form(binds), purpose).expect("valid")
+        LdapTemplate::new(&settings(binds), purpose).expect("valid")
     }
 
     #[test]
     fn a_name_is_never_a_part_of_the_filter() {
         let template = template(false, Purpose::Authentication);
-        for (name, written) in [
+        for (name, escaped) in [
             ("alice", "alice"),
             ("*", r"\2a"),
             (
@@ -305,35 +308,30 @@ mod tests {
             ("a\\", r"a\5c"),
             ("\u{fc}", r"\c3\bc"),
         ] {
-            let request = template
-                .fill(&facts(Some(name), None))
-                .expect("there is one");
+            let request = template.fill(&inputs(Some(name), None)).expect("present");
             assert_eq!(
                 request.filter,
-                format!("(&(objectClass=person)(uid={written}))")
+                format!("(&(objectClass=person)(uid={escaped}))")
             );
             assert_eq!(request.base, r"ou=c\2cx,dc=example");
         }
-        for nobody in [None, Some("")] {
-            assert!(template.fill(&facts(nobody, None)).is_none());
+        for missing in [None, Some("")] {
+            assert!(template.fill(&inputs(missing, None)).is_none());
         }
     }
 
     #[test]
-    fn nobody_logs_in_without_a_password() {
+    fn a_bind_requires_a_non_empty_password() {
         let template = template(true, Purpose::Authentication);
-        // RFC 4513 section 5.1.2: servers say yes to that, and mean nobody.
-        assert!(template.fill(&facts(Some("alice"), Some(""))).is_none());
-        assert!(template.fill(&facts(Some("alice"), None)).is_none());
-        let request = template.fill(&facts(Some("alice"), Some("x")));
-        assert_eq!(
-            request.expect("it can be asked").password.as_deref(),
-            Some("x")
-        );
+        // RFC 4513 section 5.1.2: a bind with an empty password succeeds as anonymous.
+        assert!(template.fill(&inputs(Some("alice"), Some(""))).is_none());
+        assert!(template.fill(&inputs(Some("alice"), None)).is_none());
+        let request = template.fill(&inputs(Some("alice"), Some("x")));
+        assert_eq!(request.expect("a request").password.as_deref(), Some("x"));
     }
 
     #[test]
-    fn a_search_has_to_be_for_the_client() {
+    fn a_filter_must_select_the_client() {
         for filter in [
             "",
             "uid=${username}",
@@ -342,12 +340,12 @@ mod tests {
             "(uid=${username}))",
             "(${username}=x)",
         ] {
-            let form = LdapForm {
+            let settings = LdapSettings {
                 base: String::new(),
                 filter: filter.to_owned(),
-                ..form(true)
+                ..settings(true)
             };
-            let template = LdapTemplate::new(&form, Purpose::Authentication);
+            let template = LdapTemplate::new(&settings, Purpose::Authentication);
             assert!(template.is_err(), "{filter}");
         }
     }
@@ -361,9 +359,9 @@ mod tests {
 
     /// Reads alice's entry with these attributes.
     fn read(purpose: Purpose, pairs: &[(&str, &str)]) -> Result<Answer, ReplyError> {
-        let request = template(false, purpose).fill(&facts(Some("alice"), Some("x")));
+        let request = template(false, purpose).fill(&inputs(Some("alice"), Some("x")));
         let entry = entry(&[&[("uid", "alice")], pairs].concat());
-        request.expect("it can be asked").read(&entry)
+        request.expect("a request").read(&entry)
     }
 
     #[test]
@@ -373,17 +371,17 @@ mod tests {
             read(Purpose::Authentication, &pairs)
         };
         let Ok(Answer::User(user)) = read(&["{SASL}alice@example", "old", "$new"]) else {
-            panic!("this is a user");
+            panic!("expected a user");
         };
-        assert!(user.password.is(b"old"));
-        assert!(matches!(&user.alternatives[..], [other] if other.is(b"$new")));
+        assert!(user.password.verify(b"old"));
+        assert!(matches!(&user.alternatives[..], [other] if other.verify(b"$new")));
         let unknown = read(&["{SASL}alice@example"]).err();
         assert!(
             matches!(unknown, Some(ReplyError::Hash(_))),
             "an unknown scheme is not a plain password"
         );
         let many = read(&["x"; PASSWORDS_MAX + 1]).err();
-        assert_eq!(many, Some(ReplyError::Many));
+        assert_eq!(many, Some(ReplyError::TooMany));
     }
 
     #[test]
@@ -400,7 +398,7 @@ mod tests {
         for _ in 0..pairs.len() {
             pairs.rotate_left(1);
             let Ok(Answer::Rules(rules)) = read(Purpose::Authorization, &pairs) else {
-                panic!("these are rules");
+                panic!("expected rules");
             };
             let denies = rules.rules().iter().map(|it| it.effect == Effect::Deny);
             assert_eq!(
@@ -412,9 +410,9 @@ mod tests {
 
     #[test]
     fn an_entry_is_a_user_or_has_rules() {
-        let facts = facts(Some("alice"), Some("x"));
-        let compared = template(false, Purpose::Authentication).fill(&facts);
-        let compared = compared.expect("it can be asked");
+        let inputs = inputs(Some("alice"), Some("x"));
+        let compared = template(false, Purpose::Authentication).fill(&inputs);
+        let compared = compared.expect("a request");
         assert_eq!(
             compared.attributes(),
             ["uid", "userPassword", "isSuperuser"]
@@ -422,38 +420,41 @@ mod tests {
         let alice = ("uid", "alice");
         let plain = entry(&[("USERPASSWORD", "x"), ("isSuperuser", "TRUE"), alice]);
         let Ok(Answer::User(user)) = compared.read(&plain) else {
-            panic!("this is a user");
+            panic!("expected a user");
         };
-        assert!(user.superuser && user.password.is(b"x"));
+        assert!(user.superuser && user.password.verify(b"x"));
         let nothing = compared.read(&entry(&[alice]));
         assert_eq!(nothing.err(), Some(ReplyError::HashMissing));
         let unnamed = compared.read(&entry(&[("userPassword", "x")]));
         assert_eq!(
             unnamed.err(),
             Some(ReplyError::NameMissing),
-            "it may be that of `ALICE`"
+            "the entry could belong to `ALICE`"
         );
 
-        let bound = template(true, Purpose::Authentication).fill(&facts);
-        let bound = bound.expect("it can be asked");
+        let bound = template(true, Purpose::Authentication).fill(&inputs);
+        let bound = bound.expect("a request");
         assert_eq!(bound.attributes(), ["uid", "isSuperuser"]);
         let other = bound.read(&entry(&[("uid", "ALICE")]));
-        assert!(matches!(other, Ok(Answer::Ignore)), "she is somebody else");
+        assert!(matches!(other, Ok(Answer::Ignore)), "a different user");
         let read = bound.read(&entry(&[("uid", "al"), ("uid", "alice")]));
         assert!(matches!(read, Ok(Answer::Allow(grant)) if !grant.superuser));
 
-        let rights = template(true, Purpose::Authorization).fill(&facts);
-        let rights = rights.expect("it can be asked");
+        let authorization = template(true, Purpose::Authorization).fill(&inputs);
+        let authorization = authorization.expect("a request");
         let rule = r#"{"permission": "deny", "action": "all", "topic": "b"}"#;
-        let read = rights.read(&entry(&[
+        let read = authorization.read(&entry(&[
             alice,
             ("pub", "a"),
             ("pub", "a/#"),
             ("rule", rule),
         ]));
         assert!(matches!(read, Ok(Answer::Rules(rules)) if rules.rules().len() == 3));
-        let wrong = rights.read(&entry(&[alice, ("rule", "x")]));
+        let wrong = authorization.read(&entry(&[alice, ("rule", "x")]));
         assert!(matches!(wrong.err(), Some(ReplyError::Rule(_))));
-        assert!(matches!(rights.read(&entry(&[alice])), Ok(Answer::Ignore)));
+        assert!(matches!(
+            authorization.read(&entry(&[alice])),
+            Ok(Answer::Ignore)
+        ));
     }
 }

@@ -1,4 +1,4 @@
-//! Searches in `MongoDB`. What a client calls itself is a text in them, and never an operator.
+//! `MongoDB` queries. Client input is always a string value, never an operator.
 
 use std::sync::Arc;
 
@@ -6,13 +6,14 @@ use serde_json::{Map, Value};
 
 use super::QueryError;
 use super::claims::text;
-use super::record::{ExactMatch, Reading, ReplyError, Row};
+use super::record::{ExactMatch, ReplyError, Row, RowKind};
 use super::reply::Answer;
-use super::template::{Fact, Facts, Purpose, Template};
+use super::template::{Purpose, Template, TemplateValues, Variable};
 use crate::acl::RULES_MAX;
-use crate::credentials::HashForm;
+use crate::credentials::HashSettings;
 
-/// Operators below which a text is a value. Others take it for code, an expression or the name of a field.
+/// Operators that treat a string as a value. Others may treat it as code, an expression or a field
+/// name.
 const COMPARISONS: [&str; 14] = [
     "$all",
     "$and",
@@ -30,15 +31,15 @@ const COMPARISONS: [&str; 14] = [
     "$or",
 ];
 
-/// What a user consists of.
-const USER: [&str; 3] = ["password_hash", "salt", "is_superuser"];
+/// The fields of a user document.
+const USER_FIELDS: [&str; 3] = ["password_hash", "salt", "is_superuser"];
 
-/// A search with places for what is known of a client.
+/// A `MongoDB` query with placeholders.
 #[derive(Clone, Debug)]
 pub struct MongoTemplate {
     collection: Arc<str>,
     filter: Vec<(String, Term)>,
-    reading: Reading,
+    row_kind: RowKind,
 }
 
 /// A part of a filter.
@@ -46,73 +47,78 @@ pub struct MongoTemplate {
 enum Term {
     Fields(Vec<(String, Self)>),
     List(Vec<Self>),
-    /// There are no places in it.
-    Same(Value),
+    /// A value without placeholders.
+    Constant(Value),
     Text(Template),
 }
 
-/// A search for what concerns one client.
+/// A `MongoDB` query for one client.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MongoRequest {
-    /// Where.
+    /// The collection to search.
     pub collection: Arc<str>,
-    /// For which documents.
+    /// The query filter.
     pub filter: Map<String, Value>,
-    reading: Reading,
-    whom: ExactMatch,
+    row_kind: RowKind,
+    identity: ExactMatch,
 }
 
 impl MongoTemplate {
-    /// Understands a filter in whose values `${username}` and the like stand for the client's: `{"username": "${username}"}`.
+    /// Parses a filter with placeholders in its values, such as `{"username": "${username}"}`.
     ///
     /// # Errors
     ///
-    /// [`QueryError::Template`]; [`QueryError::Operator`] if a place would be more than a value;
-    /// [`QueryError::Everybody`] if a search for a user has no place for who he is.
+    /// [`QueryError::Template`]; [`QueryError::Operator`] if a placeholder is not a plain value;
+    /// [`QueryError::NoUserSelector`] if the filter contains the password, or is for authentication and
+    /// does not identify the client.
     pub fn new(
         collection: &str,
         filter: &Map<String, Value>,
         purpose: Purpose,
-        hash: HashForm,
+        hash: HashSettings,
     ) -> Result<Self, QueryError> {
         let template = Self {
             collection: collection.into(),
             filter: fields(filter, purpose)?,
-            reading: match purpose {
-                Purpose::Authentication => Reading::User(hash, false),
-                Purpose::Authorization => Reading::Rules,
+            row_kind: match purpose {
+                Purpose::Authentication => RowKind::User(hash, false),
+                Purpose::Authorization => RowKind::Rules,
             },
         };
-        let is_name = |fact: &Fact| {
-            fact.is_client_id() || fact.is_username() || fact.is_certified() || fact.is_attribute()
+        let is_name = |variable: &Variable| {
+            variable.is_client_id()
+                || variable.is_username()
+                || variable.is_certificate_field()
+                || variable.is_attribute()
         };
-        let is_for_one = purpose == Purpose::Authorization || template.has(is_name);
-        // It would be compared with hashes.
-        if !is_for_one || template.has(Fact::is_password) {
-            return Err(QueryError::Everybody);
+        let selects_client = purpose == Purpose::Authorization || template.has(is_name);
+        // A plain-text password would be compared with stored hashes.
+        if !selects_client || template.has(Variable::is_password) {
+            return Err(QueryError::NoUserSelector);
         }
         Ok(template)
     }
 
-    pub(super) fn has(&self, is_wanted: fn(&Fact) -> bool) -> bool {
-        self.filter.iter().any(|(_, term)| term.has(is_wanted))
+    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+        self.filter.iter().any(|(_, term)| term.has(predicate))
     }
 
-    /// `None` if something that is wanted is not known of the client: to the server that would be all who lack it, too.
-    pub(super) fn fill(&self, facts: &Facts<'_>) -> Option<MongoRequest> {
+    /// Builds the query. `None` if a placeholder has no value, since `null` would match every
+    /// document without the field.
+    pub(super) fn fill(&self, inputs: &TemplateValues<'_>) -> Option<MongoRequest> {
         Some(MongoRequest {
             collection: Arc::clone(&self.collection),
-            filter: filled(&self.filter, facts)?,
-            reading: self.reading,
-            whom: match self.reading {
-                Reading::Rules => ExactMatch {
-                    client: facts.client.to_owned(),
-                    username: facts.username.map(ToOwned::to_owned),
-                    named: &["clientid", "username"],
-                    is_lax: false,
+            filter: fill_fields(&self.filter, inputs)?,
+            row_kind: self.row_kind,
+            identity: match self.row_kind {
+                RowKind::Rules => ExactMatch {
+                    client: inputs.client.to_owned(),
+                    username: inputs.username.map(ToOwned::to_owned),
+                    name_columns: &["clientid", "username"],
+                    is_case_insensitive: false,
                 },
-                // The server has compared them, and does so to the letter.
-                Reading::User(..) => ExactMatch::default(),
+                // The server has already compared the names exactly.
+                RowKind::User(..) => ExactMatch::default(),
             },
         })
     }
@@ -125,7 +131,7 @@ fn fields(
     let terms = fields.iter().map(|(name, value)| {
         let term = Term::new(value, purpose)?;
         let is_value = !name.starts_with('$') || COMPARISONS.contains(&&**name);
-        // Names end with a zero on their way.
+        // BSON field names are NUL-terminated.
         let is_name = !name.contains("${") && !name.contains('\0');
         if !is_name || !is_value && term.has(|_| true) {
             return Err(QueryError::Operator(name.clone()));
@@ -135,10 +141,13 @@ fn fields(
     terms.collect()
 }
 
-fn filled(fields: &[(String, Term)], facts: &Facts<'_>) -> Option<Map<String, Value>> {
+fn fill_fields(
+    fields: &[(String, Term)],
+    inputs: &TemplateValues<'_>,
+) -> Option<Map<String, Value>> {
     let fields = fields.iter();
     fields
-        .map(|(name, term)| Some((name.clone(), term.fill(facts)?)))
+        .map(|(name, term)| Some((name.clone(), term.fill(inputs)?)))
         .collect()
 }
 
@@ -151,39 +160,39 @@ impl Term {
             }
             Value::Object(inner) => Self::Fields(fields(inner, purpose)?),
             Value::String(text) => Self::Text(Template::parse(text, purpose)?),
-            Value::Bool(_) | Value::Null | Value::Number(_) => Self::Same(value.clone()),
+            Value::Bool(_) | Value::Null | Value::Number(_) => Self::Constant(value.clone()),
         })
     }
 
-    fn has(&self, is_wanted: fn(&Fact) -> bool) -> bool {
+    fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         match self {
-            Self::Fields(fields) => fields.iter().any(|(_, term)| term.has(is_wanted)),
-            Self::List(items) => items.iter().any(|item| item.has(is_wanted)),
-            Self::Same(_) => false,
-            Self::Text(template) => template.has(is_wanted),
+            Self::Fields(fields) => fields.iter().any(|(_, term)| term.has(predicate)),
+            Self::List(items) => items.iter().any(|item| item.has(predicate)),
+            Self::Constant(_) => false,
+            Self::Text(template) => template.has(predicate),
         }
     }
 
-    fn fill(&self, facts: &Facts<'_>) -> Option<Value> {
+    fn fill(&self, inputs: &TemplateValues<'_>) -> Option<Value> {
         Some(match self {
-            Self::Fields(fields) => Value::Object(filled(fields, facts)?),
+            Self::Fields(fields) => Value::Object(fill_fields(fields, inputs)?),
             Self::List(items) => {
-                let items = items.iter().map(|item| item.fill(facts));
+                let items = items.iter().map(|item| item.fill(inputs));
                 Value::Array(items.collect::<Option<_>>()?)
             }
-            Self::Same(value) => value.clone(),
+            Self::Constant(value) => value.clone(),
             Self::Text(template) => {
-                Value::String(template.fill_known(facts, |value, text| text.push_str(value))?)
+                Value::String(template.fill_required(inputs, |value, text| text.push_str(value))?)
             }
         })
     }
 }
 
 impl MongoRequest {
-    /// Everything on which the answer depends.
-    pub(super) fn texts(&self) -> [Option<String>; 4] {
+    /// The values that the answer depends on.
+    pub(super) fn cache_key_parts(&self) -> [Option<String>; 4] {
         let filter = Value::Object(self.filter.clone()).to_string();
-        let (client, username) = (self.whom.client.clone(), self.whom.username.clone());
+        let (client, username) = (self.identity.client.clone(), self.identity.username.clone());
         [
             Some(self.collection.to_string()),
             Some(filter),
@@ -192,47 +201,48 @@ impl MongoRequest {
         ]
     }
 
-    /// The fields that are wanted; none: all, as those of a rule may be conditions.
+    /// The projection. For rules it is empty, meaning all fields, since any field may be a
+    /// condition.
     #[must_use]
     pub const fn fields(&self) -> &'static [&'static str] {
-        match self.reading {
-            Reading::Rules => &[],
-            Reading::User(..) => &USER,
+        match self.row_kind {
+            RowKind::Rules => &[],
+            RowKind::User(..) => &USER_FIELDS,
         }
     }
 
-    /// Documents that are wanted: one more than can be used, so that it is seen if there are too many.
+    /// The result limit: one more than is allowed, so that an excess is detected.
     #[must_use]
     pub const fn documents_max(&self) -> usize {
-        match self.reading {
-            Reading::Rules => RULES_MAX + 1,
-            Reading::User(..) => 2,
+        match self.row_kind {
+            RowKind::Rules => RULES_MAX + 1,
+            RowKind::User(..) => 2,
         }
     }
 
-    /// What the documents that were found say, in their order.
+    /// Interprets the documents found, in order.
     ///
     /// # Errors
     ///
     /// [`ReplyError`].
     pub fn read(&self, documents: &[Map<String, Value>]) -> Result<Answer, ReplyError> {
-        if self.reading != Reading::Rules {
+        if self.row_kind != RowKind::Rules {
             let rows = documents.iter().map(|document| {
                 let row = row(document)?;
-                // There is somebody, and nothing to compare his password with.
+                // The user exists but has no password hash.
                 if row.is_empty() {
                     return Err(ReplyError::HashMissing);
                 }
                 Ok(row)
             });
             return self
-                .reading
-                .read(&rows.collect::<Result<Vec<_>, _>>()?, &self.whom);
+                .row_kind
+                .read(&rows.collect::<Result<Vec<_>, _>>()?, &self.identity);
         }
         let mut rows = Vec::new();
         for document in documents {
             let mut document = document.clone();
-            // Several rules that differ in nothing else.
+            // `topics` expands to one rule per topic.
             let Some(topics) = document.remove("topics") else {
                 rows.push(row(&document)?);
                 continue;
@@ -250,11 +260,11 @@ impl MongoRequest {
                 rows.push(row(&document)?);
             }
         }
-        self.reading.read(&rows, &self.whom)
+        self.row_kind.read(&rows, &self.identity)
     }
 }
 
-/// The fields of a document as texts.
+/// Converts a document to a row of strings.
 fn row(document: &Map<String, Value>) -> Result<Row, ReplyError> {
     let mut row = Row::new();
     for (name, value) in document {
@@ -262,7 +272,7 @@ fn row(document: &Map<String, Value>) -> Result<Row, ReplyError> {
             Value::Null => continue,
             Value::Array(items) => {
                 let items = items.iter().map(text).collect::<Option<Vec<_>>>();
-                // One item could stand for several in a text.
+                // An item with a comma would read as several after joining.
                 let items = items.filter(|items| items.iter().all(|item| !item.contains(',')));
                 items
                     .filter(|items| !items.is_empty())

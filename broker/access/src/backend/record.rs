@@ -1,36 +1,41 @@
-//! What stands in a database about a client: rows of named values, and what they mean.
+//! Interprets database rows as users or ACL rules.
 
 use serde_json::{Map, Value};
 use shard_engine::Grant;
 
-use super::claims::own_rules;
+use super::claims::client_rule_set;
 use super::reply::{Answer, StoredUser};
-use crate::acl::{AclRule, Effect, record_of_texts, rule_of_record, truth};
-use crate::credentials::{HashError, HashForm};
+use crate::acl::{AclRule, Effect, parse_bool, record_from_strings, rule_from_record};
+use crate::credentials::{HashError, HashSettings};
 
-/// Names and values; what is not there is left out.
+/// Column names and values, without NULL columns.
 pub type Row = Vec<(Box<str>, String)>;
 
-/// Who is asked about, to be compared with who was found: many databases take `ALICE` for `alice`, and rules don't.
+/// The names that returned rows must match exactly. Many databases ignore case, but ACL rules do
+/// not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ExactMatch {
     pub(crate) client: String,
     pub(crate) username: Option<String>,
-    /// The columns with the names that were asked for.
-    pub(crate) named: &'static [&'static str],
-    /// Whether other names may have been found, so that rows have to show them.
-    pub(crate) is_lax: bool,
+    /// The name columns that the query filters by.
+    pub(crate) name_columns: &'static [&'static str],
+    /// Whether the database may ignore case, so that rows must include those columns.
+    pub(crate) is_case_insensitive: bool,
 }
 
 impl ExactMatch {
-    /// Whether a row is about the client, and not about somebody with a similar name.
-    fn is_meant(&self, row: &Row) -> Result<bool, ReplyError> {
-        let shows = |name: &str| {
+    /// Whether the names in a row equal the client's exactly.
+    fn matches(&self, row: &Row) -> Result<bool, ReplyError> {
+        let has_column = |name: &str| {
             row.iter()
                 .any(|(column, _)| column.eq_ignore_ascii_case(name))
         };
-        if let Some(hidden) = self.named.iter().find(|name| self.is_lax && !shows(name)) {
-            return Err(ReplyError::NameHidden(hidden));
+        if let Some(missing) = self
+            .name_columns
+            .iter()
+            .find(|name| self.is_case_insensitive && !has_column(name))
+        {
+            return Err(ReplyError::NameNotSelected(missing));
         }
         Ok(row.iter().all(|(column, text)| {
             if column.eq_ignore_ascii_case("clientid") {
@@ -44,73 +49,73 @@ impl ExactMatch {
     }
 }
 
-/// What rows are read for.
+/// What the rows of a query represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reading {
-    /// What a client may do.
+pub(crate) enum RowKind {
+    /// ACL rules.
     Rules,
-    /// Who a client is. Whoever finds anything may have proved that already.
-    User(HashForm, bool),
+    /// A user. The flag is set if the query itself checks the password.
+    User(HashSettings, bool),
 }
 
-/// Rows that say nothing that could be used.
+/// Why a backend's reply is unusable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplyError {
-    /// It might be a condition, so it can't be passed over.
+    /// An unknown column, which cannot be ignored because it might be a condition.
     #[error("unknown column `{0}`")]
     Column(String),
-    /// It is not there, or is something else than it should be.
+    /// A field is missing or invalid.
     #[error("`{0}` is missing or invalid")]
     Field(&'static str),
     /// See [`HashError`].
     #[error("a user's password hash: {0}")]
     Hash(#[from] HashError),
-    /// There is nothing to compare a password with.
+    /// The user has no password hash.
     #[error("there is no `password_hash`")]
     HashMissing,
-    /// It is not clear who is meant, or there are more rules than a client may have.
+    /// Several users matched, or there are too many rules or passwords.
     #[error("too many rows or rules")]
-    Many,
-    /// It is found by a name, and does not tell how that is written.
+    TooMany,
+    /// A case-insensitive query does not return the name that it filters by.
     #[error(
         "the statement must select `{0}`, because the database compares names case-insensitively"
     )]
-    NameHidden(&'static str),
-    /// It is found by the name of its user, and does not tell how that is written.
+    NameNotSelected(&'static str),
+    /// An LDAP entry found by user name lacks the user name attribute.
     #[error("an entry has no user name; check `username_attribute`")]
     NameMissing,
-    /// It is no rule.
+    /// A rule is invalid.
     #[error("invalid rule: {0}")]
     Rule(String),
-    /// Users whom there is not seem to have salts of another length.
+    /// The salt length differs from that of the decoys for unknown users.
     #[error(
         "`salt` has {0} bytes, but `password_hash_algorithm.salt_bytes` is {1}, which would allow user enumeration"
     )]
     Salt(usize, u8),
-    /// It is neither true nor false.
+    /// A Boolean value is invalid.
     #[error("`{0}` is neither true nor false")]
-    Truth(String),
+    Boolean(String),
 }
 
-impl Reading {
-    /// What the rows say.
-    pub(crate) fn read(self, rows: &[Row], whom: &ExactMatch) -> Result<Answer, ReplyError> {
+impl RowKind {
+    /// Converts the rows to an answer.
+    pub(crate) fn read(self, rows: &[Row], identity: &ExactMatch) -> Result<Answer, ReplyError> {
         let rows = rows.iter().filter(|row| !row.is_empty());
         match self {
             Self::Rules => {
                 let mut all = Vec::new();
                 for row in rows {
-                    let rule = rule_of(row, whom)?;
-                    all.extend(whom.is_meant(row)?.then_some(rule));
+                    let rule = rule_from_row(row, identity)?;
+                    all.extend(identity.matches(row)?.then_some(rule));
                 }
                 rules(all)
             }
-            Self::User(form, is_proved) => {
+            Self::User(settings, is_verified) => {
                 let rows: Vec<_> = rows.collect();
                 match rows[..] {
                     [] => Ok(Answer::Ignore),
-                    [row] => user(row, whom, form, is_proved),
-                    _ => Err(ReplyError::Many),
+                    [row] => user(row, identity, settings, is_verified),
+                    _ => Err(ReplyError::TooMany),
                 }
             }
         }
@@ -119,11 +124,11 @@ impl Reading {
 
 fn user(
     row: &Row,
-    whom: &ExactMatch,
-    form: HashForm,
-    is_proved: bool,
+    identity: &ExactMatch,
+    settings: HashSettings,
+    is_verified: bool,
 ) -> Result<Answer, ReplyError> {
-    if !whom.is_meant(row)? {
+    if !identity.matches(row)? {
         return Ok(Answer::Ignore);
     }
     let (mut hash, mut salt, mut superuser) = (None, "", false);
@@ -133,21 +138,21 @@ fn user(
             "salt" => salt = text,
             "clientid" | "username" => {}
             "is_superuser" => {
-                superuser = truth(text).ok_or_else(|| ReplyError::Truth(text.clone()))?;
+                superuser = parse_bool(text).ok_or_else(|| ReplyError::Boolean(text.clone()))?;
             }
             _ => return Err(ReplyError::Column(name.to_string())),
         }
     }
     match hash {
         Some(hash) => {
-            let password = form.password(hash, salt)?;
+            let password = settings.password(hash, salt)?;
             Ok(Answer::User(StoredUser {
                 password,
                 alternatives: Vec::new(),
                 superuser,
             }))
         }
-        None if is_proved => Ok(Answer::Allow(Grant {
+        None if is_verified => Ok(Answer::Allow(Grant {
             superuser,
             ..Grant::default()
         })),
@@ -155,12 +160,14 @@ fn user(
     }
 }
 
-/// Several rules, in their order; none: others may know some.
+/// Wraps ordered rules in an answer. An empty list defers to the next source.
 fn rules(rules: Vec<AclRule>) -> Result<Answer, ReplyError> {
     if rules.is_empty() {
         return Ok(Answer::Ignore);
     }
-    own_rules(rules).map(Answer::Rules).ok_or(ReplyError::Many)
+    client_rule_set(rules)
+        .map(Answer::Rules)
+        .ok_or(ReplyError::TooMany)
 }
 
 /// Rules from a source without an order: a Redis hash or LDAP attributes. Each group is one stored value and keeps its inner
@@ -174,21 +181,22 @@ pub(super) fn deny_first(mut groups: Vec<Vec<AclRule>>) -> Result<Answer, ReplyE
     rules(groups.into_iter().flatten().collect())
 }
 
-/// A row as a rule. It may show the names that were asked for.
-fn rule_of(row: &Row, whom: &ExactMatch) -> Result<AclRule, ReplyError> {
+/// Parses a row as a rule, skipping the name columns that the query filters by.
+fn rule_from_row(row: &Row, identity: &ExactMatch) -> Result<AclRule, ReplyError> {
     let columns = row
         .iter()
         .map(|(name, text)| (name.to_ascii_lowercase(), text));
     let columns: Vec<_> = columns
-        .filter(|(name, _)| !whom.named.contains(&&**name))
+        .filter(|(name, _)| !identity.name_columns.contains(&&**name))
         .collect();
     let texts = columns.iter().map(|(name, text)| (&**name, text.as_str()));
-    let record = record_of_texts(texts).map_err(ReplyError::Rule)?;
-    rule_of_record(&Value::Object(record)).map_err(ReplyError::Rule)
+    let record = record_from_strings(texts).map_err(ReplyError::Rule)?;
+    rule_from_record(&Value::Object(record)).map_err(ReplyError::Rule)
 }
 
-/// What is allowed on a topic: an action, or a JSON object with one and with conditions.
-pub(super) fn allowance(topic: &str, text: &str) -> Result<AclRule, ReplyError> {
+/// Parses the rule for `topic` from an action, or a JSON object with an action and conditions. It
+/// allows by default.
+pub(super) fn topic_rule(topic: &str, text: &str) -> Result<AclRule, ReplyError> {
     let mut fields = if text.starts_with('{') {
         serde_json::from_str(text).map_err(|error| ReplyError::Rule(error.to_string()))?
     } else {
@@ -197,7 +205,7 @@ pub(super) fn allowance(topic: &str, text: &str) -> Result<AclRule, ReplyError> 
     fields.insert("topic".to_owned(), Value::from(topic));
     let permission = fields.entry("permission");
     permission.or_insert_with(|| Value::from("allow"));
-    rule_of_record(&Value::Object(fields)).map_err(ReplyError::Rule)
+    rule_from_record(&Value::Object(fields)).map_err(ReplyError::Rule)
 }
 
 #[cfg(test)]

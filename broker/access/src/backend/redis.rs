@@ -1,27 +1,27 @@
-//! Commands for Redis. What a client calls itself stays within its word.
+//! Redis commands. Client input always stays within one argument.
 
 use super::QueryError;
-use super::record::{ExactMatch, Reading, ReplyError, Row, allowance, deny_first};
+use super::record::{ExactMatch, ReplyError, Row, RowKind, deny_first, topic_rule};
 use super::reply::Answer;
-use super::template::{Fact, Facts, Purpose, Template};
-use crate::credentials::HashForm;
+use super::template::{Purpose, Template, TemplateValues, Variable};
+use crate::credentials::HashSettings;
 
-/// What a reply consists of.
+/// The layout of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Shape {
     /// Values of these fields.
     Fields(Vec<Box<str>>),
-    /// Fields and their values.
+    /// Alternating field names and values.
     Pairs,
 }
 
-/// A command with places for what is known of a client.
+/// A Redis command with placeholders.
 #[derive(Clone, Debug)]
 pub struct RedisTemplate {
     words: Vec<Template>,
     shape: Shape,
     purpose: Purpose,
-    hash: HashForm,
+    hash: HashSettings,
 }
 
 /// A command and how its reply is read.
@@ -31,20 +31,23 @@ pub struct RedisRequest {
     pub words: Vec<String>,
     shape: Shape,
     purpose: Purpose,
-    hash: HashForm,
+    hash: HashSettings,
 }
 
 /// Fields of a user.
 const FIELDS: [&str; 3] = ["password_hash", "salt", "is_superuser"];
 
 impl RedisTemplate {
-    /// Understands a command: `HMGET user:${username} password_hash salt is_superuser`, or `HGET`, `HGETALL`, `GET` (the
-    /// hash alone). For what a client may do: `HGETALL acl:${username}`, topics and what is allowed on them.
+    /// Parses a command.
+    ///
+    /// Authentication uses `HMGET user:${username} password_hash salt is_superuser`, `HGET`,
+    /// `HGETALL`, or `GET` for the password hash alone. Authorization uses
+    /// `HGETALL acl:${username}`, which maps topics to actions.
     ///
     /// # Errors
     ///
     /// [`QueryError::Template`] and [`QueryError::Command`].
-    pub fn new(text: &str, purpose: Purpose, hash: HashForm) -> Result<Self, QueryError> {
+    pub fn new(text: &str, purpose: Purpose, hash: HashSettings) -> Result<Self, QueryError> {
         let words: Vec<_> = text.split_whitespace().collect();
         let wrong = || QueryError::Command(text.to_owned());
         let (command, key, fields) = match words[..] {
@@ -72,17 +75,17 @@ impl RedisTemplate {
         })
     }
 
-    pub(super) fn has(&self, is_wanted: fn(&Fact) -> bool) -> bool {
-        self.words.iter().any(|word| word.has(is_wanted))
+    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+        self.words.iter().any(|word| word.has(predicate))
     }
 
-    /// `None` if the client lacks a name that the key has.
-    pub(super) fn fill(&self, facts: &Facts<'_>) -> Option<RedisRequest> {
-        let as_it_is = |value: &str, text: &mut String| text.push_str(value);
+    /// Builds the command; `None` if a placeholder has no value.
+    pub(super) fn fill(&self, inputs: &TemplateValues<'_>) -> Option<RedisRequest> {
+        let verbatim = |value: &str, text: &mut String| text.push_str(value);
         let words = self.words.iter();
         Some(RedisRequest {
             words: words
-                .map(|word| word.fill_known(facts, as_it_is))
+                .map(|word| word.fill_required(inputs, verbatim))
                 .collect::<Option<_>>()?,
             shape: self.shape.clone(),
             purpose: self.purpose,
@@ -92,7 +95,7 @@ impl RedisTemplate {
 }
 
 impl RedisRequest {
-    /// What the reply says: its values in order, without depth.
+    /// Interprets a reply, flattened to a list of values.
     ///
     /// # Errors
     ///
@@ -116,12 +119,12 @@ impl RedisRequest {
         };
         match self.purpose {
             Purpose::Authentication => {
-                // Keys are compared byte by byte.
-                Reading::User(self.hash, false).read(&[row], &ExactMatch::default())
+                // Redis compares keys exactly, so the names need no further check.
+                RowKind::User(self.hash, false).read(&[row], &ExactMatch::default())
             }
             Purpose::Authorization => {
                 let all = row.iter();
-                let all = all.map(|(topic, text)| allowance(topic, text).map(|rule| vec![rule]));
+                let all = all.map(|(topic, text)| topic_rule(topic, text).map(|rule| vec![rule]));
                 deny_first(all.collect::<Result<_, _>>()?)
             }
         }
@@ -130,34 +133,34 @@ impl RedisRequest {
 
 #[cfg(test)]
 mod tests {
-    use super::super::template::tests::facts;
+    use super::super::template::tests::inputs;
     use super::*;
     use crate::acl::Effect;
 
     fn request(text: &str, purpose: Purpose) -> RedisRequest {
-        let template = RedisTemplate::new(text, purpose, HashForm::default());
+        let template = RedisTemplate::new(text, purpose, HashSettings::default());
         let template = template.expect("valid");
-        template.fill(&facts(Some("a"))).expect("there is a name")
+        template.fill(&inputs(Some("a"))).expect("a request")
     }
 
     #[test]
-    fn a_name_stays_in_its_word() {
+    fn a_name_stays_within_one_argument() {
         let text = "hmget user:${username}  password_hash is_superuser";
         let purpose = Purpose::Authentication;
-        let template = RedisTemplate::new(text, purpose, HashForm::default()).expect("valid");
+        let template = RedisTemplate::new(text, purpose, HashSettings::default()).expect("valid");
         for name in ["alice", "a b\r\nFLUSHALL\r\n", "${clientid}", "\"x", ""] {
-            let request = template.fill(&facts(Some(name))).expect("there is one");
+            let request = template.fill(&inputs(Some(name))).expect("present");
             let key = format!("user:{name}");
             assert_eq!(
                 request.words,
                 ["HMGET", &key, "password_hash", "is_superuser"]
             );
         }
-        assert!(template.fill(&facts(None)).is_none(), "`user:` is nobody's");
+        assert!(template.fill(&inputs(None)).is_none(), "no user name");
     }
 
     #[test]
-    fn commands_that_do_more_than_look_are_refused() {
+    fn unsupported_commands_are_rejected() {
         for (purpose, text) in [
             (Purpose::Authentication, "DEL user:${username}"),
             (Purpose::Authentication, "${username} x"),
@@ -171,7 +174,7 @@ mod tests {
             (Purpose::Authorization, "HMGET acl:${username} topic"),
             (Purpose::Authorization, ""),
         ] {
-            let template = RedisTemplate::new(text, purpose, HashForm::default());
+            let template = RedisTemplate::new(text, purpose, HashSettings::default());
             assert!(template.is_err(), "{text}");
         }
     }
@@ -185,7 +188,7 @@ mod tests {
             let values = values.map(|text| Some((*text).to_owned())).collect();
             let read = request("HGETALL acl:${username}", Purpose::Authorization).read(values);
             let Ok(Answer::Rules(rules)) = read else {
-                panic!("these are rules");
+                panic!("expected rules");
             };
             let effects: Vec<_> = rules.rules().iter().map(|rule| rule.effect).collect();
             assert_eq!(effects, [Effect::Deny, Effect::Allow]);
@@ -197,7 +200,7 @@ mod tests {
         let user = |text: &str, values: &[Option<&str>]| {
             let values = values.iter().map(|value| value.map(ToOwned::to_owned));
             match request(text, Purpose::Authentication).read(values.collect()) {
-                Ok(Answer::User(user)) => Ok(user.password.is(b"x") && user.superuser),
+                Ok(Answer::User(user)) => Ok(user.password.verify(b"x") && user.superuser),
                 Ok(Answer::Ignore) => Ok(false),
                 other => Err(format!("{other:?}")),
             }
@@ -227,7 +230,7 @@ mod tests {
         let values = texts.map(|text| Some(text.to_owned())).to_vec();
         let read = request("HGETALL acl:${username}", Purpose::Authorization).read(values);
         let Ok(Answer::Rules(rules)) = read else {
-            panic!("these are rules");
+            panic!("expected rules");
         };
         assert_eq!(rules.rules().len(), 2);
         assert!(

@@ -1,4 +1,4 @@
-//! Answers, and how they are written over HTTP.
+//! Backend answers, and their encoding in HTTP responses.
 
 use std::sync::Arc;
 
@@ -10,25 +10,25 @@ use super::record::ReplyError;
 use crate::acl::RuleSet;
 use crate::credentials::{KeySet, Password};
 
-/// What somebody outside says.
+/// A backend's answer.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// Yes; of a client that connects, what comes with that.
+    /// Allow. The grant is used only for authentication.
     Allow(Grant),
-    /// No.
+    /// Deny.
     Deny,
-    /// He does not know.
+    /// No decision: continue with the next authenticator or source.
     Ignore,
-    /// What is kept of the client's password, and what it gets once it has proved that it knows that.
-    Kept(Password, Grant),
-    /// Keys that prove tokens.
+    /// The user's SCRAM verifier, and the grant if the exchange succeeds.
+    ScramVerifier(Password, Grant),
+    /// Keys for verifying tokens.
     Keys(Arc<KeySet>),
-    /// Rules of the client's.
+    /// The client's ACL rules.
     Rules(Arc<RuleSet>),
-    /// Something that can't be used, which may be due to what the client calls itself or wants. So it is no silence, and
-    /// leads to nobody else.
+    /// An invalid reply. The client's input may have caused it, so unlike a timeout it always
+    /// denies.
     Unusable,
-    /// The client is this user if it knows the password.
+    /// A user whose password the broker must still verify.
     User(StoredUser),
 }
 
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_and_a_body_are_an_answer_or_none() {
+    fn status_and_body_determine_the_answer() {
         for (status, body, expected) in [
             (200, r#"{"result": "allow"}"#, "allow"),
             (200, r#"{"result": "allow", "other": {}}"#, "allow"),
@@ -135,7 +135,12 @@ mod tests {
                 Some(Answer::Deny) => "deny",
                 Some(Answer::Ignore) => "ignore",
                 Some(Answer::Unusable) => "unusable",
-                Some(Answer::Keys(_) | Answer::Kept(..) | Answer::Rules(_) | Answer::User(_))
+                Some(
+                    Answer::Keys(_)
+                    | Answer::ScramVerifier(..)
+                    | Answer::Rules(_)
+                    | Answer::User(_),
+                )
                 | None => "none",
             };
             assert_eq!(found, expected, "{status} {body}");
@@ -143,11 +148,11 @@ mod tests {
     }
 
     #[test]
-    fn a_client_may_get_another_id() {
+    fn a_response_can_override_the_client_id() {
         for (id, expected) in [("\"d\"", Some("d")), ("\"\"", None), ("null", None)] {
             let body = format!(r#"{{"result": "allow", "clientid_override": {id}}}"#);
             let Ok(Some(Answer::Allow(grant))) = read_answer(200, body.as_bytes()) else {
-                panic!("it allows");
+                panic!("expected an allow answer");
             };
             assert_eq!(grant.client_id.as_deref(), expected);
         }
@@ -186,11 +191,11 @@ mod tests {
     }
 
     #[test]
-    fn rights_come_with_the_answer() {
+    fn a_response_can_set_superuser_rules_and_expiry() {
         let body = br#"{"result": "allow", "is_superuser": true, "expire_at": 7,
             "acl": [{"permission": "allow", "action": "publish", "topic": "a"}]}"#;
         let Ok(Some(Answer::Allow(grant))) = read_answer(200, body) else {
-            panic!("it allows");
+            panic!("expected an allow answer");
         };
         assert!(grant.superuser && grant.rules.is_some());
         assert_eq!(grant.expires_at, Some(UnixMillis(7000)));

@@ -1,49 +1,50 @@
-//! Questions over HTTP.
+//! HTTP request templates.
 
 use core::net::SocketAddr;
 
 use serde_json::{Map, Value};
 
-use super::template::{Fact, Facts, Purpose, Template, TemplateError};
+use super::template::{Purpose, Template, TemplateError, TemplateValues, Variable};
 
-/// How to ask.
+/// The HTTP method.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Method {
-    /// With everything in the URL.
+    /// GET, with parameters in the query string.
     Get,
-    /// With a body.
+    /// POST, with parameters in the body.
     #[default]
     Post,
 }
 
-/// A question as an operator writes it: texts in which `${clientid}` and the like stand for the client's.
+/// The configuration of an HTTP request. Values may contain placeholders such as `${clientid}`.
 #[derive(Clone, Debug, Default)]
-pub struct RequestForm {
-    /// How.
+pub struct RequestSettings {
+    /// The method.
     pub method: Method,
-    /// Where.
+    /// The URL.
     pub url: String,
-    /// With which headers; a content type `application/x-www-form-urlencoded` is that of the body.
+    /// The headers. The content type `application/x-www-form-urlencoded` selects form encoding for
+    /// the body.
     pub headers: Vec<(String, String)>,
-    /// What the body says, a JSON object otherwise; with GET it stands behind the URL.
+    /// The parameters: a JSON object or form for POST, the query string for GET.
     pub body: Vec<(String, String)>,
 }
 
-/// A form that can't be used.
+/// Why an HTTP request template is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// A header has a name or a value that can't be sent.
     #[error("header `{0}` can't be sent")]
     Header(String),
-    /// Somewhere in it.
+    /// A placeholder is invalid.
     #[error(transparent)]
     Template(#[from] TemplateError),
-    /// Clients can't choose who is asked about them.
+    /// The URL is malformed, or has a placeholder that would let clients choose the host.
     #[error("the URL must be `http://` or `https://`, then a host without `${{...}}`, then a path")]
     Url,
 }
 
-/// A form that can be filled.
+/// A validated HTTP request with placeholders.
 #[derive(Clone, Debug)]
 pub struct RequestTemplate {
     method: Method,
@@ -53,29 +54,29 @@ pub struct RequestTemplate {
     is_form: bool,
 }
 
-/// A question about one client, ready to be sent. It holds the client's password.
+/// An HTTP request that is ready to send. It may contain the client's password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HttpRequest {
-    /// Where.
+    /// The URL.
     pub url: String,
     /// Names and values. No value has control characters.
     pub headers: Vec<(Box<str>, String)>,
-    /// For POST.
+    /// The body of a POST; `None` for GET.
     pub body: Option<String>,
 }
 
 impl RequestTemplate {
-    /// Understands what the operator wrote.
+    /// Parses and validates a request.
     ///
     /// # Errors
     ///
     /// [`RequestError`].
-    pub fn new(form: &RequestForm, purpose: Purpose) -> Result<Self, RequestError> {
-        let url = Template::parse(&form.url, purpose)?;
-        let start = url.start();
-        let authority = start
+    pub fn new(settings: &RequestSettings, purpose: Purpose) -> Result<Self, RequestError> {
+        let url = Template::parse(&settings.url, purpose)?;
+        let prefix = url.prefix();
+        let authority = prefix
             .strip_prefix("http://")
-            .or_else(|| start.strip_prefix("https://"));
+            .or_else(|| prefix.strip_prefix("https://"));
         let host = authority.and_then(|authority| authority.split_once('/'));
         if host.is_none_or(|(host, _)| host.is_empty()) {
             return Err(RequestError::Url);
@@ -88,41 +89,41 @@ impl RequestTemplate {
             });
             fields.collect::<Result<Vec<(Box<str>, _)>, _>>()
         };
-        let wrong = form.headers.iter().find(|(name, text)| {
+        let invalid = settings.headers.iter().find(|(name, text)| {
             let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-            name.is_empty() || !name.bytes().all(is_token) || !is_visible(text)
+            name.is_empty() || !name.bytes().all(is_token) || !is_printable(text)
         });
-        if let Some((name, _)) = wrong {
+        if let Some((name, _)) = invalid {
             return Err(RequestError::Header(name.clone()));
         }
-        let is_form = form.headers.iter().any(|(name, text)| {
+        let is_form = settings.headers.iter().any(|(name, text)| {
             name.eq_ignore_ascii_case("content-type")
                 && text.starts_with("application/x-www-form-urlencoded")
         });
         Ok(Self {
-            method: form.method,
+            method: settings.method,
             url,
-            headers: fields(&form.headers)?,
-            body: fields(&form.body)?,
+            headers: fields(&settings.headers)?,
+            body: fields(&settings.body)?,
             is_form,
         })
     }
 
-    pub(super) fn has(&self, is_wanted: fn(&Fact) -> bool) -> bool {
+    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         let fields = self.headers.iter().chain(&self.body);
         let mut templates = fields.map(|(_, template)| template).chain([&self.url]);
-        templates.any(|template| template.has(is_wanted))
+        templates.any(|template| template.has(predicate))
     }
 
-    /// The question if it is the same for all clients; `None` if it is not.
+    /// Returns the request if it has no placeholders.
     #[must_use]
-    pub fn plain(&self) -> Option<HttpRequest> {
-        let nobody = Facts {
+    pub fn constant_request(&self) -> Option<HttpRequest> {
+        let empty = TemplateValues {
             client: "",
             username: None,
             password: None,
             peer: SocketAddr::from(([0, 0, 0, 0], 0)),
-            wish: None,
+            acl_request: None,
             attributes: None,
             certificate: None,
             listener: "",
@@ -130,33 +131,33 @@ impl RequestTemplate {
         };
         let fields = self.headers.iter().chain(&self.body);
         let mut templates = fields.map(|(_, template)| template).chain([&self.url]);
-        let is_plain = templates.all(Template::is_plain);
-        is_plain.then(|| self.fill(&nobody))?
+        let is_constant = templates.all(Template::is_constant);
+        is_constant.then(|| self.fill(&empty))?
     }
 
-    /// The question about one client; `None` if what it calls itself can't be sent.
+    /// Builds the request for a client; `None` if a value cannot be sent safely.
     #[must_use]
-    pub fn fill(&self, facts: &Facts<'_>) -> Option<HttpRequest> {
-        let mut url = self.url.fill(facts, percent_encoded);
+    pub fn fill(&self, inputs: &TemplateValues<'_>) -> Option<HttpRequest> {
+        let mut url = self.url.fill(inputs, percent_encode);
         let path = url.split('?').next().unwrap_or_default();
-        // Whoever calls himself `..` would be asked about somewhere else.
+        // Prevent path traversal by a name such as `..`.
         if path.split('/').any(|segment| matches!(segment, "." | "..")) {
             return None;
         }
         let headers = self.headers.iter().map(|(name, template)| {
-            let text = template.fill(facts, as_it_is);
-            is_visible(&text).then(|| (name.clone(), text))
+            let text = template.fill(inputs, verbatim);
+            is_printable(&text).then(|| (name.clone(), text))
         });
         let mut headers = headers.collect::<Option<Vec<_>>>()?;
         let body = match self.method {
             Method::Get => {
                 if !self.body.is_empty() {
                     url.push(if url.contains('?') { '&' } else { '?' });
-                    url.push_str(&self.pairs(facts));
+                    url.push_str(&self.pairs(inputs));
                 }
                 None
             }
-            Method::Post if self.is_form => Some(self.pairs(facts)),
+            Method::Post if self.is_form => Some(self.pairs(inputs)),
             Method::Post => {
                 let is_named =
                     |(name, _): &(Box<str>, _)| name.eq_ignore_ascii_case("content-type");
@@ -164,7 +165,7 @@ impl RequestTemplate {
                     headers.push(("content-type".into(), "application/json".to_owned()));
                 }
                 let fields = self.body.iter().map(|(name, template)| {
-                    let text = template.fill(facts, as_it_is);
+                    let text = template.fill(inputs, verbatim);
                     (name.to_string(), Value::String(text))
                 });
                 Some(Value::Object(fields.collect::<Map<_, _>>()).to_string())
@@ -174,24 +175,24 @@ impl RequestTemplate {
     }
 
     /// The body as `a=b&c=d`.
-    fn pairs(&self, facts: &Facts<'_>) -> String {
+    fn pairs(&self, inputs: &TemplateValues<'_>) -> String {
         let mut text = String::new();
         for (name, template) in &self.body {
             if !text.is_empty() {
                 text.push('&');
             }
-            percent_encoded(name, &mut text);
+            percent_encode(name, &mut text);
             text.push('=');
-            // What the operator wrote is a value here as well.
-            percent_encoded(&template.fill(facts, as_it_is), &mut text);
+            // The template's literal text is part of the value, so it is encoded too.
+            percent_encode(&template.fill(inputs, verbatim), &mut text);
         }
         text
     }
 }
 
 impl HttpRequest {
-    /// Everything that it says.
-    pub(super) fn texts(&self) -> impl Iterator<Item = Option<&str>> {
+    /// The values that the answer depends on.
+    pub(super) fn cache_key_parts(&self) -> impl Iterator<Item = Option<&str>> {
         let headers = self.headers.iter();
         let headers = headers.flat_map(|(name, text)| [Some(&**name), Some(text.as_str())]);
         [Some(self.url.as_str()), self.body.as_deref()]
@@ -200,16 +201,16 @@ impl HttpRequest {
     }
 }
 
-fn is_visible(text: &str) -> bool {
+fn is_printable(text: &str) -> bool {
     !text.chars().any(char::is_control)
 }
 
-fn as_it_is(value: &str, text: &mut String) {
+fn verbatim(value: &str, text: &mut String) {
     text.push_str(value);
 }
 
-/// RFC 3986 section 2.3: everything but letters, digits and four signs.
-fn percent_encoded(value: &str, text: &mut String) {
+/// Percent-encodes all but the unreserved characters of RFC 3986 section 2.3.
+fn percent_encode(value: &str, text: &mut String) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     for byte in value.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {

@@ -1,4 +1,4 @@
-//! What a server elsewhere keeps of a password, for those who use SCRAM.
+//! Parses SCRAM verifiers from HTTP responses.
 
 use core::num::NonZeroU32;
 
@@ -7,15 +7,17 @@ use shard_engine::Grant;
 
 use super::record::ReplyError;
 use super::reply::{Answer, grant};
-use crate::credentials::{ITERATIONS_MAX, Password, ScramForm, ScramHash, Verifier, unhex};
+use crate::credentials::{ITERATIONS_MAX, Password, ScramHash, ScramSettings, Verifier, unhex};
 
-impl ScramForm {
-    /// Reads what a server says of a user: `{"salt": "0a1b", "stored_key": "2c3d", "server_key": "4e5f", "iterations": 4096}`, the first
-    /// three in hexadecimal digits. There may be what comes with the answer of other servers besides.
+impl ScramSettings {
+    /// Parses `{"salt": "0a1b", "stored_key": "2c3d", "server_key": "4e5f", "iterations": 4096}`,
+    /// whose first three values are hexadecimal. The optional fields of an HTTP authentication
+    /// response may be present too.
     ///
     /// # Errors
     ///
-    /// [`ReplyError::Field`] and [`ReplyError::Salt`]: another length would tell that there is such a user.
+    /// [`ReplyError::Field`], or [`ReplyError::Salt`] if the salt's length would reveal that the
+    /// user exists.
     pub fn read(self, body: &[u8]) -> Result<Answer, ReplyError> {
         let fields = serde_json::from_slice::<Map<String, Value>>(body).unwrap_or_default();
         let bytes = |name| {
@@ -42,19 +44,22 @@ impl ScramForm {
         };
         let password = Password::new(&verifier.to_string())?;
         let grant = grant(&fields).map_err(ReplyError::Field)?;
-        // Who proves himself in steps keeps the id that he came with.
+        // Enhanced authentication cannot override the client ID.
         let client_id = None;
-        Ok(Answer::Kept(password, Grant { client_id, ..grant }))
+        Ok(Answer::ScramVerifier(
+            password,
+            Grant { client_id, ..grant },
+        ))
     }
 
     fn iterations(self, fields: &Map<String, Value>) -> Result<NonZeroU32, ReplyError> {
-        let Some(told) = fields.get("iterations").filter(|it| !it.is_null()) else {
+        let Some(count) = fields.get("iterations").filter(|it| !it.is_null()) else {
             return Ok(self.iterations);
         };
-        let told = told.as_u64().and_then(|told| u32::try_from(told).ok());
-        let told = told.filter(|told| *told <= ITERATIONS_MAX);
-        let told = told.and_then(NonZeroU32::new);
-        told.ok_or(ReplyError::Field("iterations"))
+        let count = count.as_u64().and_then(|count| u32::try_from(count).ok());
+        let count = count.filter(|count| *count <= ITERATIONS_MAX);
+        let count = count.and_then(NonZeroU32::new);
+        count.ok_or(ReplyError::Field("iterations"))
     }
 }
 
@@ -68,15 +73,15 @@ mod tests {
         let mut fields = json!({"salt": "0A".repeat(16), "stored_key": "1b".repeat(32), "server_key": "2c".repeat(32)});
         let all = fields.as_object_mut().expect("an object");
         all.extend(change.as_object().expect("fields").clone());
-        match ScramForm::default().read(fields.to_string().as_bytes()) {
-            Ok(Answer::Kept(password, grant)) => Ok((password, grant)),
+        match ScramSettings::default().read(fields.to_string().as_bytes()) {
+            Ok(Answer::ScramVerifier(password, grant)) => Ok((password, grant)),
             Ok(other) => panic!("{other:?}"),
             Err(error) => Err(error.to_string()),
         }
     }
 
     #[test]
-    fn what_a_server_keeps_is_what_we_would_keep() {
+    fn a_response_is_parsed_into_a_verifier() {
         let (password, grant) = read(&json!({})).expect("valid");
         let start = "SCRAM-SHA-256$4096:CgoKCgoKCgoKCgoKCgoKCg==$Gxsb";
         assert!(
@@ -94,8 +99,8 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_used_is_told_by_its_name() {
-        for (change, told) in [
+    fn an_invalid_field_is_named() {
+        for (change, expected) in [
             (json!({"salt": null}), "`salt` is"),
             (json!({"salt": "xy"}), "`salt` is"),
             (json!({"salt": "0a".repeat(32)}), "`salt` has 32 bytes, but"),
@@ -107,10 +112,10 @@ mod tests {
             (json!({"is_superuser": "yes"}), "`is_superuser` is"),
             (json!({"acl": "all"}), "`acl` is"),
         ] {
-            let problem = read(&change).expect_err(told);
-            assert!(problem.starts_with(told), "{change}: {problem}");
+            let problem = read(&change).expect_err(expected);
+            assert!(problem.starts_with(expected), "{change}: {problem}");
         }
-        let nothing = ScramForm::default().read(b"<html>").map(drop);
+        let nothing = ScramSettings::default().read(b"<html>").map(drop);
         assert_eq!(nothing, Err(ReplyError::Field("salt")));
     }
 }

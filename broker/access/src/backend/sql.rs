@@ -1,14 +1,14 @@
-//! Statements for `PostgreSQL` and `MySQL`. What a client calls itself is sent apart from them, and so never a part of them.
+//! SQL statements for `PostgreSQL` and `MySQL`. Client input is sent only in bind parameters.
 
 use std::sync::Arc;
 
 use super::QueryError;
-use super::record::{ExactMatch, Reading, ReplyError, Row};
+use super::record::{ExactMatch, ReplyError, Row, RowKind};
 use super::reply::Answer;
-use super::template::{Fact, Facts, Part, Purpose, Template};
-use crate::credentials::HashForm;
+use super::template::{Part, Purpose, Template, TemplateValues, Variable};
+use crate::credentials::HashSettings;
 
-/// How a statement says that a value belongs there.
+/// The syntax of bind parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// `?`.
@@ -17,117 +17,122 @@ pub enum Dialect {
     PostgreSql,
 }
 
-/// A statement with places for what is known of a client.
+/// An SQL statement with placeholders.
 #[derive(Clone, Debug)]
 pub struct SqlTemplate {
     statement: Arc<str>,
-    values: Vec<Fact>,
-    reading: Reading,
-    /// Whether it compares names as people do, who don't mind capitals: `MySQL` does, if nobody tells it otherwise.
-    is_lax: bool,
+    values: Vec<Variable>,
+    row_kind: RowKind,
+    /// Whether the database may compare names case-insensitively, as `MySQL` does by default.
+    is_case_insensitive: bool,
 }
 
-/// A statement and its values. They may hold the client's password.
+/// A statement and its parameters, which may contain the client's password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SqlRequest {
-    /// What to ask, the same for all clients.
+    /// The statement, which is the same for all clients.
     pub statement: Arc<str>,
-    /// For its places, in order; `None` is NULL.
+    /// The bind parameters in order; `None` is NULL.
     pub values: Vec<Option<String>>,
-    reading: Reading,
-    whom: ExactMatch,
+    row_kind: RowKind,
+    identity: ExactMatch,
 }
 
 impl SqlTemplate {
-    /// Understands a statement in which `${username}` and the like stand for values. Quotes around a place are left out.
+    /// Converts placeholders such as `${username}` to bind parameters, dropping single quotes
+    /// directly around them.
     ///
     /// # Errors
     ///
-    /// [`QueryError::Template`], and [`QueryError::Quoted`] if a place is a part of a text.
+    /// [`QueryError::Template`], or [`QueryError::Quoted`] if a placeholder is inside a string or
+    /// identifier.
     pub fn new(
         text: &str,
         dialect: Dialect,
         purpose: Purpose,
-        hash: HashForm,
+        hash: HashSettings,
     ) -> Result<Self, QueryError> {
-        let Template(parts) = Template::parse(&bare(text), purpose)?;
+        let Template(parts) = Template::parse(&unquote_placeholders(text), purpose)?;
         let (mut statement, mut values) = (String::new(), Vec::new());
         let mut quote = None;
         for part in &parts {
             match part {
                 Part::Text(text) => {
-                    quote = text.chars().fold(quote, after);
+                    quote = text.chars().fold(quote, next_quote_state);
                     statement.push_str(text);
                 }
-                Part::Fact(_) if quote.is_some() => return Err(QueryError::Quoted),
-                Part::Fact(fact) => {
-                    values.push(fact.clone());
-                    let place = match dialect {
+                Part::Variable(_) if quote.is_some() => return Err(QueryError::Quoted),
+                Part::Variable(variable) => {
+                    values.push(variable.clone());
+                    let parameter = match dialect {
                         Dialect::MySql => "?".to_owned(),
                         Dialect::PostgreSql => format!("${}", values.len()),
                     };
-                    statement.push_str(&place);
+                    statement.push_str(&parameter);
                 }
             }
         }
-        let is_proved = values.contains(&Fact::Password);
+        let is_verified = values.contains(&Variable::Password);
         Ok(Self {
             statement: statement.into(),
             values,
-            reading: match purpose {
-                Purpose::Authentication => Reading::User(hash, is_proved),
-                Purpose::Authorization => Reading::Rules,
+            row_kind: match purpose {
+                Purpose::Authentication => RowKind::User(hash, is_verified),
+                Purpose::Authorization => RowKind::Rules,
             },
-            is_lax: dialect == Dialect::MySql,
+            is_case_insensitive: dialect == Dialect::MySql,
         })
     }
 
-    pub(super) fn has(&self, is_wanted: fn(&Fact) -> bool) -> bool {
-        self.values.iter().any(is_wanted)
+    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+        self.values.iter().any(predicate)
     }
 
-    pub(super) fn fill(&self, facts: &Facts<'_>) -> Option<SqlRequest> {
-        let values = self.values.iter().map(|fact| fact.value(facts));
+    pub(super) fn fill(&self, inputs: &TemplateValues<'_>) -> Option<SqlRequest> {
+        let values = self.values.iter().map(|variable| variable.value(inputs));
         let values: Vec<_> = values.collect();
-        // No database has a text with such a character, and some complain.
+        // No stored name contains NUL, and some databases reject it.
         let is_text = |value: &Option<String>| value.as_ref().is_none_or(|it| !it.contains('\0'));
         values.iter().all(is_text).then(|| SqlRequest {
             statement: Arc::clone(&self.statement),
             values,
-            reading: self.reading,
-            whom: ExactMatch {
-                client: facts.client.to_owned(),
-                username: facts.username.map(ToOwned::to_owned),
-                named: match (self.has(Fact::is_client_id), self.has(Fact::is_username)) {
-                    // Whoever may be found by either has proved to be neither.
-                    (true, true) if self.reading != Reading::Rules => &[],
+            row_kind: self.row_kind,
+            identity: ExactMatch {
+                client: inputs.client.to_owned(),
+                username: inputs.username.map(ToOwned::to_owned),
+                name_columns: match (
+                    self.has(Variable::is_client_id),
+                    self.has(Variable::is_username),
+                ) {
+                    // The row may match on either name, so neither counts as verified.
+                    (true, true) if self.row_kind != RowKind::Rules => &[],
                     (true, true) => &["clientid", "username"],
                     (true, false) => &["clientid"],
                     (false, true) => &["username"],
                     (false, false) => &[],
                 },
-                is_lax: self.is_lax,
+                is_case_insensitive: self.is_case_insensitive,
             },
         })
     }
 }
 
-/// The text with places instead of quotes with nothing but a place between them: `'${username}'`.
-fn bare(text: &str) -> String {
+/// Rewrites `'${name}'` to `${name}`.
+fn unquote_placeholders(text: &str) -> String {
     let mut parts = text.split("'${");
-    let mut bare = parts.next().unwrap_or_default().to_owned();
+    let mut unquoted = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let part = match part.split_once('}') {
             Some((name, rest)) if rest.starts_with('\'') => format!("${{{name}}}{}", &rest[1..]),
             _ => format!("'${{{part}"),
         };
-        bare.push_str(&part);
+        unquoted.push_str(&part);
     }
-    bare
+    unquoted
 }
 
 /// The quote that is open after a character.
-const fn after(open: Option<char>, character: char) -> Option<char> {
+const fn next_quote_state(open: Option<char>, character: char) -> Option<char> {
     match (open, character) {
         (None, '\'' | '"' | '`') => Some(character),
         (Some(quote), _) if quote == character => None,
@@ -136,38 +141,39 @@ const fn after(open: Option<char>, character: char) -> Option<char> {
 }
 
 impl SqlRequest {
-    /// Everything on which the answer depends.
-    pub(super) fn texts(&self) -> impl Iterator<Item = Option<&str>> {
-        // A user who is found has to be this client, whatever was asked for. Rules are compared with names in question only.
-        let whom = matches!(self.reading, Reading::User(..)).then_some(&self.whom);
-        let whom = whom
+    /// The values that the answer depends on.
+    pub(super) fn cache_key_parts(&self) -> impl Iterator<Item = Option<&str>> {
+        // A user row is checked against both of the client's names. Rule rows are checked only
+        // against names that are parameters already.
+        let identity = matches!(self.row_kind, RowKind::User(..)).then_some(&self.identity);
+        let identity = identity
             .into_iter()
-            .flat_map(|whom| [Some(whom.client.as_str()), whom.username.as_deref()]);
+            .flat_map(|identity| [Some(identity.client.as_str()), identity.username.as_deref()]);
         let values = self.values.iter().map(Option::as_deref);
         [Some(&*self.statement)]
             .into_iter()
             .chain(values)
-            .chain(whom)
+            .chain(identity)
     }
 
-    /// What the rows that were found say.
+    /// Interprets the result rows.
     ///
     /// # Errors
     ///
     /// [`ReplyError`].
     pub fn read(&self, rows: &[Row]) -> Result<Answer, ReplyError> {
-        self.reading.read(rows, &self.whom)
+        self.row_kind.read(rows, &self.identity)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::template::tests::facts;
+    use super::super::template::tests::inputs;
     use super::*;
 
     fn template(text: &str, dialect: Dialect) -> Result<SqlTemplate, QueryError> {
         let purpose = Purpose::Authentication;
-        SqlTemplate::new(text, dialect, purpose, HashForm::default())
+        SqlTemplate::new(text, dialect, purpose, HashSettings::default())
     }
 
     #[test]
@@ -187,7 +193,7 @@ mod tests {
                 "?",
                 "${clientid}",
             ] {
-                let request = template.fill(&facts(Some(name))).expect("it can be asked");
+                let request = template.fill(&inputs(Some(name))).expect("a request");
                 let [first, second] = expected;
                 let statement = format!(
                     "SELECT a FROM \"t's\" WHERE u = {first} AND c={second} AND x = 'it''s'"
@@ -202,47 +208,47 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_name_is_null_and_not_empty() {
+    fn a_missing_user_name_is_bound_as_null() {
         let template = template("SELECT ${username}", Dialect::MySql).expect("valid");
-        let request = template.fill(&facts(None)).expect("it can be asked");
+        let request = template.fill(&inputs(None)).expect("a request");
         assert_eq!(request.values, [None]);
-        assert!(template.fill(&facts(Some("a\0b"))).is_none());
+        assert!(template.fill(&inputs(Some("a\0b"))).is_none());
     }
 
     #[test]
-    fn what_is_known_of_one_client_is_not_said_of_another() {
+    fn cache_keys_cover_the_names_that_rows_are_checked_against() {
         let digest = |purpose, client, username| {
             let text = "SELECT username, password_hash FROM u WHERE id = ${clientid}";
             let text = match purpose {
                 Purpose::Authentication => text,
                 Purpose::Authorization => "SELECT topic FROM u WHERE name = ${username}",
             };
-            let template = SqlTemplate::new(text, Dialect::MySql, purpose, HashForm::default());
-            let facts = Facts {
+            let template = SqlTemplate::new(text, Dialect::MySql, purpose, HashSettings::default());
+            let inputs = TemplateValues {
                 client,
-                ..facts(Some(username))
+                ..inputs(Some(username))
             };
-            let request = template.expect("valid").fill(&facts);
-            super::super::Request::Sql(request.expect("it can be asked")).digest()
+            let request = template.expect("valid").fill(&inputs);
+            super::super::Request::Sql(request.expect("a request")).digest()
         };
         let (user, rules) = (Purpose::Authentication, Purpose::Authorization);
         assert_eq!(digest(user, "c", "alice"), digest(user, "c", "alice"));
-        // The row says `alice`: whoever calls himself otherwise is not let in by what was said of her.
+        // The cached row for `alice` must not authenticate another user name.
         assert_ne!(digest(user, "c", "alice"), digest(user, "c", "bob"));
         assert_eq!(digest(rules, "c", "alice"), digest(rules, "d", "alice"));
     }
 
-    /// To `MySQL` they are the same.
+    /// `MySQL` treats such names as equal.
     #[test]
-    fn nobody_gets_what_belongs_to_a_similar_name() {
+    fn rows_for_a_name_in_another_case_are_ignored() {
         use crate::backend::record::ReplyError;
-        let read = |dialect, purpose, named, columns: &[(&str, &str)]| {
-            let text = format!("SELECT * FROM t WHERE a = {named}");
-            let template = SqlTemplate::new(&text, dialect, purpose, HashForm::default());
-            let request = template.expect("valid").fill(&facts(Some("ALICE")));
+        let read = |dialect, purpose, placeholder, columns: &[(&str, &str)]| {
+            let text = format!("SELECT * FROM t WHERE a = {placeholder}");
+            let template = SqlTemplate::new(&text, dialect, purpose, HashSettings::default());
+            let request = template.expect("valid").fill(&inputs(Some("ALICE")));
             let columns = columns.iter();
             let row = columns.map(|(name, text)| ((*name).into(), (*text).to_owned()));
-            request.expect("it can be asked").read(&[row.collect()])
+            request.expect("a request").read(&[row.collect()])
         };
         let (user, rules) = (Purpose::Authentication, Purpose::Authorization);
         let hash = ("password_hash", "$plain$x");
@@ -270,23 +276,24 @@ mod tests {
                 let found = read(dialect, purpose, "${clientid}", &with(("clientid", "C")));
                 assert!(matches!(found, Ok(Answer::Ignore)), "{found:?}");
             }
-            for (named, column) in [("${username}", "username"), ("${clientid}", "clientid")] {
-                let hidden = read(Dialect::MySql, purpose, named, row);
-                assert_eq!(hidden.err(), Some(ReplyError::NameHidden(column)));
-                assert!(read(Dialect::PostgreSql, purpose, named, row).is_ok());
+            for (placeholder, column) in [("${username}", "username"), ("${clientid}", "clientid")]
+            {
+                let hidden = read(Dialect::MySql, purpose, placeholder, row);
+                assert_eq!(hidden.err(), Some(ReplyError::NameNotSelected(column)));
+                assert!(read(Dialect::PostgreSql, purpose, placeholder, row).is_ok());
             }
         }
         let either = "${username} OR b = ${clientid}";
         assert!(read(Dialect::MySql, user, either, &[hash]).is_ok());
         assert!(read(Dialect::MySql, rules, either, &rule).is_err());
-        // Who is meant was not asked for, so the answer may be remembered for others.
+        // The query has no user name, so its cached answer may be used for other users.
         let wrong = [&rule[..], &[("username", "ALICE")]].concat();
         let wrong = read(Dialect::MySql, rules, "${topic}", &wrong);
         assert!(matches!(wrong.err(), Some(ReplyError::Rule(why)) if why.contains("`username`")));
     }
 
     #[test]
-    fn a_place_within_a_text_is_refused() {
+    fn a_placeholder_inside_quotes_is_rejected() {
         for text in [
             "SELECT 1 WHERE u = 'user-${username}'",
             "SELECT 1 WHERE u = '${username}-x'",

@@ -1,54 +1,54 @@
-//! Texts with places for what is known of a client.
+//! String templates with placeholders for client properties.
 
 use core::net::SocketAddr;
 
 use shard_engine::{AclRequest, Certificate, ClientAttributes};
 
-/// What is known of a client that somebody is asked about.
+/// The values that replace the placeholders in a backend request.
 #[derive(Clone, Copy)]
-pub struct Facts<'a> {
+pub struct TemplateValues<'a> {
     /// Client id.
     pub client: &'a str,
     /// User name, if any.
     pub username: Option<&'a str>,
     /// Password, if any.
     pub password: Option<&'a str>,
-    /// The far end.
+    /// The client's address and port.
     pub peer: SocketAddr,
-    /// What it wants to do, if it is connected.
-    pub wish: Option<&'a AclRequest>,
-    /// What else is known of it, if anything.
+    /// The action to authorize; `None` during authentication.
+    pub acl_request: Option<&'a AclRequest>,
+    /// Client attributes, if any.
     pub attributes: Option<&'a ClientAttributes>,
-    /// What its certificate says, if it has shown one.
+    /// The client certificate, if any.
     pub certificate: Option<&'a Certificate>,
-    /// The listener it came through: `tcp:default`.
+    /// The listener's name, such as `tcp:default`.
     pub listener: &'a str,
-    /// The zone of that listener; empty: none.
+    /// The listener's zone; empty if it has none.
     pub zone: &'a str,
 }
 
-/// What somebody is asked for.
+/// What a backend is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Who a client is.
+    /// Verifying a client's identity.
     Authentication,
-    /// What it may do.
+    /// Deciding whether a client may publish or subscribe.
     Authorization,
 }
 
-/// A text that is no template.
+/// Why a template is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
-    /// It has no end.
+    /// A placeholder is not closed.
     #[error("`${{` without `}}`")]
-    Open,
-    /// It stands for nothing here.
+    Unclosed,
+    /// A placeholder is unknown, or unavailable for this purpose.
     #[error("unknown placeholder `${{{0}}}`")]
     Unknown(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Fact {
+pub(crate) enum Variable {
     Action,
     Attribute(Box<str>),
     CertificateName,
@@ -67,27 +67,27 @@ pub(crate) enum Fact {
 
 #[derive(Clone, Debug)]
 pub(super) enum Part {
-    Fact(Fact),
+    Variable(Variable),
     Text(Box<str>),
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Template(pub(super) Vec<Part>);
 
-impl<'a> Facts<'a> {
+impl<'a> TemplateValues<'a> {
     fn attribute(&self, name: &str) -> Option<&'a str> {
         self.attributes?.find(name)
     }
 
-    /// What its certificate says there; `None`: nothing.
-    fn certified(&self, part: fn(&Certificate) -> &str) -> Option<&'a str> {
+    /// A field of the client certificate; `None` if it is missing or empty.
+    fn certificate_field(&self, part: fn(&Certificate) -> &str) -> Option<&'a str> {
         self.certificate.map(part).filter(|text| !text.is_empty())
     }
 }
 
-impl Fact {
+impl Variable {
     fn named(name: &str, purpose: Purpose) -> Option<Self> {
-        let is_wish = purpose == Purpose::Authorization;
+        let is_authorization = purpose == Purpose::Authorization;
         Some(match name {
             "cert_common_name" => Self::CertificateName,
             "cert_subject" => Self::CertificateSubject,
@@ -97,12 +97,12 @@ impl Fact {
             "peerport" => Self::PeerPort,
             "username" => Self::Username,
             "zone" => Self::Zone,
-            // Nobody keeps the password of a client that is connected.
-            "password" if !is_wish => Self::Password,
-            "action" if is_wish => Self::Action,
-            "qos" if is_wish => Self::Qos,
-            "retain" if is_wish => Self::Retain,
-            "topic" if is_wish => Self::Topic,
+            // The password is discarded after authentication.
+            "password" if !is_authorization => Self::Password,
+            "action" if is_authorization => Self::Action,
+            "qos" if is_authorization => Self::Qos,
+            "retain" if is_authorization => Self::Retain,
+            "topic" if is_authorization => Self::Topic,
             _ => {
                 let name = name.strip_prefix("client_attrs.")?;
                 ClientAttributes::can_have(name).then(|| Self::Attribute(name.into()))?
@@ -114,7 +114,7 @@ impl Fact {
         matches!(self, Self::Attribute(_))
     }
 
-    pub(super) const fn is_certified(&self) -> bool {
+    pub(super) const fn is_certificate_field(&self) -> bool {
         matches!(self, Self::CertificateName | Self::CertificateSubject)
     }
 
@@ -130,9 +130,9 @@ impl Fact {
         matches!(self, Self::Username)
     }
 
-    /// What is not there is an empty text.
-    fn write(&self, facts: &Facts<'_>, write: &mut dyn FnMut(&str)) {
-        let (action, topic, qos, retain) = match facts.wish {
+    /// Writes the value, or an empty string if it is missing.
+    fn write(&self, inputs: &TemplateValues<'_>, write: &mut dyn FnMut(&str)) {
+        let (action, topic, qos, retain) = match inputs.acl_request {
             None => ("", "", "", ""),
             Some(AclRequest::Publish { topic, qos, retain }) => {
                 let retain = if *retain { "true" } else { "false" };
@@ -144,44 +144,48 @@ impl Fact {
         };
         match self {
             Self::Action => write(action),
-            Self::Attribute(name) => write(facts.attribute(name).unwrap_or_default()),
-            Self::CertificateName => write(facts.certified(name_of).unwrap_or_default()),
-            Self::CertificateSubject => write(facts.certified(subject).unwrap_or_default()),
-            Self::ClientId => write(facts.client),
-            Self::Listener => write(facts.listener),
-            Self::Password => write(facts.password.unwrap_or_default()),
-            Self::PeerHost => write(&facts.peer.ip().to_canonical().to_string()),
-            Self::PeerPort => write(&facts.peer.port().to_string()),
+            Self::Attribute(name) => write(inputs.attribute(name).unwrap_or_default()),
+            Self::CertificateName => {
+                write(inputs.certificate_field(common_name).unwrap_or_default());
+            }
+            Self::CertificateSubject => {
+                write(inputs.certificate_field(subject).unwrap_or_default());
+            }
+            Self::ClientId => write(inputs.client),
+            Self::Listener => write(inputs.listener),
+            Self::Password => write(inputs.password.unwrap_or_default()),
+            Self::PeerHost => write(&inputs.peer.ip().to_canonical().to_string()),
+            Self::PeerPort => write(&inputs.peer.port().to_string()),
             Self::Qos => write(qos),
             Self::Retain => write(retain),
             Self::Topic => write(topic),
-            Self::Username => write(facts.username.unwrap_or_default()),
-            Self::Zone => write(facts.zone),
+            Self::Username => write(inputs.username.unwrap_or_default()),
+            Self::Zone => write(inputs.zone),
         }
     }
 }
 
-impl Fact {
-    /// What is known of the client; `None`: nothing.
-    pub(super) fn value(&self, facts: &Facts<'_>) -> Option<String> {
+impl Variable {
+    /// The value for this client, if it has one.
+    pub(super) fn value(&self, inputs: &TemplateValues<'_>) -> Option<String> {
         let is_known = match self {
-            Self::Attribute(name) => facts.attribute(name).is_some(),
-            Self::CertificateName => facts.certified(name_of).is_some(),
-            Self::CertificateSubject => facts.certified(subject).is_some(),
-            Self::Password => facts.password.is_some(),
-            Self::Username => facts.username.is_some(),
-            Self::Action | Self::Qos | Self::Topic => facts.wish.is_some(),
-            Self::Retain => matches!(facts.wish, Some(AclRequest::Publish { .. })),
-            Self::Zone => !facts.zone.is_empty(),
+            Self::Attribute(name) => inputs.attribute(name).is_some(),
+            Self::CertificateName => inputs.certificate_field(common_name).is_some(),
+            Self::CertificateSubject => inputs.certificate_field(subject).is_some(),
+            Self::Password => inputs.password.is_some(),
+            Self::Username => inputs.username.is_some(),
+            Self::Action | Self::Qos | Self::Topic => inputs.acl_request.is_some(),
+            Self::Retain => matches!(inputs.acl_request, Some(AclRequest::Publish { .. })),
+            Self::Zone => !inputs.zone.is_empty(),
             Self::ClientId | Self::Listener | Self::PeerHost | Self::PeerPort => true,
         };
         let mut text = String::new();
-        self.write(facts, &mut |value| text.push_str(value));
+        self.write(inputs, &mut |value| text.push_str(value));
         is_known.then_some(text)
     }
 }
 
-fn name_of(certificate: &Certificate) -> &str {
+fn common_name(certificate: &Certificate) -> &str {
     &certificate.common_name
 }
 
@@ -198,11 +202,11 @@ impl Template {
         let mut parts = Vec::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("${") {
-            let (name, after) = after.split_once('}').ok_or(TemplateError::Open)?;
-            let fact = Fact::named(name, purpose);
-            let fact = fact.ok_or_else(|| TemplateError::Unknown(name.to_owned()))?;
+            let (name, after) = after.split_once('}').ok_or(TemplateError::Unclosed)?;
+            let variable = Variable::named(name, purpose);
+            let variable = variable.ok_or_else(|| TemplateError::Unknown(name.to_owned()))?;
             parts.push(Part::Text(before.into()));
-            parts.push(Part::Fact(fact));
+            parts.push(Part::Variable(variable));
             rest = after;
         }
         parts.push(Part::Text(rest.into()));
@@ -210,76 +214,82 @@ impl Template {
         Ok(Self(parts))
     }
 
-    /// The text with what is known of a client in it, each value changed by `escape`.
-    pub(super) fn fill(&self, facts: &Facts<'_>, escape: fn(&str, &mut String)) -> String {
+    /// Substitutes each value through `escape`. Missing values become empty strings.
+    pub(super) fn fill(
+        &self,
+        inputs: &TemplateValues<'_>,
+        escape: fn(&str, &mut String),
+    ) -> String {
         let mut text = String::new();
         for part in &self.0 {
             match part {
-                Part::Fact(fact) => fact.write(facts, &mut |value| escape(value, &mut text)),
+                Part::Variable(variable) => {
+                    variable.write(inputs, &mut |value| escape(value, &mut text));
+                }
                 Part::Text(part) => text.push_str(part),
             }
         }
         text
     }
 
-    /// The same, `None` if something is not known.
-    pub(super) fn fill_known(
+    /// Like [`Self::fill`], but returns `None` if a value is missing.
+    pub(super) fn fill_required(
         &self,
-        facts: &Facts<'_>,
+        inputs: &TemplateValues<'_>,
         escape: fn(&str, &mut String),
     ) -> Option<String> {
         let mut text = String::new();
         for part in &self.0 {
             match part {
-                Part::Fact(fact) => escape(&fact.value(facts)?, &mut text),
+                Part::Variable(variable) => escape(&variable.value(inputs)?, &mut text),
                 Part::Text(part) => text.push_str(part),
             }
         }
         Some(text)
     }
 
-    /// Whether nothing in it stands for anything.
-    pub(super) fn is_plain(&self) -> bool {
+    /// Whether there are no placeholders.
+    pub(super) fn is_constant(&self) -> bool {
         self.0.iter().all(|part| matches!(part, Part::Text(_)))
     }
 
-    /// The text before the first value.
-    pub(super) fn start(&self) -> &str {
+    /// The text before the first placeholder.
+    pub(super) fn prefix(&self) -> &str {
         match self.0.first() {
             Some(Part::Text(text)) => text,
-            Some(Part::Fact(_)) | None => "",
+            Some(Part::Variable(_)) | None => "",
         }
     }
 
-    pub(super) fn has(&self, is_wanted: fn(&Fact) -> bool) -> bool {
+    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         let mut parts = self.0.iter();
-        parts.any(|part| matches!(part, Part::Fact(fact) if is_wanted(fact)))
+        parts.any(|part| matches!(part, Part::Variable(variable) if predicate(variable)))
     }
 }
 
 /// Never shows the password.
-impl core::fmt::Debug for Facts<'_> {
+impl core::fmt::Debug for TemplateValues<'_> {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Facts")
+        f.debug_struct("TemplateValues")
             .field("client", &self.client)
             .field("username", &self.username)
-            .field("wish", &self.wish)
+            .field("acl_request", &self.acl_request)
             .finish_non_exhaustive()
     }
 }
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::Facts;
+    use super::TemplateValues;
 
-    /// A client `c` that calls itself so.
-    pub(in crate::backend) fn facts(username: Option<&str>) -> Facts<'_> {
-        Facts {
+    /// The values for client `c` with this user name.
+    pub(in crate::backend) fn inputs(username: Option<&str>) -> TemplateValues<'_> {
+        TemplateValues {
             client: "c",
             username,
             password: None,
             peer: ([192, 0, 2, 1], 5000).into(),
-            wish: None,
+            acl_request: None,
             attributes: None,
             certificate: None,
             listener: "tcp:default",

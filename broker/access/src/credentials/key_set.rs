@@ -1,30 +1,31 @@
-//! Keys as those who make tokens publish them, RFC 7517.
+//! JSON Web Key Sets (RFC 7517).
 
 use serde_json::{Map, Value};
 
 use super::token_key::{Algorithm, KeyError, TokenKey, decode};
 
-/// Keys in a set at the most: a token that names none is tried with each. More: it is no set.
+/// Maximum number of keys, since a token without `kid` is tried with each. Larger sets are
+/// rejected.
 const KEYS_MAX: usize = 64;
 
-/// All keys of somebody who makes tokens.
+/// The public keys of a token issuer.
 #[derive(Debug, Default)]
 pub struct KeySet {
-    keys: Vec<PublishedKey>,
+    keys: Vec<Jwk>,
     skipped: Vec<String>,
 }
 
 #[derive(Debug)]
-struct PublishedKey {
+struct Jwk {
     id: Option<Box<str>>,
-    /// The only one that it is for, if it says so.
+    /// The algorithm that the key is restricted to, if any.
     algorithm: Option<Box<str>>,
     key: TokenKey,
 }
 
 impl KeySet {
-    /// Reads `{"keys": [...]}`. Keys of kinds that we do not take are left out, as are secrets, which nobody should
-    /// publish. `None`: it is no set.
+    /// Parses `{"keys": [...]}`, skipping unsupported keys and symmetric ones, which must never be
+    /// public. `None` if the set is malformed or too large.
     #[must_use]
     pub fn parse(json: &[u8]) -> Option<Self> {
         let set: Map<String, Value> = serde_json::from_slice(json).ok()?;
@@ -39,7 +40,7 @@ impl KeySet {
                 continue;
             }
             match public_key(value) {
-                Ok(key) => set.keys.push(PublishedKey {
+                Ok(key) => set.keys.push(Jwk {
                     id: text("kid").map(Into::into),
                     algorithm: text("alg").map(Into::into),
                     key,
@@ -57,32 +58,32 @@ impl KeySet {
         &self.skipped
     }
 
-    /// How many there are.
+    /// The number of usable keys.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no usable keys.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
-    /// Whether one of them is the one that a token names. One that names none can't be missed.
+    /// Whether the set has the key with this ID. Always true without an ID.
     pub(crate) fn has(&self, id: Option<&str>) -> bool {
         id.is_none() || self.keys.iter().any(|key| key.id.as_deref() == id)
     }
 
-    /// Whether one of them proves what was signed; the one of that name if there is a name.
-    pub(crate) fn proves(
+    /// Verifies a signature with the key `id`, or with any key if there is no ID.
+    pub(crate) fn verify(
         &self,
         id: Option<&str>,
         algorithm: &str,
         signed: &[u8],
         signature: &[u8],
     ) -> bool {
-        let fits = |key: &&PublishedKey| {
+        let matches = |key: &&Jwk| {
             let is_named = id.is_none() || key.id.as_deref() == id;
             is_named
                 && key
@@ -90,8 +91,8 @@ impl KeySet {
                     .as_deref()
                     .is_none_or(|only| only == algorithm)
         };
-        let mut keys = self.keys.iter().filter(fits);
-        keys.any(|key| key.key.proves(algorithm, signed, signature))
+        let mut keys = self.keys.iter().filter(matches);
+        keys.any(|key| key.key.verify(algorithm, signed, signature))
     }
 }
 
@@ -117,10 +118,10 @@ fn public_key(value: &Value) -> Result<TokenKey, KeyError> {
         (Some("OKP"), Some("Ed25519")) => (Algorithm::Ed25519, sized("x", 32)?),
         _ => return Err(KeyError::Kind),
     };
-    TokenKey::of(algorithm, key)
+    TokenKey::from_raw(algorithm, key)
 }
 
-/// A number that is not negative, X.690 section 8.3.
+/// Encodes a non-negative DER integer (X.690 section 8.3).
 fn integer(bytes: &[u8]) -> Vec<u8> {
     let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
     let mut content = bytes[zeros..].to_vec();
@@ -130,7 +131,7 @@ fn integer(bytes: &[u8]) -> Vec<u8> {
     der(2, &content)
 }
 
-/// Something with its tag and its length, X.690 section 8.1.3.
+/// Encodes a DER tag, length and content (X.690 section 8.1.3).
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = content.len().to_be_bytes();
     let zeros = length.iter().take_while(|byte| **byte == 0).count();
@@ -139,7 +140,7 @@ fn der(tag: u8, content: &[u8]) -> Vec<u8> {
         [] => bytes.push(0),
         [short] if short < 0x80 => bytes.push(short),
         ref long => {
-            bytes.push(0x80 | u8::try_from(long.len()).expect("at most eight"));
+            bytes.push(0x80 | u8::try_from(long.len()).expect("a usize has at most eight bytes"));
             bytes.extend(long);
         }
     }

@@ -1,23 +1,23 @@
-//! Passwords as they are kept: never themselves, unless they were imported so.
+//! Stored password formats and their verification.
 //!
-//! | text | what it is |
+//! | prefix or layout | format |
 //! | --- | --- |
-//! | `$argon2id$..`, `$argon2i$..`, `$argon2d$..` | Argon2, what [`hash_password`] makes |
-//! | `$scrypt$..`, `$pbkdf2-sha256$..`, `$pbkdf2-sha512$..` | the same form with other functions |
+//! | `$argon2id$..`, `$argon2i$..`, `$argon2d$..` | Argon2, as created by [`hash_password`] |
+//! | `$scrypt$..`, `$pbkdf2-sha256$..`, `$pbkdf2-sha512$..` | scrypt and PBKDF2 as PHC strings |
 //! | `$2a$..`, `$2b$..`, `$2y$..` | bcrypt |
 //! | `$6$<salt>$<hash>`, `$7$<iterations>$<salt>$<hash>` | as in Mosquitto's password files |
 //! | `$5$[rounds=<n>$]<salt>$<hash>`, the same with `$6$` | SHA-crypt of crypt(3) |
 //! | `$sha256$<prefix, suffix or none>$<salt>$<hex>`, the same with `sha512`, `sha1`, `md5`, `sm3` | salted digests of other brokers |
-//! | `$pbkdf2$<sha1, sha256, sha384 or sha512>$<iterations>$<salt>$<hex>` | PBKDF2, as other brokers keep it |
-//! | `SCRAM-SHA-256$..`, `SCRAM-SHA-512$..` | SCRAM, as `PostgreSQL` has it: see `scram.rs` |
+//! | `$pbkdf2$<sha1, sha256, sha384 or sha512>$<iterations>$<salt>$<hex>` | PBKDF2, as stored by other brokers |
+//! | `SCRAM-SHA-256$..`, `SCRAM-SHA-512$..` | SCRAM, as in `PostgreSQL`: see `scram.rs` |
 //! | `{SSHA}..`, `{SSHA256}..` and others in braces | as in LDAP directories: see `password/directory.rs` |
-//! | `$plain$<password>` | the password itself |
+//! | `$plain$<password>` | plain text |
 
 mod crypt;
 mod directory;
-mod form;
 mod memory;
 mod new;
+mod settings;
 
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
@@ -33,36 +33,37 @@ use subtle::ConstantTimeEq as _;
 use super::scram::{ScramHash, Verifier};
 use directory::Salted;
 
-pub use form::HashForm;
 pub use memory::HashMemory;
-pub(crate) use new::speaks;
+pub(crate) use new::is_self_describing;
+pub use settings::HashSettings;
 
-/// A password that can be compared with, and not be read.
+/// A stored password, normally a hash, in one of the supported formats.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(Box<str>);
 
-/// A text that is no kept password.
+/// Why a password hash cannot be parsed or computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HashError {
-    /// It names no function that we know.
+    /// The format is unknown.
     #[error("unknown hash format")]
     Kind,
-    /// It names one, and what follows can't be of it.
+    /// The format is known, but the hash is malformed.
     #[error("the hash is malformed")]
-    Damaged,
+    Malformed,
     /// The password or the salt can't be hashed.
     #[error("the password can't be hashed")]
     Input,
 }
 
-/// What nobody's password gives; compared with when there is no such user, so that it takes as long.
+/// A hash that matches no password. Checking it for unknown users prevents user enumeration by
+/// timing.
 const DECOY: &str = "$argon2id$v=19$m=19456,t=2,p=1$bm9ib2R5IGlzIGhlcmU$\
                      qJ0yS3rW8n5x1cTz7uKfVbGhPmLdEaRoIiQwNtXyZ0M";
 
-/// Shortest hash that is taken, bytes.
+/// Minimum accepted hash length.
 const HASH_BYTES_MIN: usize = 16;
 
-/// The hash of a password, Argon2id with the parameters that OWASP recommends: 19 MiB, two passes.
+/// Hashes a password with Argon2id and the parameters that OWASP recommends: 19 MiB, two passes.
 ///
 /// # Errors
 ///
@@ -73,7 +74,7 @@ pub fn hash_password(password: &[u8], salt: &[u8]) -> Result<String, HashError> 
         .map_err(|_| HashError::Input)
 }
 
-/// The parts of a text between dollar signs, after the first sign.
+/// Splits `$a$b$c` into `COUNT` fields, of which the last takes the remainder.
 fn parts<const COUNT: usize>(text: &str) -> Option<[&str; COUNT]> {
     let mut parts = text.strip_prefix('$')?.splitn(COUNT, '$');
     let mut found = [""; COUNT];
@@ -83,7 +84,7 @@ fn parts<const COUNT: usize>(text: &str) -> Option<[&str; COUNT]> {
     Some(found)
 }
 
-/// The same where the last two parts are a salt, which may contain dollar signs, and a digest.
+/// Like [`parts`], where the last two fields are a salt, which may contain `$`, and a digest.
 fn salted_parts<const COUNT: usize>(text: &str) -> Option<[&str; COUNT]> {
     let mut found: [&str; COUNT] = parts(text)?;
     let [.., salt, digest] = &mut found[..] else {
@@ -94,7 +95,7 @@ fn salted_parts<const COUNT: usize>(text: &str) -> Option<[&str; COUNT]> {
     Some(found)
 }
 
-/// The functions, by how a text begins.
+/// A parsed hash, whose format is identified by its prefix.
 enum Kind<'a> {
     Bcrypt,
     Crypt,
@@ -116,10 +117,10 @@ enum Kind<'a> {
 }
 
 impl<'a> Kind<'a> {
-    fn of(text: &'a str) -> Result<Self, HashError> {
+    fn parse(text: &'a str) -> Result<Self, HashError> {
         if text.starts_with("SCRAM-") {
             let verifier = Verifier::parse(text);
-            return verifier.map(Self::Scram).ok_or(HashError::Damaged);
+            return verifier.map(Self::Scram).ok_or(HashError::Malformed);
         }
         if let Some(salted) = directory::parse(text) {
             return salted.map(Self::Salted);
@@ -128,28 +129,28 @@ impl<'a> Kind<'a> {
             .strip_prefix('$')
             .and_then(|text| text.split('$').next());
         let name = name.ok_or(HashError::Kind)?;
-        let decode = |text: &str| STANDARD.decode(text).map_err(|_| HashError::Damaged);
-        // A part of a hash would be easier to hit.
-        let whole = |hash: Vec<u8>| match hash.len() {
+        let decode = |text: &str| STANDARD.decode(text).map_err(|_| HashError::Malformed);
+        // A truncated hash would be easier to match.
+        let full_length = |hash: Vec<u8>| match hash.len() {
             digest::SHA512_OUTPUT_LEN => Ok(hash),
-            _ => Err(HashError::Damaged),
+            _ => Err(HashError::Malformed),
         };
         match name {
             "2a" | "2b" | "2y" => {
                 let valid = text.parse::<bcrypt::HashParts>().is_ok();
-                valid.then_some(Self::Bcrypt).ok_or(HashError::Damaged)
+                valid.then_some(Self::Bcrypt).ok_or(HashError::Malformed)
             }
             "5" | "6" if crypt::is_hash(text) => Ok(Self::Crypt),
-            "5" => Err(HashError::Damaged),
+            "5" => Err(HashError::Malformed),
             "6" => {
-                let [_, salt, hash] = parts(text).ok_or(HashError::Damaged)?;
-                let (salt, hash) = (decode(salt)?, whole(decode(hash)?)?);
+                let [_, salt, hash] = parts(text).ok_or(HashError::Malformed)?;
+                let (salt, hash) = (decode(salt)?, full_length(decode(hash)?)?);
                 Ok(Self::Sha512 { salt, hash })
             }
             "7" => {
-                let [_, rounds, salt, hash] = parts(text).ok_or(HashError::Damaged)?;
-                let rounds = rounds.parse().map_err(|_| HashError::Damaged)?;
-                let (salt, hash) = (decode(salt)?, whole(decode(hash)?)?);
+                let [_, rounds, salt, hash] = parts(text).ok_or(HashError::Malformed)?;
+                let rounds = rounds.parse().map_err(|_| HashError::Malformed)?;
+                let (salt, hash) = (decode(salt)?, full_length(decode(hash)?)?);
                 let function = ring_pbkdf2::PBKDF2_HMAC_SHA512;
                 Ok(Self::Pbkdf2 {
                     function,
@@ -158,28 +159,28 @@ impl<'a> Kind<'a> {
                     hash,
                 })
             }
-            "pbkdf2" => Self::bare_pbkdf2(text).ok_or(HashError::Damaged),
+            "pbkdf2" => Self::bare_pbkdf2(text).ok_or(HashError::Malformed),
             "plain" => {
                 let plain = text
                     .strip_prefix("$plain$")
                     .filter(|plain| !plain.is_empty());
-                plain.map(Self::Plain).ok_or(HashError::Damaged)
+                plain.map(Self::Plain).ok_or(HashError::Malformed)
             }
             "md5" | "sha1" | "sha256" | "sha512" | "sm3" => {
-                Self::digest(text).ok_or(HashError::Damaged)
+                Self::digest(text).ok_or(HashError::Malformed)
             }
             "argon2d" | "argon2i" | "argon2id" | "pbkdf2-sha256" | "pbkdf2-sha512" | "scrypt" => {
-                let hash = PasswordHash::new(text).map_err(|_| HashError::Damaged)?;
+                let hash = PasswordHash::new(text).map_err(|_| HashError::Malformed)?;
                 let bytes = hash.hash.as_ref().map_or(0, |hash| hash.as_ref().len());
                 (hash.salt.is_some() && bytes >= HASH_BYTES_MIN)
                     .then(|| Self::Phc(Box::new(hash)))
-                    .ok_or(HashError::Damaged)
+                    .ok_or(HashError::Malformed)
             }
             _ => Err(HashError::Kind),
         }
     }
 
-    /// A salted digest in hexadecimal.
+    /// Parses a salted digest in hexadecimal.
     fn digest(text: &'a str) -> Option<Self> {
         let parts: [&str; 4] = salted_parts(text)?;
         let [name, position, salt, hash] = parts;
@@ -190,7 +191,7 @@ impl<'a> Kind<'a> {
         (known && is_hex).then_some(Self::Digest(parts))
     }
 
-    /// One of which nothing but the digits was kept.
+    /// Parses a PBKDF2 hash in hexadecimal.
     fn bare_pbkdf2(text: &str) -> Option<Self> {
         let [_, function, rounds, salt, digits] = salted_parts(text)?;
         let function = match function {
@@ -209,7 +210,7 @@ impl<'a> Kind<'a> {
         })
     }
 
-    fn is(&self, text: &str, password: &[u8]) -> bool {
+    fn verify(&self, text: &str, password: &[u8]) -> bool {
         match self {
             Self::Bcrypt => bcrypt::verify(password, text).unwrap_or(false),
             Self::Crypt => crypt::verify(text, password),
@@ -220,8 +221,8 @@ impl<'a> Kind<'a> {
                 } else {
                     [salt, password]
                 };
-                let own: Vec<u8> = hex(&digest_of(name, &both));
-                own.ct_eq(hash.to_ascii_lowercase().as_bytes()).into()
+                let computed: Vec<u8> = hex(&digest_of(name, &both));
+                computed.ct_eq(hash.to_ascii_lowercase().as_bytes()).into()
             }
             Self::Phc(hash) => match hash.algorithm.as_str() {
                 "scrypt" => Scrypt::default().verify_password(password, &**hash).is_ok(),
@@ -240,7 +241,7 @@ impl<'a> Kind<'a> {
             Self::Salted(Salted { name, digest, salt }) => {
                 digest_of(name, &[password, salt]).ct_eq(digest).into()
             }
-            Self::Scram(verifier) => verifier.is(password),
+            Self::Scram(verifier) => verifier.verify(password),
             Self::Sha512 { salt, hash } => {
                 digest_of("sha512", &[password, salt]).ct_eq(hash).into()
             }
@@ -259,7 +260,7 @@ fn digest_of(name: &str, parts: &[&[u8]]) -> Vec<u8> {
     digest::digest(function, &parts.concat()).as_ref().to_vec()
 }
 
-/// The digest of a text by one of these functions, in hexadecimal digits.
+/// Hashes `text` with the named function and returns the digest in hexadecimal.
 pub(crate) fn hex_digest(name: &str, text: &[u8]) -> String {
     let digits = hex(&digest_of(name, &[text]));
     digits.into_iter().map(char::from).collect()
@@ -273,7 +274,7 @@ fn hex(bytes: &[u8]) -> Vec<u8> {
     digits.collect()
 }
 
-/// The bytes that hexadecimal digits stand for; `None`: something else stands there.
+/// Decodes hexadecimal; `None` if it is invalid.
 pub(crate) fn unhex(digits: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
     let bytes = digits.as_bytes().chunks(2).map(|pair| match *pair {
@@ -284,61 +285,61 @@ pub(crate) fn unhex(digits: &str) -> Option<Vec<u8>> {
 }
 
 impl Password {
-    /// Takes a text that stands for a password.
+    /// Parses a stored password.
     ///
     /// # Errors
     ///
-    /// [`HashError::Kind`] and [`HashError::Damaged`].
+    /// [`HashError::Kind`] and [`HashError::Malformed`].
     pub fn new(text: &str) -> Result<Self, HashError> {
-        let text = directory::unwrapped(text);
-        Kind::of(text)?;
+        let text = directory::strip_wrapper(text);
+        Kind::parse(text)?;
         Ok(Self(text.into()))
     }
 
-    /// The text that stands for the password, for those who write it down again.
+    /// The encoded form, for storage or export.
     #[must_use]
     pub fn to_text(&self) -> &str {
         &self.0
     }
 
-    /// What no password is.
+    /// A hash that matches no password.
     #[must_use]
     pub(crate) fn decoy() -> Self {
         Self(DECOY.into())
     }
 
-    /// With what its user can use SCRAM; `None`: it is not kept so.
+    /// The SCRAM verifier, if the password is stored as one for `hash`.
     pub(crate) fn scram(&self, hash: ScramHash) -> Option<Verifier> {
         let has_method = self.0.starts_with(hash.method());
         has_method.then(|| Verifier::parse(&self.0))?
     }
 
-    /// Whether it takes milliseconds to compare with, so that guessing does.
+    /// Whether the hash function is deliberately slow (milliseconds), to resist guessing.
     #[must_use]
     pub fn is_slow(&self) -> bool {
         let fast = ["$plain$", "$md5$", "$sha", "$sm3$", "$6$", "{"];
         !fast.iter().any(|prefix| self.0.starts_with(prefix)) || crypt::is_hash(&self.0)
     }
 
-    /// Whether `password` is the one. Takes as long as its function wants: milliseconds.
+    /// Whether `password` matches. Blocks for milliseconds if the hash is slow.
     #[must_use]
-    pub fn is(&self, password: &[u8]) -> bool {
-        Kind::of(&self.0).is_ok_and(|kind| kind.is(&self.0, password))
+    pub fn verify(&self, password: &[u8]) -> bool {
+        Kind::parse(&self.0).is_ok_and(|kind| kind.verify(&self.0, password))
     }
 
-    /// The same for those who keep memory for the next one.
+    /// Like [`Self::verify`], but reuses `memory` for Argon2.
     #[must_use]
-    pub fn is_with(&self, memory: &mut HashMemory, password: &[u8]) -> bool {
-        match Kind::of(&self.0) {
+    pub fn verify_with(&self, memory: &mut HashMemory, password: &[u8]) -> bool {
+        match Kind::parse(&self.0) {
             Ok(Kind::Phc(hash)) if hash.algorithm.as_str().starts_with("argon2") => {
                 memory.verify(&hash, password)
             }
-            kind => kind.is_ok_and(|kind| kind.is(&self.0, password)),
+            kind => kind.is_ok_and(|kind| kind.verify(&self.0, password)),
         }
     }
 }
 
-/// Never shows what it holds.
+/// Never shows the hash.
 impl core::fmt::Debug for Password {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str("Password")

@@ -1,4 +1,4 @@
-//! What an authenticator is given, and what it answers.
+//! The inputs and outcomes of authenticators.
 
 use core::net::SocketAddr;
 
@@ -6,10 +6,10 @@ use shard_engine::{AuthenticationStep, Certificate, ClientAttributes, Grant};
 use store_model::UnixMillis;
 use wire_mqtt::{ReasonCode, Version};
 
-use super::password::{HashForm, Password};
+use super::password::{HashSettings, Password};
 use super::users::User;
 
-/// What a client brings to prove who it is.
+/// The credentials and properties of a connecting client.
 #[derive(Clone, Copy)]
 pub struct AuthRequest<'a> {
     /// Client id.
@@ -18,30 +18,30 @@ pub struct AuthRequest<'a> {
     pub username: Option<&'a str>,
     /// Password, if any.
     pub password: Option<&'a [u8]>,
-    /// The far end.
+    /// The client's address and port.
     pub peer: SocketAddr,
-    /// What it says, if it proves who it is in several steps; then nothing else counts.
+    /// The current step of enhanced authentication. If set, user name and password are ignored.
     pub step: Option<&'a AuthenticationStep>,
-    /// The listener that it came through: `tcp:default`.
+    /// The listener's name, such as `tcp:default`.
     pub listener: &'a str,
-    /// The zone of that listener; empty: none.
+    /// The listener's zone; empty if it has none.
     pub zone: &'a str,
-    /// What it speaks.
+    /// The MQTT version.
     pub version: Version,
-    /// What its certificate says, if it has shown one.
+    /// The client certificate, if any.
     pub certificate: Option<&'a Certificate>,
     /// The first user properties of its CONNECT.
     pub user_properties: &'a [(Box<str>, Box<str>)],
-    /// What can be said of it before it has proved anything: see [`crate::AttributeRules::claimed`].
+    /// The attributes computed before authentication: see [`crate::AttributeRules::claimed`].
     pub attributes: Option<&'a ClientAttributes>,
-    /// Whether its transport has proved the user name.
+    /// Whether the transport has verified the user name.
     pub is_named: bool,
 }
 
 impl AuthRequest<'static> {
-    /// Somebody of whom nothing is known, for tests to say the rest.
+    /// A request without credentials, as a base for tests.
     #[must_use]
-    pub fn nobody() -> Self {
+    pub fn anonymous() -> Self {
         Self {
             client: "c",
             username: None,
@@ -59,89 +59,90 @@ impl AuthRequest<'static> {
     }
 }
 
-/// What decisions need from outside.
+/// The time, randomness and services that the caller provides to authenticators.
 #[derive(Clone, Copy)]
 pub struct AuthContext<'a> {
-    /// The time.
+    /// The current time.
     pub now: UnixMillis,
-    /// Chance, new each time, in letters and digits.
+    /// A fresh random alphanumeric string, for the SCRAM server nonce.
     pub nonce: &'a str,
-    /// Chance that stays the same, and that nobody knows.
+    /// A stable random secret, from which decoy SCRAM verifiers are derived.
     pub secret: &'a [u8],
-    /// The user of a name among those who come and go while the broker runs.
+    /// Looks up a user in the built-in database.
     pub dynamic: &'a dyn Fn(&str) -> Option<User>,
-    /// How their passwords are kept.
-    pub kept: HashForm,
-    /// [`Password::is`], wherever there is time for it.
+    /// The hash settings of the built-in database.
+    pub hash_settings: HashSettings,
+    /// Runs [`Password::verify`], on a thread of the caller's choice.
     pub compare: &'a dyn Fn(&Password, &[u8]) -> bool,
 }
 
-/// What one authenticator, or all of them, say.
+/// The result of an authenticator.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
-    /// The client is who it says it is.
+    /// The client is accepted.
     Allow(Grant),
-    /// It is not.
+    /// The client is refused.
     Deny(Refusal),
-    /// Somebody else may know.
+    /// No decision: continue with the next authenticator.
     Ignore,
 }
 
 /// Why a client may not connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// What it is told.
+    /// The reason code sent to the client.
     pub reason: ReasonCode,
-    /// Whether it may have guessed. What somebody signed and what no longer holds is no guess.
+    /// Whether this counts as a password guess for login back-off. A validly signed but expired
+    /// token does not.
     pub is_guess: bool,
 }
 
 impl Refusal {
-    /// Nobody knows the client, or its password is wrong: it is told the same.
+    /// Unknown user or wrong password. The client cannot tell which.
     pub const UNKNOWN: Self = Self {
         reason: ReasonCode::BadUserNameOrPassword,
         is_guess: true,
     };
 
-    /// There is nobody who knows the method by which the client wants to prove who it is.
-    pub(crate) const METHOD: Self = Self {
+    /// No authenticator supports the enhanced authentication method.
+    pub(crate) const BAD_METHOD: Self = Self {
         reason: ReasonCode::BadAuthenticationMethod,
         is_guess: false,
     };
 
-    /// It is refused whatever it brings.
-    pub(crate) const UNWANTED: Self = Self {
+    /// The client is denied regardless of its credentials.
+    pub(crate) const FORBIDDEN: Self = Self {
         is_guess: false,
         ..Self::UNKNOWN
     };
 
-    /// What the client brings was good for others, or is no longer.
-    pub(crate) const OUTDATED: Self = Self {
+    /// The credentials have expired or were issued to another client.
+    pub(crate) const STALE: Self = Self {
         is_guess: false,
         ..Self::UNKNOWN
     };
 
-    /// Who would know is silent.
-    pub(crate) const UNANSWERED: Self = Self {
+    /// The backend gave no usable answer.
+    pub(crate) const UNAVAILABLE: Self = Self {
         reason: ReasonCode::ServerUnavailable,
         is_guess: false,
     };
 }
 
 impl AuthContext<'_> {
-    /// That time, without chance, and nobody who comes or goes.
+    /// A context at `now`, without randomness or built-in users.
     #[must_use]
     pub fn at(now: UnixMillis) -> Self {
-        fn nobody(_: &str) -> Option<User> {
+        fn no_user(_: &str) -> Option<User> {
             None
         }
         Self {
             now,
             nonce: "",
             secret: &[],
-            dynamic: &nobody,
-            kept: HashForm::default(),
-            compare: &Password::is,
+            dynamic: &no_user,
+            hash_settings: HashSettings::default(),
+            compare: &Password::verify,
         }
     }
 }

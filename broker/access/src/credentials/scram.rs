@@ -1,8 +1,8 @@
-//! SCRAM: a client proves that it knows a password without sending it, and the broker that it knows the client.
-//! RFC 5802, and RFC 7677 for SHA-256; SHA-512 works alike.
+//! SCRAM verifiers, for mutual authentication without sending the password (RFC 5802, and RFC 7677
+//! for SHA-256; SHA-512 is analogous).
 //!
-//! What is kept of a password is `SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>`, as RFC 5803 and
-//! `PostgreSQL` have it. It opens nothing by itself: who reads it can't log in with it.
+//! A verifier is stored as `SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>`, as in RFC
+//! 5803 and `PostgreSQL`. It is not by itself enough to log in.
 
 use core::num::NonZeroU32;
 use std::borrow::Cow;
@@ -21,7 +21,7 @@ pub enum ScramHash {
     Sha512,
 }
 
-/// What is kept of a password.
+/// The stored form of a SCRAM password.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Verifier {
     pub(crate) hash: ScramHash,
@@ -31,17 +31,17 @@ pub(crate) struct Verifier {
     pub(crate) server_key: Vec<u8>,
 }
 
-/// What kept passwords look like at one place. Users whom there is not seem to have such ones.
+/// The verifier parameters of a user store, which the decoys for unknown users imitate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScramForm {
-    /// Rounds of those that do not say so themselves.
+pub struct ScramSettings {
+    /// The iteration count of verifiers that do not specify one.
     pub iterations: NonZeroU32,
-    /// Length of their salts.
+    /// The salt length.
     pub salt_bytes: u8,
 }
 
-impl Default for ScramForm {
-    /// What those look like that we make.
+impl Default for ScramSettings {
+    /// The parameters of verifiers that the broker creates.
     fn default() -> Self {
         Self {
             iterations: ITERATIONS,
@@ -50,15 +50,15 @@ impl Default for ScramForm {
     }
 }
 
-/// Rounds for new passwords, as `PostgreSQL` has them. More is no safer for those who choose passwords well, and each
-/// device has to do them, too.
+/// The iteration count for new passwords, as in `PostgreSQL`. Each device must compute them too,
+/// and strong passwords gain nothing from more.
 pub(crate) const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("not zero");
 
-/// Rounds that are taken from elsewhere at the most; a client is told them, and does them.
+/// Maximum accepted iteration count, which bounds the work demanded of a client.
 pub(crate) const ITERATIONS_MAX: u32 = 10_000_000;
 
 impl ScramHash {
-    /// Both, the stronger first.
+    /// All functions, strongest first.
     pub(crate) const ALL: [Self; 2] = [Self::Sha512, Self::Sha256];
 
     /// The name of the method in CONNECT.
@@ -70,7 +70,7 @@ impl ScramHash {
         }
     }
 
-    /// The one of that name.
+    /// The inverse of [`Self::method`].
     #[must_use]
     pub fn named(method: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|hash| hash.method() == method)
@@ -110,7 +110,7 @@ impl Verifier {
         salt: &[u8],
         iterations: NonZeroU32,
     ) -> Self {
-        let salted = hash.salted(&prepared(password), salt, iterations);
+        let salted = hash.salted(&normalize(password), salt, iterations);
         let client_key = hash.mac(&salted, b"Client Key");
         Self {
             hash,
@@ -121,7 +121,7 @@ impl Verifier {
         }
     }
 
-    /// Reads what [`Self::to_string`] writes; `None` if it is damaged.
+    /// Parses the `Display` format; `None` if it is malformed.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('$');
         let hash = ScramHash::named(parts.next()?)?;
@@ -137,37 +137,38 @@ impl Verifier {
             stored_key: key(stored_key)?,
             server_key: key(server_key)?,
         };
-        let is_whole = parts.next().is_none() && !verifier.salt.is_empty();
-        (is_whole && iterations.get() <= ITERATIONS_MAX).then_some(verifier)
+        let is_complete = parts.next().is_none() && !verifier.salt.is_empty();
+        (is_complete && iterations.get() <= ITERATIONS_MAX).then_some(verifier)
     }
 
-    /// Whether this is the password.
-    pub(crate) fn is(&self, password: &[u8]) -> bool {
+    /// Whether a plain-text password matches.
+    pub(crate) fn verify(&self, password: &[u8]) -> bool {
         let other = Self::new(self.hash, password, &self.salt, self.iterations);
         other.stored_key.ct_eq(&self.stored_key).into()
     }
 
-    /// What a user might have whom there is not: the same each time, so that nobody learns that there is none.
-    pub(crate) fn of_nobody(like: &Self, name: &str, secret: &[u8]) -> Self {
-        let hash = like.hash;
-        let noise = |what: &str| hash.mac(secret, format!("{what}:{name}").as_bytes());
-        let mut salt = noise("salt");
-        salt.truncate(like.salt.len());
+    /// A fake verifier for an unknown user. It is the same on every attempt, to prevent user
+    /// enumeration.
+    pub(crate) fn decoy(example: &Self, name: &str, secret: &[u8]) -> Self {
+        let hash = example.hash;
+        let derive = |label: &str| hash.mac(secret, format!("{label}:{name}").as_bytes());
+        let mut salt = derive("salt");
+        salt.truncate(example.salt.len());
         Self {
             salt,
-            stored_key: noise("stored"),
-            server_key: noise("server"),
-            ..like.clone()
+            stored_key: derive("stored"),
+            server_key: derive("server"),
+            ..example.clone()
         }
     }
 
-    /// One that looks like those of this form.
-    pub(crate) fn example(hash: ScramHash, form: ScramForm) -> Self {
+    /// An all-zero verifier with these parameters.
+    pub(crate) fn example(hash: ScramHash, settings: ScramSettings) -> Self {
         let key = vec![0; hash.digest().output_len()];
         Self {
             hash,
-            iterations: form.iterations,
-            salt: vec![0; form.salt_bytes.into()],
+            iterations: settings.iterations,
+            salt: vec![0; settings.salt_bytes.into()],
             stored_key: key.clone(),
             server_key: key,
         }
@@ -183,21 +184,21 @@ impl core::fmt::Display for Verifier {
     }
 }
 
-/// Never shows what it holds.
+/// Never shows the keys.
 impl core::fmt::Debug for Verifier {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "Verifier({:?})", self.hash)
     }
 }
 
-/// What is kept of a password with which its user can use SCRAM, and send it as well.
+/// Encodes a password as a SCRAM verifier, which also works for plain-text logins.
 #[must_use]
 pub fn scram_password(hash: ScramHash, password: &[u8], salt: &[u8]) -> String {
     Verifier::new(hash, password, salt, ITERATIONS).to_string()
 }
 
-/// RFC 4013: however a password is typed, it is the same bytes. What that is not made for stays as it is.
-fn prepared(password: &[u8]) -> Cow<'_, [u8]> {
+/// Normalizes a password with `SASLprep` (RFC 4013). Input that it rejects is used unchanged.
+fn normalize(password: &[u8]) -> Cow<'_, [u8]> {
     let text = core::str::from_utf8(password).ok();
     match text.and_then(|text| stringprep::saslprep(text).ok()) {
         Some(Cow::Owned(text)) => Cow::Owned(text.into_bytes()),

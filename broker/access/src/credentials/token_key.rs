@@ -1,4 +1,4 @@
-//! Keys that prove tokens, RFC 7518.
+//! Keys that verify JWT signatures (RFC 7518).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -9,7 +9,7 @@ use x509_cert::der::{Decode as _, Document};
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 use zeroize::Zeroizing;
 
-/// What a key proves tokens with.
+/// The family of signature algorithms that a key supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Algorithm {
     /// `ES256`.
@@ -18,31 +18,31 @@ pub enum Algorithm {
     EcdsaP384,
     /// `EdDSA` with Ed25519.
     Ed25519,
-    /// `HS256`, `HS384`, `HS512`: who can check a token can make one.
+    /// `HS256`, `HS384` and `HS512`. The key is symmetric, so it can also sign tokens.
     Hmac,
     /// `RS256` to `RS512` and `PS256` to `PS512`.
     Rsa,
 }
 
-/// A key that proves tokens.
+/// A JWT verification key.
 pub struct TokenKey {
     algorithm: Algorithm,
     bytes: Zeroizing<Vec<u8>>,
 }
 
-/// A key that can't be used.
+/// Why a key is unusable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// There is no `BEGIN PUBLIC KEY`, or what follows is damaged.
+    /// The key is malformed or lacks `BEGIN PUBLIC KEY`.
     #[error("is not a public key in PEM format (BEGIN PUBLIC KEY)")]
     Form,
-    /// None of [`Algorithm`].
+    /// The key type matches no [`Algorithm`].
     #[error("is an unsupported type of key; supported are RSA, ECDSA P-256 and P-384, and Ed25519")]
     Kind,
-    /// It was to be in base64.
+    /// The secret is not valid base64.
     #[error("is not valid base64")]
     Base64,
-    /// Guessed in no time.
+    /// The secret is too short to resist guessing.
     #[error("is shorter than 32 bytes")]
     Short,
     /// No signature can be verified with an RSA key of this size.
@@ -50,7 +50,7 @@ pub enum KeyError {
     RsaSize(usize),
 }
 
-/// Shortest secret for HMAC, bytes: RFC 7518 section 3.2.
+/// Minimum length of an HMAC secret (RFC 7518 section 3.2).
 const SECRET_BYTES_MIN: usize = 32;
 
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
@@ -60,7 +60,7 @@ const P256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.3.1.7
 const P384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.34");
 
 impl TokenKey {
-    /// A secret that those who make tokens share.
+    /// Creates an HMAC key from a secret shared with the issuer.
     ///
     /// # Errors
     ///
@@ -75,7 +75,7 @@ impl TokenKey {
         })
     }
 
-    /// The same, written in base64 of either alphabet.
+    /// Creates an HMAC key from a secret in standard or URL-safe base64.
     ///
     /// # Errors
     ///
@@ -85,7 +85,7 @@ impl TokenKey {
         Self::secret(&bytes)
     }
 
-    /// The public key of those who make tokens, in PEM form.
+    /// Parses the issuer's public key from PEM.
     ///
     /// # Errors
     ///
@@ -109,11 +109,11 @@ impl TokenKey {
         } else {
             return Err(KeyError::Kind);
         };
-        Self::of(algorithm, info.subject_public_key.raw_bytes().to_vec())
+        Self::from_raw(algorithm, info.subject_public_key.raw_bytes().to_vec())
     }
 
-    /// A public key in the form that its algorithm has.
-    pub(crate) fn of(algorithm: Algorithm, bytes: Vec<u8>) -> Result<Self, KeyError> {
+    /// Creates a public key from the algorithm's raw encoding.
+    pub(crate) fn from_raw(algorithm: Algorithm, bytes: Vec<u8>) -> Result<Self, KeyError> {
         if algorithm == Algorithm::Rsa {
             // Modulus and exponent, RFC 8017 appendix A.1.1.
             let numbers = Vec::<UintRef<'_>>::from_der(&bytes).unwrap_or_default();
@@ -127,24 +127,24 @@ impl TokenKey {
         Ok(Self { algorithm, bytes })
     }
 
-    /// What it proves tokens with.
+    /// The key's algorithm family.
     #[must_use]
     pub const fn algorithm(&self) -> Algorithm {
         self.algorithm
     }
 
-    /// Whether who has the key signed this with the algorithm of this name.
-    pub(crate) fn proves(&self, name: &str, signed: &[u8], signature: &[u8]) -> bool {
+    /// Verifies a signature made with the algorithm `name`. False if the key does not support it.
+    pub(crate) fn verify(&self, name: &str, signed: &[u8], signature: &[u8]) -> bool {
         let hash = match (self.algorithm, name) {
             (Algorithm::Hmac, "HS256") => hmac::HMAC_SHA256,
             (Algorithm::Hmac, "HS384") => hmac::HMAC_SHA384,
             (Algorithm::Hmac, "HS512") => hmac::HMAC_SHA512,
-            _ => return self.signed(name, signed, signature),
+            _ => return self.verify_asymmetric(name, signed, signature),
         };
         hmac::verify(&hmac::Key::new(hash, &self.bytes), signed, signature).is_ok()
     }
 
-    fn signed(&self, name: &str, signed: &[u8], signature: &[u8]) -> bool {
+    fn verify_asymmetric(&self, name: &str, signed: &[u8], signature: &[u8]) -> bool {
         let function: &'static dyn VerificationAlgorithm = match (self.algorithm, name) {
             (Algorithm::Rsa, "RS256") => &signature::RSA_PKCS1_2048_8192_SHA256,
             (Algorithm::Rsa, "RS384") => &signature::RSA_PKCS1_2048_8192_SHA384,

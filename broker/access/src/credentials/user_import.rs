@@ -1,4 +1,4 @@
-//! Those who are to become users: what lists of this broker and of others say of them.
+//! Imports users exported by this or another broker.
 
 mod file;
 
@@ -6,12 +6,12 @@ use core::fmt;
 
 use serde_json::{Map, Value};
 
-use super::password::{HashForm, Password, speaks};
-use super::users::{User, can_be_user};
+use super::password::{HashSettings, Password, is_self_describing};
+use super::users::{User, is_valid_username};
 
 pub use file::UserImport;
 
-/// Somebody who is to become a user.
+/// A validated user record whose password has not been converted yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImportedUser {
     name: Box<str>,
@@ -19,22 +19,22 @@ pub struct ImportedUser {
     superuser: bool,
 }
 
-/// How his password is told.
+/// The password of an imported user.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Secret {
-    /// By a hash, and by the salt that stands beside it; that is empty if there was none, or if it stands in the hash.
+    /// A hash and its salt. The salt is empty if there is none or the hash includes it.
     Hash(Box<str>, Box<str>),
-    /// As it is.
+    /// A plain-text password.
     Plain(Box<str>),
 }
 
 impl Secret {
-    /// What fields say of which one may be empty: a hash with its salt, or the password itself.
+    /// Selects the hash and salt or the plain-text password, whichever is not empty.
     ///
     /// # Errors
     ///
-    /// As [`ImportedUser::new`].
-    pub fn told(hash: &str, salt: &str, password: &str) -> Result<Self, String> {
+    /// If both a hash and a password are given.
+    pub fn from_fields(hash: &str, salt: &str, password: &str) -> Result<Self, String> {
         match (hash, password) {
             (hash, "") => Ok(Self::Hash(hash.into(), salt.into())),
             ("", password) => Ok(Self::Plain(password.into())),
@@ -44,22 +44,22 @@ impl Secret {
 }
 
 impl ImportedUser {
-    /// Somebody with this name, whom no rule binds if he is a `superuser`.
+    /// Validates a user record.
     ///
     /// # Errors
     ///
-    /// Which field is wrong and why, in a sentence without a dot. It shows no secret.
+    /// A message that names the invalid field and contains no secret.
     pub fn new(name: &str, secret: Secret, superuser: bool) -> Result<Self, String> {
-        if !can_be_user(name) {
-            let why = "`user_id` must be text of 1 to 65535 bytes, without control characters";
-            return Err(why.to_owned());
+        if !is_valid_username(name) {
+            let message = "`user_id` must be text of 1 to 65535 bytes, without control characters";
+            return Err(message.to_owned());
         }
         match &secret {
             Secret::Hash(text, _) | Secret::Plain(text) if text.is_empty() => {
                 return Err("`password_hash` or `password` is required".to_owned());
             }
-            Secret::Hash(hash, _) if speaks(hash) => {
-                let password = Password::new(hash).and_then(|it| User::with(it, superuser));
+            Secret::Hash(hash, _) if is_self_describing(hash) => {
+                let password = Password::new(hash).and_then(|it| User::checked(it, superuser));
                 password.map_err(|error| format!("`password_hash`: {error}"))?;
             }
             Secret::Hash(..) | Secret::Plain(_) => {}
@@ -71,33 +71,33 @@ impl ImportedUser {
         })
     }
 
-    /// Reads `{"user_id": "alice", "password_hash": "..", "salt": "..", "is_superuser": false}`, with `password` in place of the hash if
-    /// it is told as it is.
-    fn of_record(record: &Value) -> Result<Self, String> {
+    /// Parses `{"user_id": "alice", "password_hash": "..", "salt": "..", "is_superuser": false}`. A
+    /// plain-text `password` may replace the hash.
+    fn from_record(record: &Value) -> Result<Self, String> {
         let record = record.as_object().ok_or("a user must be an object")?;
         let (mut name, mut hash, mut salt, mut plain) = ("", "", "", "");
         let mut superuser = false;
         for (field, value) in record {
-            let place = match field.as_str() {
+            let target = match field.as_str() {
                 "user_id" => &mut name,
                 "password_hash" => &mut hash,
                 "salt" => &mut salt,
                 "password" => &mut plain,
                 "is_superuser" => {
-                    let is_so = value.as_bool();
-                    superuser = is_so.ok_or("`is_superuser` must be true or false")?;
+                    let flag = value.as_bool();
+                    superuser = flag.ok_or("`is_superuser` must be true or false")?;
                     continue;
                 }
-                // It may be another word for one of these.
+                // It could be a misspelling of a known field.
                 _ => return Err(format!("unknown user field `{field}`")),
             };
             let text = value.as_str();
-            *place = text.ok_or_else(|| format!("`{field}` must be text"))?;
+            *target = text.ok_or_else(|| format!("`{field}` must be text"))?;
         }
-        Self::new(name, Secret::told(hash, salt, plain)?, superuser)
+        Self::new(name, Secret::from_fields(hash, salt, plain)?, superuser)
     }
 
-    /// What [`UserImport`] reads as JSON.
+    /// The JSON record that [`UserImport`] reads.
     #[must_use]
     pub fn to_record(&self) -> Value {
         let mut record = Map::new();
@@ -116,13 +116,13 @@ impl ImportedUser {
         record.into()
     }
 
-    /// What he is called.
+    /// The user ID.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether his password has still to be hashed.
+    /// Whether the password still needs hashing.
     #[must_use]
     pub const fn is_plain(&self) -> bool {
         matches!(self.secret, Secret::Plain(_))
@@ -131,7 +131,7 @@ impl ImportedUser {
     /// Whether the hash is a bare digest, which does not say how it was made.
     #[must_use]
     pub fn has_bare_hash(&self) -> bool {
-        matches!(&self.secret, Secret::Hash(hash, _) if !speaks(hash))
+        matches!(&self.secret, Secret::Hash(hash, _) if !is_self_describing(hash))
     }
 
     /// How a bare digest was interpreted to make `user`, such as `sha256 with the salt as prefix`.
@@ -148,23 +148,23 @@ impl ImportedUser {
         })
     }
 
-    /// The user that he becomes. `form` is how passwords were hashed whose hash does not say so, and how new ones are; `chance` is
-    /// another one each time.
+    /// Converts the record to a user. `settings` applies to bare digests and plain-text passwords.
+    /// `random` provides the salt and must be fresh each time.
     ///
     /// # Errors
     ///
     /// As [`Self::new`].
-    pub fn user(&self, form: HashForm, chance: &[u8; 16]) -> Result<User, String> {
+    pub fn user(&self, settings: HashSettings, random: &[u8; 16]) -> Result<User, String> {
         let (field, password) = match &self.secret {
-            Secret::Hash(hash, salt) => ("password_hash", form.imported(hash, salt)),
-            Secret::Plain(password) => ("password", form.hash(password.as_bytes(), chance)),
+            Secret::Hash(hash, salt) => ("password_hash", settings.imported(hash, salt)),
+            Secret::Plain(password) => ("password", settings.hash(password.as_bytes(), random)),
         };
-        let user = password.and_then(|password| User::with(password, self.superuser));
+        let user = password.and_then(|password| User::checked(password, self.superuser));
         user.map_err(|error| format!("`{field}`: {error}"))
     }
 }
 
-/// Never shows what it holds.
+/// Never shows the secret.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -179,11 +179,11 @@ mod tests {
     use super::*;
 
     fn user(imported: &ImportedUser) -> Result<User, String> {
-        imported.user(HashForm::default(), &[7; 16])
+        imported.user(HashSettings::default(), &[7; 16])
     }
 
     #[test]
-    fn a_record_is_the_same_when_it_is_read_again() {
+    fn a_record_round_trips() {
         let digest = "cc0c19e7e854dad3a1ac59d270a830024c7d2efa248ea80d0a27223f30bbf504";
         for secret in [
             Secret::Hash(digest.into(), "NaCl".into()),
@@ -191,28 +191,28 @@ mod tests {
             Secret::Plain("correct horse".into()),
         ] {
             let imported = ImportedUser::new("00:1a", secret, true).expect("valid");
-            let again = ImportedUser::of_record(&imported.to_record());
+            let again = ImportedUser::from_record(&imported.to_record());
             assert_eq!(again.as_ref(), Ok(&imported));
             let user = user(&imported).expect("valid");
-            assert!(user.superuser && user.password.is(b"correct horse"));
+            assert!(user.superuser && user.password.verify(b"correct horse"));
         }
     }
 
     #[test]
-    fn nobody_becomes_more_than_he_is_by_his_password() {
+    fn a_password_cannot_inject_the_superuser_flag() {
         let secret = Secret::Hash("$plain$x:superuser".into(), "".into());
-        let error = ImportedUser::new("a", secret, false).expect_err("it says two things");
+        let error = ImportedUser::new("a", secret, false).expect_err("ambiguous hash");
         assert_eq!(error, "`password_hash`: the hash is malformed");
-        let form = HashForm {
+        let settings = HashSettings {
             function: Some("plain"),
-            ..HashForm::default()
+            ..HashSettings::default()
         };
         for password in ["x:superuser", "x\nroot:$plain$x"] {
             let secret = Secret::Plain(password.into());
-            let imported = ImportedUser::new("a", secret, false).expect("it may be hashed");
-            assert!(imported.user(form, &[7; 16]).is_err(), "{password}");
-            let user = user(&imported).expect("hashed, it is like any other");
-            assert!(user.password.is(password.as_bytes()) && !user.superuser);
+            let imported = ImportedUser::new("a", secret, false).expect("valid before hashing");
+            assert!(imported.user(settings, &[7; 16]).is_err(), "{password}");
+            let user = user(&imported).expect("safe once hashed");
+            assert!(user.password.verify(password.as_bytes()) && !user.superuser);
         }
     }
 }

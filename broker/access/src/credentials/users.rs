@@ -1,5 +1,5 @@
-//! Users and their passwords, one a line: `name:hash`, or `name:hash:superuser`. A name with a colon in it must be quoted:
-//! `"00:1a:2b":hash`.
+//! The users file, with one `name:hash` or `name:hash:superuser` per line. A name with a colon must
+//! be quoted: `"00:1a:2b":hash`.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use super::password::{HashError, Password};
 use super::scram::{ScramHash, Verifier};
 use crate::csv::{quoted, unquoted};
 
-/// What a user is known by.
+/// The field that users are looked up by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum UserKey {
     /// The client id.
@@ -22,38 +22,38 @@ pub enum UserKey {
 /// One user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// What has to be brought.
+    /// The stored password.
     pub password: Password,
-    /// Whether no rule holds for the user.
+    /// Whether the user is exempt from all ACL rules.
     pub superuser: bool,
 }
 
 /// All users of a file. Immutable.
 #[derive(Debug)]
 pub struct Users {
-    known: Map<Box<str>, User>,
-    /// Compared with when there is no such user: it takes as long as a wrong password.
+    by_name: Map<Box<str>, User>,
+    /// The first user's hash, so that an unknown user takes as long to check as a wrong password.
     decoy: Password,
-    /// Of those who can use SCRAM, one for each function.
+    /// One verifier for each SCRAM hash function in use.
     examples: Vec<Verifier>,
 }
 
-/// What is wrong with a line. It never holds what stands in the line, which may be a password.
+/// An error in a users file. It never includes the line's text, which may contain a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct UsersError {
-    /// Where, counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What.
+    /// The cause.
     pub problem: UserProblem,
 }
 
-/// What can be wrong with a user.
+/// Why a line of a users file is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UserProblem {
-    /// Two lines for one name.
+    /// The name occurs twice.
     #[error("duplicate user")]
-    Again,
+    Duplicate,
     /// ` #` in a plain password, which could also start a comment.
     #[error(
         "` #` after a plain password is ambiguous: move the comment to its own line, or write `name:\"$plain$password\"`"
@@ -65,33 +65,33 @@ pub enum UserProblem {
     /// No colon, or nothing before it.
     #[error("expected `name:hash`; `skein users hash` prints such a line")]
     Name,
-    /// What stands behind the first colon is no hash, and has colons itself.
+    /// The name seems to contain a colon but is not quoted.
     #[error("a name with a colon must be quoted: `\"00:1a:2b\":hash`")]
     Quotes,
 }
 
-/// What ends the line of a user for whom no rule holds.
+/// The suffix that marks a superuser.
 const SUPERUSER: &str = ":superuser";
 
-/// Longest name, bytes: MQTT has no longer ones.
+/// Maximum length of an MQTT string.
 const NAME_BYTES_MAX: usize = 65_535;
 
-/// Signs with which a line can begin that is no user, in quotes, or no line at all but JSON.
-const SIGNS: [char; 5] = ['"', '#', '[', '{', '\u{feff}'];
+/// A name that starts with one of these needs quotes, or it would be read as a quote, comment, JSON
+/// or byte order mark.
+const RESERVED_STARTS: [char; 5] = ['"', '#', '[', '{', '\u{feff}'];
 
-/// Whether a client can call itself so, and be a user by that: MQTT has texts without control characters, and an empty one is no
-/// name here.
+/// Whether `name` is a non-empty MQTT string without control characters.
 #[must_use]
-pub fn can_be_user(name: &str) -> bool {
+pub fn is_valid_username(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && check_text(name.as_bytes()).is_ok()
 }
 
 impl Users {
-    /// Reads a file of users. Empty lines and those that begin with `#` say nothing.
+    /// Parses a users file, skipping blank lines and comments.
     ///
     /// # Errors
     ///
-    /// [`UsersError`] for the first mistake.
+    /// [`UsersError`] for the first invalid line.
     pub fn parse(text: &str, seed: Seed) -> Result<Self, UsersError> {
         let mut users = Map::with_hasher(seed);
         let (mut decoy, mut examples) = (None, Vec::new());
@@ -105,77 +105,76 @@ impl Users {
                 }
             }
             if users.insert(name.into(), user).is_some() {
-                return Err(at(UserProblem::Again));
+                return Err(at(UserProblem::Duplicate));
             }
         }
         let decoy = decoy.unwrap_or_else(Password::decoy);
         Ok(Self {
-            known: users,
+            by_name: users,
             decoy,
             examples,
         })
     }
 
-    /// What is kept of the password of one who can use SCRAM; `None`: nobody can.
+    /// The verifier of some user; `None` if no user supports SCRAM with `hash`.
     pub(crate) fn example(&self, hash: ScramHash) -> Option<Verifier> {
         let mut examples = self.examples.iter();
         examples.find(|example| example.hash == hash).cloned()
     }
 
-    /// What a password is compared with if there is no such user. It takes as long as to find out that it is wrong: whether there
-    /// is one is nobody's business.
+    /// The hash to check for an unknown user, to prevent user enumeration by timing.
     pub(crate) const fn decoy(&self) -> &Password {
         &self.decoy
     }
 
-    /// The user of that name.
+    /// Looks up a user.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<&User> {
-        self.known.get(name)
+        self.by_name.get(name)
     }
 
-    /// All of them.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &User)> {
-        self.known.iter().map(|(name, user)| (&**name, user))
+        self.by_name.iter().map(|(name, user)| (&**name, user))
     }
 
-    /// How many there are.
+    /// The number of users.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.known.len()
+        self.by_name.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no users.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.known.is_empty()
+        self.by_name.is_empty()
     }
 }
 
 impl User {
-    /// Reads what stands behind the name in a line: `hash`, or `hash:superuser`.
+    /// Parses the part of a line after the name: `hash` or `hash:superuser`.
     ///
     /// # Errors
     ///
-    /// [`HashError::Kind`] and [`HashError::Damaged`].
+    /// [`HashError::Kind`] and [`HashError::Malformed`].
     pub fn new(text: &str) -> Result<Self, HashError> {
-        let without = text.strip_suffix(SUPERUSER);
-        let is_twice = without.is_some_and(|hash| hash.ends_with(SUPERUSER));
-        // Some hashes take any text. Written down again, it would be another line, or another user.
+        let stripped = text.strip_suffix(SUPERUSER);
+        let is_twice = stripped.is_some_and(|hash| hash.ends_with(SUPERUSER));
+        // Some formats accept arbitrary text, which could inject a line or the superuser flag when
+        // written back.
         if is_twice || text.contains(['\n', '\r']) {
-            return Err(HashError::Damaged);
+            return Err(HashError::Malformed);
         }
         Ok(Self {
-            password: Password::new(without.unwrap_or(text))?,
-            superuser: without.is_some(),
+            password: Password::new(stripped.unwrap_or(text))?,
+            superuser: stripped.is_some(),
         })
     }
 
-    /// Reads a line of a file of users: the name and the user.
+    /// Parses a line of a users file into name and user.
     ///
     /// # Errors
     ///
-    /// Every [`UserProblem`] but [`UserProblem::Again`].
+    /// Every [`UserProblem`] but [`UserProblem::Duplicate`].
     pub fn parse(line: &str) -> Result<(Cow<'_, str>, Self), UserProblem> {
         let (name, text) = split(line).ok_or(UserProblem::Name)?;
         if name.is_empty() {
@@ -186,7 +185,7 @@ impl User {
         let user = if let Some((hash, rest)) = text.strip_prefix('"').and_then(unquoted) {
             match wire_text::lines(rest).next() {
                 None => Self::new(&hash),
-                Some(_) => Err(HashError::Damaged),
+                Some(_) => Err(HashError::Malformed),
             }
         } else if let Some(at) = comment {
             if text.starts_with("$plain$") {
@@ -207,32 +206,34 @@ impl User {
         Ok((name, user))
     }
 
-    /// A user with such a password.
+    /// Creates a user, checking that it survives a round trip through text.
     ///
     /// # Errors
     ///
-    /// [`HashError::Damaged`]: written down, the password would say something else of the user.
-    pub(crate) fn with(password: Password, superuser: bool) -> Result<Self, HashError> {
+    /// [`HashError::Malformed`] if the password would inject a line or the superuser flag.
+    pub(crate) fn checked(password: Password, superuser: bool) -> Result<Self, HashError> {
         let user = Self {
             password,
             superuser,
         };
         let is_same = Self::new(&user.to_text()).is_ok_and(|read| read == user);
-        is_same.then_some(user).ok_or(HashError::Damaged)
+        is_same.then_some(user).ok_or(HashError::Malformed)
     }
 
-    /// What [`Self::new`] reads.
+    /// The inverse of [`Self::new`].
     #[must_use]
     pub fn to_text(&self) -> String {
         let superuser = if self.superuser { SUPERUSER } else { "" };
         format!("{}{superuser}", self.password.to_text())
     }
 
-    /// The line of the user in a file, with the hash of the password. The name has no ends of lines.
+    /// Formats the user as a line of a users file. `name` must not contain line breaks.
     #[must_use]
     pub fn line(&self, name: &str) -> String {
         let is_plain = !name.contains(':')
-            && !name.starts_with(|first: char| first.is_whitespace() || SIGNS.contains(&first));
+            && !name.starts_with(|first: char| {
+                first.is_whitespace() || RESERVED_STARTS.contains(&first)
+            });
         let mut text = self.to_text();
         if text.trim_end() != text || wire_text::comment_starts(&text).next().is_some() {
             text = quoted(&text);
@@ -245,7 +246,7 @@ impl User {
     }
 }
 
-/// The name that a line begins with, and what stands behind its colon.
+/// Splits a line into the unquoted name and the text after its colon.
 fn split(line: &str) -> Option<(Cow<'_, str>, &str)> {
     let Some(quoted) = line.strip_prefix('"') else {
         let (name, rest) = line.split_once(':')?;
@@ -264,15 +265,15 @@ mod tests {
         let text = "# ours\n\nalice:$plain$a:b\r\nbob:$plain$x:superuser\n";
         let users = Users::parse(text, Seed(1)).expect("valid");
         assert_eq!(users.len(), 2);
-        let alice = users.find("alice").expect("there");
-        assert!(alice.password.is(b"a:b") && !alice.superuser);
-        let bob = users.find("bob").expect("there");
-        assert!(bob.password.is(b"x") && bob.superuser);
+        let alice = users.find("alice").expect("present");
+        assert!(alice.password.verify(b"a:b") && !alice.superuser);
+        let bob = users.find("bob").expect("present");
+        assert!(bob.password.verify(b"x") && bob.superuser);
         assert!(users.find("carol").is_none());
     }
 
     #[test]
-    fn a_user_is_one_line_and_the_same_when_it_is_read_again() {
+    fn a_user_round_trips_as_one_line() {
         for line in [
             "a:$plain$x\nroot:$plain$x:superuser",
             "a:$plain$x\ry",
@@ -280,7 +281,7 @@ mod tests {
             "a:$plain$x:superuser:superuser",
         ] {
             let problem = User::parse(line).err();
-            let expected = UserProblem::Hash(HashError::Damaged);
+            let expected = UserProblem::Hash(HashError::Malformed);
             assert_eq!(problem, Some(expected), "{line:?}");
         }
         let line = "a:$plain$x:superuser";
@@ -293,8 +294,8 @@ mod tests {
         let hash = format!("$sha256$none$${}", "00".repeat(32));
         let text = format!("  a:$plain$x \t\n  # note\nb: {hash}:superuser  # note: 1\n");
         let users = Users::parse(&text, Seed(1)).expect("valid");
-        assert!(users.find("a").expect("there").password.is(b"x"));
-        assert!(users.find("b").expect("there").superuser);
+        assert!(users.find("a").expect("present").password.verify(b"x"));
+        assert!(users.find("b").expect("present").superuser);
         let ambiguous = User::parse("a:$plain$x # note").err();
         assert_eq!(ambiguous, Some(UserProblem::Comment));
         for text in ["$plain$x ", "$plain$x # \"y\":superuser"] {
@@ -305,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn any_name_can_stand_in_a_file() {
+    fn any_valid_name_round_trips() {
         let names = [
             "00:1a:2b:3c:4d:5e",
             ":",
@@ -327,16 +328,16 @@ mod tests {
         assert_eq!(users.len(), names.len());
         for name in names {
             assert_eq!(users.find(name), Some(&user), "{name}");
-            assert!(can_be_user(name), "{name}");
+            assert!(is_valid_username(name), "{name}");
         }
         assert_eq!(user.line("-a b"), "-a b:$plain$a:b:superuser");
         for name in ["", "a\nb", "a\u{0}", &"a".repeat(65_536)] {
-            assert!(!can_be_user(name), "{name:?}");
+            assert!(!is_valid_username(name), "{name:?}");
         }
     }
 
     #[test]
-    fn a_mistake_is_told_without_what_stands_there() {
+    fn errors_do_not_quote_the_line() {
         for (text, expected) in [
             (
                 "x",
@@ -358,7 +359,7 @@ mod tests {
             ),
             ("a:$plain$x\na:$plain$y", "line 2: duplicate user"),
         ] {
-            let error = Users::parse(text, Seed(1)).expect_err("wrong");
+            let error = Users::parse(text, Seed(1)).expect_err("invalid");
             assert_eq!(error.to_string(), expected);
         }
     }

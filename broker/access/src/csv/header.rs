@@ -5,10 +5,10 @@ use csv::StringRecord;
 use super::{Column, reader};
 use crate::acl::RuleError;
 
-/// Non-blank lines among which the header is looked for. Further down: there is no header.
+/// Maximum number of non-blank lines searched for the header.
 const LINES_MAX: usize = 20;
 
-/// Columns of a table. More: refused.
+/// Maximum number of columns. Wider tables are rejected.
 const COLUMNS_MAX: usize = 100;
 
 #[derive(Debug)]

@@ -50,7 +50,7 @@ fn every_shape_gives_the_same_row() {
 }
 
 #[test]
-fn what_is_ignored_or_may_be_unintended_gets_a_warning() {
+fn ignored_or_suspicious_input_gets_a_warning() {
     let (rows, warnings) = read("x,y,z\nuser_id,notes,topic\na,n, b\nc,n,d \ne,n,\"f \"");
     assert_eq!(rows, ["3: a| b|", "4: c|d |", "5: e|f |"]);
     let space = "`topic` starts or ends with a space, which is kept: remove it, or quote the value";
@@ -89,7 +89,7 @@ fn an_unusable_header_is_refused() {
 }
 
 #[test]
-fn a_quote_stands_around_a_whole_value() {
+fn quotes_must_enclose_a_whole_value() {
     for wrong in [
         "x,a\"b",
         "x,\"a\"b",
@@ -107,7 +107,7 @@ fn a_quote_stands_around_a_whole_value() {
 }
 
 #[test]
-fn values_are_the_same_when_they_are_read_again() {
+fn values_round_trip() {
     for (value, cell) in [
         ("a", "a"),
         ("", ""),

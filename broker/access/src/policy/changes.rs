@@ -1,4 +1,4 @@
-//! What differs between two policies.
+//! Finds the rules that differ between two policies, to invalidate cached decisions selectively.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,29 +6,29 @@ use super::{PolicySettings, Source};
 use crate::acl::{AclRule, Condition, RuleSet};
 use crate::backend::BackendQuery;
 
-/// Something in a policy's list of sources.
+/// An element of the flattened list of authorization sources.
 #[derive(Clone, Copy)]
 enum Item<'a> {
     Backend(&'a BackendQuery),
     Rule(&'a AclRule),
-    /// What stands in it has editions of its own.
+    /// The dynamic ACL, whose rules are versioned separately.
     Dynamic,
 }
 
-/// Whether it is a rule, what is written, and the listeners that each of its conditions names.
-type Text<'a> = (bool, &'a str, Vec<&'a BTreeSet<Box<str>>>);
+/// Whether the item is a rule, its source text, and the listeners of each listener condition.
+type Key<'a> = (bool, &'a str, Vec<&'a BTreeSet<Box<str>>>);
 
 impl<'a> Item<'a> {
-    /// What is written there, and the listeners that are meant by it: those of a zone may be others by now. What is alike in
-    /// both means the same. `None`: nobody wrote it.
-    fn text(&self) -> Option<Text<'a>> {
+    /// A key that is equal only for equivalent items; `None` for a rule without source text. It
+    /// includes the listeners because a zone's members can change while the text does not.
+    fn key(&self) -> Option<Key<'a>> {
         let rule = match self {
-            Self::Backend(query) => return Some((false, &query.written, Vec::new())),
+            Self::Backend(query) => return Some((false, &query.config_text, Vec::new())),
             Self::Rule(rule) => rule,
             Self::Dynamic => return Some((false, "built_in_database", Vec::new())),
         };
         let mut listeners = Vec::new();
-        for condition in &rule.who {
+        for condition in &rule.conditions {
             if let Condition::Listener(names) = condition {
                 listeners.push(&names.exact);
             }
@@ -49,32 +49,37 @@ fn items(settings: &PolicySettings) -> Vec<Item<'_>> {
     items
 }
 
-/// The rules that only one of both has, or has elsewhere; `None` if something has changed that may concern everybody.
+/// Returns the rules that were added, removed or moved, or `None` if the change can affect any
+/// decision.
 ///
-/// All others are the same and in the same order. So where none of these fits, both policies come to the same backends, and
-/// decide alike about their answers.
+/// The other items are unchanged and in the same order. If no returned rule matches an action, both
+/// policies therefore query the same backends and interpret their answers alike.
 pub(super) fn between(before: &PolicySettings, after: &PolicySettings) -> Option<RuleSet> {
     if before.no_match != after.no_match
         || before.deny_disconnects != after.deny_disconnects
-        || before.remembers != after.remembers
+        || before.cache_config != after.cache_config
     {
         return None;
     }
     let (before, after) = (items(before), items(after));
-    let mut places = BTreeMap::<_, Vec<usize>>::new();
-    for (place, item) in before.iter().enumerate() {
-        places.entry(item.text()).or_default().push(place);
+    let mut positions = BTreeMap::<_, Vec<usize>>::new();
+    for (position, item) in before.iter().enumerate() {
+        positions.entry(item.key()).or_default().push(position);
     }
-    let (mut next, mut changed, mut is_kept) = (0, Vec::new(), vec![false; before.len()]);
+    let (mut next, mut changed, mut is_unchanged) = (0, Vec::new(), vec![false; before.len()]);
     for item in &after {
-        let known = item.text().and_then(|text| places.get(&Some(text)));
-        match known.and_then(|places| places.iter().find(|place| **place >= next)) {
-            Some(place) => (is_kept[*place], next) = (true, place + 1),
+        let candidates = item.key().and_then(|key| positions.get(&Some(key)));
+        match candidates.and_then(|positions| positions.iter().find(|position| **position >= next))
+        {
+            Some(position) => (is_unchanged[*position], next) = (true, position + 1),
             None => changed.push(item),
         }
     }
-    let gone = before.iter().zip(is_kept).filter(|(_, is_kept)| !is_kept);
-    let changed = changed.into_iter().chain(gone.map(|(item, _)| item));
+    let removed = before
+        .iter()
+        .zip(is_unchanged)
+        .filter(|(_, is_unchanged)| !is_unchanged);
+    let changed = changed.into_iter().chain(removed.map(|(item, _)| item));
     let changed = changed.map(|item| match item {
         Item::Backend(_) | Item::Dynamic => None,
         Item::Rule(rule) => Some((*rule).clone()),

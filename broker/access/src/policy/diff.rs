@@ -1,4 +1,4 @@
-//! What files say of clients that they did not say before, for those who want to know who changed it.
+//! Summaries of changed rules, bans and users, for auditing.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -7,19 +7,19 @@ use super::Policy;
 use crate::authn::Chain;
 use crate::credentials::{User, Users};
 
-/// Lines or names of each kind that are told. More: they are counted.
-const TOLD_MAX: usize = 32;
+/// Maximum number of entries listed in an [`Excerpt`]. The rest are only counted.
+const LISTED_MAX: usize = 32;
 
-/// What is new in files, and what has gone from them. Whoever has changed is in both.
+/// The entries added to and removed from the access files. A modified entry appears in both.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PolicyDiff {
-    /// What is new.
+    /// Added entries.
     pub new: Excerpt,
-    /// What is there no more.
+    /// Removed entries.
     pub gone: Excerpt,
 }
 
-/// Lines or names, of which the first are told.
+/// The first entries of a list, and a count of the rest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Excerpt {
     first: Vec<String>,
@@ -27,33 +27,33 @@ pub struct Excerpt {
 }
 
 impl PolicyDiff {
-    /// Whether there is any.
+    /// Whether nothing was added or removed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.new.first.is_empty() && self.gone.first.is_empty()
     }
 
-    /// Rules, as they are written.
+    /// Compares the source text of the rules.
     #[must_use]
     pub fn of_rules(before: &Policy, after: &Policy) -> Self {
         Self::of_lines(before.lines(), after.lines())
     }
 
-    /// Bans, as they are written.
+    /// Compares the source text of the bans.
     #[must_use]
     pub fn of_bans(before: &Policy, after: &Policy) -> Self {
         Self::of_lines(before.bans().lines(), after.bans().lines())
     }
 
-    /// Names of users: those with another password or other rights are others.
+    /// Compares users, including password and superuser flag, and reports only their names.
     #[must_use]
     pub fn of_users(before: &Chain, after: &Chain) -> Self {
         let only_in = |one: &Chain, other: &Chain| {
             let is_known = |name: &str, user: &User| {
-                let mut lists = other.lists();
+                let mut lists = other.user_lists();
                 lists.any(|users| users.find(name) == Some(user))
             };
-            let users = one.lists().flat_map(Users::iter);
+            let users = one.user_lists().flat_map(Users::iter);
             let users = users.filter(|(name, user)| !is_known(name, user));
             users.map(|(name, _)| name).collect()
         };
@@ -67,17 +67,17 @@ impl PolicyDiff {
         before: impl Iterator<Item = &'a str>,
         after: impl Iterator<Item = &'a str>,
     ) -> Self {
-        // How much more often each is there than before.
+        // Net change in the number of occurrences of each line.
         let mut lines = BTreeMap::<&str, isize>::new();
         after.for_each(|line| *lines.entry(line).or_default() += 1);
         before.for_each(|line| *lines.entry(line).or_default() -= 1);
-        let those = |is_meant: fn(isize) -> bool| {
-            let lines = lines.iter().filter(|(_, count)| is_meant(**count));
+        let select = |predicate: fn(isize) -> bool| {
+            let lines = lines.iter().filter(|(_, count)| predicate(**count));
             lines.map(|(line, _)| *line).collect()
         };
         Self {
-            new: those(isize::is_positive),
-            gone: those(isize::is_negative),
+            new: select(isize::is_positive),
+            gone: select(isize::is_negative),
         }
     }
 }
@@ -85,7 +85,7 @@ impl PolicyDiff {
 impl<'a> FromIterator<&'a str> for Excerpt {
     fn from_iter<I: IntoIterator<Item = &'a str>>(all: I) -> Self {
         let mut all = all.into_iter();
-        let first = all.by_ref().take(TOLD_MAX).map(ToOwned::to_owned);
+        let first = all.by_ref().take(LISTED_MAX).map(ToOwned::to_owned);
         Self {
             first: first.collect(),
             more: all.count(),
@@ -125,16 +125,16 @@ mod tests {
         })
     }
 
-    fn told(diff: &PolicyDiff) -> (String, String) {
+    fn rendered(diff: &PolicyDiff) -> (String, String) {
         (diff.new.to_string(), diff.gone.to_string())
     }
 
-    fn both(new: &str, gone: &str) -> (String, String) {
+    fn pair(new: &str, gone: &str) -> (String, String) {
         (new.to_owned(), gone.to_owned())
     }
 
     #[test]
-    fn lines_that_are_new_or_gone_are_told() {
+    fn added_and_removed_lines_are_listed() {
         let before = policy("allow all publish a\nallow all publish b", "client x");
         let after = policy(
             "# ours\nallow all publish b\ndeny all publish c\ndeny all publish c",
@@ -142,11 +142,11 @@ mod tests {
         );
         let rules = PolicyDiff::of_rules(&before, &after);
         assert_eq!(
-            told(&rules),
-            both("deny all publish c", "allow all publish a")
+            rendered(&rules),
+            pair("deny all publish c", "allow all publish a")
         );
         let bans = PolicyDiff::of_bans(&before, &after);
-        assert_eq!(told(&bans), both("user y", ""));
+        assert_eq!(rendered(&bans), pair("user y", ""));
         assert!(PolicyDiff::of_rules(&after, &after).is_empty());
         assert!(!bans.is_empty());
     }
@@ -163,8 +163,8 @@ mod tests {
         let before = chain(&format!("a:{one}\nb:{one}\nc:{one}"));
         let after = chain(&format!("a:{one}\nb:{other}\nd:{one}"));
         let users = PolicyDiff::of_users(&before, &after);
-        let sorted = |told: &Excerpt| {
-            let mut names = told.first.clone();
+        let sorted = |excerpt: &Excerpt| {
+            let mut names = excerpt.first.clone();
             names.sort();
             names.concat()
         };
@@ -172,8 +172,8 @@ mod tests {
     }
 
     #[test]
-    fn of_very_many_the_rest_is_counted() {
-        let told = Excerpt::from_iter(["x"; TOLD_MAX + 7]);
-        assert!(told.to_string().ends_with("x; 7 more"), "{told}");
+    fn entries_beyond_the_limit_are_counted() {
+        let excerpt = Excerpt::from_iter(["x"; LISTED_MAX + 7]);
+        assert!(excerpt.to_string().ends_with("x; 7 more"), "{excerpt}");
     }
 }

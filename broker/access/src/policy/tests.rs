@@ -1,4 +1,4 @@
-//! Truth tables: who comes in, and whose rules count.
+//! Tests of admission, rule precedence and cache invalidation.
 
 use shard_engine::Grant;
 use wire_message::{ClientId, Qos, Seed};
@@ -7,7 +7,7 @@ use super::*;
 use crate::acl::fixtures::{principal, publish};
 use crate::acl::{Condition, Names, parse_rules, rules_of_file};
 use crate::backend::{
-    Answer, OnTimeout, Purpose, QueryTemplate, Request, RequestForm, RequestTemplate,
+    Answer, OnTimeout, Purpose, QueryTemplate, Request, RequestSettings, RequestTemplate,
 };
 
 const T0: UnixMillis = UnixMillis(0);
@@ -19,15 +19,16 @@ fn with_rules(rules: Vec<AclRule>) -> Policy {
     })
 }
 
-fn who<'a>(address: &str, username: Option<&'a str>) -> Principal<'a> {
+fn test_client<'a>(address: &str, username: Option<&'a str>) -> Principal<'a> {
     Principal {
         address: address.parse().expect("valid"),
         ..principal(username, true)
     }
 }
 
-/// Setting, whether there are authenticators, address, user name and proof; then what is said.
-const WELCOMES: &str = "
+/// Columns: anonymous access, whether a chain is configured, address, user name, credentials,
+/// decision.
+const ADMISSIONS: &str = "
     Loopback no  127.0.0.1   -    Nothing   Accept
     Loopback no  127.8.9.1   u    Password  Accept
     Loopback no  ::1         -    Nothing   Accept
@@ -50,30 +51,38 @@ const WELCOMES: &str = "
 ";
 
 #[test]
-fn who_proves_nothing_comes_in_from_where_the_settings_say() {
-    let settled = [Anonymous::Anywhere, Anonymous::Loopback, Anonymous::Nowhere];
-    let proofs = [
+fn admission_depends_on_settings_address_and_credentials() {
+    let modes = [Anonymous::Anywhere, Anonymous::Loopback, Anonymous::Nowhere];
+    let kinds = [
         CredentialKind::Both,
         CredentialKind::Nothing,
         CredentialKind::Password,
         CredentialKind::Transport,
     ];
-    for line in WELCOMES.lines().filter(|line| !line.is_empty()) {
+    for line in ADMISSIONS.lines().filter(|line| !line.is_empty()) {
         let words: Vec<_> = line.split_whitespace().collect();
-        let [anonymous, authenticated, address, username, proof, expected] = words[..] else {
+        let [
+            anonymous,
+            authenticated,
+            address,
+            username,
+            credentials,
+            expected,
+        ] = words[..]
+        else {
             panic!("six words: {line}");
         };
         let named = |name: &str, value: &dyn core::fmt::Debug| format!("{value:?}") == name;
-        let anonymous = settled.into_iter().find(|value| named(anonymous, value));
-        let proof = proofs.into_iter().find(|value| named(proof, value));
+        let anonymous = modes.into_iter().find(|value| named(anonymous, value));
+        let credentials = kinds.into_iter().find(|value| named(credentials, value));
         let policy = Policy::new(PolicySettings {
             anonymous: anonymous.expect("a setting"),
             authenticated: authenticated == "yes",
             ..PolicySettings::default()
         });
-        let who = who(address, (username != "-").then_some(username));
-        let welcome = policy.welcome(&who, proof.expect("a proof"), T0);
-        assert_eq!(format!("{welcome:?}"), expected, "{line}");
+        let principal = test_client(address, (username != "-").then_some(username));
+        let decision = policy.welcome(&principal, credentials.expect("a credential kind"), T0);
+        assert_eq!(format!("{decision:?}"), expected, "{line}");
     }
 }
 
@@ -85,14 +94,17 @@ fn bans_come_first() {
         bans: Bans::parse("user u", Seed(1)).expect("valid"),
         ..PolicySettings::default()
     });
-    let who = who("127.0.0.1", Some("u"));
+    let principal = test_client("127.0.0.1", Some("u"));
     let banned = AuthDecision::Refuse(ReasonCode::Banned);
-    assert_eq!(policy.welcome(&who, CredentialKind::Transport, T0), banned);
-    assert_eq!(policy.expels(&who, T0), Some(ReasonCode::Banned));
+    assert_eq!(
+        policy.welcome(&principal, CredentialKind::Transport, T0),
+        banned
+    );
+    assert_eq!(policy.expels(&principal, T0), Some(ReasonCode::Banned));
 }
 
 #[test]
-fn a_ban_of_anonymous_clients_waits_until_it_shows_who_is_one() {
+fn a_ban_on_anonymous_clients_applies_after_authentication() {
     let policy = Policy::new(PolicySettings {
         anonymous: Anonymous::Anywhere,
         authenticated: true,
@@ -100,28 +112,36 @@ fn a_ban_of_anonymous_clients_waits_until_it_shows_who_is_one() {
         ..PolicySettings::default()
     });
     let banned = AuthDecision::Refuse(ReasonCode::Banned);
-    for (username, proof, word) in [
+    for (username, credentials, decision) in [
         (Some("u"), CredentialKind::Password, AuthDecision::Ask),
         (None, CredentialKind::Password, AuthDecision::Ask),
         (None, CredentialKind::Nothing, banned),
     ] {
         for (is_user, is_banned) in [(false, true), (true, username.is_none())] {
-            let who = Principal {
+            let principal = Principal {
                 is_user,
-                ..who("192.0.2.1", username)
+                ..test_client("192.0.2.1", username)
             };
-            assert_eq!(policy.welcome(&who, proof, T0), word, "{who:?}");
-            let reason = policy.expels(&who, T0);
-            assert_eq!(reason == Some(ReasonCode::Banned), is_banned, "{who:?}");
+            assert_eq!(
+                policy.welcome(&principal, credentials, T0),
+                decision,
+                "{principal:?}"
+            );
+            let reason = policy.expels(&principal, T0);
+            assert_eq!(
+                reason == Some(ReasonCode::Banned),
+                is_banned,
+                "{principal:?}"
+            );
         }
     }
 }
 
 #[test]
-fn who_has_brought_rules_is_bound_by_them_when_nobody_can_bring_any_more() {
-    let policy = |own_rules| {
+fn client_rules_stay_enforced_after_their_authenticator_is_removed() {
+    let policy = |has_client_rules| {
         Policy::new(PolicySettings {
-            own_rules,
+            has_client_rules,
             ..PolicySettings::default()
         })
     };
@@ -134,7 +154,7 @@ fn who_has_brought_rules_is_bound_by_them_when_nobody_can_bring_any_more() {
 }
 
 #[test]
-fn while_one_policy_follows_another_nobody_comes_in_by_either_alone() {
+fn a_transition_admits_only_clients_that_both_policies_admit() {
     let policy = |anonymous, authenticated| {
         Arc::new(Policy::new(PolicySettings {
             anonymous,
@@ -145,16 +165,16 @@ fn while_one_policy_follows_another_nobody_comes_in_by_either_alone() {
     let open = policy(Anonymous::Anywhere, false);
     let closed = policy(Anonymous::Nowhere, true);
     let refused = AuthDecision::Refuse(ReasonCode::NotAuthorized);
-    for (username, proof, expected) in [
+    for (username, credentials, expected) in [
         (None, CredentialKind::Nothing, refused),
         (Some("u"), CredentialKind::Password, AuthDecision::Ask),
         (None, CredentialKind::Transport, AuthDecision::Accept),
     ] {
-        let who = who("192.0.2.1", username);
+        let principal = test_client("192.0.2.1", username);
         for (before, after) in [(&open, &closed), (&closed, &open)] {
             let (before, after) = (Arc::clone(before), Arc::clone(after));
             let transition = PolicyTransition { before, after };
-            assert_eq!(transition.welcome(&who, proof, T0), expected);
+            assert_eq!(transition.welcome(&principal, credentials, T0), expected);
         }
     }
 }
@@ -162,42 +182,50 @@ fn while_one_policy_follows_another_nobody_comes_in_by_either_alone() {
 #[test]
 fn own_rules_come_before_those_of_the_broker_and_superusers_before_both() {
     let set = |text: &str| RuleSet::new(parse_rules(text).expect("valid"));
-    let own = |text: &str, superuser| Grant {
+    let client_rules = |text: &str, superuser| Grant {
         superuser,
         rules: Some(Arc::new(set(text))),
         ..Grant::default()
     };
     let (allow, deny) = (Permission::Allow, Permission::Deny);
     let table = [
-        // The broker's rules, the client's grant, what holds.
+        // The broker's rules, the client's grant, the expected permission.
         (None, None, allow),
         (Some("deny all"), None, deny),
         (Some("allow all publish t"), None, allow),
         (Some("allow all publish other"), None, deny),
         (
             Some("deny all"),
-            Some(own("allow all publish t", false)),
+            Some(client_rules("allow all publish t", false)),
             allow,
         ),
         (
             Some("allow all"),
-            Some(own("deny all publish t", false)),
+            Some(client_rules("deny all publish t", false)),
             deny,
         ),
-        (None, Some(own("allow all publish other", false)), deny),
-        (Some("deny all"), Some(own("deny all", true)), allow),
+        (
+            None,
+            Some(client_rules("allow all publish other", false)),
+            deny,
+        ),
+        (
+            Some("deny all"),
+            Some(client_rules("deny all", true)),
+            allow,
+        ),
     ];
     for (rules, grant, expected) in table {
         let policy = Policy::new(PolicySettings {
             sources: rules.map(set).map(Source::Rules).into_iter().collect(),
             ..PolicySettings::default()
         });
-        let who = Principal {
+        let principal = Principal {
             grant: grant.as_ref(),
-            ..who("127.0.0.1", None)
+            ..test_client("127.0.0.1", None)
         };
         assert_eq!(
-            policy.permit(&who, &publish("t")),
+            policy.permit(&principal, &publish("t")),
             expected,
             "{rules:?} {grant:?}"
         );
@@ -205,12 +233,12 @@ fn own_rules_come_before_those_of_the_broker_and_superusers_before_both() {
 }
 
 #[test]
-fn a_rule_is_called_by_its_text_or_its_place() {
+fn a_rule_is_identified_by_its_text_or_location() {
     let text = "# Rules.\nallow user ada   publish a/#\ndeny all publish a/#\n";
     let rules = rules_of_file("acl", text).expect("valid");
     let policy = with_rules(rules);
     let rests_on = |name: &str, username: &str, topic: &str| {
-        policy.rests_on(name, &who("::1", Some(username)), &publish(topic))
+        policy.rests_on(name, &test_client("::1", Some(username)), &publish(topic))
     };
     for name in ["acl:2", "allow user ada publish a/#"] {
         assert!(rests_on(name, "ada", "a/b"), "{name}");
@@ -218,68 +246,72 @@ fn a_rule_is_called_by_its_text_or_its_place() {
     }
     assert!(rests_on("acl:3", "bob", "a/b") && rests_on("no_match", "bob", "b"));
     assert!(!rests_on("acl", "bob", "a/b") && !rests_on("other:3", "bob", "a/b"));
-    // Who may do everything is not judged by rules.
+    // Rules do not apply to a superuser.
     let grant = Grant {
         superuser: true,
         ..Grant::default()
     };
     let superuser = Principal {
         grant: Some(&grant),
-        ..who("::1", Some("bob"))
+        ..test_client("::1", Some("bob"))
     };
-    let intent = AclAction::Subscribe {
+    let action = AclAction::Subscribe {
         filter: "b",
         qos: Qos::AtMostOnce,
     };
-    assert!(!policy.rests_on("no_match", &superuser, &intent));
+    assert!(!policy.rests_on("no_match", &superuser, &action));
 }
 
 #[test]
-fn what_is_denied_can_cost_the_connection() {
+fn a_denial_can_disconnect() {
     let policy = Policy::new(PolicySettings {
         sources: vec![Source::Rules(RuleSet::new(Vec::new()))],
         deny_disconnects: true,
         ..PolicySettings::default()
     });
-    let intent = AclAction::Subscribe {
+    let action = AclAction::Subscribe {
         filter: "t",
         qos: Qos::AtMostOnce,
     };
-    let permission = policy.permit(&who("::1", None), &intent);
+    let permission = policy.permit(&test_client("::1", None), &action);
     assert_eq!(permission, Permission::Disconnect);
 }
 
 #[test]
-fn whether_any_rule_was_about_something_is_told() {
+fn a_decision_reports_whether_a_rule_matched() {
     let rules = parse_rules("allow all publish a\n").expect("valid");
     let policy = with_rules(rules);
-    let judge = |topic| policy.judge(&who("::1", None), &publish(topic));
+    let judge = |topic| policy.judge(&test_client("::1", None), &publish(topic));
     assert_eq!(judge("a"), (Permission::Allow, true));
     assert_eq!(judge("b"), (Permission::Deny, false));
 }
 
 #[test]
-fn a_name_without_proof_is_nobody_to_a_rule() {
+fn rules_ignore_an_unverified_user_name() {
     let text = "allow user u publish t\nallow all publish ${username}/x";
     let policy = with_rules(parse_rules(text).expect("valid"));
     for (is_user, expected) in [(true, Permission::Allow), (false, Permission::Deny)] {
-        let who = Principal {
+        let principal = Principal {
             is_user,
-            ..who("127.0.0.1", Some("u"))
+            ..test_client("127.0.0.1", Some("u"))
         };
         for topic in ["t", "u/x"] {
-            assert_eq!(policy.permit(&who, &publish(topic)), expected, "{topic}");
+            assert_eq!(
+                policy.permit(&principal, &publish(topic)),
+                expected,
+                "{topic}"
+            );
         }
     }
 }
 
-/// Rules, a backend, and rules behind it.
-fn question() -> QueryTemplate {
-    let form = RequestForm {
+/// An HTTP authorization request with the topic in its path.
+fn template() -> QueryTemplate {
+    let settings = RequestSettings {
         url: "http://h/${topic}".to_owned(),
-        ..RequestForm::default()
+        ..RequestSettings::default()
     };
-    let request = RequestTemplate::new(&form, Purpose::Authorization);
+    let request = RequestTemplate::new(&settings, Purpose::Authorization);
     QueryTemplate::Http(request.expect("valid"))
 }
 
@@ -290,9 +322,9 @@ fn with_backend(on_timeout: OnTimeout, deny_disconnects: bool) -> Policy {
             rules("allow all publish first\ndeny all publish never"),
             Source::Backend(BackendQuery {
                 backend: BackendId(1),
-                question: question(),
+                template: template(),
                 on_timeout,
-                written: Box::default(),
+                config_text: Box::default(),
             }),
             rules("allow all publish behind"),
         ],
@@ -302,7 +334,7 @@ fn with_backend(on_timeout: OnTimeout, deny_disconnects: bool) -> Policy {
 }
 
 #[test]
-fn whoever_comes_in_is_described_by_the_control_side_first() {
+fn attributes_send_every_admitted_client_to_the_control_plane() {
     let policy = Policy::new(PolicySettings {
         has_attributes: true,
         authenticated: true,
@@ -312,32 +344,36 @@ fn whoever_comes_in_is_described_by_the_control_side_first() {
         AuthDecision::Ask,
         AuthDecision::Refuse(ReasonCode::NotAuthorized),
     );
-    for (address, proof, word, is_known) in [
+    for (address, credentials, decision, is_exempt) in [
         ("::1", CredentialKind::Nothing, ask, true),
         ("192.0.2.1", CredentialKind::Transport, ask, true),
         ("::1", CredentialKind::Password, ask, false),
         ("192.0.2.1", CredentialKind::Nothing, refused, false),
     ] {
-        let who = who(address, None);
-        assert_eq!(policy.welcome(&who, proof, T0), word, "{address} {proof:?}");
+        let principal = test_client(address, None);
         assert_eq!(
-            policy.knows(&who, proof, T0),
-            is_known,
-            "{address} {proof:?}"
+            policy.welcome(&principal, credentials, T0),
+            decision,
+            "{address} {credentials:?}"
+        );
+        assert_eq!(
+            policy.is_exempt_from_authentication(&principal, credentials, T0),
+            is_exempt,
+            "{address} {credentials:?}"
         );
     }
 }
 
 #[test]
-fn what_a_backend_said_holds_where_no_changed_rule_is_about_it() {
+fn cached_decisions_survive_unrelated_rule_changes() {
     let policy = |text: &str, no_match| {
         let before = parse_rules("allow all publish first").expect("valid");
         let rules = parse_rules(text).expect("valid");
         let query = BackendQuery {
             backend: BackendId(0),
-            question: question(),
+            template: template(),
             on_timeout: OnTimeout::Deny,
-            written: "http".into(),
+            config_text: "http".into(),
         };
         Policy::new(PolicySettings {
             sources: vec![
@@ -349,10 +385,11 @@ fn what_a_backend_said_holds_where_no_changed_rule_is_about_it() {
             ..PolicySettings::default()
         })
     };
-    let who = who("::1", Some("alice"));
-    let keeps = |policy: &Policy, edition, topic| policy.keeps(edition, &who, &publish(topic));
+    let principal = test_client("::1", Some("alice"));
+    let keeps =
+        |policy: &Policy, version, topic| policy.keeps(version, &principal, &publish(topic));
     let first = policy("deny all publish a\nallow all publish b", Effect::Deny);
-    // One rule is another, for others only; and one is new.
+    // The first rule is narrowed to another user, and a third is added.
     let second = policy(
         "deny user bob publish a\nallow all publish b\nallow all publish c/#",
         Effect::Deny,
@@ -379,20 +416,20 @@ fn what_a_backend_said_holds_where_no_changed_rule_is_about_it() {
     let fourth = policy("deny all", Effect::Allow).after(&third);
     assert!(
         !keeps(&fourth, third.edition(), "e"),
-        "that may concern everybody"
+        "changing `no_match` invalidates everything"
     );
 }
 
-/// The text of the rule is the same, and what it means is not.
+/// The rule's text is unchanged, but its meaning is not.
 #[test]
-fn a_listener_that_has_left_a_zone_makes_other_rules_of_those_for_the_zone() {
+fn changing_the_listeners_of_a_zone_invalidates_cached_decisions() {
     let policy = |listeners: &[&str]| {
         let mut rules = parse_rules("deny listener zone:a publish a").expect("valid");
         let mut names = Names::default();
         for name in listeners {
             names.push(name);
         }
-        rules[0].who = vec![Condition::Listener(names)];
+        rules[0].conditions = vec![Condition::Listener(names)];
         with_rules(rules)
     };
     let first = policy(&["tcp:one", "tcp:default"]);
@@ -400,17 +437,17 @@ fn a_listener_that_has_left_a_zone_makes_other_rules_of_those_for_the_zone() {
     for (later, keeps) in [(same, true), (other, false)] {
         let later = later.after(&first);
         assert_eq!(
-            later.keeps(first.edition(), &who("::1", None), &publish("a")),
+            later.keeps(first.edition(), &test_client("::1", None), &publish("a")),
             keeps
         );
     }
 }
 
 #[test]
-fn a_backend_stands_in_line_with_rules() {
+fn backends_and_rules_are_evaluated_in_order() {
     let (allow, deny) = (Permission::Allow, Permission::Deny);
-    let known = Some(Answer::Allow(Grant::default()));
-    let asker = OwnedPrincipal {
+    let allowed = Some(Answer::Allow(Grant::default()));
+    let client = OwnedPrincipal {
         client: ClientId::new("c"),
         username: None,
         is_user: false,
@@ -420,7 +457,7 @@ fn a_backend_stands_in_line_with_rules() {
         grant: None,
     };
     for (on_timeout, topic, answer, expected) in [
-        (OnTimeout::Deny, "x", known, allow),
+        (OnTimeout::Deny, "x", allowed, allow),
         (OnTimeout::Deny, "x", Some(Answer::Deny), deny),
         (OnTimeout::Deny, "x", Some(Answer::Ignore), deny),
         (OnTimeout::Deny, "x", None, deny),
@@ -436,25 +473,25 @@ fn a_backend_stands_in_line_with_rules() {
             qos: Qos::AtMostOnce,
             retain: false,
         };
-        let on_shard = policy.permit(&asker.who(), &acl_request.intent());
+        let on_shard = policy.permit(&client.who(), &acl_request.intent());
         assert_eq!(on_shard, Permission::Undecided);
         let mut progress = Progress::default();
-        let right = policy.go_on(&asker, &acl_request, &mut progress);
-        let AuthzStep::Ask(BackendId(1), Request::Http(request)) = right else {
-            panic!("the backend has to be asked");
+        let step = policy.advance(&client, &acl_request, &mut progress);
+        let AuthzStep::Ask(BackendId(1), Request::Http(request)) = step else {
+            panic!("expected a backend request");
         };
         assert_eq!(request.url, format!("http://h/{topic}"));
-        progress.hear(answer.clone());
-        let right = policy.go_on(&asker, &acl_request, &mut progress);
-        let is_expected = matches!(right, AuthzStep::Known(found) if found == expected);
-        assert!(is_expected, "{on_timeout:?} {topic} {answer:?}: {right:?}");
+        progress.set_answer(answer.clone());
+        let step = policy.advance(&client, &acl_request, &mut progress);
+        let is_expected = matches!(step, AuthzStep::Done(found) if found == expected);
+        assert!(is_expected, "{on_timeout:?} {topic} {answer:?}: {step:?}");
     }
     let policy = with_backend(OnTimeout::Deny, true);
     for (topic, expected) in [("first", allow), ("never", Permission::Disconnect)] {
         assert_eq!(
-            policy.permit(&asker.who(), &publish(topic)),
+            policy.permit(&client.who(), &publish(topic)),
             expected,
-            "before it"
+            "decided before the backend"
         );
     }
     let mut progress = Progress::default();
@@ -462,15 +499,15 @@ fn a_backend_stands_in_line_with_rules() {
         filter: "#".into(),
         qos: Qos::AtMostOnce,
     };
-    policy.go_on(&asker, &acl_request, &mut progress);
-    progress.hear(None);
-    let right = policy.go_on(&asker, &acl_request, &mut progress);
-    assert!(matches!(right, AuthzStep::Known(Permission::Disconnect)));
-    // Whoever wants to be asked about elsewhere is not.
+    policy.advance(&client, &acl_request, &mut progress);
+    progress.set_answer(None);
+    let step = policy.advance(&client, &acl_request, &mut progress);
+    assert!(matches!(step, AuthzStep::Done(Permission::Disconnect)));
+    // Path traversal is denied without a request.
     let acl_request = AclRequest::Subscribe {
         filter: "..".into(),
         qos: Qos::AtMostOnce,
     };
-    let right = policy.go_on(&asker, &acl_request, &mut Progress::default());
-    assert!(matches!(right, AuthzStep::Known(Permission::Disconnect)));
+    let step = policy.advance(&client, &acl_request, &mut Progress::default());
+    assert!(matches!(step, AuthzStep::Done(Permission::Disconnect)));
 }

@@ -1,4 +1,4 @@
-//! The time between two policies.
+//! The policy in force during a reload.
 
 use std::sync::Arc;
 
@@ -10,30 +10,37 @@ use wire_mqtt::ReasonCode;
 
 use super::Policy;
 
-/// One policy in place of another, while listeners change with it: whom either would not let in stays outside.
+/// Admits only clients that both the old and the new policy admit.
 ///
-/// For a moment new listeners are there with old rules, or the other way round, and who gets in stays.
+/// Listeners and policy are not replaced atomically. Without this, a client could connect through a
+/// new listener under the old policy, or the reverse, and stay connected.
 #[derive(Debug)]
 pub struct PolicyTransition {
-    /// What has held.
+    /// The old policy.
     pub before: Arc<Policy>,
-    /// What will hold.
+    /// The new policy.
     pub after: Arc<Policy>,
 }
 
 impl AclRules for PolicyTransition {
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
-        self.after.permit(who, intent)
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        self.after.permit(principal, action)
     }
 
-    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
-        self.after.judge(who, intent)
+    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+        self.after.judge(principal, action)
     }
 }
 
 impl Access for PolicyTransition {
-    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
-        let [before, after] = [&self.before, &self.after].map(|p| p.welcome(who, proof, now));
+    fn welcome(
+        &self,
+        principal: &Principal<'_>,
+        credentials: CredentialKind,
+        now: UnixMillis,
+    ) -> AuthDecision {
+        let [before, after] =
+            [&self.before, &self.after].map(|p| p.welcome(principal, credentials, now));
         match (before, after) {
             (refused @ AuthDecision::Refuse(_), _) | (_, refused @ AuthDecision::Refuse(_)) => {
                 refused
@@ -43,8 +50,8 @@ impl Access for PolicyTransition {
         }
     }
 
-    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
-        self.after.expels(who, now)
+    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        self.after.expels(principal, now)
     }
 
     fn permits_all(&self) -> bool {
@@ -67,11 +74,11 @@ impl Access for PolicyTransition {
         self.after.decisions_max()
     }
 
-    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.after.keeps(edition, who, intent)
+    fn keeps(&self, version: u64, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.after.keeps(version, principal, action)
     }
 
-    fn rests_on(&self, rule: &str, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.after.rests_on(rule, who, intent)
+    fn rests_on(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.after.rests_on(rule, principal, action)
     }
 }

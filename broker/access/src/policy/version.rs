@@ -1,4 +1,5 @@
-//! Which rights hold: those of the settings, and those of the dynamic ACL, which change apart from each other.
+//! Policy versions for cache invalidation. The settings and the dynamic ACL are versioned
+//! independently.
 
 use std::sync::Arc;
 
@@ -8,44 +9,52 @@ use super::{Policy, Source};
 use crate::acl::{DynamicAcl, RuleSet};
 
 impl Policy {
-    /// The same with these rules where [`Source::Dynamic`] stands. Costs little: it shares everything else.
+    /// Returns a policy that uses `dynamic_acl` for [`Source::Dynamic`] and shares everything else
+    /// with this one.
     #[must_use]
     pub fn with_dynamic_acl(&self, dynamic_acl: DynamicAcl) -> Self {
         Self {
             settings: Arc::clone(&self.settings),
             dynamic_acl,
-            own_rules: self.own_rules,
-            edition: self.edition,
+            has_client_rules: self.has_client_rules,
+            version: self.version,
             changes: self.changes.clone(),
         }
     }
 
-    /// Whether anybody is bound by a dynamic ACL.
+    /// Whether the dynamic ACL is one of the sources.
     #[must_use]
-    pub fn asks_dynamic_acl(&self) -> bool {
+    pub fn uses_dynamic_acl(&self) -> bool {
         let mut sources = self.settings.sources.iter();
         sources.any(|source| matches!(source, Source::Dynamic))
     }
 
-    /// The number of both, which grows with either, and becomes smaller if earlier settings hold again.
-    pub(super) fn number(&self) -> u64 {
-        self.edition << 32 | u64::from(self.dynamic_acl.edition())
+    /// Both versions in one number. It grows with either, and decreases if the settings are rolled
+    /// back.
+    pub(super) fn combined_version(&self) -> u64 {
+        self.version << 32 | u64::from(self.dynamic_acl.version())
     }
 
-    /// Whether what others said about this under an earlier number holds still.
-    pub(super) fn agrees_with(
+    /// Whether a decision on this action that was cached under an earlier combined version is still
+    /// valid.
+    pub(super) fn is_unchanged_since(
         &self,
-        number: u64,
-        who: &Principal<'_>,
-        intent: &AclAction<'_>,
+        combined_version: u64,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
     ) -> bool {
-        let (edition, acl) = (number >> 32, number & u64::from(u32::MAX));
-        let age = self.edition.checked_sub(edition);
+        let (version, acl_version) = (
+            combined_version >> 32,
+            combined_version & u64::from(u32::MAX),
+        );
+        let age = self.version.checked_sub(version);
         let age = age.and_then(|age| usize::try_from(age).ok());
         let since = age.and_then(|age| self.changes.len().checked_sub(age));
-        let is_about = |rules: &Arc<RuleSet>| rules.decide(who, intent).is_some();
-        let acl = u32::try_from(acl).unwrap_or(u32::MAX);
-        since.is_some_and(|since| !self.changes[since..].iter().any(is_about))
-            && self.dynamic_acl.agrees_with(acl, who, intent)
+        let is_affected = |rules: &Arc<RuleSet>| rules.decide(principal, action).is_some();
+        let acl_version = u32::try_from(acl_version).unwrap_or(u32::MAX);
+        since.is_some_and(|since| !self.changes[since..].iter().any(is_affected))
+            && self
+                .dynamic_acl
+                .is_unchanged_since(acl_version, principal, action)
     }
 }

@@ -1,4 +1,4 @@
-//! By what somebody is banned alone.
+//! The kinds of ban that have a single condition.
 
 use core::net::IpAddr;
 
@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use crate::acl::names::Names;
 use crate::acl::rule::{Condition, canonical};
 
-/// By what somebody is banned.
+/// The client property that a ban matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BannedBy {
     /// A client id.
@@ -25,7 +25,7 @@ pub enum BannedBy {
 }
 
 impl BannedBy {
-    /// All of them.
+    /// Every kind.
     pub const ALL: [Self; 6] = [
         Self::ClientId,
         Self::ClientIdPattern,
@@ -35,7 +35,7 @@ impl BannedBy {
         Self::Network,
     ];
 
-    /// The word for it that scripts for other brokers use.
+    /// The name in the API, compatible with scripts written for other brokers.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -48,25 +48,27 @@ impl BannedBy {
         }
     }
 
-    /// Whether it is a regular expression.
+    /// Whether the ban's value is a regular expression.
     #[must_use]
     pub const fn is_pattern(self) -> bool {
         matches!(self, Self::ClientIdPattern | Self::UsernamePattern)
     }
 
-    /// The one with that name.
+    /// The inverse of [`Self::name`].
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|by| by.name() == name)
     }
 
-    pub(super) fn condition(self, who: &str) -> Result<Condition, String> {
+    pub(super) fn condition(self, value: &str) -> Result<Condition, String> {
         let names = || -> Result<Names, String> {
             let mut names = Names::default();
             if self.is_pattern() {
-                names.push_pattern(who).map_err(|error| error.to_string())?;
+                names
+                    .push_pattern(value)
+                    .map_err(|error| error.to_string())?;
             } else {
-                names.push(who);
+                names.push(value);
             }
             Ok(names)
         };
@@ -74,13 +76,13 @@ impl BannedBy {
             Self::ClientId | Self::ClientIdPattern => Condition::Client(names()?),
             Self::Username | Self::UsernamePattern => Condition::User(names()?),
             Self::Address => {
-                let address = who.parse::<IpAddr>();
-                let address = address.map_err(|_| format!("`{who}` is not an IP address"))?;
+                let address = value.parse::<IpAddr>();
+                let address = address.map_err(|_| format!("`{value}` is not an IP address"))?;
                 Condition::Address(vec![address.to_canonical().into()])
             }
             Self::Network => {
-                let network = who.parse::<IpNet>();
-                let network = network.map_err(|_| format!("`{who}` is not a network"))?;
+                let network = value.parse::<IpNet>();
+                let network = network.map_err(|_| format!("`{value}` is not a network"))?;
                 Condition::Address(vec![canonical(network)])
             }
         })

@@ -1,8 +1,8 @@
-//! Who is banned, by whatever.
+//! Tests of ban parsing and matching.
 
 use super::*;
 
-fn who<'a>(client: &'a str, username: Option<&'a str>, address: &str) -> Principal<'a> {
+fn test_client<'a>(client: &'a str, username: Option<&'a str>, address: &str) -> Principal<'a> {
     Principal {
         client,
         username,
@@ -15,7 +15,7 @@ fn who<'a>(client: &'a str, username: Option<&'a str>, address: &str) -> Princip
 }
 
 #[test]
-fn bans_hold_for_their_clients_and_their_time() {
+fn bans_match_their_clients_until_they_expire() {
     let text = "user mallory\nclient ~bot-.* until 1970-01-01T00:01:00Z\n\
                 # a network, and one user in it\nfrom 198.51.100.0/24 user eve,mel\n\
                 from 192.0.2.1,2001:db8::7 client ~c.*\nuser mallory until 1970-01-01T00:00:00Z";
@@ -35,13 +35,17 @@ fn bans_hold_for_their_clients_and_their_time() {
         ("d", None, "2001:db8::7", 0, false),
         ("c", None, "192.0.2.2", 0, false),
     ] {
-        let who = who(client, username, address);
-        assert_eq!(bans.include(&who, UnixMillis(now)), banned, "{who:?}");
+        let principal = test_client(client, username, address);
+        assert_eq!(
+            bans.is_banned(&principal, UnixMillis(now)),
+            banned,
+            "{principal:?}"
+        );
     }
 }
 
 #[test]
-fn a_name_without_proof_helps_nobody_past_a_ban_of_anonymous_clients() {
+fn an_unverified_name_does_not_evade_a_ban_on_anonymous_clients() {
     let text = "anonymous from 203.0.113.0/24\nuser eve";
     let bans = Bans::parse(text, Seed(1)).expect("valid");
     for (username, is_user, address, banned) in [
@@ -51,13 +55,21 @@ fn a_name_without_proof_helps_nobody_past_a_ban_of_anonymous_clients() {
         (Some("bob"), false, "192.0.2.1", false),
         (Some("eve"), false, "192.0.2.1", true),
     ] {
-        let who = Principal {
+        let principal = Principal {
             is_user,
-            ..who("c", username, address)
+            ..test_client("c", username, address)
         };
-        assert_eq!(bans.include(&who, UnixMillis(0)), banned, "{who:?}");
+        assert_eq!(
+            bans.is_banned(&principal, UnixMillis(0)),
+            banned,
+            "{principal:?}"
+        );
         let is_named = username == Some("eve");
-        assert_eq!(bans.include_named(&who, UnixMillis(0)), is_named, "{who:?}");
+        assert_eq!(
+            bans.is_banned_before_authentication(&principal, UnixMillis(0)),
+            is_named,
+            "{principal:?}"
+        );
     }
 }
 
@@ -87,9 +99,13 @@ fn bans_can_be_added_one_by_one() {
         ("c", None, "203.0.113.7", true),
         ("c", Some("melanie"), "192.0.2.2", false),
     ] {
-        let who = who(client, username, address);
-        assert_eq!(bans.include(&who, UnixMillis(4)), banned, "{who:?}");
-        assert!(!bans.include(&who, UnixMillis(5)), "it is over");
+        let principal = test_client(client, username, address);
+        assert_eq!(
+            bans.is_banned(&principal, UnixMillis(4)),
+            banned,
+            "{principal:?}"
+        );
+        assert!(!bans.is_banned(&principal, UnixMillis(5)), "expired");
     }
     for (by, text) in [
         (BannedBy::ClientIdPattern, "("),
@@ -102,9 +118,9 @@ fn bans_can_be_added_one_by_one() {
 }
 
 #[test]
-fn every_mistake_is_told() {
+fn every_invalid_line_is_reported() {
     let text = "all\nuser x until tomorrow\nclient\nuser x y\nuser x until";
-    let errors = Bans::parse(text, Seed(1)).expect_err("wrong");
+    let errors = Bans::parse(text, Seed(1)).expect_err("invalid");
     let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
     assert_eq!(
         errors,

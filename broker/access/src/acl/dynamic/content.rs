@@ -1,4 +1,4 @@
-//! Lists of rules by name, of which a copy shares what is not changed.
+//! A copy-on-write map from scope and name to rule list.
 
 use std::sync::Arc;
 
@@ -7,21 +7,22 @@ use wire_message::{Seed, Table};
 
 use super::{DynamicRule, RuleScope};
 
-/// A change copies the list of these, and what stands in one of them: a hundred thousand names cost some 650 steps.
-const PARTS: usize = 256;
+/// Number of partitions. An update copies the partition list and one partition: about 650 pointers
+/// for 100,000 names.
+const PARTITIONS: usize = 256;
 
 /// All rules of a dynamic ACL.
 #[derive(Clone, Debug)]
 pub(super) struct Content {
-    /// By the hash of whose they are.
-    pub(super) parts: Vec<Arc<Table<Arc<List>>>>,
-    /// How many lists there are of each kind.
+    /// Partitioned by the hash of scope and name.
+    pub(super) partitions: Vec<Arc<Table<Arc<List>>>>,
+    /// Number of lists per scope.
     lists: [usize; 3],
-    /// See [`weight`].
+    /// Total [`weight`] of all lists.
     rules: usize,
 }
 
-/// Somebody's rules, one at the least.
+/// A non-empty rule list.
 #[derive(Debug)]
 pub(super) struct List {
     scope: RuleScope,
@@ -32,7 +33,7 @@ pub(super) struct List {
 impl Default for Content {
     fn default() -> Self {
         Self {
-            parts: core::iter::repeat_n(Arc::default(), PARTS).collect(),
+            partitions: core::iter::repeat_n(Arc::default(), PARTITIONS).collect(),
             lists: [0; 3],
             rules: 0,
         }
@@ -40,7 +41,8 @@ impl Default for Content {
 }
 
 impl Content {
-    /// Gives somebody these rules, and says what the content before it has for itself then, in rules.
+    /// Replaces a list. Returns the memory that only the previous version still holds, in typical
+    /// rules.
     pub(super) fn replace(
         &mut self,
         scope: RuleScope,
@@ -48,14 +50,14 @@ impl Content {
         rules: Vec<DynamicRule>,
     ) -> usize {
         let hash = hash(scope, &name);
-        let part = &mut self.parts[part(hash)];
-        // A list is found by some 25 bytes.
-        let copied = match Arc::get_mut(part) {
-            Some(_alone) => 0,
-            None => part.len() / 8,
+        let partition = &mut self.partitions[partition_index(hash)];
+        // A table entry takes about 25 bytes, an eighth of a rule.
+        let copied = match Arc::get_mut(partition) {
+            Some(_unshared) => 0,
+            None => partition.len() / 8,
         };
-        let part = Arc::make_mut(part);
-        let before = match part.find_entry(hash, |list| list.is(scope, &name)) {
+        let partition = Arc::make_mut(partition);
+        let before = match partition.find_entry(hash, |list| list.has_key(scope, &name)) {
             Ok(entry) => weight(&entry.remove().0.rules),
             Err(_) => 0,
         };
@@ -65,25 +67,28 @@ impl Content {
         if !rules.is_empty() {
             let rules = rules.into();
             let list = Arc::new(List { scope, name, rules });
-            part.insert_unique(hash, list, |list| self::hash(list.scope, &list.name));
+            partition.insert_unique(hash, list, |list| self::hash(list.scope, &list.name));
         }
         before + copied
     }
 
     pub(super) fn decide(
         &self,
-        who: &Principal<'_>,
-        intent: &AclAction<'_>,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
     ) -> Option<(RuleScope, &DynamicRule)> {
         let names = [
-            (RuleScope::Client, Some(who.client)),
-            // Anybody can call himself anything.
-            (RuleScope::User, who.username.filter(|_| who.is_user)),
+            (RuleScope::Client, Some(principal.client)),
+            // An unverified user name must not select a user's rules.
+            (
+                RuleScope::User,
+                principal.username.filter(|_| principal.is_user),
+            ),
             (RuleScope::All, Some("")),
         ];
         names.into_iter().find_map(|(scope, name)| {
             let mut rules = self.find(scope, name?)?.iter();
-            let rule = rules.find(|rule| rule.fits(who, intent))?;
+            let rule = rules.find(|rule| rule.matches(principal, action))?;
             Some((scope, rule))
         })
     }
@@ -93,7 +98,8 @@ impl Content {
             return None;
         }
         let hash = hash(scope, name);
-        let list = self.parts[part(hash)].find(hash, |list| list.is(scope, name))?;
+        let list =
+            self.partitions[partition_index(hash)].find(hash, |list| list.has_key(scope, name))?;
         Some(&list.rules)
     }
 
@@ -101,34 +107,37 @@ impl Content {
         self.lists[scope as usize]
     }
 
-    /// How many rules there are, where one with a long topic or with expressions counts for as many as it takes the memory of.
+    /// Total [`weight`] of all lists.
     pub(super) const fn rules(&self) -> usize {
         self.rules
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = (RuleScope, &str)> {
-        let lists = self.parts.iter().flat_map(|part| part.iter());
+        let lists = self
+            .partitions
+            .iter()
+            .flat_map(|partition| partition.iter());
         lists.map(|list| (list.scope, &*list.name))
     }
 }
 
 impl List {
-    fn is(&self, scope: RuleScope, name: &str) -> bool {
+    fn has_key(&self, scope: RuleScope, name: &str) -> bool {
         self.scope == scope && *self.name == *name
     }
 }
 
-/// Of how many usual rules these take the memory.
+/// The memory that `rules` take, in typical rules.
 fn weight(rules: &[DynamicRule]) -> usize {
     rules.iter().map(DynamicRule::weight).sum()
 }
 
-/// Names come from the operator, so nobody can choose colliding ones.
+/// A fixed seed is safe: only the operator inserts names, so clients cannot flood a bucket.
 fn hash(scope: RuleScope, name: &str) -> u64 {
     Seed(scope as u64).hash(name.as_bytes())
 }
 
-/// Tables look at the lowest bits and at the highest ones.
-const fn part(hash: u64) -> usize {
-    (hash >> 40) as usize % PARTS
+/// Uses the middle bits, because the hash table uses the lowest and highest.
+const fn partition_index(hash: u64) -> usize {
+    (hash >> 40) as usize % PARTITIONS
 }

@@ -1,4 +1,4 @@
-//! One rule of a dynamic ACL, and how it is written in a line.
+//! A rule of the dynamic ACL, and its conversion to and from records and file syntax.
 
 use core::fmt::Write as _;
 use std::collections::BTreeSet;
@@ -9,39 +9,40 @@ use shard_engine::{AclAction, Principal};
 use super::{RuleList, RuleScope};
 use crate::acl::import::{quote, quote_pattern};
 use crate::acl::pattern::Pattern;
-use crate::acl::record::{record_of_texts, rule_of_record};
+use crate::acl::record::{record_from_strings, rule_from_record};
 use crate::acl::rule::{AclRule, Actions, Condition, Effect};
 
-const ELSEWHERE: &str = "rules for attributes, for anonymous clients, or for both names and regular expressions need an ACL file; zones \
+const NEEDS_ACL_FILE: &str = "rules for attributes, for anonymous clients, or for both names and regular expressions need an ACL file; zones \
  and listeners must be given as one regular expression, as in zone ~\"sensors\"";
 
-/// Bytes of memory that a usual rule takes, and of those what each level of its topic does.
+/// Approximate memory of a typical rule, and of each topic level.
 const RULE_BYTES: usize = 200;
 const LEVEL_BYTES: usize = 32;
 
-/// A rule. For whom it is says first of all the place where it stands.
+/// A rule with one topic. The list that holds it determines which clients it applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DynamicRule {
-    /// What it says.
+    /// Allow or deny.
     pub effect: Effect,
-    /// What has to hold besides. Each has [a field](Condition::field), and none has that of another.
-    pub who: Box<[Condition]>,
-    /// For what.
+    /// Additional conditions. Each maps to a different [record field](Condition::field).
+    pub conditions: Box<[Condition]>,
+    /// The actions that it applies to.
     pub actions: Actions,
-    /// On which topics.
+    /// The topics that it applies to.
     pub topic: Pattern,
 }
 
 impl DynamicRule {
-    /// A rule of a line as rules of a dynamic ACL: for everybody whom it names, or for all, one for each of its topics.
+    /// Converts a file rule into one list per named client or user, or one for all, with a rule per
+    /// topic.
     ///
     /// # Errors
     ///
-    /// In a sentence without a dot why it can't stand there.
+    /// If the dynamic ACL cannot represent the rule.
     pub fn of(rule: &AclRule) -> Result<Vec<RuleList>, &'static str> {
-        let (mut owners, mut who) = (None, Vec::new());
+        let (mut owners, mut conditions) = (None, Vec::new());
         let mut fields = BTreeSet::new();
-        for condition in &rule.who {
+        for condition in &rule.conditions {
             let named = match condition {
                 Condition::Client(names) => Some((RuleScope::Client, names)),
                 Condition::User(names) => Some((RuleScope::User, names)),
@@ -55,9 +56,9 @@ impl DynamicRule {
             if named.is_some() {
                 owners = named;
             } else if condition.field().is_some_and(|it| fields.insert(it.0)) {
-                who.push(condition.clone());
+                conditions.push(condition.clone());
             } else {
-                return Err(ELSEWHERE);
+                return Err(NEEDS_ACL_FILE);
             }
         }
         if rule.topics.is_empty() {
@@ -65,10 +66,10 @@ impl DynamicRule {
                 "the rule has no topic; `#` matches all topics except those that begin with `$`",
             );
         }
-        let who = who.into_boxed_slice();
+        let conditions = conditions.into_boxed_slice();
         let rules = rule.topics.iter().map(|topic| Self {
             effect: rule.effect,
-            who: who.clone(),
+            conditions: conditions.clone(),
             actions: rule.actions,
             topic: topic.clone(),
         });
@@ -81,73 +82,74 @@ impl DynamicRule {
         Ok(lists.collect())
     }
 
-    /// Reads a record: an object with `permission`, `action`, `topic`, and if need be `qos`, `retain`, `clientid_re`, `username_re`,
-    /// `ipaddr`, `zone_re` and `listener_re`.
+    /// Parses an object with `permission`, `action` and `topic`, and optionally `qos`, `retain`,
+    /// `clientid_re`, `username_re`, `ipaddr`, `zone_re` and `listener_re`.
     ///
     /// # Errors
     ///
-    /// What is wrong, in a sentence without a dot.
+    /// If a field is missing, unknown or invalid.
     pub fn of_record(record: &Value) -> Result<Self, String> {
-        let mut rule = rule_of_record(record)?;
+        let mut rule = rule_from_record(record)?;
         if rule.actions.subscribe && rule.actions.retain.is_some() {
             return Err("`retain` applies to publishing only, not to subscriptions".to_owned());
         }
         Ok(Self {
             effect: rule.effect,
-            who: rule.who.into(),
+            conditions: rule.conditions.into(),
             actions: rule.actions,
             topic: rule.topics.pop().ok_or("`topic` is missing")?,
         })
     }
 
-    /// Reads the same from fields with their texts, as tables have them. An empty one says nothing.
+    /// Parses a record whose values are all strings, such as a CSV row. Empty optional fields are
+    /// ignored.
     ///
     /// # Errors
     ///
-    /// As above.
+    /// If a field is missing, repeated, unknown or invalid.
     pub fn of_texts<'a>(
         fields: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, String> {
-        Self::of_record(&Value::Object(record_of_texts(fields)?))
+        Self::of_record(&Value::Object(record_from_strings(fields)?))
     }
 
-    /// For how many usual rules it counts: for as many as it takes the memory of.
+    /// The approximate memory use of the rule, in typical rules.
     #[must_use]
     pub fn weight(&self) -> usize {
         let topic = self.topic.to_string();
         let levels = topic.split('/').count();
-        let patterns = self.who.iter().map(Condition::pattern_bytes);
+        let patterns = self.conditions.iter().map(Condition::pattern_bytes);
         let bytes = topic.len() + levels * LEVEL_BYTES + patterns.sum::<usize>();
         1 + bytes / RULE_BYTES
     }
 
-    /// The line of a file with rules that says the same.
+    /// Formats the rule as a line of an ACL file.
     #[must_use]
     pub fn line(&self, scope: RuleScope, name: &str) -> String {
         let mut line = match self.effect {
             Effect::Allow => "allow".to_owned(),
             Effect::Deny => "deny".to_owned(),
         };
-        // A string takes everything, here and below.
+        // Writing to a `String` cannot fail.
         _ = match scope {
-            RuleScope::All if !self.who.is_empty() => Ok(()),
+            RuleScope::All if !self.conditions.is_empty() => Ok(()),
             RuleScope::All => write!(line, " all"),
             RuleScope::Client => write!(line, " client {}", quote(name)),
             RuleScope::User => write!(line, " user {}", quote(name)),
         };
-        for (field, text) in self.who.iter().filter_map(Condition::field) {
-            let word = match field {
+        for (field, text) in self.conditions.iter().filter_map(Condition::field) {
+            let keyword = match field {
                 "clientid_re" => "client",
                 "ipaddr" => "from",
                 "username_re" => "user",
                 field => field.trim_end_matches("_re"),
             };
-            let text = if word == "from" {
+            let text = if keyword == "from" {
                 text
             } else {
                 quote_pattern(&text)
             };
-            _ = write!(line, " {word} {text}");
+            _ = write!(line, " {keyword} {text}");
         }
         line += match (self.actions.publish, self.actions.subscribe) {
             (true, true) => " publish,subscribe",
@@ -170,10 +172,13 @@ impl DynamicRule {
         line + " " + &topic
     }
 
-    /// Whether it decides about what one of those wants for whom it is: see [`AclRule::fits`].
-    pub(super) fn fits(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.actions.include(intent)
-            && self.topic.fits(self.effect, who, intent)
-            && self.who.iter().all(|condition| condition.holds(who))
+    /// Like [`AclRule::matches`], for a client that is already known to be in the list's scope.
+    pub(super) fn matches(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.actions.matches(action)
+            && self.topic.matches(self.effect, principal, action)
+            && self
+                .conditions
+                .iter()
+                .all(|condition| condition.matches(principal))
     }
 }

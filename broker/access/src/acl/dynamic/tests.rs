@@ -1,4 +1,4 @@
-//! Whose rules count, what a change costs, and how a rule is written.
+//! Tests of the dynamic ACL's precedence, limits, sharing and formatting.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -13,11 +13,11 @@ use crate::acl::rule_set::RuleSet;
 use crate::acl::syntax::parse_rules;
 use crate::policy::{Policy, PolicySettings, Source};
 
-/// The dynamic ACL after these lines: whoever is named there has just these rules.
+/// Replaces the lists of the clients and users that `lines` name.
 fn changed(acl: &DynamicAcl, lines: &str) -> DynamicAcl {
     let mut all = Vec::<RuleList>::new();
     for rule in parse_rules(lines).expect("valid") {
-        for list in DynamicRule::of(&rule).expect("it can stand there") {
+        for list in DynamicRule::of(&rule).expect("a valid dynamic rule") {
             let mut known = all.iter_mut();
             match known.find(|known| (known.0, &known.1) == (list.0, &list.1)) {
                 Some(known) => known.2.extend(list.2),
@@ -25,10 +25,10 @@ fn changed(acl: &DynamicAcl, lines: &str) -> DynamicAcl {
             }
         }
     }
-    acl.changed(all).expect("there is room")
+    acl.changed(all).expect("within the limits")
 }
 
-fn who<'a>(client: &'a str, username: Option<&'a str>, is_user: bool) -> Principal<'a> {
+fn test_client<'a>(client: &'a str, username: Option<&'a str>, is_user: bool) -> Principal<'a> {
     Principal {
         client,
         ..principal(username, is_user)
@@ -36,27 +36,27 @@ fn who<'a>(client: &'a str, username: Option<&'a str>, is_user: bool) -> Princip
 }
 
 #[test]
-fn the_rules_of_the_client_come_first_then_those_of_its_user_then_those_of_all() {
+fn scopes_are_evaluated_as_client_then_user_then_all() {
     let lines = "allow client c publish a\ndeny user u publish a,b\nallow all publish a,b,${clientid}/x\ndeny client c publish a";
     let acl = changed(&DynamicAcl::default(), lines);
     let (allow, deny) = (Some(Effect::Allow), Some(Effect::Deny));
-    for (who, topic, expected) in [
-        (who("c", Some("u"), true), "a", allow),
-        (who("c", Some("u"), true), "b", deny),
-        (who("d", Some("u"), true), "a", deny),
-        (who("d", Some("u"), false), "a", allow),
-        (who("d", None, false), "d/x", allow),
-        (who("u", Some("c"), true), "b", allow),
-        (who("", Some(""), true), "b", allow),
-        (who("d", None, false), "c/x", None),
+    for (principal, topic, expected) in [
+        (test_client("c", Some("u"), true), "a", allow),
+        (test_client("c", Some("u"), true), "b", deny),
+        (test_client("d", Some("u"), true), "a", deny),
+        (test_client("d", Some("u"), false), "a", allow),
+        (test_client("d", None, false), "d/x", allow),
+        (test_client("u", Some("c"), true), "b", allow),
+        (test_client("", Some(""), true), "b", allow),
+        (test_client("d", None, false), "c/x", None),
     ] {
         let mut decided = None;
-        let intent = publish(topic);
-        let allocated = allocation_counter::measure(|| decided = acl.decide(&who, &intent));
+        let action = publish(topic);
+        let allocated = allocation_counter::measure(|| decided = acl.decide(&principal, &action));
         assert_eq!(
             decided.map(|(_, rule)| rule.effect),
             expected,
-            "{who:?} {topic}"
+            "{principal:?} {topic}"
         );
         assert_eq!(allocated.count_total, 0);
     }
@@ -82,37 +82,42 @@ fn expressions_count_for_the_memory_that_they_take() {
 }
 
 #[test]
-fn a_change_shares_what_it_is_not_about() {
+fn an_update_shares_unchanged_partitions() {
     let lines: Vec<_> = (0..1000)
         .map(|number| format!("allow client c{number} publish a"))
         .collect();
     let before = changed(&DynamicAcl::default(), &lines.join("\n"));
     let after = changed(&before, "deny client c7 publish a");
     let shared = |one: &DynamicAcl, other: &DynamicAcl| {
-        let parts = one.content.parts.iter().zip(&other.content.parts);
-        parts.filter(|(one, other)| Arc::ptr_eq(one, other)).count()
+        let partitions = one.content.partitions.iter().zip(&other.content.partitions);
+        partitions
+            .filter(|(one, other)| Arc::ptr_eq(one, other))
+            .count()
     };
     assert_eq!(shared(&before, &after), 255);
     let effect = |acl: &DynamicAcl| {
-        acl.decide(&who("c7", None, false), &publish("a"))
+        acl.decide(&test_client("c7", None, false), &publish("a"))
             .map(|(_, rule)| rule.effect)
     };
     assert_eq!(
         (effect(&before), effect(&after)),
         (Some(Effect::Allow), Some(Effect::Deny))
     );
-    let gone = after
+    let deleted = after
         .changed([(RuleScope::Client, "c7".into(), Vec::new())])
-        .expect("there is room");
-    assert_eq!((effect(&gone), gone.count(RuleScope::Client)), (None, 999));
-    assert_eq!(gone.names().count(), 999);
+        .expect("within the limits");
+    assert_eq!(
+        (effect(&deleted), deleted.count(RuleScope::Client)),
+        (None, 999)
+    );
+    assert_eq!(deleted.names().count(), 999);
 }
 
 #[test]
 fn rules_have_bounds() {
     let rule = DynamicRule {
         effect: Effect::Allow,
-        who: Box::default(),
+        conditions: Box::default(),
         actions: Actions::ALL,
         topic: Pattern::Exactly("a".into()),
     };
@@ -125,7 +130,7 @@ fn rules_have_bounds() {
         acl.changed(lists(1, 101)).err(),
         Some(DynamicAclError::ListFull("the user `0`".to_owned()))
     );
-    let full = acl.changed(lists(5000, 100)).expect("there is room");
+    let full = acl.changed(lists(5000, 100)).expect("within the limits");
     assert_eq!(
         full.changed(lists(1, 100))
             .map(|acl| acl.count(RuleScope::User))
@@ -151,9 +156,9 @@ fn rules_have_bounds() {
     assert!(less.changed([more]).is_ok());
 }
 
-/// What servers have said counts as long as nobody who is asked before them says something else.
+/// A cached backend decision stays valid while the local sources give the same result.
 #[test]
-fn only_what_a_change_is_about_has_to_be_asked_again() {
+fn an_update_invalidates_only_affected_decisions() {
     let settings = PolicySettings {
         sources: vec![
             Source::Rules(RuleSet::new(
@@ -169,34 +174,38 @@ fn only_what_a_change_is_about_has_to_be_asked_again() {
     let second = changed(&first, "deny client c publish b");
     let third = changed(&second, "allow client c publish a\nallow all publish d");
     let policies = [first, second, third].map(|acl| policy.with_dynamic_acl(acl));
-    let editions = policies.each_ref().map(Access::edition);
-    assert!(policy.edition() < editions[0] && editions.is_sorted());
-    let [c, other] = ["c", "x"].map(|client| who(client, None, false));
-    for (at, since, who, topic, keeps) in [
+    let versions = policies.each_ref().map(Access::edition);
+    assert!(policy.edition() < versions[0] && versions.is_sorted());
+    let [c, other] = ["c", "x"].map(|client| test_client(client, None, false));
+    for (at, since, principal, topic, expected) in [
         (1, 0, c, "a", false),
         (1, 0, c, "b", false),
         (1, 0, c, "d", true),
         (1, 0, other, "b", true),
-        // It is as it was.
+        // The change was reverted.
         (2, 0, c, "a", true),
         (2, 1, c, "a", false),
         (2, 1, other, "d", false),
         (2, 2, other, "d", true),
     ] {
-        let kept = policies[at].keeps(editions[since], &who, &publish(topic));
-        assert_eq!(kept, keeps, "{since} to {at}: {} {topic}", who.client);
+        let is_valid = policies[at].keeps(versions[since], &principal, &publish(topic));
+        assert_eq!(
+            is_valid, expected,
+            "{since} to {at}: {} {topic}",
+            principal.client
+        );
     }
     assert!(
-        !policies[0].keeps(editions[1], &c, &publish("x")),
-        "it is not over yet"
+        !policies[0].keeps(versions[1], &c, &publish("x")),
+        "a future version is not valid"
     );
     let allowed = |policy: &Policy, topic| policy.permit(&c, &publish(topic)) == Permission::Allow;
     assert!(allowed(&policies[0], "first") && allowed(&policies[0], "a") && !allowed(&policy, "a"));
 }
 
 #[test]
-fn what_belongs_into_a_file_is_told() {
-    for (line, told) in [
+fn rules_that_need_an_acl_file_are_rejected() {
+    for (line, expected) in [
         (
             "allow user a,~b publish a",
             "both names and regular expressions",
@@ -210,14 +219,13 @@ fn what_belongs_into_a_file_is_told() {
     ] {
         let rules = parse_rules(line).expect("valid");
         let problem = DynamicRule::of(&rules[0]).expect_err(line);
-        assert!(problem.contains(told), "{line}: {problem}");
+        assert!(problem.contains(expected), "{line}: {problem}");
     }
 }
 
 proptest! {
-    /// Whatever is written down is read as it was.
     #[test]
-    fn a_line_reads_back(
+    fn a_rule_round_trips_through_file_syntax(
         name in "[a-z~\"\\\\, #+/]{1,8}", topic in "(eq |qos|~|\"|\\\\|,| |#|/|a|\\$\\{clientid\\}){1,6}",
         (publish, qos, retain, allow) in (any::<bool>(), 1..8_u8, any::<Option<bool>>(), any::<bool>()), scope in 0..3_usize,
         conditions in prop::sample::subsequence(vec![
@@ -227,7 +235,7 @@ proptest! {
         let topic = Pattern::parse(&topic).unwrap_or_else(|_| Pattern::Exactly(topic.as_str().into()));
         let rule = DynamicRule {
             effect: if allow { Effect::Allow } else { Effect::Deny },
-            who: conditions.into_iter().map(|(name, text)| condition(name, &text.into()).expect("valid")).collect(),
+            conditions: conditions.into_iter().map(|(name, text)| condition(name, &text.into()).expect("valid")).collect(),
             actions: Actions { publish, subscribe: !publish, qos, retain: retain.filter(|_| publish) },
             topic,
         };

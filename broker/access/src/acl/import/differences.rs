@@ -24,19 +24,22 @@ pub(super) enum Origin {
 }
 
 /// The warnings about one rule.
-pub(super) fn of(rule: &AclRule, origin: Origin) -> impl Iterator<Item = &'static str> {
+pub(super) fn warnings(rule: &AclRule, origin: Origin) -> impl Iterator<Item = &'static str> {
     let is_by_name = |it: &Condition| matches!(it, Condition::User(_) | Condition::Anonymous);
-    let by_name = rule.who.iter().any(is_by_name);
-    let by_user = rule.who.iter().any(|it| matches!(it, Condition::User(_)));
+    let by_name = rule.conditions.iter().any(is_by_name);
+    let by_user = rule
+        .conditions
+        .iter()
+        .any(|it| matches!(it, Condition::User(_)));
     let any_filter = |test: fn(&[Level]) -> bool| {
         let mut topics = rule.topics.iter();
         topics.any(|topic| matches!(topic, Pattern::Filter(levels) if test(levels)))
     };
     let has_placeholder =
-        any_filter(|levels| levels.iter().any(|it| matches!(it, Level::Filled(..))));
+        any_filter(|levels| levels.iter().any(|it| matches!(it, Level::Placeholder(..))));
     let can_be_exceeded = rule.actions.subscribe && any_filter(|levels| !is_widest(levels));
-    let ends_with_plus =
-        rule.actions.subscribe && any_filter(|levels| levels.last() == Some(&Level::One));
+    let ends_with_plus = rule.actions.subscribe
+        && any_filter(|levels| levels.last() == Some(&Level::SingleWildcard));
     let denies = rule.effect == Effect::Deny;
     let differences = [
         (denies && by_user, DENY_BY_NAME),
@@ -58,6 +61,6 @@ pub(super) fn of(rule: &AclRule, origin: Origin) -> impl Iterator<Item = &'stati
 
 /// Whether every filter that overlaps this one lies within it: `#` and `$SYS/#`.
 fn is_widest(levels: &[Level]) -> bool {
-    matches!(levels, [Level::Rest])
-        || matches!(levels, [Level::Literal(first), Level::Rest] if first.starts_with('$'))
+    matches!(levels, [Level::MultiWildcard])
+        || matches!(levels, [Level::Literal(first), Level::MultiWildcard] if first.starts_with('$'))
 }

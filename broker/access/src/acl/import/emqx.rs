@@ -1,7 +1,7 @@
-//! Files of rules as EMQX has them.
+//! Translates EMQX's `acl.conf`.
 #![expect(
     clippy::wildcard_enum_match_arm,
-    reason = "whatever else a term is, it is not what belongs there"
+    reason = "every other kind of term is an error"
 )]
 
 use super::differences::Origin;
@@ -10,7 +10,7 @@ use super::{Translation, quote, quote_pattern};
 use crate::acl::pattern::Placeholder;
 use crate::acl::syntax::RuleError;
 
-/// Rules that the `and` and `or` of one rule may expand to. More: refused.
+/// Maximum number of rules that the `and` and `or` of one rule may expand to.
 const ALTERNATIVES_MAX: usize = 1024;
 
 const SYNTAX: &str = "syntax error: expected an Erlang term that ends in `.`";
@@ -20,7 +20,7 @@ const PROFILE: &str = "Skein has no security profiles and assumes `hardened`: a 
     is left out. To keep it, replace the condition with `all`";
 
 /// Warnings about the rule that is being translated.
-type Notes = Vec<&'static str>;
+type Warnings = Vec<&'static str>;
 
 /// Translates a file of rules (`acl.conf`): `{allow, {username, "a"}, subscribe, ["b/#"]}.`
 ///
@@ -37,7 +37,7 @@ pub fn rules_of_emqx(text: &str) -> Result<Translation, Vec<RuleError>> {
     let terms = terms(text).map_err(|line| vec![error(line, SYNTAX)])?;
     let (mut translation, mut errors) = (Translation::default(), Vec::new());
     for (line, term) in terms {
-        let mut notes = Notes::new();
+        let mut notes = Warnings::new();
         let rules = translate(&term, &mut notes).and_then(|rules| {
             translation.check(line, &rules, Origin::Emqx)?;
             Ok(rules)
@@ -57,14 +57,16 @@ pub fn rules_of_emqx(text: &str) -> Result<Translation, Vec<RuleError>> {
     }
 }
 
-fn translate(rule: &Term, notes: &mut Notes) -> Result<String, String> {
+fn translate(rule: &Term, notes: &mut Warnings) -> Result<String, String> {
     let parts = match rule {
         Term::Tuple(parts) => &parts[..],
         _ => &[],
     };
-    let (effect, who, rest) = match parts {
-        [Term::Atom(effect), who, rest @ ..] if ["allow", "deny"].contains(&effect.as_str()) => {
-            (effect, who, rest)
+    let (effect, clients, rest) = match parts {
+        [Term::Atom(effect), clients, rest @ ..]
+            if ["allow", "deny"].contains(&effect.as_str()) =>
+        {
+            (effect, clients, rest)
         }
         _ => {
             return Err("a rule must begin with `{allow, ` or `{deny, `, followed by the clients that it applies to".to_owned());
@@ -89,18 +91,19 @@ fn translate(rule: &Term, notes: &mut Notes) -> Result<String, String> {
         }
     };
     let mut lines = Vec::new();
-    for who in self::who(who, notes)? {
-        let who = if who.is_empty() { "all" } else { &who };
+    for clients in client_conditions(clients, notes)? {
+        let clients = if clients.is_empty() { "all" } else { &clients };
         for action in &actions {
-            // Without an action nothing can follow.
-            lines.push(format!("{effect} {who}{action}{topics}\n"));
+            // `topics` is empty whenever `action` is, as the syntax requires.
+            lines.push(format!("{effect} {clients}{action}{topics}\n"));
         }
     }
     Ok(lines.concat())
 }
 
-/// Alternatives of which one must hold. An empty one holds for every client.
-fn who(term: &Term, notes: &mut Notes) -> Result<Vec<String>, String> {
+/// Translates a client condition into alternatives, of which one must match. An empty one matches
+/// every client.
+fn client_conditions(term: &Term, notes: &mut Warnings) -> Result<Vec<String>, String> {
     let (kind, value) = match term {
         Term::Atom(all) if all == "all" => return Ok(vec![String::new()]),
         Term::Tuple(pair) => match &pair[..] {
@@ -138,27 +141,27 @@ fn who(term: &Term, notes: &mut Notes) -> Result<Vec<String>, String> {
             notes.push(PROFILE);
             Ok(vec![String::new(); usize::from(profile == "hardened")])
         }
-        ("or", Term::List(several)) => {
-            let mut ways = Vec::new();
-            for term in several {
-                ways.extend(who(term, notes)?);
-                check_alternatives(ways.len())?;
+        ("or", Term::List(operands)) => {
+            let mut alternatives = Vec::new();
+            for term in operands {
+                alternatives.extend(client_conditions(term, notes)?);
+                check_alternatives(alternatives.len())?;
             }
-            Ok(ways)
+            Ok(alternatives)
         }
-        ("and", Term::List(several)) => {
-            // Each way to fulfil the first with each way to fulfil the next.
-            let mut ways = vec![String::new()];
-            for term in several {
-                let more = who(term, notes)?;
-                check_alternatives(ways.len() * more.len())?;
-                let pairs = ways.iter().flat_map(|way| {
-                    let joined = more.iter().map(move |other| format!("{way} {other}"));
+        ("and", Term::List(operands)) => {
+            // Distribute `and` over `or` with a Cartesian product.
+            let mut alternatives = vec![String::new()];
+            for term in operands {
+                let more = client_conditions(term, notes)?;
+                check_alternatives(alternatives.len() * more.len())?;
+                let pairs = alternatives.iter().flat_map(|left| {
+                    let joined = more.iter().map(move |other| format!("{left} {other}"));
                     joined.map(|joined| joined.trim().to_owned())
                 });
-                ways = pairs.collect();
+                alternatives = pairs.collect();
             }
-            Ok(ways)
+            Ok(alternatives)
         }
         _ => Err(format!("conditions on `{kind}` are not supported")),
     }
@@ -173,7 +176,7 @@ fn check_alternatives(count: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// A name, or an expression that may match any part of one.
+/// Translates a name or a regular expression, which is unanchored in EMQX.
 fn name(term: &Term) -> Result<String, String> {
     match term {
         Term::Text(name) => Ok(quote(name)),
@@ -182,7 +185,8 @@ fn name(term: &Term) -> Result<String, String> {
                 let whole = pattern
                     .strip_prefix('^')
                     .and_then(|it| it.strip_suffix('$'));
-                // An end that is a character, or that belongs to one of several ways.
+                // The anchors must stay if `$` is escaped, or if they may bind to only one
+                // alternative.
                 let whole = whole.filter(|it| !it.ends_with('\\') && !it.contains('|'));
                 let pattern = match whole {
                     Some(whole) => whole.to_owned(),
@@ -196,7 +200,7 @@ fn name(term: &Term) -> Result<String, String> {
     }
 }
 
-/// What a rule is about, in our words; two rules if publishing differs from subscribing.
+/// Translates an action. Returns two if `retain` restricts only the publishing half of `all`.
 fn actions(term: &Term) -> Result<Vec<String>, String> {
     let (action, options) = match term {
         Term::Atom(action) => (action, &[][..]),
@@ -250,18 +254,18 @@ fn levels(term: &Term) -> Result<String, String> {
     Ok(format!(" qos {}", levels.join(",")))
 }
 
-fn topic(term: &Term, notes: &mut Notes) -> Result<String, String> {
-    let exactly = |text: &str| Ok(format!("eq {}", quote(text)));
+fn topic(term: &Term, notes: &mut Warnings) -> Result<String, String> {
+    let exact = |text: &str| Ok(format!("eq {}", quote(text)));
     let text = match term {
         Term::Text(text) => text,
         Term::Tuple(pair) => match &pair[..] {
-            [Term::Atom(eq), Term::Text(text)] if eq == "eq" => return exactly(text),
+            [Term::Atom(eq), Term::Text(text)] if eq == "eq" => return exact(text),
             _ => return Err("a topic must be a string or `{eq, \"...\"}`".to_owned()),
         },
         _ => return Err("a topic must be a string or `{eq, \"...\"}`".to_owned()),
     };
     if let Some(text) = text.strip_prefix("eq ") {
-        return exactly(text);
+        return exact(text);
     }
     // No version of EMQX replaces these inside a level.
     let levels = text.split('/').map(|level| match level {
@@ -274,11 +278,11 @@ fn topic(term: &Term, notes: &mut Notes) -> Result<String, String> {
         notes.push(OLD_PLACEHOLDER);
     }
     let text = translated;
-    let mut places = text.split("${").skip(1);
-    let unknown = places.find_map(|place| {
-        let name = place.split_once('}').map(|(name, _)| name);
+    let mut placeholders = text.split("${").skip(1);
+    let unknown = placeholders.find_map(|rest| {
+        let name = rest.split_once('}').map(|(name, _)| name);
         let is_known = name.is_some_and(|name| Placeholder::named(name).is_some());
-        (!is_known).then_some(name.unwrap_or(place))
+        (!is_known).then_some(name.unwrap_or(rest))
     });
     match unknown {
         Some(name) => Err(format!("the placeholder `${{{name}}}` is not supported")),
@@ -320,7 +324,7 @@ allow attribute role admin publish,subscribe ${client_attrs.tenant}/#, ${zone}/$
 allow all
 "#;
         assert_eq!(rules, expected);
-        assert_eq!(parse_rules(&rules).expect("our words").len(), 12);
+        assert_eq!(parse_rules(&rules).expect("valid rule syntax").len(), 12);
     }
 
     /// A rule, its translation, and part of its warning.
@@ -415,10 +419,10 @@ allow all
     }
 
     #[test]
-    fn what_can_not_be_translated_is_told() {
+    fn untranslatable_rules_are_reported() {
         let text = "{allow, all, write}.\n{maybe, all}.\n{allow, {shoe, \"z\"}, all}.\n\
                     {allow, all, publish, [\"a/${shoe}\"]}.\n{allow, all, {publish, [{qos, 3}]}}.";
-        let errors = rules_of_emqx(text).expect_err("wrong");
+        let errors = rules_of_emqx(text).expect_err("invalid");
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
         assert_eq!(
             errors,

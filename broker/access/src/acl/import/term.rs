@@ -1,6 +1,6 @@
-//! Terms of Erlang, as far as files of rules have them.
+//! A parser for the subset of Erlang terms used in ACL files.
 
-/// A term.
+/// An Erlang term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Term {
     Atom(String),
@@ -10,20 +10,21 @@ pub(super) enum Term {
     Tuple(Vec<Term>),
 }
 
-/// Terms within terms. Deeper: it is none.
+/// Maximum nesting depth. Deeper terms are a syntax error.
 const DEPTH_MAX: usize = 16;
 
-/// Reads terms that end with dots: each with the line on which it begins, or the line of a mistake.
+/// Parses dot-terminated terms, each with its starting line. Fails with the line of the syntax
+/// error.
 pub(super) fn terms(text: &str) -> Result<Vec<(usize, Term)>, usize> {
     let mut reader = Reader { text, line: 1 };
     let mut terms = Vec::new();
     loop {
-        reader.skip();
+        reader.skip_trivia();
         if reader.text.is_empty() {
             return Ok(terms);
         }
         let line = reader.line;
-        let term = reader.term(0).filter(|_| reader.takes('.'));
+        let term = reader.term(0).filter(|_| reader.consume('.'));
         terms.push((line, term.ok_or(reader.line)?));
     }
 }
@@ -41,8 +42,8 @@ impl Reader<'_> {
         Some(next)
     }
 
-    /// Passes over white space and comments.
-    fn skip(&mut self) {
+    /// Skips white space and comments.
+    fn skip_trivia(&mut self) {
         while let Some(next) = self.text.chars().next() {
             if next == '%' {
                 while self.text.chars().next().is_some_and(|next| next != '\n') {
@@ -56,9 +57,9 @@ impl Reader<'_> {
         }
     }
 
-    fn takes(&mut self, wanted: char) -> bool {
-        self.skip();
-        let is_next = self.text.starts_with(wanted);
+    fn consume(&mut self, expected: char) -> bool {
+        self.skip_trivia();
+        let is_next = self.text.starts_with(expected);
         if is_next {
             self.next();
         }
@@ -69,16 +70,16 @@ impl Reader<'_> {
         if depth > DEPTH_MAX {
             return None;
         }
-        if self.takes('{') {
+        if self.consume('{') {
             return self.items('}', depth).map(Term::Tuple);
         }
-        if self.takes('[') {
+        if self.consume('[') {
             return self.items(']', depth).map(Term::List);
         }
-        if self.takes('"') {
+        if self.consume('"') {
             return self.quoted('"').map(Term::Text);
         }
-        if self.takes('\'') {
+        if self.consume('\'') {
             return self.quoted('\'').map(Term::Atom);
         }
         if let Some(rest) = self.text.strip_prefix("<<\"") {
@@ -102,21 +103,21 @@ impl Reader<'_> {
 
     fn items(&mut self, end: char, depth: usize) -> Option<Vec<Term>> {
         let mut items = Vec::new();
-        if self.takes(end) {
+        if self.consume(end) {
             return Some(items);
         }
         loop {
             items.push(self.term(depth + 1)?);
-            if self.takes(end) {
+            if self.consume(end) {
                 return Some(items);
             }
-            if !self.takes(',') {
+            if !self.consume(',') {
                 return None;
             }
         }
     }
 
-    /// What stands before the closing quote.
+    /// Reads and unescapes a string, up to and including the closing quote.
     fn quoted(&mut self, quote: char) -> Option<String> {
         let mut text = String::new();
         loop {
@@ -126,7 +127,7 @@ impl Reader<'_> {
                     'n' => '\n',
                     't' => '\t',
                     same @ ('"' | '\'' | '\\') => same,
-                    // Others are rare, and stand for characters that no name has.
+                    // Other escapes are rare and denote characters that do not occur in names.
                     _ => return None,
                 }),
                 next => text.push(next),
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_term_has_a_line() {
+    fn syntax_errors_have_a_line_number() {
         for (text, line) in [
             ("{allow, all}", 1),
             ("{a}.\n{b", 2),

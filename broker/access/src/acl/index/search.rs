@@ -1,125 +1,126 @@
-//! How the index is asked.
+//! Rule lookup in the topic trie.
 
 use shard_engine::{AclAction, Principal};
 use wire_message::TopicRef;
 
-use super::{ALL, EVERYWHERE, Entry, Index, Kind, NONE, mark};
+use super::{ALL_RULES, ANY_TOPIC, Entry, Index, NONE, NameKind, bloom_bit};
 use crate::acl::rule::AclRule;
 
 impl Index {
-    /// The first of `rules`, which the index was made of, that fits.
+    /// Returns the position of the first matching rule. `rules` must be the list that the index was
+    /// built from.
     ///
-    /// Publishing, and subscribing without wildcards, takes a look at the rules for the topic. A
-    /// subscription with wildcards is compared with every rule that may be for the client.
+    /// A topic without wildcards is looked up in the trie. A wildcard subscription is compared with
+    /// every rule that may apply to the client.
     pub(crate) fn first(
         &self,
         rules: &[AclRule],
-        who: &Principal<'_>,
-        intent: &AclAction<'_>,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
     ) -> Option<usize> {
         let (AclAction::Publish { topic: text, .. } | AclAction::Subscribe { filter: text, .. }) =
-            *intent;
+            *action;
         let mut search = Search {
             index: self,
             rules,
-            who,
-            intent,
-            compares: TopicRef::new(text).is_err(),
+            principal,
+            action,
+            compares_topics: TopicRef::new(text).is_err(),
             best: NONE,
         };
-        if search.compares {
-            search.look(ALL);
+        if search.compares_topics {
+            search.search_leaf(ALL_RULES);
         } else {
             search.walk(0, Some(text.as_bytes()), text.starts_with('$'));
-            search.look(EVERYWHERE);
+            search.search_leaf(ANY_TOPIC);
         }
         (search.best != NONE).then_some(search.best as usize)
     }
 }
 
-/// One question to the index.
+/// The state of one lookup.
 struct Search<'a> {
     index: &'a Index,
     rules: &'a [AclRule],
-    who: &'a Principal<'a>,
-    intent: &'a AclAction<'a>,
-    /// Whether a rule that is found says nothing about topics yet.
-    compares: bool,
-    /// The first rule that fits, so far.
+    principal: &'a Principal<'a>,
+    action: &'a AclAction<'a>,
+    /// Whether the trie is bypassed, so that each candidate's topics must still be compared.
+    compares_topics: bool,
+    /// Lowest matching rule index so far.
     best: u32,
 }
 
 impl Search<'_> {
-    /// Looks at what stands at and below a node for the levels that are left. `hidden`: wildcards pass
-    /// them by.
-    fn walk(&mut self, mut at: u32, mut left: Option<&[u8]>, mut hidden: bool) {
+    /// Searches a subtree with the remaining levels. `hidden` is set for a first level that starts
+    /// with `$`, which wildcards do not match.
+    fn walk(&mut self, mut at: u32, mut remaining: Option<&[u8]>, mut hidden: bool) {
         let index = self.index;
         loop {
             let node = &index.nodes[at as usize];
             if node.first >= self.best {
                 return;
             }
-            if node.rest != NONE && !hidden {
-                self.look(node.rest);
+            if node.subtree_leaf != NONE && !hidden {
+                self.search_leaf(node.subtree_leaf);
             }
-            let Some(levels) = left else {
-                if node.here != NONE {
-                    self.look(node.here);
+            let Some(levels) = remaining else {
+                if node.exact_leaf != NONE {
+                    self.search_leaf(node.exact_leaf);
                 }
                 return;
             };
-            if !node.goes_on() {
+            if !node.has_children() {
                 return;
             }
-            let (name, behind) = match levels.iter().position(|byte| *byte == b'/') {
+            let (name, tail) = match levels.iter().position(|byte| *byte == b'/') {
                 Some(end) => (&levels[..end], Some(&levels[end + 1..])),
                 None => (levels, None),
             };
-            // There is most often one way on; the others are gone first.
+            // Usually only one child matches. Loop on the last match and recurse for the others.
             let mut next = None;
             if node.has_edges {
                 next = index.edge(at, name);
             }
-            if node.one != NONE
+            if node.plus_child != NONE
                 && !hidden
-                && let Some(other) = next.replace(node.one)
+                && let Some(other) = next.replace(node.plus_child)
             {
-                self.walk(other, behind, false);
+                self.walk(other, tail, false);
             }
-            for filled in &node.filled {
-                if filled.fits(name, self.who)
-                    && let Some(other) = next.replace(filled.to)
+            for edge in &node.placeholder_edges {
+                if edge.matches(name, self.principal)
+                    && let Some(other) = next.replace(edge.to)
                 {
-                    self.walk(other, behind, false);
+                    self.walk(other, tail, false);
                 }
             }
-            let Some(below) = next else {
+            let Some(child) = next else {
                 return;
             };
-            (at, left, hidden) = (below, behind, false);
+            (at, remaining, hidden) = (child, tail, false);
         }
     }
 
-    /// Looks at the rules of a leaf.
-    fn look(&mut self, leaf: u32) {
-        let (index, who) = (self.index, self.who);
+    /// Tries the rules of a leaf that may apply to the client.
+    fn search_leaf(&mut self, leaf: u32) {
+        let (index, principal) = (self.index, self.principal);
         let found = &index.leaves[leaf as usize];
         if found.first >= self.best {
             return;
         }
-        if !found.common.is_empty() {
-            self.try_each(&found.common);
+        if !found.unnamed.is_empty() {
+            self.try_each(&found.unnamed);
         }
-        if found.clients & mark(who.client) != 0
-            && let Some(entries) = index.named(leaf, Kind::Client, who.client)
+        if found.clients & bloom_bit(principal.client) != 0
+            && let Some(entries) = index.named(leaf, NameKind::Client, principal.client)
         {
             self.try_each(entries);
         }
         if found.users != 0
-            && who.is_user
-            && let Some(username) = who.username
-            && found.users & mark(username) != 0
-            && let Some(entries) = index.named(leaf, Kind::User, username)
+            && principal.is_user
+            && let Some(username) = principal.username
+            && found.users & bloom_bit(username) != 0
+            && let Some(entries) = index.named(leaf, NameKind::User, username)
         {
             self.try_each(entries);
         }
@@ -131,8 +132,8 @@ impl Search<'_> {
                 return;
             }
             let rule = &self.rules[entry.rule as usize];
-            if rule.actions.include(self.intent)
-                && (entry.is_sure && !self.compares || self.fits(rule, entry))
+            if rule.actions.matches(self.action)
+                && (entry.is_unconditional && !self.compares_topics || self.matches(rule, entry))
             {
                 self.best = entry.rule;
                 return;
@@ -140,12 +141,15 @@ impl Search<'_> {
         }
     }
 
-    /// The rest of the questions; most rules leave none. Apart, so that what is usual is short.
+    /// Checks what the index does not imply. Most rules skip this, so it is kept out of line.
     #[inline(never)]
-    fn fits(&self, rule: &AclRule, entry: &Entry) -> bool {
-        let unfilled = self.index.placeholders.get(entry.unfilled as usize);
-        unfilled.is_none_or(|placeholder| !placeholder.has_value(self.who))
-            && rule.is_for(self.who)
-            && (!self.compares || rule.covers(self.who, self.intent))
+    fn matches(&self, rule: &AclRule, entry: &Entry) -> bool {
+        let missing_placeholder = self
+            .index
+            .placeholders
+            .get(entry.missing_placeholder as usize);
+        missing_placeholder.is_none_or(|placeholder| !placeholder.has_value(self.principal))
+            && rule.applies_to(self.principal)
+            && (!self.compares_topics || rule.covers(self.principal, self.action))
     }
 }

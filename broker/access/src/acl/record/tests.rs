@@ -1,12 +1,17 @@
-//! What fields of records ask of clients, and records that are none.
+//! Tests of record conditions and limits.
 
 use serde_json::json;
 use shard_engine::Principal;
 
 use super::*;
-use crate::backend::claims::own_rules;
+use crate::backend::claims::client_rule_set;
 
-fn who<'a>(client: &'a str, username: &'a str, listener: &'a str, zone: &'a str) -> Principal<'a> {
+fn test_client<'a>(
+    client: &'a str,
+    username: &'a str,
+    listener: &'a str,
+    zone: &'a str,
+) -> Principal<'a> {
     Principal {
         client,
         username: Some(username),
@@ -19,9 +24,9 @@ fn who<'a>(client: &'a str, username: &'a str, listener: &'a str, zone: &'a str)
 }
 
 #[test]
-fn each_field_has_to_hold() {
-    let client = who("dev-7", "alice", "ssl:default", "site-1");
-    for (fields, holds) in [
+fn all_condition_fields_must_match() {
+    let client = test_client("dev-7", "alice", "ssl:default", "site-1");
+    for (fields, expected) in [
         (json!({}), true),
         (json!({"clientid_re": "dev-[0-9]+"}), true),
         (json!({"clientid_re": "dev"}), false),
@@ -39,20 +44,20 @@ fn each_field_has_to_hold() {
         let mut record = json!({"permission": "deny", "action": "all", "topic": "a"});
         let all = record.as_object_mut().expect("an object");
         all.extend(fields.as_object().expect("fields").clone());
-        let rule = rule_of_record(&record).expect("valid");
-        assert_eq!(rule.is_for(&client), holds, "{fields}");
+        let rule = rule_from_record(&record).expect("valid");
+        assert_eq!(rule.applies_to(&client), expected, "{fields}");
     }
     let named = condition("username_re", &json!(".*")).expect("valid");
-    assert!(!named.holds(&who("c", "liar", "tcp:default", "")));
+    assert!(!named.matches(&test_client("c", "liar", "tcp:default", "")));
     let zoned = condition("zone_re", &json!(".*")).expect("valid");
     assert!(
-        !zoned.holds(&who("c", "a", "tcp:default", "")),
-        "it has none"
+        !zoned.matches(&test_client("c", "a", "tcp:default", "")),
+        "the listener has no zone"
     );
 }
 
 #[test]
-fn texts_are_a_record_and_what_is_open_means_all() {
+fn strings_are_converted_and_empty_fields_dropped() {
     let fields = [
         ("permission", "allow"),
         ("action", "publish"),
@@ -62,11 +67,11 @@ fn texts_are_a_record_and_what_is_open_means_all() {
         ("clientid_re", ""),
         ("listener_re", "tcp:.*"),
     ];
-    let record = record_of_texts(fields).expect("valid");
+    let record = record_from_strings(fields).expect("valid");
     let expected = json!({"permission": "allow", "action": "publish", "topic": "a", "qos": [0, 2], "retain": "all", "listener_re": "tcp:.*"});
     assert_eq!(Value::Object(record), expected);
     for (name, text) in [("qos", "x"), ("retain", "maybe")] {
-        assert!(record_of_texts([(name, text)]).is_err(), "{name}");
+        assert!(record_from_strings([(name, text)]).is_err(), "{name}");
     }
 }
 
@@ -80,10 +85,10 @@ fn an_expression_of_a_record_has_a_bound() {
     );
     let words =
         json!({"permission": "allow", "action": "all", "topic": "a", "clientid_re": r"\w+"});
-    let rules = |count| vec![rule_of_record(&words).expect("valid"); count];
-    assert!(own_rules(rules(1)).is_some());
+    let rules = |count| vec![rule_from_record(&words).expect("valid"); count];
+    assert!(client_rule_set(rules(1)).is_some());
     assert!(
-        own_rules(rules(100)).is_none(),
-        "all of a client together have one, too"
+        client_rule_set(rules(100)).is_none(),
+        "the per-client total is limited too"
     );
 }

@@ -1,4 +1,4 @@
-//! Rules that are read, and every mistake in one.
+//! Tests of the ACL file parser and its errors.
 
 use proptest::prelude::*;
 
@@ -18,7 +18,7 @@ fn rules_are_read() {
     "#;
     let rules = parse_rules(text).expect("valid");
     assert_eq!(rules.len(), 7);
-    let origin = rules[1].origin.as_deref().expect("it was written");
+    let origin = rules[1].origin.as_deref().expect("the rule has an origin");
     assert_eq!(
         (origin.line, &*origin.text),
         (4, "deny all subscribe $SYS/#, eq #")
@@ -34,9 +34,9 @@ fn rules_are_read() {
     let actions = rules[3].actions;
     assert_eq!((actions.publish, actions.subscribe), (true, false));
     assert_eq!((actions.qos, actions.retain), (0b011, Some(false)));
-    assert_eq!(rules[2].who.len(), 2);
+    assert_eq!(rules[2].conditions.len(), 2);
     assert_eq!(rules[6].actions, Actions::ALL);
-    assert!(rules[6].who.is_empty() && rules[6].topics.is_empty());
+    assert!(rules[6].conditions.is_empty() && rules[6].topics.is_empty());
 }
 
 #[test]
@@ -50,23 +50,23 @@ fn a_line_may_end_in_a_comment() {
     ] {
         for comment in [" # note", "\t#it's \"open, # too"] {
             let rules = parse_rules(&format!("{line}{comment}")).expect(line);
-            let origin = rules[0].origin.as_deref().expect("it was written");
+            let origin = rules[0].origin.as_deref().expect("the rule has an origin");
             assert_eq!(&*origin.text, line);
         }
     }
 }
 
-/// Lines, and what is said of them.
-const WRONG: &[(&str, &str)] = &[
+/// Invalid lines and their error messages.
+const INVALID: &[(&str, &str)] = &[
     ("permit all", "a rule must begin with `allow` or `deny`"),
     ("\"allow\" all", "a rule must begin with `allow` or `deny`"),
-    ("allow", WHOM),
+    ("allow", EXPECTED_CONDITION),
     ("allow all subscribe # note", AMBIGUOUS),
     (
         "deny all subscribe a #",
         "separate topics with commas, and quote topics that contain spaces",
     ),
-    ("allow bob", WHOM),
+    ("allow bob", EXPECTED_CONDITION),
     ("allow user", "something is missing after `user`"),
     ("allow user a,", "something is missing after a comma"),
     (
@@ -129,38 +129,37 @@ const WRONG: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn every_mistake_is_told_with_its_line() {
-    let text: Vec<_> = WRONG.iter().map(|(line, _)| *line).collect();
+fn every_invalid_line_is_reported() {
+    let text: Vec<_> = INVALID.iter().map(|(line, _)| *line).collect();
     let errors = parse_rules(&text.join("\n")).expect_err("all are wrong");
-    let told: Vec<_> = errors.iter().map(ToString::to_string).collect();
+    let messages: Vec<_> = errors.iter().map(ToString::to_string).collect();
     let expected = (1..)
-        .zip(WRONG)
+        .zip(INVALID)
         .map(|(line, (_, message))| format!("line {line}: {message}"));
-    assert_eq!(told, expected.collect::<Vec<_>>());
+    assert_eq!(messages, expected.collect::<Vec<_>>());
 }
 
 proptest! {
-    /// Whatever stands in a line is a rule or a mistake, and a rule is the same one when its line is read again.
+    /// Parsing never panics, and a rule's source text parses to the same rule.
     #[test]
-    fn any_text_is_rules_or_mistakes(
+    fn a_parsed_rule_round_trips(
         text in "((allow|deny|all|user|client|attribute|from|anonymous|publish|subscribe|qos|retain|eq|true|10.0.0.0/8|a/\\$\\{clientid\\}|#|\\+|~|,|\"|1|[a-c\u{fc}/]{1,3}) ?){0,9}",
     ) {
         let Ok(rules) = parse_rules(&text) else {
             return Ok(());
         };
         for rule in rules {
-            let written = rule.origin.as_ref().expect("it was written");
-            let again = parse_rules(&written.text).expect("it was understood").remove(0);
+            let origin = rule.origin.as_ref().expect("the rule has an origin");
+            let again = parse_rules(&origin.text).expect("it parsed before").remove(0);
             let topics = |rule: &AclRule| rule.topics.iter().map(ToString::to_string).collect::<Vec<_>>();
             prop_assert_eq!(again.actions, rule.actions);
             prop_assert_eq!(topics(&again), topics(&rule));
-            prop_assert_eq!(again.who.len(), rule.who.len());
+            prop_assert_eq!(again.conditions.len(), rule.conditions.len());
         }
     }
 
-    /// A topic of a rule is written as it was read.
     #[test]
-    fn patterns_are_written_as_they_are_read(text in "(a|\\$s|\\+|#|x\\$\\{(clientid|username|client_attrs.t)\\}y|/){1,6}") {
+    fn patterns_round_trip(text in "(a|\\$s|\\+|#|x\\$\\{(clientid|username|client_attrs.t)\\}y|/){1,6}") {
         if let Ok(pattern) = Pattern::parse(&text) {
             prop_assert_eq!(pattern.to_string(), text);
         }

@@ -1,12 +1,12 @@
-//! A line as words: bare, or in quotes with `\"` and `\\`; commas stand for themselves.
+//! Splits a line into commas and words. A word may be quoted, with the escapes `\"` and `\\`.
 
 use std::collections::VecDeque;
 
-/// One word.
+/// A word without its quotes and leading tilde.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Word {
     pub(super) text: String,
-    /// It began with a tilde.
+    /// Whether a leading tilde marks it as a regular expression.
     pub(super) is_pattern: bool,
     is_quoted: bool,
 }
@@ -17,27 +17,27 @@ enum Token {
     Word(Word),
 }
 
-/// The words that are left of a line.
+/// The unconsumed tokens of a line.
 #[derive(Clone, Debug)]
 pub(super) struct Words {
-    left: VecDeque<Token>,
+    tokens: VecDeque<Token>,
     last: Option<Token>,
 }
 
 impl Word {
-    /// The text, if it can be a word of the language: what is quoted is not.
-    pub(super) fn plain(&self) -> Option<&str> {
+    /// The text, unless quotes or a tilde prevent it from being a keyword.
+    pub(super) fn keyword(&self) -> Option<&str> {
         (!self.is_quoted && !self.is_pattern).then_some(&self.text)
     }
 }
 
 impl Words {
-    pub(super) fn read(line: &str) -> Result<Self, String> {
-        let mut left = VecDeque::new();
+    pub(super) fn tokenize(line: &str) -> Result<Self, String> {
+        let mut tokens = VecDeque::new();
         let mut rest = line.trim_start();
         while let Some(first) = rest.chars().next() {
             if first == ',' {
-                left.push_back(Token::Comma);
+                tokens.push_back(Token::Comma);
                 rest = rest[1..].trim_start();
                 continue;
             }
@@ -55,61 +55,61 @@ impl Words {
             if is_quoted && !after.is_empty() && !after.starts_with([' ', '\t', ',']) {
                 return Err("something follows a closing quote without a space".to_owned());
             }
-            left.push_back(Token::Word(Word {
+            tokens.push_back(Token::Word(Word {
                 text,
                 is_pattern,
                 is_quoted,
             }));
             rest = after.trim_start();
         }
-        Ok(Self { left, last: None })
+        Ok(Self { tokens, last: None })
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.left.is_empty()
+        self.tokens.is_empty()
     }
 
     fn next(&mut self) -> Option<Word> {
-        if !matches!(self.left.front(), Some(Token::Word(_))) {
+        if !matches!(self.tokens.front(), Some(Token::Word(_))) {
             return None;
         }
-        self.last = self.left.pop_front();
+        self.last = self.tokens.pop_front();
         match &self.last {
             Some(Token::Word(word)) => Some(word.clone()),
             Some(Token::Comma) | None => None,
         }
     }
 
-    /// The next word, if it can be one of the language.
-    pub(super) fn next_plain(&mut self) -> Option<&str> {
+    /// Consumes the next word, and returns it if it can be a keyword.
+    pub(super) fn next_keyword(&mut self) -> Option<&str> {
         self.next()?;
         match &self.last {
-            Some(Token::Word(word)) => word.plain(),
+            Some(Token::Word(word)) => word.keyword(),
             Some(Token::Comma) | None => None,
         }
     }
 
-    /// The next word as a topic: tildes mean nothing there.
+    /// Consumes the next word as a topic, in which a tilde is literal.
     pub(super) fn next_topic(&mut self) -> Option<String> {
         let word = self.next()?;
         let tilde = if word.is_pattern { "~" } else { "" };
         Some(format!("{tilde}{}", word.text))
     }
 
-    /// Takes the next word if it is this one.
+    /// Consumes the next word if it is the keyword `text`.
     pub(super) fn take(&mut self, text: &str) -> bool {
         let is_next =
-            matches!(self.left.front(), Some(Token::Word(word)) if word.plain() == Some(text));
+            matches!(self.tokens.front(), Some(Token::Word(word)) if word.keyword() == Some(text));
         if is_next {
-            self.last = self.left.pop_front();
+            self.last = self.tokens.pop_front();
         }
         is_next
     }
 
     pub(super) fn take_comma(&mut self) -> bool {
-        let is_next = self.left.front() == Some(&Token::Comma);
+        let is_next = self.tokens.front() == Some(&Token::Comma);
         if is_next {
-            self.last = self.left.pop_front();
+            self.last = self.tokens.pop_front();
         }
         is_next
     }
@@ -118,7 +118,7 @@ impl Words {
         self.last == Some(Token::Comma)
     }
 
-    /// Words with commas between them, at least one.
+    /// Consumes a non-empty, comma-separated list of words.
     pub(super) fn list(&mut self, after: &str) -> Result<Vec<Word>, String> {
         let missing = || format!("something is missing after `{after}`");
         let mut list = vec![self.next().ok_or_else(missing)?];
@@ -129,7 +129,7 @@ impl Words {
     }
 }
 
-/// What stands before the closing quote, and what after it.
+/// Returns the unescaped text before the closing quote, and the input after it.
 fn quoted(body: &str) -> Result<(String, &str), String> {
     let mut text = String::new();
     let mut characters = body.char_indices();
@@ -138,7 +138,7 @@ fn quoted(body: &str) -> Result<(String, &str), String> {
             '"' => return Ok((text, &body[at + 1..])),
             '\\' => match characters.next() {
                 Some((_, escaped @ ('"' | '\\'))) => text.push(escaped),
-                // Regular expressions have backslashes of their own.
+                // Preserve the escapes of regular expressions.
                 Some((_, other)) => text.extend(['\\', other]),
                 None => break,
             },

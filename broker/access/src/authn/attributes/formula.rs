@@ -1,4 +1,4 @@
-//! Texts that are made of what is known of a client. What lacks something that it needs is none.
+//! Evaluates attribute formulas. A missing input propagates as `None`.
 
 use regex::Regex;
 use serde_json::{Map, Value};
@@ -7,147 +7,152 @@ use shard_engine::ClientAttributes;
 use crate::authn::expression::Property;
 use crate::credentials::{AuthRequest, hex_digest};
 
-/// Bytes of a text on the way to an attribute. More: there is none.
+/// Maximum length of an intermediate value. A longer one evaluates to `None`.
 const TEXT_BYTES_MAX: usize = 1 << 16;
 
-/// What texts are made of.
+/// The inputs of a formula.
 pub(super) struct Inputs<'a> {
     pub(super) auth: &'a AuthRequest<'a>,
-    /// The user name that counts; empty: none.
+    /// The effective user name; empty if there is none.
     pub(super) username: &'a str,
-    /// Of the token by which the client has proved itself.
+    /// The claims of the JWT that authenticated the client.
     pub(super) claims: Option<&'a Map<String, Value>>,
-    /// Those that the client has already.
+    /// The attributes set so far.
     pub(super) attributes: &'a ClientAttributes,
 }
 
-/// How a text is made.
+/// A formula that yields a string.
 #[derive(Clone, Debug)]
-pub(super) enum Text {
+pub(super) enum Formula {
     /// `client_attrs.<name>`.
     Attribute(Box<str>),
     /// `jwt_value(password, '<claim>.<claim>')`.
     Claim(Box<str>),
-    /// `coalesce`: the first that there is.
-    First(Vec<Self>),
-    /// `hash`: in hexadecimal digits.
+    /// `coalesce`: the first argument that has a value.
+    Coalesce(Vec<Self>),
+    /// `hash`: a digest in hexadecimal.
     Hash(Digest, Box<Self>),
     /// `concat`.
-    Joined(Vec<Self>),
-    /// As it is written.
+    Concat(Vec<Self>),
+    /// A string literal.
     Literal(Box<str>),
     /// `lower`.
     Lower(Box<Self>),
     /// `nth`, counted from 1.
     Nth(usize, Box<List>),
-    /// `iif`: the first if the condition holds, or the second.
-    OneOf(Box<(Condition, Self, Self)>),
-    /// `substr`: characters from one on, and how many.
-    Part(Box<Self>, usize, usize),
-    /// Something that is known of every client.
+    /// `iif`: a condition, the value if true and the value if false.
+    If(Box<(Condition, Self, Self)>),
+    /// `substr`, with start and length in characters.
+    Substring(Box<Self>, usize, usize),
+    /// A built-in client property.
     Property(Property),
     /// `trim`.
-    Trimmed(Box<Self>),
+    Trim(Box<Self>),
     /// `upper`.
     Upper(Box<Self>),
     /// `user_property.<name>`.
     UserProperty(Box<str>),
-    /// `rm_prefix`: without what it may begin with.
-    Without(Box<Self>, Box<str>),
+    /// `rm_prefix`: removes the prefix if it is present.
+    StripPrefix(Box<Self>, Box<str>),
 }
 
-/// How several texts are made.
+/// A formula that yields a list of strings.
 #[derive(Clone, Debug)]
 pub(super) enum List {
-    /// `regex_extract`: what the groups match.
-    Groups(Text, Regex),
-    /// `split`: what stands between these texts, if anything does.
-    Split(Text, Box<str>),
-    /// `tokens`: what stands between these characters, if anything does.
-    Tokens(Text, Box<str>),
+    /// `regex_extract`: the capture groups.
+    Captures(Formula, Regex),
+    /// `split`: splits at a separator string, dropping empty parts.
+    Split(Formula, Box<str>),
+    /// `tokens`: splits at any of these characters, dropping empty parts.
+    Tokens(Formula, Box<str>),
 }
 
-/// What has to be true.
+/// The condition of `iif`.
 #[derive(Clone, Debug)]
 pub(super) enum Condition {
-    /// `regex_match`: a part of the text fits.
-    Matches(Text, Regex),
-    /// `str_eq`: both are the same, or both are none.
-    Same(Text, Text),
-    /// There is such a text.
-    There(Text),
+    /// `regex_match`: an unanchored match.
+    Matches(Formula, Regex),
+    /// `str_eq`: both values are equal, or both are missing.
+    Equal(Formula, Formula),
+    /// The formula has a value.
+    Exists(Formula),
 }
 
-/// Functions for [`Text::Hash`].
+/// The name of a hash function.
 pub(super) type Digest = &'static str;
 
-/// Their names.
+/// The functions that `hash` supports.
 pub(super) const DIGESTS: [Digest; 4] = ["md5", "sha1", "sha256", "sha512"];
 
-impl Text {
-    /// The text for a client; `None`: there is none. It is never empty.
-    pub(super) fn of(&self, known: &Inputs<'_>) -> Option<String> {
+impl Formula {
+    /// Evaluates the formula. An empty result becomes `None`.
+    pub(super) fn evaluate(&self, inputs: &Inputs<'_>) -> Option<String> {
         let text = match self {
-            Self::Attribute(name) => known.attributes.find(name)?.to_owned(),
-            Self::Claim(path) => known.claim(path)?,
-            Self::First(texts) => texts.iter().find_map(|text| text.of(known))?,
-            Self::Hash(digest, text) => hex_digest(digest, text.of(known)?.as_bytes()),
-            Self::Joined(texts) => {
-                let texts = texts.iter().map(|text| text.of(known));
-                texts.collect::<Option<String>>()?
+            Self::Attribute(name) => inputs.attributes.find(name)?.to_owned(),
+            Self::Claim(path) => inputs.claim(path)?,
+            Self::Coalesce(formulas) => formulas.iter().find_map(|text| text.evaluate(inputs))?,
+            Self::Hash(digest, text) => hex_digest(digest, text.evaluate(inputs)?.as_bytes()),
+            Self::Concat(formulas) => {
+                let values = formulas.iter().map(|text| text.evaluate(inputs));
+                values.collect::<Option<String>>()?
             }
             Self::Literal(text) => text.to_string(),
-            Self::Lower(text) => text.of(known)?.to_lowercase(),
-            Self::Nth(number, list) => list.of(known)?.into_iter().nth(number - 1)?,
-            Self::OneOf(choice) => {
+            Self::Lower(text) => text.evaluate(inputs)?.to_lowercase(),
+            Self::Nth(number, list) => list.evaluate(inputs)?.into_iter().nth(number - 1)?,
+            Self::If(choice) => {
                 let (condition, one, other) = &**choice;
-                let text = if condition.holds(known) { one } else { other };
-                text.of(known)?
+                let text = if condition.matches(inputs) {
+                    one
+                } else {
+                    other
+                };
+                text.evaluate(inputs)?
             }
-            Self::Part(text, from, length) => {
-                let text = text.of(known)?;
+            Self::Substring(text, from, length) => {
+                let text = text.evaluate(inputs)?;
                 text.chars().skip(*from).take(*length).collect()
             }
-            Self::Property(Property::Username) => known.username.to_owned(),
-            Self::Property(property) => property.of(known.auth).into_owned(),
-            Self::Trimmed(text) => text.of(known)?.trim().to_owned(),
-            Self::Upper(text) => text.of(known)?.to_uppercase(),
+            Self::Property(Property::Username) => inputs.username.to_owned(),
+            Self::Property(property) => property.evaluate(inputs.auth).into_owned(),
+            Self::Trim(text) => text.evaluate(inputs)?.trim().to_owned(),
+            Self::Upper(text) => text.evaluate(inputs)?.to_uppercase(),
             Self::UserProperty(name) => {
-                let mut properties = known.auth.user_properties.iter();
-                let (_, text) = properties.find(|(known, _)| known == name)?;
+                let mut properties = inputs.auth.user_properties.iter();
+                let (_, text) = properties.find(|(key, _)| key == name)?;
                 text.to_string()
             }
-            Self::Without(text, prefix) => {
-                let text = text.of(known)?;
+            Self::StripPrefix(text, prefix) => {
+                let text = text.evaluate(inputs)?;
                 text.strip_prefix(&**prefix).unwrap_or(&text).to_owned()
             }
         };
         (1..=TEXT_BYTES_MAX).contains(&text.len()).then_some(text)
     }
 
-    /// Whether it depends on something that a client states without proof, or on one of the `chosen` attributes.
+    /// Whether the formula depends on unverified client input, or on one of the `chosen`
+    /// attributes.
     pub(super) fn is_client_chosen(&self, chosen: &[&str]) -> bool {
         let is_chosen = |text: &Self| text.is_client_chosen(chosen);
         match self {
             Self::Attribute(name) => chosen.contains(&&**name),
             Self::Claim(_) | Self::Literal(_) => false,
-            Self::First(texts) | Self::Joined(texts) => texts.iter().any(is_chosen),
+            Self::Coalesce(formulas) | Self::Concat(formulas) => formulas.iter().any(is_chosen),
             Self::Hash(_, text)
             | Self::Lower(text)
-            | Self::Part(text, ..)
-            | Self::Trimmed(text)
+            | Self::Substring(text, ..)
+            | Self::Trim(text)
             | Self::Upper(text)
-            | Self::Without(text, _) => is_chosen(text),
+            | Self::StripPrefix(text, _) => is_chosen(text),
             Self::Nth(_, list) => {
-                let (List::Groups(text, _) | List::Split(text, _) | List::Tokens(text, _)) =
+                let (List::Captures(text, _) | List::Split(text, _) | List::Tokens(text, _)) =
                     &**list;
                 is_chosen(text)
             }
-            Self::OneOf(choice) => {
+            Self::If(choice) => {
                 let (condition, one, other) = &**choice;
                 let decides = match condition {
-                    Condition::Matches(text, _) | Condition::There(text) => is_chosen(text),
-                    Condition::Same(left, right) => is_chosen(left) || is_chosen(right),
+                    Condition::Matches(text, _) | Condition::Exists(text) => is_chosen(text),
+                    Condition::Equal(left, right) => is_chosen(left) || is_chosen(right),
                 };
                 decides || is_chosen(one) || is_chosen(other)
             }
@@ -158,43 +163,48 @@ impl Text {
 }
 
 impl List {
-    fn of(&self, known: &Inputs<'_>) -> Option<Vec<String>> {
-        let there = |text: &&str| !text.is_empty();
+    fn evaluate(&self, inputs: &Inputs<'_>) -> Option<Vec<String>> {
+        let non_empty = |text: &&str| !text.is_empty();
         let owned = |text: &str| text.to_owned();
         Some(match self {
-            Self::Groups(text, regex) => {
-                let text = text.of(known)?;
+            Self::Captures(text, regex) => {
+                let text = text.evaluate(inputs)?;
                 let groups = regex.captures(&text)?;
-                // One that took no part keeps its place.
+                // An unmatched group yields an empty string, to preserve the numbering.
                 let groups = groups.iter().skip(1);
                 let found = groups.map(|group| group.map_or("", |group| group.as_str()));
                 found.map(owned).collect()
             }
-            Self::Split(text, end) => {
-                let text = text.of(known)?;
-                text.split(&**end).filter(there).map(owned).collect()
+            Self::Split(text, separator) => {
+                let text = text.evaluate(inputs)?;
+                text.split(&**separator)
+                    .filter(non_empty)
+                    .map(owned)
+                    .collect()
             }
-            Self::Tokens(text, ends) => {
-                let text = text.of(known)?;
-                let parts = text.split(|letter| ends.contains(letter));
-                parts.filter(there).map(owned).collect()
+            Self::Tokens(text, separators) => {
+                let text = text.evaluate(inputs)?;
+                let parts = text.split(|character| separators.contains(character));
+                parts.filter(non_empty).map(owned).collect()
             }
         })
     }
 }
 
 impl Condition {
-    fn holds(&self, known: &Inputs<'_>) -> bool {
+    fn matches(&self, inputs: &Inputs<'_>) -> bool {
         match self {
-            Self::Matches(text, regex) => text.of(known).is_some_and(|text| regex.is_match(&text)),
-            Self::Same(one, other) => one.of(known) == other.of(known),
-            Self::There(text) => text.of(known).is_some(),
+            Self::Matches(text, regex) => text
+                .evaluate(inputs)
+                .is_some_and(|text| regex.is_match(&text)),
+            Self::Equal(one, other) => one.evaluate(inputs) == other.evaluate(inputs),
+            Self::Exists(text) => text.evaluate(inputs).is_some(),
         }
     }
 }
 
 impl Inputs<'_> {
-    /// What a claim says, or one within others.
+    /// The scalar claim at a dot-separated path.
     fn claim(&self, path: &str) -> Option<String> {
         let mut names = path.split('.');
         let mut value = self.claims?.get(names.next()?)?;

@@ -1,4 +1,4 @@
-//! Formulas as an operator writes them.
+//! The parser for attribute formulas.
 //!
 //! ```text
 //! text      = "'" ... "'" | '"' ... '"' | property
@@ -16,30 +16,30 @@
 
 use regex::Regex;
 
-use super::formula::{Condition, DIGESTS, List, Text};
+use super::formula::{Condition, DIGESTS, Formula, List};
 use crate::acl::last_line;
 use crate::authn::expression::Property;
 
-/// Formulas within formulas. More: it is refused.
+/// Maximum nesting depth. Deeper formulas are rejected.
 const DEPTH_MAX: usize = 32;
 
-/// All functions that make a text.
+/// The functions that return a string, for error messages.
 const FUNCTIONS: &str =
     "coalesce, concat, hash, iif, jwt_value, lower, nth, rm_prefix, substr, trim and upper";
 
-/// A text that is no formula.
+/// An invalid formula or attribute name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct FormulaError(String);
 
-/// What is left to be read, and how deep it may still go.
-struct Rest<'a> {
+/// The remaining input and nesting budget.
+struct Parser<'a> {
     text: &'a str,
     depth: usize,
 }
 
 impl FormulaError {
-    /// It can't be an attribute's name.
+    /// The error for an invalid attribute name.
     pub(super) fn name(name: &str) -> Self {
         Self(format!(
             "`{name}` is not a valid attribute name: use at most 64 letters, digits, `_` and `-`"
@@ -47,43 +47,42 @@ impl FormulaError {
     }
 }
 
-impl Text {
-    /// Reads a formula.
+impl Formula {
     pub(super) fn parse(text: &str) -> Result<Self, FormulaError> {
         let depth = DEPTH_MAX;
-        let mut rest = Rest { text, depth };
-        let formula = rest.text()?;
-        match rest.text.trim() {
+        let mut parser = Parser { text, depth };
+        let formula = parser.formula()?;
+        match parser.text.trim() {
             "" => Ok(formula),
-            _ => Err(rest.wrong("the end")),
+            _ => Err(parser.syntax_error("the end")),
         }
     }
 }
 
-impl<'a> Rest<'a> {
-    /// Something else should stand here.
-    fn wrong(&self, wanted: &str) -> FormulaError {
+impl<'a> Parser<'a> {
+    /// A syntax error at the current position.
+    fn syntax_error(&self, expected: &str) -> FormulaError {
         FormulaError(match self.text.trim() {
-            "" => format!("expected {wanted}, found the end"),
-            rest => format!("expected {wanted}, found `{rest}`"),
+            "" => format!("expected {expected}, found the end"),
+            rest => format!("expected {expected}, found `{rest}`"),
         })
     }
 
-    /// Takes a sign, if it is the next.
-    fn take(&mut self, sign: char) -> bool {
-        let rest = self.text.trim_start().strip_prefix(sign);
+    /// Consumes `symbol` if it comes next.
+    fn take(&mut self, symbol: char) -> bool {
+        let rest = self.text.trim_start().strip_prefix(symbol);
         self.text = rest.unwrap_or(self.text);
         rest.is_some()
     }
 
-    fn sign(&mut self, sign: char) -> Result<(), FormulaError> {
-        if self.take(sign) {
+    fn require(&mut self, symbol: char) -> Result<(), FormulaError> {
+        if self.take(symbol) {
             return Ok(());
         }
-        Err(self.wrong(&format!("`{sign}`")))
+        Err(self.syntax_error(&format!("`{symbol}`")))
     }
 
-    /// Letters, digits, dots and lines; there may be none.
+    /// Consumes a possibly empty run of letters, digits, `_`, `.` and `-`.
     fn word(&mut self) -> &'a str {
         let rest = self.text.trim_start();
         let is_letter = |letter: char| letter.is_alphanumeric() || "_.-".contains(letter);
@@ -93,7 +92,7 @@ impl<'a> Rest<'a> {
         word
     }
 
-    /// A text in quotes, if it is the next.
+    /// Consumes a string literal if one comes next.
     fn quoted(&mut self) -> Result<Option<&'a str>, FormulaError> {
         for quote in ['\'', '"'] {
             if self.take(quote) {
@@ -108,11 +107,11 @@ impl<'a> Rest<'a> {
         Ok(None)
     }
 
-    /// A comma, and behind it a text in quotes that stays as it is.
+    /// Consumes a comma and a non-empty string literal.
     fn argument(&mut self) -> Result<&'a str, FormulaError> {
-        self.sign(',')?;
+        self.require(',')?;
         let text = self.quoted()?.filter(|text| !text.is_empty());
-        text.ok_or_else(|| self.wrong("a quoted string"))
+        text.ok_or_else(|| self.syntax_error("a quoted string"))
     }
 
     fn number(&mut self) -> Result<usize, FormulaError> {
@@ -120,7 +119,7 @@ impl<'a> Rest<'a> {
         let number = self.word().parse().ok();
         number.ok_or_else(|| {
             self.text = before;
-            self.wrong("a number")
+            self.syntax_error("a number")
         })
     }
 
@@ -134,17 +133,17 @@ impl<'a> Rest<'a> {
         })
     }
 
-    fn text(&mut self) -> Result<Text, FormulaError> {
+    fn formula(&mut self) -> Result<Formula, FormulaError> {
         let deeper = self.depth.checked_sub(1);
         self.depth = deeper.ok_or_else(|| FormulaError("it is nested too deeply".to_owned()))?;
         let before = self.text;
         let text = match self.quoted()? {
-            Some(text) => Text::Literal(text.into()),
+            Some(text) => Formula::Literal(text.into()),
             None => match self.word() {
-                "" => return Err(self.wrong("a quoted string, a property or a function")),
+                "" => return Err(self.syntax_error("a quoted string, a property or a function")),
                 word if self.take('(') => {
                     let text = self.call(word, before)?;
-                    self.sign(')')?;
+                    self.require(')')?;
                     text
                 }
                 word => property(word)?,
@@ -154,15 +153,15 @@ impl<'a> Rest<'a> {
         Ok(text)
     }
 
-    fn boxed(&mut self) -> Result<Box<Text>, FormulaError> {
-        self.text().map(Box::new)
+    fn boxed(&mut self) -> Result<Box<Formula>, FormulaError> {
+        self.formula().map(Box::new)
     }
 
-    /// What stands behind the name of a function and a bracket.
-    fn call(&mut self, function: &str, before: &'a str) -> Result<Text, FormulaError> {
+    /// Parses the arguments of `function`, after the opening parenthesis.
+    fn call(&mut self, function: &str, before: &'a str) -> Result<Formula, FormulaError> {
         Ok(match function {
-            "coalesce" => Text::First(self.several()?),
-            "concat" => Text::Joined(self.several()?),
+            "coalesce" => Formula::Coalesce(self.arguments()?),
+            "concat" => Formula::Concat(self.arguments()?),
             "hash" => {
                 let name = self.word();
                 let digest = DIGESTS.into_iter().find(|digest| *digest == name);
@@ -172,50 +171,50 @@ impl<'a> Rest<'a> {
                         DIGESTS.join(", ")
                     ))
                 })?;
-                self.sign(',')?;
-                Text::Hash(digest, self.boxed()?)
+                self.require(',')?;
+                Formula::Hash(digest, self.boxed()?)
             }
             "iif" => {
                 let condition = self.condition()?;
-                self.sign(',')?;
-                let one = self.text()?;
-                self.sign(',')?;
-                Text::OneOf(Box::new((condition, one, self.text()?)))
+                self.require(',')?;
+                let one = self.formula()?;
+                self.require(',')?;
+                Formula::If(Box::new((condition, one, self.formula()?)))
             }
             "jwt_value" => match self.word() {
-                "password" | "username" => Text::Claim(self.argument()?.into()),
+                "password" | "username" => Formula::Claim(self.argument()?.into()),
                 _ => {
                     return Err(FormulaError(
                         "the first argument of `jwt_value` must be `password`".to_owned(),
                     ));
                 }
             },
-            "lower" => Text::Lower(self.boxed()?),
+            "lower" => Formula::Lower(self.boxed()?),
             "nth" => {
                 let number = self.number()?;
                 if number == 0 {
                     return Err(FormulaError("`nth` counts from 1".to_owned()));
                 }
-                self.sign(',')?;
-                Text::Nth(number, Box::new(self.list()?))
+                self.require(',')?;
+                Formula::Nth(number, Box::new(self.list()?))
             }
-            "rm_prefix" => Text::Without(self.boxed()?, self.argument()?.into()),
+            "rm_prefix" => Formula::StripPrefix(self.boxed()?, self.argument()?.into()),
             "substr" => {
                 let text = self.boxed()?;
-                self.sign(',')?;
+                self.require(',')?;
                 let from = self.number()?;
                 let length = if self.take(',') {
                     self.number()?
                 } else {
                     usize::MAX
                 };
-                Text::Part(text, from, length)
+                Formula::Substring(text, from, length)
             }
-            "trim" => Text::Trimmed(self.boxed()?),
-            "upper" => Text::Upper(self.boxed()?),
+            "trim" => Formula::Trim(self.boxed()?),
+            "upper" => Formula::Upper(self.boxed()?),
             "regex_extract" | "split" | "tokens" => {
                 self.text = before;
-                return Err(self.wrong("a single string, as in `nth(1, ...)`"));
+                return Err(self.syntax_error("a single string, as in `nth(1, ...)`"));
             }
             _ => {
                 let problem = format!("unknown function `{function}`; supported are {FUNCTIONS}");
@@ -224,17 +223,17 @@ impl<'a> Rest<'a> {
         })
     }
 
-    /// Texts with commas between them, at least one; all of them may stand in square brackets.
-    fn several(&mut self) -> Result<Vec<Text>, FormulaError> {
+    /// Parses one or more comma-separated formulas, optionally in square brackets.
+    fn arguments(&mut self) -> Result<Vec<Formula>, FormulaError> {
         let is_bracketed = self.take('[');
-        let mut texts = vec![self.text()?];
+        let mut formulas = vec![self.formula()?];
         while self.take(',') {
-            texts.push(self.text()?);
+            formulas.push(self.formula()?);
         }
         if is_bracketed {
-            self.sign(']')?;
+            self.require(']')?;
         }
-        Ok(texts)
+        Ok(formulas)
     }
 
     fn list(&mut self) -> Result<List, FormulaError> {
@@ -242,16 +241,16 @@ impl<'a> Rest<'a> {
         let function = self.word();
         if !["regex_extract", "split", "tokens"].contains(&function) {
             self.text = before;
-            return Err(self.wrong("`tokens`, `split` or `regex_extract`"));
+            return Err(self.syntax_error("`tokens`, `split` or `regex_extract`"));
         }
-        self.sign('(')?;
-        let text = self.text()?;
+        self.require('(')?;
+        let text = self.formula()?;
         let list = match function {
-            "regex_extract" => List::Groups(text, self.regex()?),
+            "regex_extract" => List::Captures(text, self.regex()?),
             "split" => List::Split(text, self.argument()?.into()),
             _ => List::Tokens(text, self.argument()?.into()),
         };
-        self.sign(')')?;
+        self.require(')')?;
         Ok(list)
     }
 
@@ -260,27 +259,27 @@ impl<'a> Rest<'a> {
         let function = self.word();
         if !["regex_match", "str_eq"].contains(&function) {
             self.text = before;
-            return self.text().map(Condition::There);
+            return self.formula().map(Condition::Exists);
         }
-        self.sign('(')?;
-        let text = self.text()?;
+        self.require('(')?;
+        let text = self.formula()?;
         let condition = if function == "str_eq" {
-            self.sign(',')?;
-            Condition::Same(text, self.text()?)
+            self.require(',')?;
+            Condition::Equal(text, self.formula()?)
         } else {
             Condition::Matches(text, self.regex()?)
         };
-        self.sign(')')?;
+        self.require(')')?;
         Ok(condition)
     }
 }
 
-fn property(word: &str) -> Result<Text, FormulaError> {
+fn property(word: &str) -> Result<Formula, FormulaError> {
     if let Some(name) = word.strip_prefix("user_property.") {
-        return Ok(Text::UserProperty(name.into()));
+        return Ok(Formula::UserProperty(name.into()));
     }
     if let Some(name) = word.strip_prefix("client_attrs.") {
-        return Ok(Text::Attribute(name.into()));
+        return Ok(Formula::Attribute(name.into()));
     }
     let name = match word {
         "cn" => "cert_common_name",
@@ -288,10 +287,10 @@ fn property(word: &str) -> Result<Text, FormulaError> {
         _ => word,
     };
     let property = Property::named(name);
-    property.map(Text::Property).ok_or_else(|| {
-        let known = Property::ALL.map(Property::word).join("`, `");
+    property.map(Formula::Property).ok_or_else(|| {
+        let supported = Property::ALL.map(Property::name).join("`, `");
         FormulaError(format!(
-            "unknown client property `{word}`; supported are `{known}`, `user_property.<name>` and `client_attrs.<name>`"
+            "unknown client property `{word}`; supported are `{supported}`, `user_property.<name>` and `client_attrs.<name>`"
         ))
     })
 }

@@ -1,4 +1,4 @@
-//! What attributes clients get.
+//! Tests of attribute formulas.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -6,8 +6,8 @@ use shard_engine::Certificate;
 
 use super::*;
 
-/// What a client gets that is called `acme-7` and has proved to be `Eve@acme`.
-fn text(expression: &str) -> Result<Option<String>, String> {
+/// Evaluates `expression` for the client `acme-7`, authenticated as `Eve@acme`.
+fn evaluate(expression: &str) -> Result<Option<String>, String> {
     let mut rules = AttributeRules::default();
     rules.add("first", "clientid").expect("valid");
     let added = rules.add("it", expression);
@@ -34,8 +34,8 @@ fn text(expression: &str) -> Result<Option<String>, String> {
         is_user: true,
         ..Grant::default()
     };
-    let made = rules.proved(&auth, &progress, &grant);
-    Ok(made.find("it").map(ToOwned::to_owned))
+    let computed = rules.verified(&auth, &progress, &grant);
+    Ok(computed.find("it").map(ToOwned::to_owned))
 }
 
 fn auth<'a>(client: &'a str, username: &'a str) -> AuthRequest<'a> {
@@ -44,12 +44,12 @@ fn auth<'a>(client: &'a str, username: &'a str) -> AuthRequest<'a> {
         username: Some(username),
         password: Some(b"x"),
         peer: ([192, 0, 2, 1], 5).into(),
-        ..AuthRequest::nobody()
+        ..AuthRequest::anonymous()
     }
 }
 
 #[test]
-fn texts_are_made_of_what_is_known() {
+fn formulas_evaluate_client_properties() {
     for (expression, expected) in [
         ("clientid", "acme-7"),
         ("username", "Eve@acme"),
@@ -90,7 +90,7 @@ fn texts_are_made_of_what_is_known() {
         ("jwt_value(password, 'org.id')", "7"),
     ] {
         assert_eq!(
-            text(expression),
+            evaluate(expression),
             Ok(Some(expected.to_owned())),
             "{expression}"
         );
@@ -98,7 +98,7 @@ fn texts_are_made_of_what_is_known() {
 }
 
 #[test]
-fn what_lacks_something_is_none() {
+fn a_missing_or_oversized_value_sets_no_attribute() {
     for expression in [
         "user_property.none",
         "concat('a', user_property.none)",
@@ -110,12 +110,12 @@ fn what_lacks_something_is_none() {
         "''",
         "concat(dn, dn, dn, dn, dn, dn, dn, dn, dn, dn, dn, dn, dn, dn, dn, dn)",
     ] {
-        assert_eq!(text(expression), Ok(None), "{expression}");
+        assert_eq!(evaluate(expression), Ok(None), "{expression}");
     }
 }
 
 #[test]
-fn a_mistake_is_told() {
+fn invalid_formulas_are_reported() {
     for (expression, expected) in [
         (
             "",
@@ -146,82 +146,87 @@ fn a_mistake_is_told() {
             "'(' is not a valid regular expression: unclosed group",
         ),
     ] {
-        assert_eq!(text(expression), Err(expected.to_owned()), "{expression}");
+        assert_eq!(
+            evaluate(expression),
+            Err(expected.to_owned()),
+            "{expression}"
+        );
     }
     for (expression, begins) in [
         ("zone", "unknown client property `zone`"),
         ("f(x)", "unknown function `f`"),
     ] {
-        let error = text(expression).expect_err("wrong");
+        let error = evaluate(expression).expect_err("invalid");
         assert!(error.starts_with(begins), "{error}");
     }
-    assert!(text(&"lower(".repeat(40)).is_err_and(|error| error == "it is nested too deeply"));
+    assert!(evaluate(&"lower(".repeat(40)).is_err_and(|error| error == "it is nested too deeply"));
     assert!(AttributeRules::default().add("a.b", "clientid").is_err());
 }
 
 #[test]
-fn a_client_with_another_id_has_what_goes_with_that() {
+fn attributes_use_the_overridden_client_id() {
     let mut rules = AttributeRules::default();
     rules.add("client", "clientid").expect("valid");
     let grant = Grant {
         client_id: Some("acme-7".into()),
         ..Grant::default()
     };
-    let made = rules.proved(&auth("globex-1", "eve"), &Progress::default(), &grant);
-    assert_eq!(made.find("client"), Some("acme-7"));
+    let computed = rules.verified(&auth("globex-1", "eve"), &Progress::default(), &grant);
+    assert_eq!(computed.find("client"), Some("acme-7"));
 }
 
 #[test]
-fn what_nobody_has_proved_is_no_user_name_and_what_was_brought_counts_more() {
+fn unverified_user_names_are_ignored_and_granted_attributes_win() {
     let mut rules = AttributeRules::default();
     for (name, expression) in [("user", "username"), ("client", "clientid")] {
         rules.add(name, expression).expect("valid");
     }
-    let mut brought = ClientAttributes::default();
-    assert!(brought.set("client", "other"));
+    let mut granted = ClientAttributes::default();
+    assert!(granted.set("client", "other"));
     let auth = auth("c", "eve");
-    let made = |auth: &AuthRequest<'_>, grant: &Grant| {
-        let made = rules.proved(auth, &Progress::default(), grant);
-        let [user, client] = ["user", "client"].map(|name| made.find(name).map(ToOwned::to_owned));
+    let computed = |auth: &AuthRequest<'_>, grant: &Grant| {
+        let computed = rules.verified(auth, &Progress::default(), grant);
+        let [user, client] =
+            ["user", "client"].map(|name| computed.find(name).map(ToOwned::to_owned));
         (user.unwrap_or_default(), client.unwrap_or_default())
     };
-    let (nobody, pair) = (Grant::default(), |a: &str, b: &str| {
+    let (anonymous, pair) = (Grant::default(), |a: &str, b: &str| {
         (a.to_owned(), b.to_owned())
     });
-    assert_eq!(made(&auth, &nobody), pair("", "c"));
+    assert_eq!(computed(&auth, &anonymous), pair("", "c"));
     let named = AuthRequest {
         is_named: true,
         ..auth
     };
-    assert_eq!(made(&named, &nobody), pair("eve", "c"));
+    assert_eq!(computed(&named, &anonymous), pair("eve", "c"));
     let grant = Grant {
         is_user: true,
         username: Some("alice".into()),
-        attributes: brought,
+        attributes: granted,
         ..Grant::default()
     };
-    assert_eq!(made(&auth, &grant), pair("alice", "other"));
+    assert_eq!(computed(&auth, &grant), pair("alice", "other"));
     let claimed = rules.claimed(&auth);
-    assert_eq!(claimed.find("user"), Some("eve"), "for those who are asked");
+    assert_eq!(claimed.find("user"), Some("eve"), "before authentication");
 }
 
 proptest! {
-    /// Whatever somebody writes is a formula or a mistake, and whatever a client says gives an attribute or none.
+    /// Parsing and evaluation never panic, and an attribute is never empty.
     #[test]
-    fn any_text_is_a_formula_or_a_mistake(
+    fn arbitrary_formulas_never_panic(
         expression in "[a-z_.]{0,12}|((lower|nth|tokens|concat|iif|substr|str_eq|hash)\\(|'[^']{0,3}'|clientid|[0-9]|,|\\)| ){0,12}",
         client in any::<String>(),
     ) {
         let mut rules = AttributeRules::default();
         if rules.add("it", &expression).is_ok() {
-            let made = rules.claimed(&auth(&client, &client));
-            prop_assert!(made.find("it").is_none_or(|text| !text.is_empty()));
+            let computed = rules.claimed(&auth(&client, &client));
+            prop_assert!(computed.find("it").is_none_or(|text| !text.is_empty()));
         }
     }
 }
 
 #[test]
-fn what_a_client_states_without_proof_is_found_in_any_part_of_an_expression() {
+fn unverified_input_is_detected_anywhere_in_a_formula() {
     for (expression, is_chosen) in [
         ("nth(1, tokens(username, '-'))", false),
         ("coalesce(jwt_value(password, 'org'), cn, listener)", false),

@@ -1,4 +1,4 @@
-//! Guessing gets slow, and nobody else does.
+//! Tests that back-off slows guessing without affecting other clients.
 
 use super::*;
 
@@ -19,14 +19,18 @@ fn attempt<'a>(name: &'a str, address: &str) -> Attempt<'a> {
     Attempt { name, address }
 }
 
-/// Guesses as often as it may until `end`; how many guesses that are.
-fn guess(backoff: &mut LoginBackoff, who: impl Fn(u32) -> Attempt<'static>, end: Instant) -> u32 {
+/// Guesses as fast as allowed until `end`, and returns the number of guesses.
+fn guess(
+    backoff: &mut LoginBackoff,
+    nth_attempt: impl Fn(u32) -> Attempt<'static>,
+    end: Instant,
+) -> u32 {
     let (mut now, mut guesses) = (Instant::ZERO, 0);
     while now < end {
-        let attempt = who(guesses);
+        let attempt = nth_attempt(guesses);
         let wait = backoff.wait(&attempt, now);
         if wait.is_zero() {
-            backoff.note_wrong(&attempt, now);
+            backoff.record_failure(&attempt, now);
             guesses += 1;
         }
         now = now + wait.max(Duration::from_millis(10));
@@ -35,31 +39,34 @@ fn guess(backoff: &mut LoginBackoff, who: impl Fn(u32) -> Attempt<'static>, end:
 }
 
 #[test]
-fn the_delay_doubles_after_what_is_free() {
+fn the_delay_doubles_after_the_free_attempts() {
     let mut backoff = backoff();
     let alice = attempt("alice", "192.0.2.1");
     let mut now = Instant::from_secs(1000);
     let mut waits = Vec::new();
     for _ in 0..12 {
-        backoff.note_wrong(&alice, now);
+        backoff.record_failure(&alice, now);
         let wait = backoff.wait(&alice, now);
         waits.push(wait.as_secs());
         now = now + wait;
         assert!(backoff.wait(&alice, now).is_zero(), "no longer than that");
     }
     assert_eq!(waits[..9], [0, 0, 0, 1, 2, 4, 8, 16, 32]);
-    // From here on one is forgiven for each that is added.
+    // From here on, failures decay as fast as they are added.
     assert!(
         waits[9..].iter().all(|wait| (32..=60).contains(wait)),
         "{waits:?}"
     );
     let later = now + MINUTE * 30;
-    backoff.note_wrong(&alice, later);
-    assert!(backoff.wait(&alice, later).is_zero(), "it is forgiven");
+    backoff.record_failure(&alice, later);
+    assert!(
+        backoff.wait(&alice, later).is_zero(),
+        "failures have decayed"
+    );
 }
 
 #[test]
-fn who_goes_on_guessing_gets_one_guess_a_minute_for_a_user() {
+fn sustained_guessing_is_limited_to_one_attempt_a_minute() {
     let end = Instant::from_secs(24 * 3600);
     // From a new address each time.
     let from_everywhere = |number: u32| Attempt {
@@ -79,10 +86,10 @@ fn an_address_that_tries_all_users_is_slowed_down() {
     let all_users = |number: u32| attempt(names[number as usize], "192.0.2.1");
     let guesses = guess(&mut backoff(), all_users, end);
     assert!((20 * 1400..20 * 1480).contains(&guesses), "{guesses}");
-    // Another address of the same network, but not of the same IPv6 network, is another.
+    // IPv6 addresses are counted per /64, and IPv4 addresses individually.
     let mut backoff = backoff();
     for name in &names[..500] {
-        backoff.note_wrong(&attempt(name, "2001:db8::1"), Instant::ZERO);
+        backoff.record_failure(&attempt(name, "2001:db8::1"), Instant::ZERO);
     }
     for (address, waits) in [
         ("2001:db8::2", true),
@@ -95,32 +102,32 @@ fn an_address_that_tries_all_users_is_slowed_down() {
 }
 
 #[test]
-fn who_was_there_before_is_not_kept_out_by_others() {
+fn a_user_at_a_trusted_address_is_not_locked_out_by_others() {
     let mut backoff = backoff();
     let (alice, elsewhere) = (attempt("alice", "192.0.2.1"), attempt("alice", "192.0.2.9"));
-    backoff.note_right(&alice);
+    backoff.record_success(&alice);
     for number in 0..1000 {
-        backoff.note_wrong(&elsewhere, Instant::from_millis(number));
-        backoff.note_wrong(&attempt("bob", "192.0.2.1"), Instant::from_millis(number));
+        backoff.record_failure(&elsewhere, Instant::from_millis(number));
+        backoff.record_failure(&attempt("bob", "192.0.2.1"), Instant::from_millis(number));
     }
     let now = Instant::from_secs(1);
     assert!(!backoff.wait(&elsewhere, now).is_zero());
     assert!(backoff.wait(&alice, now).is_zero());
     for _ in 0..4 {
-        backoff.note_wrong(&alice, now);
+        backoff.record_failure(&alice, now);
     }
     assert!(
         !backoff.wait(&alice, now).is_zero(),
-        "his own count as ever"
+        "its own failures still count"
     );
 }
 
 #[test]
-fn an_address_of_many_is_not_counted() {
+fn a_shared_address_is_not_counted() {
     let mut backoff = backoff();
     for number in 0..1000 {
         let name = number.to_string();
-        backoff.note_wrong(&attempt(&name, "127.0.0.1"), Instant::ZERO);
+        backoff.record_failure(&attempt(&name, "127.0.0.1"), Instant::ZERO);
     }
     let wait = |backoff: &mut LoginBackoff, name| {
         let wait = backoff.wait(&attempt(name, "127.0.0.1"), Instant::ZERO);
@@ -128,20 +135,20 @@ fn an_address_of_many_is_not_counted() {
     };
     assert!(!wait(&mut backoff, "new"));
     for _ in 0..4 {
-        backoff.note_wrong(&attempt("7", "127.0.0.1"), Instant::ZERO);
+        backoff.record_failure(&attempt("7", "127.0.0.1"), Instant::ZERO);
     }
-    assert!(wait(&mut backoff, "7"), "users are");
+    assert!(wait(&mut backoff, "7"), "users are still counted");
 }
 
 #[test]
-fn without_a_delay_nothing_is_kept() {
+fn a_zero_delay_disables_tracking() {
     let mut backoff = backoff();
     backoff.settings.delay = Duration::ZERO;
     let alice = attempt("alice", "192.0.2.1");
     for _ in 0..100 {
-        backoff.note_wrong(&alice, Instant::ZERO);
+        backoff.record_failure(&alice, Instant::ZERO);
     }
-    backoff.note_right(&alice);
+    backoff.record_success(&alice);
     assert!(backoff.wait(&alice, Instant::ZERO).is_zero());
-    assert!(backoff.wrong.is_empty() && backoff.known.is_empty());
+    assert!(backoff.failures.is_empty() && backoff.trusted.is_empty());
 }

@@ -1,4 +1,4 @@
-//! Expressions about what clients are and say, which decide about them without a password.
+//! Client info checks: allow or deny a client by its properties, without a password.
 
 use shard_engine::Grant;
 
@@ -7,48 +7,47 @@ use crate::acl::Effect;
 use crate::authn::expression::Expression;
 use crate::credentials::{AuthRequest, Outcome, Refusal};
 
-/// What holds for clients of which something is true.
+/// A condition on the client and its result.
 #[derive(Clone, Debug)]
 pub struct Check {
-    /// What has to be true.
+    /// The condition.
     pub is_match: Expression,
-    /// What holds then; `None`: others are asked.
+    /// The result on a match; `None` continues with the next authenticator.
     pub result: Option<Effect>,
 }
 
-/// Checks in their order: the first that matches a client decides.
+/// An ordered list of checks, in which the first match decides.
 #[derive(Clone, Debug)]
 pub struct Checks(pub Vec<Check>);
 
 impl Checks {
-    pub(super) fn judge(&self, auth: &AuthRequest<'_>) -> Outcome {
-        let found = self.0.iter().find(|check| check.is_match.holds(auth));
+    pub(super) fn authenticate(&self, auth: &AuthRequest<'_>) -> Outcome {
+        let found = self.0.iter().find(|check| check.is_match.matches(auth));
         match found.and_then(|check| check.result) {
-            // It is no user by that: a name alone proves nothing.
+            // `is_user` stays false, because the user name has not been verified.
             Some(Effect::Allow) => Outcome::Allow(Grant::default()),
-            Some(Effect::Deny) => Outcome::Deny(Refusal::UNWANTED),
+            Some(Effect::Deny) => Outcome::Deny(Refusal::FORBIDDEN),
             None => Outcome::Ignore,
         }
     }
 }
 
 impl Chain {
-    /// Whether there is anybody who may let in clients that bring neither a user name nor a password, and refuse others that need
-    /// neither.
+    /// Whether the chain has client info checks, which also apply to clients without credentials.
     #[must_use]
-    pub fn asks_unproved(&self) -> bool {
+    pub fn has_client_checks(&self) -> bool {
         let mut links = self.0.iter();
         links.any(|link| matches!(link.authenticator, Authenticator::Checks(_)))
     }
 
-    /// Whether a client is refused by what is true of it, though it has proved itself in another way or need not. The first check
-    /// that matches decides, of the first so many authenticators.
+    /// Whether the first `end` authenticators deny a client that was authenticated in another way,
+    /// or needs no authentication. The first check that allows or denies decides.
     #[must_use]
-    pub fn forbids(&self, auth: &AuthRequest<'_>, end: usize) -> bool {
+    pub fn denies(&self, auth: &AuthRequest<'_>, end: usize) -> bool {
         let links = self.0.iter().take(end);
-        let links = links.filter(|link| self.is_for(link, auth));
+        let links = links.filter(|link| self.applies_to(link, auth));
         let outcomes = links.map(|link| match &link.authenticator {
-            Authenticator::Checks(checks) => checks.judge(auth),
+            Authenticator::Checks(checks) => checks.authenticate(auth),
             Authenticator::Tokens(tokens) if auth.step.is_some() => tokens.without_token(),
             Authenticator::Backend(_)
             | Authenticator::Passwords(_)
@@ -94,18 +93,18 @@ mod tests {
             let auth = AuthRequest {
                 client,
                 username: Some("u"),
-                ..AuthRequest::nobody()
+                ..AuthRequest::anonymous()
             };
             let context = AuthContext::at(UnixMillis(0));
-            let step = chain.go_on(&auth, &mut Progress::default(), &context);
+            let step = chain.advance(&auth, &mut Progress::default(), &context);
             let verdict = match step {
                 Step::Done(verdict) => Some(verdict.is_ok_and(|grant| !grant.is_user)),
                 Step::Ask(..) | Step::Challenge(..) => None,
             };
             assert_eq!(verdict, expected, "{client}");
-            assert_eq!(chain.forbids(&auth, 1), client == "gw-9", "{client}");
-            assert!(!chain.forbids(&auth, 0));
+            assert_eq!(chain.denies(&auth, 1), client == "gw-9", "{client}");
+            assert!(!chain.denies(&auth, 0));
         }
-        assert!(chain.asks_unproved());
+        assert!(chain.has_client_checks());
     }
 }

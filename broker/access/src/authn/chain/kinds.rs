@@ -1,10 +1,10 @@
-//! What kinds of authenticators there are among those that clients may meet.
+//! Queries about the kinds of authenticator in a chain.
 
 use super::{Authenticator, Chain, UserSource};
 use crate::backend::{BackendId, HttpRequest};
 
 impl Chain {
-    /// Whether users matter who come and go while the broker runs.
+    /// Whether an authenticator uses the built-in user database.
     #[must_use]
     pub fn has_dynamic(&self) -> bool {
         self.0.iter().any(|link| match &link.authenticator {
@@ -16,10 +16,10 @@ impl Chain {
         })
     }
 
-    /// Backends that publish keys for tokens, and what they are asked for them.
-    pub fn publishers(&self) -> impl Iterator<Item = (BackendId, &HttpRequest)> {
+    /// The JWKS backends, each with the request that fetches its keys.
+    pub fn jwks_endpoints(&self) -> impl Iterator<Item = (BackendId, &HttpRequest)> {
         self.0.iter().filter_map(|link| match &link.authenticator {
-            Authenticator::Tokens(tokens) => tokens.publisher(),
+            Authenticator::Tokens(tokens) => tokens.jwks_endpoint(),
             Authenticator::Backend(_)
             | Authenticator::Checks(_)
             | Authenticator::Passwords(_)
@@ -27,9 +27,9 @@ impl Chain {
         })
     }
 
-    /// Whether clients can come with rules of their own.
+    /// Whether an authenticator can return per-client ACL rules.
     #[must_use]
-    pub fn brings_rules(&self) -> bool {
+    pub fn can_return_rules(&self) -> bool {
         self.0.iter().any(|link| match &link.authenticator {
             Authenticator::Backend(_) | Authenticator::Scram(_) | Authenticator::Tokens(_) => true,
             Authenticator::Checks(_) | Authenticator::Passwords(..) => false,
@@ -38,7 +38,7 @@ impl Chain {
 
     /// Whether clients may send a token in place of their user name.
     #[must_use]
-    pub fn takes_tokens_for_names(&self) -> bool {
+    pub fn accepts_token_in_username(&self) -> bool {
         self.0.iter().any(|link| match &link.authenticator {
             Authenticator::Tokens(tokens) => tokens.in_username(),
             Authenticator::Backend(_)

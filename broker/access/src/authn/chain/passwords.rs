@@ -1,71 +1,71 @@
-//! Users who prove themselves by a password: sent as it is, or by SCRAM, without being sent.
+//! Password authentication, in plain text or with SCRAM.
 
 use std::sync::Arc;
 
 use shard_engine::{AuthState, AuthenticationStep, Grant};
 
 use super::{Authenticator, Chain, Progress, Step};
-use crate::authn::scram::{self, Conversation, UserLookup};
+use crate::authn::scram::{self, Exchange, UserLookup};
 use crate::credentials::{
-    AuthContext, AuthRequest, Outcome, Password, Refusal, ScramForm, ScramHash, User, UserKey,
+    AuthContext, AuthRequest, Outcome, Password, Refusal, ScramHash, ScramSettings, User, UserKey,
     Users, Verifier,
 };
 
-/// Where users stand.
+/// Where users are stored.
 #[derive(Debug)]
 pub enum UserSource {
-    /// In a list that stays as it is.
-    Listed(Users),
-    /// With the broker: they come and go while it runs, see [`AuthContext::dynamic`].
+    /// A static list.
+    Static(Users),
+    /// The built-in database, which can be edited at run time: see [`AuthContext::dynamic`].
     Dynamic,
 }
 
-/// Users with passwords.
+/// A password authenticator.
 #[derive(Debug)]
 pub struct Passwords {
-    /// What they are known by.
-    pub known_by: UserKey,
-    /// Who they are.
+    /// The field that users are looked up by.
+    pub user_key: UserKey,
+    /// Where the users are stored.
     pub source: UserSource,
-    /// Whether a password that is sent as it is opens nothing.
-    pub only_by_scram: bool,
+    /// Whether plain-text passwords are ignored, so that clients must use SCRAM.
+    pub scram_only: bool,
 }
 
 impl Passwords {
-    /// Users of a list, who may send their passwords.
+    /// Creates an authenticator for a static list that accepts plain-text passwords.
     #[must_use]
-    pub const fn of(known_by: UserKey, users: Users) -> Self {
+    pub const fn of(user_key: UserKey, users: Users) -> Self {
         Self {
-            known_by,
-            source: UserSource::Listed(users),
-            only_by_scram: false,
+            user_key,
+            source: UserSource::Static(users),
+            scram_only: false,
         }
     }
 
     fn find(&self, name: &str, context: &AuthContext<'_>) -> Option<User> {
         match &self.source {
-            UserSource::Listed(users) => users.find(name).cloned(),
+            UserSource::Static(users) => users.find(name).cloned(),
             UserSource::Dynamic => (context.dynamic)(name),
         }
     }
 
-    /// What is kept of the password of somebody here who can use SCRAM; `None`: nobody can.
+    /// A verifier with typical parameters; `None` if no user supports SCRAM with `hash`.
     fn example(&self, hash: ScramHash) -> Option<Verifier> {
         match &self.source {
-            UserSource::Listed(users) => users.example(hash),
-            UserSource::Dynamic => Some(Verifier::example(hash, ScramForm::default())),
+            UserSource::Static(users) => users.example(hash),
+            UserSource::Dynamic => Some(Verifier::example(hash, ScramSettings::default())),
         }
     }
 
-    /// The user of that name as one who may prove himself.
+    /// Looks up the user named in a SCRAM exchange.
     fn candidate(
         &self,
         (hash, name): (ScramHash, &str),
         auth: &AuthRequest<'_>,
         context: &AuthContext<'_>,
     ) -> Option<Candidate> {
-        let is_user = self.known_by == UserKey::Username;
-        // Nobody proves to be another client than the one that he is.
+        let is_user = self.user_key == UserKey::Username;
+        // If users are keyed by client ID, the SCRAM name must be the client's own ID.
         let is_own = is_user || name == auth.client;
         let user = is_own.then(|| self.find(name, context))??;
         Some(Candidate {
@@ -75,30 +75,34 @@ impl Passwords {
                 superuser: user.superuser,
                 ..Grant::default()
             },
-            is_told: false,
+            is_from_backend: false,
         })
     }
 
-    pub(super) fn judge(&self, auth: &AuthRequest<'_>, context: &AuthContext<'_>) -> Outcome {
-        let name = match self.known_by {
+    pub(super) fn authenticate(
+        &self,
+        auth: &AuthRequest<'_>,
+        context: &AuthContext<'_>,
+    ) -> Outcome {
+        let name = match self.user_key {
             UserKey::ClientId => Some(auth.client),
             UserKey::Username => auth.username,
         };
-        let (Some(name), Some(password), false) = (name, auth.password, self.only_by_scram) else {
+        let (Some(name), Some(password), false) = (name, auth.password, self.scram_only) else {
             return Outcome::Ignore;
         };
         let Some(user) = self.find(name, context) else {
-            let usual: Password = context.kept.decoy();
+            let default_decoy: Password = context.hash_settings.decoy();
             let decoy = match &self.source {
-                UserSource::Listed(users) => users.decoy(),
-                UserSource::Dynamic => &usual,
+                UserSource::Static(users) => users.decoy(),
+                UserSource::Dynamic => &default_decoy,
             };
             _ = (context.compare)(decoy, password);
             return Outcome::Ignore;
         };
         if (context.compare)(&user.password, password) {
             Outcome::Allow(Grant {
-                is_user: self.known_by == UserKey::Username,
+                is_user: self.user_key == UserKey::Username,
                 superuser: user.superuser,
                 ..Grant::default()
             })
@@ -108,22 +112,22 @@ impl Passwords {
     }
 }
 
-/// Who may prove himself by SCRAM.
+/// A user found for a SCRAM exchange.
 pub(super) struct Candidate {
-    /// What is kept of his password; `None`: something of which the client can prove nothing.
+    /// `None` if the password is not stored for this SCRAM mechanism.
     pub(super) verifier: Option<Verifier>,
-    /// What he gets then.
+    /// The grant if the exchange succeeds.
     pub(super) grant: Grant,
-    /// Whether a server has said all that.
-    pub(super) is_told: bool,
+    /// Whether the user came from a backend.
+    pub(super) is_from_backend: bool,
 }
 
-/// For how long it counts what a server has said of a user, milliseconds. Whoever takes longer begins anew.
-const TOLD_FOR_MS: u64 = 60_000;
+/// How long a backend lookup stays valid during a SCRAM exchange. A slower client must start again.
+const LOOKUP_TTL_MS: u64 = 60_000;
 
 impl Chain {
-    /// Goes on with a client that proves itself in several steps.
-    pub(super) fn converse(
+    /// Handles one step of a SCRAM exchange.
+    pub(super) fn scram_step(
         &self,
         step: &AuthenticationStep,
         auth: &AuthRequest<'_>,
@@ -131,81 +135,78 @@ impl Chain {
         context: &AuthContext<'_>,
     ) -> Step {
         let Some(hash) = ScramHash::named(&step.method) else {
-            return self.refuse_all(progress, Refusal::METHOD);
+            return self.refuse_unattributed(progress, Refusal::BAD_METHOD);
         };
         let Some(memory) = &step.memory else {
-            return self.begin(hash, &step.data, auth, progress, context);
+            return self.scram_start(hash, &step.data, auth, progress, context);
         };
-        let Some(conversation) = memory.0.downcast_ref::<Conversation>() else {
-            return self.refuse_all(progress, Refusal::UNKNOWN);
+        let Some(exchange) = memory.0.downcast_ref::<Exchange>() else {
+            return self.refuse_unattributed(progress, Refusal::UNKNOWN);
         };
-        let known = match self.known_now(hash, conversation, auth, progress, context) {
-            Ok(known) => known,
+        let grant = match self.revalidate(hash, exchange, auth, progress, context) {
+            Ok(grant) => grant,
             Err(step) => return step,
         };
         let refuse = |refusal| Step::Done(Err(refusal));
-        let Some(answer) = scram::answer(conversation, &step.data) else {
-            return refuse(if conversation.is_doubtful {
-                Refusal::OUTDATED
+        let Some(answer) = scram::verify_final(exchange, &step.data) else {
+            return refuse(if exchange.has_backend_failure {
+                Refusal::STALE
             } else {
                 Refusal::UNKNOWN
             });
         };
-        let is_over = |grant: &Grant| grant.expires_at.is_some_and(|at| at <= context.now);
-        let Some(grant) = known.filter(|grant| !is_over(grant)) else {
-            return refuse(Refusal::OUTDATED);
+        let is_expired = |grant: &Grant| grant.expires_at.is_some_and(|at| at <= context.now);
+        let Some(grant) = grant.filter(|grant| !is_expired(grant)) else {
+            return refuse(Refusal::STALE);
         };
-        if self.forbids(auth, progress.place) {
-            return refuse(Refusal::UNWANTED);
+        if self.denies(auth, progress.position) {
+            return refuse(Refusal::FORBIDDEN);
         }
         Step::Done(Ok(Grant {
-            username: grant.is_user.then(|| conversation.name.as_str().into()),
+            username: grant.is_user.then(|| exchange.name.as_str().into()),
             method: Some(step.method.clone()),
             answer: Some(answer.into_bytes().into()),
             ..grant
         }))
     }
 
-    /// Refuses a client that has come to no authenticator.
-    const fn refuse_all(&self, progress: &mut Progress, refusal: Refusal) -> Step {
-        progress.place = self.0.len();
+    /// Refuses a client without attributing the result to an authenticator.
+    const fn refuse_unattributed(&self, progress: &mut Progress, refusal: Refusal) -> Step {
+        progress.position = self.0.len();
         Step::Done(Err(refusal))
     }
 
-    /// What a client gets that proves itself at the end of a conversation; `None`: the user has been deleted, or has another
-    /// password, since that began.
-    #[expect(
-        clippy::result_large_err,
-        reason = "it is made once for each client that connects"
-    )]
-    fn known_now(
+    /// Revalidates the user at the end of an exchange and returns its grant. `None` if the user has
+    /// been deleted or has a new password, or the backend lookup has expired.
+    #[expect(clippy::result_large_err, reason = "created only once per connection")]
+    fn revalidate(
         &self,
         hash: ScramHash,
-        conversation: &Conversation,
+        exchange: &Exchange,
         auth: &AuthRequest<'_>,
         progress: &mut Progress,
         context: &AuthContext<'_>,
     ) -> Result<Option<Grant>, Step> {
-        if let Some(told) = &conversation.told {
-            *progress = told.progress.clone();
-            let link = self.0.get(progress.place);
-            let link = link.filter(|link| self.is_for(link, auth));
-            let is_asked =
+        if let Some(lookup) = &exchange.lookup {
+            *progress = lookup.progress.clone();
+            let link = self.0.get(progress.position);
+            let link = link.filter(|link| self.applies_to(link, auth));
+            let still_applies =
                 link.is_some_and(|link| matches!(link.authenticator, Authenticator::Scram(_)));
-            let age = context.now.0.saturating_sub(told.at.0);
-            return Ok((is_asked && age <= TOLD_FOR_MS).then(|| told.grant.clone()));
+            let age = context.now.0.saturating_sub(lookup.at.0);
+            return Ok((still_applies && age <= LOOKUP_TTL_MS).then(|| lookup.grant.clone()));
         }
-        let name = &*conversation.name;
-        let known = self.find((hash, name), auth, progress, context, false)?;
-        let known = known.filter(|known| {
-            let verifier = known.verifier.as_ref();
-            verifier.is_some_and(|verifier| conversation.is_about(verifier))
+        let name = &*exchange.name;
+        let candidate = self.find((hash, name), auth, progress, context, false)?;
+        let candidate = candidate.filter(|candidate| {
+            let verifier = candidate.verifier.as_ref();
+            verifier.is_some_and(|verifier| exchange.uses_verifier(verifier))
         });
-        Ok(known.map(|known| known.grant))
+        Ok(candidate.map(|candidate| candidate.grant))
     }
 
-    /// Hears whom the client says it is. The first who knows that one decides, as with passwords.
-    fn begin(
+    /// Handles the client-first message. The first authenticator that has the user is used.
+    fn scram_start(
         &self,
         hash: ScramHash,
         data: &[u8],
@@ -213,41 +214,40 @@ impl Chain {
         progress: &mut Progress,
         context: &AuthContext<'_>,
     ) -> Step {
-        let mut ways = self.0.iter().filter(|link| self.is_for(link, auth));
-        let Some(like) = ways.find_map(|link| link.authenticator.example(hash)) else {
-            return self.refuse_all(progress, Refusal::METHOD);
+        let mut links = self.0.iter().filter(|link| self.applies_to(link, auth));
+        let Some(example) = links.find_map(|link| link.authenticator.example(hash)) else {
+            return self.refuse_unattributed(progress, Refusal::BAD_METHOD);
         };
-        let Some(spoken) = scram::begin(data) else {
-            return self.refuse_all(progress, Refusal::UNKNOWN);
+        let Some(hello) = scram::begin(data) else {
+            return self.refuse_unattributed(progress, Refusal::UNKNOWN);
         };
-        let known = match self.find((hash, spoken.name()), auth, progress, context, true) {
-            Ok(known) => known,
+        let candidate = match self.find((hash, hello.name()), auth, progress, context, true) {
+            Ok(candidate) => candidate,
             Err(step) => return step,
         };
-        let is_doubtful = known.is_none() && progress.is_doubtful();
-        let told = known.as_ref().filter(|known| known.is_told);
-        let told = told.map(|known| UserLookup {
-            grant: known.grant.clone(),
+        let has_backend_failure = candidate.is_none() && progress.has_backend_failure();
+        let lookup = candidate
+            .as_ref()
+            .filter(|candidate| candidate.is_from_backend);
+        let lookup = lookup.map(|candidate| UserLookup {
+            grant: candidate.grant.clone(),
             at: context.now,
             progress: progress.clone(),
         });
-        let verifier = known.and_then(|known| known.verifier);
-        let chance = (context.nonce, context.secret);
-        let (answer, mut conversation) = spoken.answer(verifier, &like, chance);
-        (conversation.told, conversation.is_doubtful) = (told, is_doubtful);
-        // Who decides shows when the client has proved itself, or has not.
-        progress.place = self.0.len();
-        Step::Challenge(
-            answer.into_bytes().into(),
-            AuthState(Arc::new(conversation)),
-        )
+        let verifier = candidate.and_then(|candidate| candidate.verifier);
+        let random = (context.nonce, context.secret);
+        let (answer, mut exchange) = hello.challenge(verifier, &example, random);
+        (exchange.lookup, exchange.has_backend_failure) = (lookup, has_backend_failure);
+        // No authenticator has decided until the client-final message is checked.
+        progress.position = self.0.len();
+        Step::Challenge(answer.into_bytes().into(), AuthState(Arc::new(exchange)))
     }
 
-    /// The lists of users that stay as they are.
-    pub(crate) fn lists(&self) -> impl Iterator<Item = &Users> {
+    /// The static user lists.
+    pub(crate) fn user_lists(&self) -> impl Iterator<Item = &Users> {
         self.0.iter().filter_map(|link| match &link.authenticator {
             Authenticator::Passwords(Passwords {
-                source: UserSource::Listed(users),
+                source: UserSource::Static(users),
                 ..
             }) => Some(users),
             Authenticator::Backend(_)
@@ -258,46 +258,47 @@ impl Chain {
         })
     }
 
-    /// The user of that name with the first who knows one, from where the client has come to. Servers are asked only if that is wanted.
-    #[expect(
-        clippy::result_large_err,
-        reason = "it is made once for each client that connects"
-    )]
+    /// Finds the user in the first remaining authenticator that has it. Skips backends unless
+    /// `query_backends` is set.
+    #[expect(clippy::result_large_err, reason = "created only once per connection")]
     fn find(
         &self,
         user: (ScramHash, &str),
         auth: &AuthRequest<'_>,
         progress: &mut Progress,
         context: &AuthContext<'_>,
-        asks: bool,
+        query_backends: bool,
     ) -> Result<Option<Candidate>, Step> {
-        let links = self.0.iter().enumerate().skip(progress.place);
-        for (place, link) in links.filter(|(_, link)| self.is_for(link, auth)) {
+        let links = self.0.iter().enumerate().skip(progress.position);
+        for (position, link) in links.filter(|(_, link)| self.applies_to(link, auth)) {
             let authenticator = &link.authenticator;
             if authenticator.example(user.0).is_none() {
                 continue;
             }
-            progress.place = place;
-            let known = match authenticator {
+            progress.position = position;
+            let candidate = match authenticator {
                 Authenticator::Passwords(passwords) => passwords.candidate(user, auth, context),
-                Authenticator::Scram(server) if asks => server.find(user, auth, progress)?,
+                Authenticator::Scram(server) if query_backends => {
+                    server.find(user, auth, progress)?
+                }
                 Authenticator::Backend(_)
                 | Authenticator::Checks(_)
                 | Authenticator::Scram(_)
                 | Authenticator::Tokens(_) => None,
             };
-            if known.is_some() {
-                return Ok(known);
+            if candidate.is_some() {
+                return Ok(candidate);
             }
-            progress.pass(true);
+            progress.move_next(true);
         }
-        progress.place = self.0.len();
+        progress.position = self.0.len();
         Ok(None)
     }
 }
 
 impl Authenticator {
-    /// What is kept of the password of somebody who can use SCRAM there; `None`: nobody can.
+    /// A verifier with typical parameters; `None` if the authenticator does not support SCRAM with
+    /// `hash`.
     fn example(&self, hash: ScramHash) -> Option<Verifier> {
         match self {
             Self::Passwords(passwords) => passwords.example(hash),

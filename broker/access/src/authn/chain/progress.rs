@@ -1,71 +1,73 @@
-//! How far a client has come with those who may know it.
+//! The state of an authentication or authorization between backend requests.
 
 use serde_json::{Map, Value};
 
 use super::Chain;
 use crate::backend::Answer;
 
-/// How far a client has come in a row of those who may know it. It begins with the default.
+/// A cursor into the authenticator chain or the authorization sources. The default is the start.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
-    /// The authenticator, or the source of rules, whose turn it is.
-    pub(crate) place: usize,
-    /// Those before that were asked and did not know.
-    pub(crate) unsure: Vec<usize>,
-    /// What a backend has said that was asked; in it `None`: nothing.
-    #[expect(clippy::option_option, reason = "not asked, silent, answered")]
-    heard: Option<Option<Answer>>,
-    /// A backend that may know the client was silent.
-    is_doubtful: bool,
-    /// It was asked for newer keys than those that it has said before.
-    pub(crate) has_looked_again: bool,
-    /// What the token says by which the client may connect.
+    /// Index of the current authenticator or source.
+    pub(crate) position: usize,
+    /// Indices of those that were evaluated and did not decide.
+    pub(crate) undecided: Vec<usize>,
+    /// The unprocessed backend answer; `Some(None)` if the request failed.
+    #[expect(clippy::option_option, reason = "no request, failed, or answered")]
+    answer: Option<Option<Answer>>,
+    /// Whether a backend failed to give a usable answer.
+    has_backend_failure: bool,
+    /// Whether the current authenticator has already requested a JWKS refresh.
+    pub(crate) has_refreshed_keys: bool,
+    /// The claims of the client's JWT, once its signature is verified.
     pub(crate) claims: Option<Map<String, Value>>,
-    /// Why the current authenticator refused the client, if it says.
+    /// Why the current authenticator refused the client, if it gives a reason.
     pub(crate) cause: Option<Box<str>>,
 }
 
 impl Progress {
-    /// Takes the answer of the backend that was asked, `None` if there is none.
-    pub fn hear(&mut self, answer: Option<Answer>) {
-        self.heard = Some(answer);
+    /// Stores the backend's answer, or `None` if the request failed.
+    pub fn set_answer(&mut self, answer: Option<Answer>) {
+        self.answer = Some(answer);
     }
 
-    /// The answer that has not been looked at.
-    #[expect(clippy::option_option, reason = "not asked, silent, answered")]
-    pub(crate) fn take(&mut self) -> Option<Option<Answer>> {
-        let heard = self.heard.take();
-        self.is_doubtful |= matches!(heard, Some(None | Some(Answer::Unusable)));
-        heard
+    /// Takes the unprocessed answer, and records whether the backend failed.
+    #[expect(clippy::option_option, reason = "no request, failed, or answered")]
+    pub(crate) fn take_answer(&mut self) -> Option<Option<Answer>> {
+        let answer = self.answer.take();
+        self.has_backend_failure |= matches!(answer, Some(None | Some(Answer::Unusable)));
+        answer
     }
 
-    /// Goes on to the next one; whether this one was asked and did not know.
-    pub(crate) fn pass(&mut self, is_unsure: bool) {
-        self.unsure.extend(is_unsure.then_some(self.place));
-        self.place += 1;
-        self.has_looked_again = false;
+    /// Moves to the next entry. `was_evaluated` is false if the current one did not apply to the
+    /// client.
+    pub(crate) fn move_next(&mut self, was_evaluated: bool) {
+        self.undecided
+            .extend(was_evaluated.then_some(self.position));
+        self.position += 1;
+        self.has_refreshed_keys = false;
     }
 
-    /// Why the authenticator refused the client, for the audit log. Only JWT authenticators say.
+    /// Why the authenticator refused the client, for the audit log. Only JWT authenticators set it.
     #[must_use]
     pub fn cause(&self) -> Option<&str> {
         self.cause.as_deref()
     }
 
-    /// Whether somebody was silent who may know more.
+    /// Whether a backend failed to give a usable answer, which might have changed the result.
     #[must_use]
-    pub const fn is_doubtful(&self) -> bool {
-        self.is_doubtful
+    pub const fn has_backend_failure(&self) -> bool {
+        self.has_backend_failure
     }
 }
 
 impl Chain {
-    /// The authenticators that were asked about a client and did not know it, as operators call them.
-    pub fn unsure<'a>(&'a self, progress: &'a Progress) -> impl Iterator<Item = &'a str> {
+    /// The names of the authenticators that were evaluated and did not decide.
+    pub fn undecided<'a>(&'a self, progress: &'a Progress) -> impl Iterator<Item = &'a str> {
         let links = progress
-            .unsure
+            .undecided
             .iter()
-            .filter_map(|place| self.0.get(*place));
+            .filter_map(|position| self.0.get(*position));
         links.map(|link| &*link.name)
     }
 }

@@ -1,84 +1,81 @@
-//! A server that tells what is kept of passwords, for users who prove by SCRAM that they know theirs.
+//! SCRAM authentication with verifiers from an HTTP backend.
 
 use shard_engine::Grant;
 
 use super::passwords::Candidate;
 use super::{Progress, Step};
 use crate::backend::{Answer, BackendQuery, OnTimeout, Request};
-use crate::credentials::{AuthRequest, Refusal, ScramForm, ScramHash, Verifier};
+use crate::credentials::{AuthRequest, Refusal, ScramHash, ScramSettings, Verifier};
 
-/// A server that tells what is kept of a user's password.
+/// An HTTP backend that returns a user's SCRAM verifier.
 #[derive(Debug)]
 pub struct ScramServer {
     query: BackendQuery,
-    form: ScramForm,
+    settings: ScramSettings,
 }
 
 impl ScramServer {
-    /// One that is asked like this over HTTP, and whose kept passwords look like this.
+    /// Creates the authenticator. `settings` describes the backend's verifiers.
     ///
     /// # Errors
     ///
-    /// In a sentence without a dot why it can't be asked so.
-    pub fn new(query: BackendQuery, form: ScramForm) -> Result<Self, &'static str> {
-        if query.question.sends_password() {
+    /// If the request contains `${password}` or lacks `${username}`.
+    pub fn new(query: BackendQuery, settings: ScramSettings) -> Result<Self, &'static str> {
+        if query.template.sends_password() {
             return Err("`${password}` is not available: SCRAM never sends the password");
         }
-        // Else it would prove any name.
-        if !query.question.names_user() {
+        // Otherwise one password would authenticate every user name.
+        if !query.template.verifies_username() {
             return Err("the request must contain `${username}`");
         }
-        Ok(Self { query, form })
+        Ok(Self { query, settings })
     }
 
-    /// What is kept of the password of somebody there.
+    /// A verifier with this backend's parameters.
     pub(super) fn example(&self, hash: ScramHash) -> Verifier {
-        Verifier::example(hash, self.form)
+        Verifier::example(hash, self.settings)
     }
 
-    /// The user of that name, if there is one there.
+    /// Looks up a user.
     ///
     /// # Errors
     ///
-    /// What has to be done before that is known, or in place of it.
-    #[expect(
-        clippy::result_large_err,
-        reason = "it is made once for each client that connects"
-    )]
+    /// The step to take instead: a backend request, or a refusal if the backend failed.
+    #[expect(clippy::result_large_err, reason = "created only once per connection")]
     pub(super) fn find(
         &self,
         (hash, name): (ScramHash, &str),
         auth: &AuthRequest<'_>,
         progress: &mut Progress,
     ) -> Result<Option<Candidate>, Step> {
-        let Some(answer) = progress.take() else {
-            // What stands in CONNECT is worth nothing.
+        let Some(answer) = progress.take_answer() else {
+            // Use the SCRAM user name and ignore the credentials in CONNECT.
             let auth = AuthRequest {
                 username: Some(name),
                 password: None,
                 ..*auth
             };
-            return match self.query.question(&auth) {
+            return match self.query.authentication_request(&auth) {
                 Ok(Request::Http(request)) => {
-                    let request = Request::Kept(request, self.form);
+                    let request = Request::ScramVerifier(request, self.settings);
                     Err(Step::Ask(self.query.backend, request))
                 }
-                // Nobody has a name that can't be sent.
+                // A name that cannot be sent is treated as unknown.
                 Ok(_) | Err(_) => Ok(None),
             };
         };
         match answer {
-            Some(Answer::Kept(password, grant)) => Ok(Some(Candidate {
+            Some(Answer::ScramVerifier(password, grant)) => Ok(Some(Candidate {
                 verifier: password.scram(hash),
                 grant: Grant {
                     is_user: true,
                     ..grant
                 },
-                is_told: true,
+                is_from_backend: true,
             })),
             Some(Answer::Ignore) => Ok(None),
             None if self.query.on_timeout == OnTimeout::Ignore => Ok(None),
-            Some(_) | None => Err(Step::Done(Err(Refusal::UNANSWERED))),
+            Some(_) | None => Err(Step::Done(Err(Refusal::UNAVAILABLE))),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Who decides about a client, and what it gets.
+//! Tests of the authenticator chain.
 
 use std::sync::Arc;
 
@@ -10,9 +10,10 @@ use wire_mqtt::Version;
 use super::*;
 use crate::backend::record::tests::row;
 use crate::backend::{
-    Answer, Dialect, OnTimeout, Purpose, QueryTemplate, RequestForm, RequestTemplate, SqlTemplate,
+    Answer, Dialect, OnTimeout, Purpose, QueryTemplate, RequestSettings, RequestTemplate,
+    SqlTemplate,
 };
-use crate::credentials::{HashForm, ScramHash, User, UserKey, Users, scram_password};
+use crate::credentials::{HashSettings, ScramHash, User, UserKey, Users, scram_password};
 
 const T0: UnixMillis = UnixMillis(0);
 
@@ -35,20 +36,19 @@ fn auth<'a>(username: Option<&'a str>, password: Option<&'a str>) -> AuthRequest
         username,
         password: password.map(str::as_bytes),
         peer: "192.0.2.1:5000".parse().expect("valid"),
-        ..AuthRequest::nobody()
+        ..AuthRequest::anonymous()
     }
 }
 
-/// What comes of a client that no backend is asked about.
+/// Runs a chain that needs no backend request.
 fn authenticate(chain: &Chain, auth: &AuthRequest<'_>) -> Result<Grant, Refusal> {
-    match chain.go_on(auth, &mut Progress::default(), &AuthContext::at(T0)) {
+    match chain.advance(auth, &mut Progress::default(), &AuthContext::at(T0)) {
         Step::Done(verdict) => verdict,
-        Step::Ask(..) | Step::Challenge(..) => panic!("there is nobody to ask"),
+        Step::Ask(..) | Step::Challenge(..) => panic!("expected a final result"),
     }
 }
 
-/// User name, password, and what comes of it: a grant with or without the right to everything, or why
-/// not.
+/// User name, password, and the expected superuser flag or refusal.
 type Row = (
     Option<&'static str>,
     Option<&'static str>,
@@ -64,7 +64,7 @@ fn the_first_authenticator_that_knows_the_client_decides() {
     let wrong = Err(Refusal::UNKNOWN);
     let table: [Row; 9] = [
         (Some("alice"), Some("a"), Ok(false)),
-        // The first one knew her, so the second is not asked.
+        // The first authenticator has this user, so the second is not tried.
         (Some("alice"), Some("other"), wrong),
         (Some("bob"), Some("b"), Ok(false)),
         (Some("bob"), Some("a"), wrong),
@@ -76,24 +76,24 @@ fn the_first_authenticator_that_knows_the_client_decides() {
     ];
     for (username, password, expected) in table {
         let auth = auth(username, password);
-        let judged = authenticate(&chain, &auth).map(|grant| grant.superuser);
-        assert_eq!(judged, expected, "{auth:?}");
+        let result = authenticate(&chain, &auth).map(|grant| grant.superuser);
+        assert_eq!(result, expected, "{auth:?}");
     }
 }
 
 #[test]
-fn users_can_be_known_by_their_client_id() {
+fn users_can_be_keyed_by_client_id() {
     let chain = Chain::from_iter([passwords(UserKey::ClientId, "c:$plain$x")]);
     let granted = authenticate(&chain, &auth(Some("whoever"), Some("x")));
     assert!(
         !granted.expect("the password is right").is_user,
-        "only the client id is proved"
+        "only the client ID is verified"
     );
     assert!(authenticate(&chain, &auth(Some("c"), Some("y"))).is_err());
 }
 
 #[test]
-fn names_with_placeholders_stand_for_themselves() {
+fn placeholders_inside_names_are_not_expanded() {
     let auth = AuthRequest {
         client: "${username}",
         username: Some("${clientid}"),
@@ -106,20 +106,20 @@ fn names_with_placeholders_stand_for_themselves() {
     );
 }
 
-/// A backend that is asked for user and password, and users behind it.
+/// An HTTP backend that receives user name and password, followed by a static user list.
 fn with_backend(on_timeout: OnTimeout) -> Chain {
-    let form = RequestForm {
+    let settings = RequestSettings {
         url: "http://h/".to_owned(),
         body: vec![("u".to_owned(), "${username}:${password}".to_owned())],
-        ..RequestForm::default()
+        ..RequestSettings::default()
     };
-    let request = RequestTemplate::new(&form, Purpose::Authentication).expect("valid");
+    let request = RequestTemplate::new(&settings, Purpose::Authentication).expect("valid");
     Chain::from_iter([
         Authenticator::Backend(BackendQuery {
             backend: BackendId(3),
-            question: QueryTemplate::Http(request),
+            template: QueryTemplate::Http(request),
             on_timeout,
-            written: Box::default(),
+            config_text: Box::default(),
         }),
         passwords(UserKey::Username, "alice:$plain$a"),
     ])
@@ -134,46 +134,46 @@ fn a_backend_decides_or_leaves_it_to_others() {
         }))
     };
     let (deny, ignore) = (OnTimeout::Deny, OnTimeout::Ignore);
-    let unsure = Refusal {
+    let not_a_guess = Refusal {
         is_guess: false,
         ..Refusal::UNKNOWN
     };
     for (on_timeout, answer, password, expected) in [
         (deny, allow(None), "x", Ok(true)),
         (deny, allow(Some(UnixMillis(1))), "x", Ok(true)),
-        (deny, allow(Some(T0)), "a", Err(Refusal::OUTDATED)),
+        (deny, allow(Some(T0)), "a", Err(Refusal::STALE)),
         (deny, Some(Answer::Deny), "a", Err(Refusal::UNKNOWN)),
         (deny, Some(Answer::Ignore), "a", Ok(true)),
         (deny, Some(Answer::Ignore), "x", Err(Refusal::UNKNOWN)),
-        (deny, None, "a", Err(Refusal::UNANSWERED)),
+        (deny, None, "a", Err(Refusal::UNAVAILABLE)),
         (ignore, None, "a", Ok(true)),
         (ignore, None, "x", Err(Refusal::UNKNOWN)),
     ] {
         let chain = with_backend(on_timeout);
         let (auth, mut progress) = (auth(Some("alice"), Some(password)), Progress::default());
-        let asked = chain.go_on(&auth, &mut progress, &AuthContext::at(T0));
-        let Step::Ask(BackendId(3), Request::Http(request)) = asked else {
-            panic!("the backend has to be asked");
+        let step = chain.advance(&auth, &mut progress, &AuthContext::at(T0));
+        let Step::Ask(BackendId(3), Request::Http(request)) = step else {
+            panic!("expected a backend request");
         };
         assert_eq!(request.body, Some(format!(r#"{{"u":"alice:{password}"}}"#)));
-        progress.hear(answer.clone());
-        let Step::Done(verdict) = chain.go_on(&auth, &mut progress, &AuthContext::at(T0)) else {
-            panic!("it was asked already");
+        progress.set_answer(answer.clone());
+        let Step::Done(verdict) = chain.advance(&auth, &mut progress, &AuthContext::at(T0)) else {
+            panic!("expected a final result");
         };
         let verdict = verdict.map(|grant| grant.is_user);
         assert_eq!(verdict, expected, "{on_timeout:?} {answer:?} {password}");
     }
-    // Whoever is unknown only because nobody answered has not guessed.
+    // It does not count as a guess if the user may be unknown only because the backend failed.
     let chain = with_backend(ignore);
     let (bob, mut progress) = (auth(Some("bob"), Some("x")), Progress::default());
-    chain.go_on(&bob, &mut progress, &AuthContext::at(T0));
-    progress.hear(None);
-    let step = chain.go_on(&bob, &mut progress, &AuthContext::at(T0));
-    assert!(matches!(step, Step::Done(Err(refusal)) if refusal == unsure));
+    chain.advance(&bob, &mut progress, &AuthContext::at(T0));
+    progress.set_answer(None);
+    let step = chain.advance(&bob, &mut progress, &AuthContext::at(T0));
+    assert!(matches!(step, Step::Done(Err(refusal)) if refusal == not_a_guess));
 }
 
 #[test]
-fn a_backend_that_wants_a_password_is_not_asked_without_one() {
+fn a_backend_that_needs_a_password_is_skipped_without_one() {
     let chain = with_backend(OnTimeout::Deny);
     assert_eq!(
         authenticate(&chain, &auth(Some("alice"), None)).map(|_| ()),
@@ -186,13 +186,13 @@ fn a_backend_that_wants_a_password_is_not_asked_without_one() {
     assert!(authenticate(&chain, &binary).is_err());
 }
 
-/// What the chain says to one step of a client `c`.
-fn say(chain: &Chain, method: &str, data: &[u8], memory: Option<AuthState>) -> Step {
-    say_in(&mut Progress::default(), chain, method, data, memory)
+/// Runs one step of enhanced authentication for client `c`.
+fn send(chain: &Chain, method: &str, data: &[u8], memory: Option<AuthState>) -> Step {
+    send_with(&mut Progress::default(), chain, method, data, memory)
 }
 
-/// The same, and how far the client has come.
-fn say_in(
+/// Runs one step with the caller's `progress`.
+fn send_with(
     progress: &mut Progress,
     chain: &Chain,
     method: &str,
@@ -212,11 +212,11 @@ fn say_in(
         nonce: "ours",
         ..AuthContext::at(T0)
     };
-    chain.go_on(&auth, progress, &context)
+    chain.advance(&auth, progress, &context)
 }
 
 #[test]
-fn a_method_that_nobody_here_can_use_is_refused() {
+fn an_unsupported_method_is_refused() {
     let (alice, bob) = ("alice:$plain$a", b"n,,n=bob,r=x");
     let both = format!("{alice}\n{}", scram_user("bob", ScramHash::Sha512, b"b"));
     let plain = Chain::from_iter([passwords(UserKey::Username, alice)]);
@@ -229,24 +229,26 @@ fn a_method_that_nobody_here_can_use_is_refused() {
         (&mixed, "GSSAPI", false),
     ] {
         let progress = &mut Progress::default();
-        let step = say_in(progress, chain, method, bob, None);
-        // It counts for none of them.
+        let step = send_with(progress, chain, method, bob, None);
+        // The result is not attributed to any authenticator.
         assert_eq!(chain.name_at(progress), None, "{method}");
         match step {
             Step::Challenge(..) => assert!(is_known, "{method}"),
-            Step::Done(Err(refusal)) => assert_eq!((refusal, is_known), (Refusal::METHOD, false)),
+            Step::Done(Err(refusal)) => {
+                assert_eq!((refusal, is_known), (Refusal::BAD_METHOD, false));
+            }
             other @ (Step::Ask(..) | Step::Done(_)) => panic!("{other:?}"),
         }
     }
 }
 
 #[test]
-fn a_last_message_without_a_first_one_proves_nothing() {
+fn a_client_final_message_without_an_exchange_is_refused() {
     let text = scram_user("bob", ScramHash::Sha256, b"b");
     let chain = Chain::from_iter([passwords(UserKey::Username, &text)]);
     let last = b"c=biws,r=xours,p=AAAA";
     for memory in [None, Some(AuthState(Arc::new(7)))] {
-        let step = say(&chain, "SCRAM-SHA-256", last, memory);
+        let step = send(&chain, "SCRAM-SHA-256", last, memory);
         assert!(
             matches!(step, Step::Done(Err(Refusal::UNKNOWN))),
             "{step:?}"
@@ -255,18 +257,18 @@ fn a_last_message_without_a_first_one_proves_nothing() {
 }
 
 #[test]
-fn who_is_deleted_on_the_way_does_not_come_in() {
+fn a_user_deleted_or_changed_during_an_exchange_is_refused() {
     let hash = ScramHash::Sha256;
     let user = |password: &[u8]| {
         let line = scram_user("bob", hash, password) + ":superuser";
         Some(User::parse(&line).expect("valid").1)
     };
     let chain = Chain::from_iter([Authenticator::Passwords(Passwords {
-        known_by: UserKey::Username,
+        user_key: UserKey::Username,
         source: UserSource::Dynamic,
-        only_by_scram: false,
+        scram_only: false,
     })]);
-    let say = |data: &[u8], memory, dynamic: &dyn Fn(&str) -> Option<User>| {
+    let send = |data: &[u8], memory, dynamic: &dyn Fn(&str) -> Option<User>| {
         let step = AuthenticationStep {
             method: hash.method().into(),
             data: data.into(),
@@ -281,28 +283,29 @@ fn who_is_deleted_on_the_way_does_not_come_in() {
             dynamic,
             ..AuthContext::at(T0)
         };
-        chain.go_on(&auth, &mut Progress::default(), &context)
+        chain.advance(&auth, &mut Progress::default(), &context)
     };
     let first = "n,,n=bob,r=x";
     for (later, expected) in [
         (user(b"b"), Ok(true)),
-        (None, Err(Refusal::OUTDATED)),
-        (user(b"other"), Err(Refusal::OUTDATED)),
+        (None, Err(Refusal::STALE)),
+        (user(b"other"), Err(Refusal::STALE)),
     ] {
-        let Step::Challenge(told, memory) = say(first.as_bytes(), None, &|_| user(b"b")) else {
-            panic!("he has to say more");
+        let Step::Challenge(challenge, memory) = send(first.as_bytes(), None, &|_| user(b"b"))
+        else {
+            panic!("expected a challenge");
         };
-        let told = core::str::from_utf8(&told).expect("text");
-        let last = scram::tests::prove(hash, b"b", first, told);
-        let Step::Done(verdict) = say(last.as_bytes(), Some(memory), &|_| later.clone()) else {
-            panic!("he has said all");
+        let challenge = core::str::from_utf8(&challenge).expect("text");
+        let last = scram::tests::prove(hash, b"b", first, challenge);
+        let Step::Done(verdict) = send(last.as_bytes(), Some(memory), &|_| later.clone()) else {
+            panic!("expected a final result");
         };
         assert_eq!(verdict.map(|grant| grant.superuser), expected);
     }
 }
 
 #[test]
-fn wrong_passwords_count_for_whom_the_client_says_it_is() {
+fn failures_count_against_the_claimed_name() {
     let step = AuthenticationStep {
         method: "SCRAM-SHA-256".into(),
         data: b"n,,n=bob,r=x"[..].into(),
@@ -317,30 +320,30 @@ fn wrong_passwords_count_for_whom_the_client_says_it_is() {
 #[test]
 fn users_may_have_to_use_scram() {
     let text = scram_user("bob", ScramHash::Sha256, b"b");
-    for only_by_scram in [false, true] {
+    for scram_only in [false, true] {
         let chain = Chain::from_iter([Authenticator::Passwords(Passwords {
-            only_by_scram,
+            scram_only,
             ..Passwords::of(UserKey::Username, users(&text))
         })]);
         let sent = authenticate(&chain, &auth(Some("bob"), Some("b")));
-        assert_eq!(sent.is_ok(), !only_by_scram);
+        assert_eq!(sent.is_ok(), !scram_only);
     }
 }
 
 #[test]
-fn a_database_knows_hashes_and_the_password_stays_here() {
+fn database_hashes_are_verified_locally() {
     let sql = |text: &str| {
-        let hash = HashForm {
+        let hash = HashSettings {
             function: Some("sha256"),
             salt: "prefix",
-            ..HashForm::default()
+            ..HashSettings::default()
         };
-        let question = SqlTemplate::new(text, Dialect::MySql, Purpose::Authentication, hash);
+        let template = SqlTemplate::new(text, Dialect::MySql, Purpose::Authentication, hash);
         Chain::from_iter([Authenticator::Backend(BackendQuery {
             backend: BackendId(0),
-            question: QueryTemplate::Sql(question.expect("valid")),
+            template: QueryTemplate::Sql(template.expect("valid")),
             on_timeout: OnTimeout::Deny,
-            written: Box::default(),
+            config_text: Box::default(),
         })])
     };
     // SHA-256 of `NaClcorrect horse`.
@@ -370,19 +373,19 @@ fn a_database_knows_hashes_and_the_password_stays_here() {
             by_name,
             vec![known.clone(), known],
             "x",
-            Err(Refusal::UNANSWERED),
+            Err(Refusal::UNAVAILABLE),
         ),
     ] {
         let (chain, auth) = (sql(text), auth(Some("alice"), Some(password)));
         let mut progress = Progress::default();
-        let asked = chain.go_on(&auth, &mut progress, &AuthContext::at(T0));
-        let Step::Ask(_, Request::Sql(request)) = asked else {
-            panic!("the database has to be asked");
+        let step = chain.advance(&auth, &mut progress, &AuthContext::at(T0));
+        let Step::Ask(_, Request::Sql(request)) = step else {
+            panic!("expected an SQL request");
         };
         assert!(!request.values.contains(&Some(password.to_owned())));
-        progress.hear(request.read(&rows).ok());
-        let Step::Done(verdict) = chain.go_on(&auth, &mut progress, &AuthContext::at(T0)) else {
-            panic!("it was asked already");
+        progress.set_answer(request.read(&rows).ok());
+        let Step::Done(verdict) = chain.advance(&auth, &mut progress, &AuthContext::at(T0)) else {
+            panic!("expected a final result");
         };
         let verdict = verdict.map(|grant| (grant.is_user, grant.superuser));
         assert_eq!(verdict, expected, "{text} {password}");
@@ -408,13 +411,13 @@ fn an_authenticator_can_be_for_some_clients_only() {
         link("bob:$plain$open", &["ssl:b"], None),
     ]);
     let (yes, no) = (true, false);
-    for (listener, client, username, password, comes_in) in [
-        // Whoever it is for decides: the next is not asked.
+    for (listener, client, username, password, is_accepted) in [
+        // The first applicable authenticator decides.
         ("tcp:a", "gw-1", "alice", "gateway", yes),
         ("tcp:a", "gw-1", "alice", "open", no),
         ("tcp:a", "c", "alice", "open", yes),
         ("tcp:a", "c", "alice", "gateway", no),
-        // These have their own, and no others.
+        // Listeners with their own authenticators use only those.
         ("ssl:a", "c", "alice", "inside", yes),
         ("ssl:a", "c", "alice", "open", no),
         ("ssl:a", "c", "bob", "open", no),
@@ -429,7 +432,7 @@ fn an_authenticator_can_be_for_some_clients_only() {
         let verdict = authenticate(&chain, &auth);
         assert_eq!(
             verdict.is_ok(),
-            comes_in,
+            is_accepted,
             "{listener} {client} {username} {password}"
         );
     }
@@ -441,9 +444,10 @@ fn an_authenticator_can_be_for_some_clients_only() {
     assert_eq!(authenticate(&chain, &old).err(), Some(Refusal::UNKNOWN));
 }
 
-/// Else it would be told that there are such users, or guess at their passwords for nothing.
+/// A client that cannot reach an authenticator must not affect or observe the back-off of its
+/// users.
 #[test]
-fn who_is_passed_by_is_not_asked_for_proofs_either() {
+fn skipped_authenticators_add_no_backoff_names() {
     let chain = Chain::from_iter([Link {
         precondition: Some(Expression::parse("listener == 'ssl:a'").expect("valid")),
         ..passwords(UserKey::ClientId, "c:$plain$x").into()
@@ -457,16 +461,16 @@ fn who_is_passed_by_is_not_asked_for_proofs_either() {
     assert_eq!(chain.names(&inside).len(), 2);
 }
 
-/// What stands in CONNECT is replaced by the name that is proved.
+/// The SCRAM user name replaces the one in CONNECT.
 #[test]
-fn nobody_gets_past_a_precondition_under_another_name_than_he_proves() {
+fn preconditions_use_the_scram_user_name() {
     let hash = ScramHash::Sha256;
     let admin = scram_user("admin", hash, b"a");
     let chain = Chain::from_iter([Link {
         precondition: Some(Expression::parse("username != 'admin'").expect("valid")),
         ..passwords(UserKey::Username, &admin).into()
     }]);
-    for (name, is_heard) in [("admin", false), ("bob", true)] {
+    for (name, is_challenged) in [("admin", false), ("bob", true)] {
         let step = AuthenticationStep {
             method: hash.method().into(),
             data: format!("n,,n={name},r=x").into_bytes().into(),
@@ -477,8 +481,12 @@ fn nobody_gets_past_a_precondition_under_another_name_than_he_proves() {
                 step: Some(&step),
                 ..auth(username, None)
             };
-            let said = chain.go_on(&auth, &mut Progress::default(), &AuthContext::at(T0));
-            assert_eq!(matches!(said, Step::Challenge(..)), is_heard, "{said:?}");
+            let next = chain.advance(&auth, &mut Progress::default(), &AuthContext::at(T0));
+            assert_eq!(
+                matches!(next, Step::Challenge(..)),
+                is_challenged,
+                "{next:?}"
+            );
         }
     }
 }

@@ -1,61 +1,61 @@
-//! Expressions as an operator writes them.
+//! The parser for expressions.
 //!
 //! ```text
-//! expression = one { "or" one }
-//! one        = part { "and" part }
+//! expression = term { "or" term }
+//! term       = part { "and" part }
 //! part       = "not" part | "(" expression ")" | test
 //! test       = property ( "==" | "!=" ) ( text | property )   a network, if it is `peerhost` and a text
-//!            | property "~" text                            a regular expression for the whole
+//!            | property "~" text                            a regular expression for the whole value
 //!            | property "in" "(" text { "," text } ")"      networks, if it is `peerhost`
-//! property   = one that is known of every client | "client_attrs." name
+//! property   = built-in property | "client_attrs." name
 //! text       = "'" ... "'" | '"' ... '"'
 //! ```
 
 use ipnet::IpNet;
 use shard_engine::ClientAttributes;
 
-use super::{Expression, Property, Subject, Term};
+use super::{Expression, Operand, Property, Term};
 use crate::acl::{Names, rule};
 
-/// Expressions within expressions. More: it is refused.
+/// Maximum nesting depth. Deeper expressions are rejected.
 const DEPTH_MAX: usize = 32;
 
-/// It can be written in several ways.
-const ADDRESS: Subject = Subject::Property(Property::PeerHost);
+/// Compared as a network, because an address has several textual forms.
+const ADDRESS: Operand = Operand::Property(Property::PeerHost);
 
-/// A text that is no expression.
+/// An invalid expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ExpressionError(String);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token<'a> {
-    Sign(&'a str),
+    Symbol(&'a str),
     Text(&'a str),
     Word(&'a str),
 }
 
-/// What is left to be read.
-struct Rest<'a> {
+/// A cursor over the tokens.
+struct Parser<'a> {
     tokens: Vec<Token<'a>>,
     at: usize,
 }
 
 impl Expression {
-    /// Reads an expression.
+    /// Parses an expression.
     ///
     /// # Errors
     ///
-    /// What is wrong, in a sentence without a dot.
+    /// If the syntax, a property, a network or a regular expression is invalid.
     pub fn parse(text: &str) -> Result<Self, ExpressionError> {
-        let mut rest = Rest {
+        let mut parser = Parser {
             tokens: tokens(text)?,
             at: 0,
         };
-        let term = rest.any(DEPTH_MAX)?;
-        match rest.next() {
+        let term = parser.disjunction(DEPTH_MAX)?;
+        match parser.next() {
             None => Ok(Self(term)),
-            Some(token) => Err(wrong(Some(&token), "`and`, `or` or the end")),
+            Some(token) => Err(syntax_error(Some(&token), "`and`, `or` or the end")),
         }
     }
 }
@@ -67,156 +67,162 @@ fn tokens(text: &str) -> Result<Vec<Token<'_>>, ExpressionError> {
         let after;
         if let '\'' | '"' = first {
             let end = rest[1..].split_once(first);
-            let (text, behind) = end.ok_or_else(|| {
+            let (text, tail) = end.ok_or_else(|| {
                 ExpressionError(format!("a string that begins with {first} is not closed"))
             })?;
             tokens.push(Token::Text(text));
-            after = behind;
+            after = tail;
         } else {
             let is_letter = |letter: char| letter.is_ascii_alphanumeric() || "_.-".contains(letter);
             let end = rest.find(|letter| !is_letter(letter)).unwrap_or(rest.len());
-            let signs = ["==", "!=", "~", "(", ")", ","];
-            let sign = signs.into_iter().find(|sign| rest.starts_with(sign));
-            let length = match sign {
-                Some(sign) => sign.len(),
+            let symbols = ["==", "!=", "~", "(", ")", ","];
+            let symbol = symbols.into_iter().find(|symbol| rest.starts_with(symbol));
+            let length = match symbol {
+                Some(symbol) => symbol.len(),
                 None if end > 0 => end,
                 None => return Err(ExpressionError(format!("unexpected `{first}`"))),
             };
-            let (word, behind) = rest.split_at(length);
-            tokens.push(if sign.is_some() {
-                Token::Sign(word)
+            let (word, tail) = rest.split_at(length);
+            tokens.push(if symbol.is_some() {
+                Token::Symbol(word)
             } else {
                 Token::Word(word)
             });
-            after = behind;
+            after = tail;
         }
         rest = after.trim_start();
     }
     Ok(tokens)
 }
 
-/// Something else should stand there; `None`: it ends there.
-fn wrong(found: Option<&Token<'_>>, wanted: &str) -> ExpressionError {
+/// A syntax error at the token `found`, or at the end of the input if it is `None`.
+fn syntax_error(found: Option<&Token<'_>>, expected: &str) -> ExpressionError {
     ExpressionError(match found {
-        None => format!("expected {wanted}, found the end"),
-        Some(Token::Sign(text) | Token::Word(text)) => {
-            format!("expected {wanted}, found `{text}`")
+        None => format!("expected {expected}, found the end"),
+        Some(Token::Symbol(text) | Token::Word(text)) => {
+            format!("expected {expected}, found `{text}`")
         }
-        Some(Token::Text(text)) => format!("expected {wanted}, found '{text}'"),
+        Some(Token::Text(text)) => format!("expected {expected}, found '{text}'"),
     })
 }
 
-impl<'a> Rest<'a> {
+impl<'a> Parser<'a> {
     fn next(&mut self) -> Option<Token<'a>> {
         let token = self.tokens.get(self.at).cloned();
         self.at += 1;
         token
     }
 
-    fn take(&mut self, wanted: &Token<'_>) -> bool {
-        let is_there = self.tokens.get(self.at) == Some(wanted);
-        self.at += usize::from(is_there);
-        is_there
+    fn take(&mut self, expected: &Token<'_>) -> bool {
+        let is_next = self.tokens.get(self.at) == Some(expected);
+        self.at += usize::from(is_next);
+        is_next
     }
 
-    fn any(&mut self, depth: usize) -> Result<Term, ExpressionError> {
-        let mut terms = vec![self.all(depth)?];
+    fn disjunction(&mut self, depth: usize) -> Result<Term, ExpressionError> {
+        let mut terms = vec![self.conjunction(depth)?];
         while self.take(&Token::Word("or")) {
-            terms.push(self.all(depth)?);
+            terms.push(self.conjunction(depth)?);
         }
-        Ok(only(terms).unwrap_or_else(Term::Any))
+        Ok(single(terms).unwrap_or_else(Term::Or))
     }
 
-    fn all(&mut self, depth: usize) -> Result<Term, ExpressionError> {
-        let mut terms = vec![self.part(depth)?];
+    fn conjunction(&mut self, depth: usize) -> Result<Term, ExpressionError> {
+        let mut terms = vec![self.unary(depth)?];
         while self.take(&Token::Word("and")) {
-            terms.push(self.part(depth)?);
+            terms.push(self.unary(depth)?);
         }
-        Ok(only(terms).unwrap_or_else(Term::All))
+        Ok(single(terms).unwrap_or_else(Term::And))
     }
 
-    fn part(&mut self, depth: usize) -> Result<Term, ExpressionError> {
+    fn unary(&mut self, depth: usize) -> Result<Term, ExpressionError> {
         let depth = depth.checked_sub(1);
         let depth = depth.ok_or_else(|| ExpressionError("it is nested too deeply".to_owned()))?;
         if self.take(&Token::Word("not")) {
-            return Ok(Term::Not(Box::new(self.part(depth)?)));
+            return Ok(Term::Not(Box::new(self.unary(depth)?)));
         }
-        if self.take(&Token::Sign("(")) {
-            let term = self.any(depth)?;
+        if self.take(&Token::Symbol("(")) {
+            let term = self.disjunction(depth)?;
             return match self.next() {
-                Some(Token::Sign(")")) => Ok(term),
-                other => Err(wrong(other.as_ref(), "`and`, `or` or `)`")),
+                Some(Token::Symbol(")")) => Ok(term),
+                other => Err(syntax_error(other.as_ref(), "`and`, `or` or `)`")),
             };
         }
-        self.test()
+        self.comparison()
     }
 
-    fn test(&mut self) -> Result<Term, ExpressionError> {
-        let subject = match self.next() {
-            Some(Token::Word(word)) => subject(word)?,
-            other => return Err(wrong(other.as_ref(), "a client property")),
+    fn comparison(&mut self) -> Result<Term, ExpressionError> {
+        let operand = match self.next() {
+            Some(Token::Word(word)) => operand(word)?,
+            other => return Err(syntax_error(other.as_ref(), "a client property")),
         };
         match self.next() {
-            Some(Token::Sign("==")) => self.value(subject),
-            Some(Token::Sign("!=")) => Ok(Term::Not(Box::new(self.value(subject)?))),
-            Some(Token::Sign("~")) => {
+            Some(Token::Symbol("==")) => self.value(operand),
+            Some(Token::Symbol("!=")) => Ok(Term::Not(Box::new(self.value(operand)?))),
+            Some(Token::Symbol("~")) => {
                 let mut names = Names::default();
                 let added = names.push_pattern(self.text()?);
                 added.map_err(|error| ExpressionError(error.to_string()))?;
-                Ok(Term::Named(subject, names))
+                Ok(Term::InSet(operand, names))
             }
-            Some(Token::Word("in")) => self.list(subject),
-            other => Err(wrong(other.as_ref(), "`==`, `!=`, `~` or `in`")),
+            Some(Token::Word("in")) => self.list(operand),
+            other => Err(syntax_error(other.as_ref(), "`==`, `!=`, `~` or `in`")),
         }
     }
 
     fn text(&mut self) -> Result<&'a str, ExpressionError> {
         match self.next() {
             Some(Token::Text(text)) => Ok(text),
-            other => Err(wrong(other.as_ref(), "a quoted string")),
+            other => Err(syntax_error(other.as_ref(), "a quoted string")),
         }
     }
 
-    fn value(&mut self, compared: Subject) -> Result<Term, ExpressionError> {
+    fn value(&mut self, compared: Operand) -> Result<Term, ExpressionError> {
         match self.next() {
             Some(Token::Text(text)) if compared == ADDRESS => {
-                Ok(Term::Within(vec![network(text)?]))
+                Ok(Term::InNetworks(vec![network(text)?]))
             }
             Some(Token::Text(text)) => {
                 let mut names = Names::default();
                 names.push(text);
-                Ok(Term::Named(compared, names))
+                Ok(Term::InSet(compared, names))
             }
-            Some(Token::Word(word)) => Ok(Term::Same(compared, subject(word)?)),
-            other => Err(wrong(other.as_ref(), "a quoted string or a property")),
+            Some(Token::Word(word)) => Ok(Term::Equal(compared, operand(word)?)),
+            other => Err(syntax_error(
+                other.as_ref(),
+                "a quoted string or a property",
+            )),
         }
     }
 
-    fn list(&mut self, subject: Subject) -> Result<Term, ExpressionError> {
-        if !self.take(&Token::Sign("(")) {
-            return Err(wrong(self.next().as_ref(), "`(` and a list of strings"));
+    fn list(&mut self, operand: Operand) -> Result<Term, ExpressionError> {
+        if !self.take(&Token::Symbol("(")) {
+            return Err(syntax_error(
+                self.next().as_ref(),
+                "`(` and a list of strings",
+            ));
         }
         let mut texts = vec![self.text()?];
-        while self.take(&Token::Sign(",")) {
+        while self.take(&Token::Symbol(",")) {
             texts.push(self.text()?);
         }
-        if !self.take(&Token::Sign(")")) {
-            return Err(wrong(self.next().as_ref(), "`,` or `)`"));
+        if !self.take(&Token::Symbol(")")) {
+            return Err(syntax_error(self.next().as_ref(), "`,` or `)`"));
         }
-        if subject == ADDRESS {
+        if operand == ADDRESS {
             let networks = texts.into_iter().map(network);
-            return networks.collect::<Result<_, _>>().map(Term::Within);
+            return networks.collect::<Result<_, _>>().map(Term::InNetworks);
         }
         let mut names = Names::default();
         for text in texts {
             names.push(text);
         }
-        Ok(Term::Named(subject, names))
+        Ok(Term::InSet(operand, names))
     }
 }
 
-/// The only one of them, or all.
-fn only(mut terms: Vec<Term>) -> Result<Term, Vec<Term>> {
+/// Returns the term if there is exactly one, and otherwise gives the list back.
+fn single(mut terms: Vec<Term>) -> Result<Term, Vec<Term>> {
     match terms.pop() {
         Some(term) if terms.is_empty() => Ok(term),
         last => {
@@ -226,13 +232,13 @@ fn only(mut terms: Vec<Term>) -> Result<Term, Vec<Term>> {
     }
 }
 
-fn subject(word: &str) -> Result<Subject, ExpressionError> {
+fn operand(word: &str) -> Result<Operand, ExpressionError> {
     let attribute = word.strip_prefix("client_attrs.");
     let attribute = attribute.filter(|name| ClientAttributes::can_have(name));
-    let attribute = attribute.map(|name| Subject::Attribute(name.into()));
-    let known = attribute.or_else(|| Property::named(word).map(Subject::Property));
+    let attribute = attribute.map(|name| Operand::Attribute(name.into()));
+    let known = attribute.or_else(|| Property::named(word).map(Operand::Property));
     known.ok_or_else(|| {
-        let known = Property::ALL.map(Property::word).join("`, `");
+        let known = Property::ALL.map(Property::name).join("`, `");
         ExpressionError(format!(
             "unknown client property `{word}`; supported are `{known}` and `client_attrs.<name>`"
         ))

@@ -1,11 +1,11 @@
-//! What expressions mean, and what is none.
+//! Tests of expression evaluation and syntax errors.
 
 use proptest::prelude::*;
 use shard_engine::{Certificate, ClientAttributes};
 
 use super::*;
 
-fn holds(text: &str) -> bool {
+fn matches(text: &str) -> bool {
     let certificate = Certificate {
         common_name: "gw-7".into(),
         subject: "CN=gw-7,O=Example".into(),
@@ -20,14 +20,14 @@ fn holds(text: &str) -> bool {
         listener: "ssl:default",
         certificate: Some(&certificate),
         attributes: Some(&attributes),
-        ..AuthRequest::nobody()
+        ..AuthRequest::anonymous()
     };
     let expression = Expression::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
-    expression.holds(&auth)
+    expression.matches(&auth)
 }
 
 #[test]
-fn an_expression_is_true_of_a_client_or_not() {
+fn expressions_evaluate_client_properties() {
     for (text, expected) in [
         ("clientid == 'gw-7'", true),
         ("clientid == 'gw'", false),
@@ -37,11 +37,11 @@ fn an_expression_is_true_of_a_client_or_not() {
         ("clientid == cert_common_name", true),
         ("clientid != cert_common_name", false),
         ("username == ''", true),
-        // Nobody is not the same as nobody.
+        // Two missing values are not equal.
         ("username == username", false),
         ("cert_subject ~ '.*,O=Example'", true),
         ("cert_fingerprint in ('0af0', '0af1')", true),
-        // One of them is enough.
+        // Any one alternative name may match.
         ("cert_san == 'gw-7.example'", true),
         ("cert_san != 'gw-7.example'", false),
         ("cert_san ~ '.*[.]example'", true),
@@ -64,7 +64,7 @@ fn an_expression_is_true_of_a_client_or_not() {
         ("clientid == client_attrs.name", true),
         ("client_attrs.missing == ''", true),
         ("client_attrs.missing == client_attrs.missing", false),
-        // `and` binds closer.
+        // `and` has higher precedence than `or`.
         (
             "clientid == 'gw-7' or clientid == 'x' and clientid == 'y'",
             true,
@@ -76,20 +76,20 @@ fn an_expression_is_true_of_a_client_or_not() {
         ("not clientid == 'x' and clientid == 'y'", false),
         ("clientid == 'it\"s' or clientid == \"it's\"", false),
     ] {
-        assert_eq!(holds(text), expected, "{text}");
+        assert_eq!(matches(text), expected, "{text}");
     }
 }
 
 #[test]
-fn attributes_that_are_asked_about_are_known_by_name() {
+fn referenced_attributes_are_listed() {
     let text = "not (client_attrs.a == 'x' or client_attrs.b == client_attrs.c) and clientid ~ 'd'";
     let expression = Expression::parse(text).expect("valid");
     assert_eq!(expression.attributes(), ["a", "b", "c"]);
 }
 
 #[test]
-fn what_is_none_is_told() {
-    for (text, told) in [
+fn invalid_expressions_are_reported() {
+    for (text, expected) in [
         ("", "expected a client property, found the end"),
         (
             "clientid",
@@ -134,7 +134,7 @@ fn what_is_none_is_told() {
         ),
     ] {
         let error = Expression::parse(text).expect_err(text);
-        assert_eq!(error.to_string(), told, "{text}");
+        assert_eq!(error.to_string(), expected, "{text}");
     }
     let deep = ["(".repeat(100_000), "clientid == 'a'".to_owned()].concat();
     assert!(Expression::parse(&deep).is_err());
@@ -142,9 +142,8 @@ fn what_is_none_is_told() {
 }
 
 proptest! {
-    /// Whatever stands there is an expression or none.
     #[test]
-    fn any_text_is_read(text in "(not|and|or|in|clientid|peerhost|'a'|\"|'|==|!=|~|[(), \u{fc}]){0,20}") {
+    fn parsing_never_panics(text in "(not|and|or|in|clientid|peerhost|'a'|\"|'|==|!=|~|[(), \u{fc}]){0,20}") {
         _ = Expression::parse(&text);
     }
 }

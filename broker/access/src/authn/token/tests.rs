@@ -1,4 +1,4 @@
-//! Tokens of other software, and what must not pass for one.
+//! Tests of JWT verification, claims and keys.
 
 mod providers;
 
@@ -32,7 +32,7 @@ fn settings() -> TokenSettings {
 }
 
 /// Settings that require the claim `name` to be `text`.
-fn wanting(name: &str, text: &str) -> TokenSettings {
+fn requiring(name: &str, text: &str) -> TokenSettings {
     TokenSettings {
         claims: vec![(name.into(), text.into())],
         ..settings()
@@ -49,30 +49,31 @@ fn sign(header: &Value, claims: &Value) -> String {
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(tag))
 }
 
-fn judge(settings: TokenSettings, token: &str) -> Outcome {
+fn authenticate(settings: TokenSettings, token: &str) -> Outcome {
     let tokens = Tokens::new(TokenKey::secret(SECRET).expect("long enough"), settings);
     let auth = AuthRequest {
         username: Some("u"),
         password: Some(token.as_bytes()),
         peer: PEER,
-        ..AuthRequest::nobody()
+        ..AuthRequest::anonymous()
     };
-    decided(&tokens, &auth)
+    outcome_of(&tokens, &auth)
 }
 
-/// What comes of tokens whose keys are known.
-fn decided(tokens: &Tokens, auth: &AuthRequest<'_>) -> Outcome {
-    let judged = tokens.judge(auth, &mut Progress::default(), NOW);
-    judged.unwrap_or_else(|_| panic!("nobody has to be asked"))
+/// Authenticates without a JWKS request.
+fn outcome_of(tokens: &Tokens, auth: &AuthRequest<'_>) -> Outcome {
+    let result = tokens.authenticate(auth, &mut Progress::default(), NOW);
+    result.unwrap_or_else(|_| panic!("unexpected JWKS request"))
 }
 
-/// The claims of a token that a key proves.
-fn open(key: &TokenKey, token: &str) -> Option<Map<String, Value>> {
-    Token::parse(token)?.open(|it| key.proves(it.name(), it.bytes(), &it.signature))
+/// The token's claims, if `key` verifies it.
+fn verified_claims(key: &TokenKey, token: &str) -> Option<Map<String, Value>> {
+    Token::parse(token)?
+        .verified_claims(|it| key.verify(it.algorithm(), it.signing_input(), &it.signature))
 }
 
-fn with(claims: &Value) -> Outcome {
-    judge(settings(), &sign(&json!({"alg": "HS256"}), claims))
+fn with_claims(claims: &Value) -> Outcome {
+    authenticate(settings(), &sign(&json!({"alg": "HS256"}), claims))
 }
 
 #[test]
@@ -94,17 +95,17 @@ fn tokens_of_other_software_are_understood() {
         for (name, pem, algorithm) in keys {
             let key = TokenKey::public(pem).expect("valid");
             assert_eq!(key.algorithm(), algorithm);
-            let claims = open(&key, token);
+            let claims = verified_claims(&key, token);
             assert_eq!(claims.is_some(), name == fields[0], "{name} {}", fields[1]);
         }
-        // One bit of the claims or of the signature.
-        for at in [token.find('.').expect("there") + 3, token.len() - 5] {
+        // Corrupt one character of the payload or the signature.
+        for at in [token.find('.').expect("present") + 3, token.len() - 5] {
             let mut bytes = token.as_bytes().to_vec();
             bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };
             let changed = String::from_utf8(bytes).expect("text");
             let key = keys.iter().find(|key| key.0 == fields[0]).expect("listed");
             let key = TokenKey::public(key.1).expect("valid");
-            assert!(open(&key, &changed).is_none(), "{}", fields[1]);
+            assert!(verified_claims(&key, &changed).is_none(), "{}", fields[1]);
         }
     }
 }
@@ -120,13 +121,13 @@ fn a_token_does_not_choose_how_it_is_checked() {
         json!({}),
         json!({"alg": "HS256", "crit": ["b64"], "b64": false}),
     ] {
-        let outcome = judge(settings(), &sign(&header, &claims));
+        let outcome = authenticate(settings(), &sign(&header, &claims));
         assert!(matches!(outcome, Outcome::Ignore), "{header}");
     }
-    // The public key as if it were the secret.
+    // Algorithm confusion: an RSA public key must not verify an HMAC token.
     let pem = include_str!("tests/rsa.pub");
     let signed = sign(&json!({"alg": "HS256"}), &claims);
-    assert!(open(&TokenKey::public(pem).expect("valid"), &signed).is_none());
+    assert!(verified_claims(&TokenKey::public(pem).expect("valid"), &signed).is_none());
     for nonsense in [
         "",
         ".",
@@ -136,14 +137,14 @@ fn a_token_does_not_choose_how_it_is_checked() {
         "eyJhbGciOiJub25lIn0.e30.",
     ] {
         assert!(
-            matches!(judge(settings(), nonsense), Outcome::Ignore),
+            matches!(authenticate(settings(), nonsense), Outcome::Ignore),
             "{nonsense}"
         );
     }
 }
 
 #[test]
-fn times_hold_and_a_time_that_is_none_is_refused() {
+fn time_claims_are_enforced_and_must_be_valid() {
     for (claims, expected) in [
         (json!({}), Some(None)),
         (json!({"exp": 1001}), Some(Some(UnixMillis(1_001_000)))),
@@ -156,9 +157,9 @@ fn times_hold_and_a_time_that_is_none_is_refused() {
         (json!({"nbf": 1001}), None),
         (json!({"nbf": "999"}), None),
     ] {
-        let granted = match with(&claims) {
+        let granted = match with_claims(&claims) {
             Outcome::Allow(grant) => Some(grant.expires_at),
-            Outcome::Deny(Refusal::OUTDATED) => None,
+            Outcome::Deny(Refusal::STALE) => None,
             other @ (Outcome::Deny(_) | Outcome::Ignore) => panic!("{other:?}"),
         };
         assert_eq!(granted, expected, "{claims}");
@@ -169,11 +170,13 @@ fn times_hold_and_a_time_that_is_none_is_refused() {
         ..settings()
     };
     let token = sign(&json!({"alg": "HS256"}), &json!({"exp": 1001}));
-    assert!(matches!(judge(lasting, &token), Outcome::Allow(grant) if grant.expires_at.is_none()));
+    assert!(
+        matches!(authenticate(lasting, &token), Outcome::Allow(grant) if grant.expires_at.is_none())
+    );
 }
 
 #[test]
-fn claims_have_to_name_the_client() {
+fn required_claims_must_match_the_client() {
     for (claims, allowed) in [
         (json!({"sub": "id-c-u"}), true),
         (json!({"sub": "id-c-x"}), false),
@@ -181,23 +184,23 @@ fn claims_have_to_name_the_client() {
         (json!({}), false),
     ] {
         let token = sign(&json!({"alg": "HS256"}), &claims);
-        let outcome = judge(wanting("sub", "id-${clientid}-${username}"), &token);
+        let outcome = authenticate(requiring("sub", "id-${clientid}-${username}"), &token);
         assert_eq!(matches!(outcome, Outcome::Allow(_)), allowed, "{claims}");
     }
 }
 
 #[test]
-fn who_is_named_together_with_something_else_is_not_known_by_name() {
+fn a_claim_with_the_client_id_does_not_verify_the_user_name() {
     for (template, sub, is_user) in [
         ("${username}", "u", true),
         ("id-${username}", "id-u", true),
         ("${clientid}-${username}", "c-u", false),
         ("${clientid}", "c", false),
     ] {
-        let settings = wanting("sub", template);
+        let settings = requiring("sub", template);
         let token = sign(&json!({"alg": "HS256"}), &json!({"sub": sub}));
-        let Outcome::Allow(grant) = judge(settings, &token) else {
-            panic!("{template} is filled");
+        let Outcome::Allow(grant) = authenticate(settings, &token) else {
+            panic!("{template} must match");
         };
         assert_eq!(
             (grant.is_user, grant.username),
@@ -208,7 +211,7 @@ fn who_is_named_together_with_something_else_is_not_known_by_name() {
 }
 
 #[test]
-fn a_token_in_the_user_name_says_who_the_user_is() {
+fn a_token_in_the_user_name_is_replaced_by_its_subject() {
     let settings = TokenSettings {
         in_username: true,
         ..settings()
@@ -219,10 +222,10 @@ fn a_token_in_the_user_name_says_who_the_user_is() {
         let auth = AuthRequest {
             username: Some(&token),
             peer: PEER,
-            ..AuthRequest::nobody()
+            ..AuthRequest::anonymous()
         };
-        let Outcome::Allow(grant) = decided(&tokens, &auth) else {
-            panic!("{claims} is fine");
+        let Outcome::Allow(grant) = outcome_of(&tokens, &auth) else {
+            panic!("{claims} must be accepted");
         };
         assert_eq!(grant.username.as_deref(), Some(username));
         assert_eq!(grant.is_user, !username.is_empty());
@@ -230,20 +233,20 @@ fn a_token_in_the_user_name_says_who_the_user_is() {
 }
 
 #[test]
-fn a_claim_that_is_missing_names_nobody() {
-    let settings = wanting("sub", "${username}");
+fn a_missing_claim_does_not_match_a_missing_user_name() {
+    let settings = requiring("sub", "${username}");
     let tokens = Tokens::new(TokenKey::secret(SECRET).expect("long enough"), settings);
     let token = sign(&json!({"alg": "HS256"}), &json!({}));
     let nameless = AuthRequest {
         password: Some(token.as_bytes()),
         peer: PEER,
-        ..AuthRequest::nobody()
+        ..AuthRequest::anonymous()
     };
-    assert!(matches!(decided(&tokens, &nameless), Outcome::Deny(_)));
+    assert!(matches!(outcome_of(&tokens, &nameless), Outcome::Deny(_)));
 }
 
 #[test]
-fn a_token_brings_rules_in_either_form() {
+fn a_token_carries_rules_in_either_format() {
     let each = json!({"acl": [
         {"permission": "deny", "action": "publish", "topic": "a/x", "retain": 1},
         {"permission": "allow", "action": "publish", "topic": "a/#", "qos": [0, 1]},
@@ -252,29 +255,29 @@ fn a_token_brings_rules_in_either_form() {
     let lists = json!({"acl": {"pub": ["a/#"], "sub": [], "all": ["own/${clientid}"]}});
     let publish = |topic, qos, retain| AclAction::Publish { topic, qos, retain };
     let subscribe = |filter, qos| AclAction::Subscribe { filter, qos };
-    let (allow, deny, open) = (Permission::Allow, Permission::Deny, Permission::Undecided);
+    let (allow, deny, undecided) = (Permission::Allow, Permission::Deny, Permission::Undecided);
     let (qos0, qos2) = (Qos::AtMostOnce, Qos::ExactlyOnce);
     let table = [
         (publish("a/x", qos0, false), allow, allow),
         (publish("a/x", qos0, true), deny, allow),
-        (publish("a/y", qos2, false), open, allow),
+        (publish("a/y", qos2, false), undecided, allow),
         (publish("own/c", qos2, false), allow, allow),
-        (publish("own/d", qos2, false), open, open),
+        (publish("own/d", qos2, false), undecided, undecided),
         (subscribe("own/c", qos2), allow, allow),
-        (subscribe("a/#", qos0), open, open),
+        (subscribe("a/#", qos0), undecided, undecided),
     ];
     for (claims, second) in [(each, false), (lists, true)] {
-        let Outcome::Allow(grant) = with(&claims) else {
-            panic!("{claims} is fine");
+        let Outcome::Allow(grant) = with_claims(&claims) else {
+            panic!("{claims} must be accepted");
         };
-        let who = Principal {
+        let principal = Principal {
             address: [127, 0, 0, 1].into(),
             ..principal(None, true)
         };
-        let rules = grant.rules.expect("it has some");
-        for (intent, first, other) in table {
+        let rules = grant.rules.expect("the grant has rules");
+        for (action, first, other) in table {
             let expected = if second { other } else { first };
-            assert_eq!(rules.permit(&who, &intent), expected, "{intent:?}");
+            assert_eq!(rules.permit(&principal, &action), expected, "{action:?}");
         }
     }
 }
@@ -287,17 +290,21 @@ fn rules_of_a_token_can_be_for_a_network() {
     ] {
         let rule =
             json!({"permission": "allow", "action": "publish", "topic": "a", "ipaddr": network});
-        let Outcome::Allow(grant) = with(&json!({"acl": [rule]})) else {
-            panic!("{network} is fine");
+        let Outcome::Allow(grant) = with_claims(&json!({"acl": [rule]})) else {
+            panic!("{network} must be accepted");
         };
-        let who = principal(None, false);
-        let rules = grant.rules.expect("it has some");
-        assert_eq!(rules.permit(&who, &publish("a")), expected, "{network}");
+        let principal = principal(None, false);
+        let rules = grant.rules.expect("the grant has rules");
+        assert_eq!(
+            rules.permit(&principal, &publish("a")),
+            expected,
+            "{network}"
+        );
     }
 }
 
 #[test]
-fn rules_that_are_not_understood_refuse_the_token() {
+fn a_token_with_invalid_rules_is_refused() {
     for acl in [
         json!("all"),
         json!([{"permission": "allow", "action": "publish"}]),
@@ -310,29 +317,27 @@ fn rules_that_are_not_understood_refuse_the_token() {
         json!({"read": ["a"]}),
         json!({"pub": "a"}),
     ] {
-        let outcome = with(&json!({"acl": acl}));
+        let outcome = with_claims(&json!({"acl": acl}));
         assert!(matches!(outcome, Outcome::Deny(_)), "{acl}");
     }
     assert!(matches!(
-        with(&json!({"is_superuser": "yes"})),
+        with_claims(&json!({"is_superuser": "yes"})),
         Outcome::Deny(_)
     ));
-    assert!(matches!(with(&json!({"is_superuser": true})), Outcome::Allow(g) if g.superuser));
+    assert!(
+        matches!(with_claims(&json!({"is_superuser": true})), Outcome::Allow(g) if g.superuser)
+    );
 }
 
-/// A token that names its key, which is not there: nothing else matters here.
-fn naming(id: &str) -> String {
+/// A token with this key ID and an invalid signature.
+fn token_with_key_id(id: &str) -> String {
     sign(&json!({"alg": "RS256", "kid": id}), &json!({"sub": "c"}))
 }
 
 #[test]
-fn published_keys_prove_the_tokens_of_their_kind() {
+fn jwks_keys_verify_tokens_of_their_algorithm() {
     let set = KeySet::parse(include_bytes!("tests/keys.json")).expect("valid");
-    assert_eq!(
-        set.len(),
-        4,
-        "no secret, and none that is for something else"
-    );
+    assert_eq!(set.len(), 4, "symmetric and non-signing keys are skipped");
     let lines = include_str!("tests/tokens.tsv").lines();
     for line in lines.filter(|line| !line.starts_with('#')) {
         let fields: Vec<_> = line.split('\t').collect();
@@ -342,9 +347,10 @@ fn published_keys_prove_the_tokens_of_their_kind() {
             (Some(fields[0]), true),
             (Some("other"), false),
         ] {
-            let proves = |it: &Token<'_>| set.proves(id, it.name(), it.bytes(), &it.signature);
+            let verify =
+                |it: &Token<'_>| set.verify(id, it.algorithm(), it.signing_input(), &it.signature);
             assert_eq!(
-                token.open(proves).is_some(),
+                token.verified_claims(verify).is_some(),
                 expected,
                 "{} {id:?}",
                 fields[1]
@@ -360,21 +366,21 @@ fn published_keys_prove_the_tokens_of_their_kind() {
 }
 
 #[test]
-fn keys_are_fetched_and_fetched_again_for_a_new_one() {
+fn an_unknown_key_id_triggers_one_refresh() {
     let request = HttpRequest {
         url: "https://h/keys".to_owned(),
         headers: Vec::new(),
         body: None,
     };
-    let tokens = Tokens::published(BackendId(2), request, settings());
+    let tokens = Tokens::with_jwks(BackendId(2), request, settings());
     let set = Arc::new(KeySet::parse(include_bytes!("tests/keys.json")).expect("valid"));
     let lines = include_str!("tests/tokens.tsv").lines();
     let known = lines
         .last()
         .and_then(|line| line.split('\t').nth(2))
-        .expect("there is one");
-    let unknown = naming("new");
-    for (token, answer, urgent, outcome) in [
+        .expect("present");
+    let unknown = token_with_key_id("new");
+    for (token, answer, needs_refresh, outcome) in [
         (known, Some(Answer::Keys(Arc::clone(&set))), false, "allow"),
         (&unknown, Some(Answer::Keys(set)), true, "ignore"),
         (known, None, false, "deny"),
@@ -382,51 +388,55 @@ fn keys_are_fetched_and_fetched_again_for_a_new_one() {
         let auth = AuthRequest {
             password: Some(token.as_bytes()),
             peer: PEER,
-            ..AuthRequest::nobody()
+            ..AuthRequest::anonymous()
         };
-        let (mut progress, mut asked) = (Progress::default(), Vec::new());
+        let (mut progress, mut refreshes) = (Progress::default(), Vec::new());
         let found = loop {
-            match tokens.judge(&auth, &mut progress, NOW) {
+            match tokens.authenticate(&auth, &mut progress, NOW) {
                 Ok(outcome) => break outcome,
-                Err((BackendId(2), Request::Keys(_, is_urgent))) => asked.push(is_urgent),
-                Err(question) => panic!("{question:?}"),
+                Err((BackendId(2), Request::Keys(_, is_refresh))) => refreshes.push(is_refresh),
+                Err(other) => panic!("{other:?}"),
             }
-            progress.hear(answer.clone());
+            progress.set_answer(answer.clone());
         };
-        let expected: &[bool] = if urgent { &[false, true] } else { &[false] };
-        assert_eq!(asked, expected);
+        let expected: &[bool] = if needs_refresh {
+            &[false, true]
+        } else {
+            &[false]
+        };
+        assert_eq!(refreshes, expected);
         let found = match found {
             Outcome::Allow(_) => "allow",
-            Outcome::Deny(refusal) if refusal == Refusal::UNANSWERED => "deny",
+            Outcome::Deny(refusal) if refusal == Refusal::UNAVAILABLE => "deny",
             Outcome::Deny(_) | Outcome::Ignore => "ignore",
         };
         assert_eq!(found, outcome);
     }
-    let nobody = AuthRequest {
+    let tokenless = AuthRequest {
         password: Some(b"no token"),
         peer: PEER,
-        ..AuthRequest::nobody()
+        ..AuthRequest::anonymous()
     };
     assert!(
-        matches!(decided(&tokens, &nobody), Outcome::Ignore),
-        "nobody is asked"
+        matches!(outcome_of(&tokens, &tokenless), Outcome::Ignore),
+        "no keys are fetched without a token"
     );
 }
 
 #[test]
-fn a_client_without_a_token_is_somebody_elses_or_nobodys() {
+fn a_missing_token_is_denied_only_if_required() {
     for (text, is_required, expected) in [
         ("no token", false, false),
         ("no token", true, true),
         ("", true, true),
-        // It is one, of somebody else.
+        // A well-formed token that this key does not verify.
         ("eyJhbGciOiJIUzI1NiJ9.e30.AA", true, false),
     ] {
         let settings = TokenSettings {
             is_required,
             ..settings()
         };
-        let is_denied = matches!(judge(settings, text), Outcome::Deny(_));
+        let is_denied = matches!(authenticate(settings, text), Outcome::Deny(_));
         assert_eq!(is_denied, expected, "{text} {is_required}");
     }
 }
@@ -447,7 +457,7 @@ fn a_secret_can_be_encoded() {
         URL_SAFE_NO_PAD.encode(secret),
     ] {
         let key = TokenKey::encoded_secret(&text).expect("valid");
-        assert!(open(&key, &token).is_some(), "{text}");
+        assert!(verified_claims(&key, &token).is_some(), "{text}");
     }
     for (text, error) in [("*", KeyError::Base64), ("YWJj", KeyError::Short)] {
         assert_eq!(TokenKey::encoded_secret(text).err(), Some(error));
@@ -455,7 +465,7 @@ fn a_secret_can_be_encoded() {
 }
 
 #[test]
-fn keys_that_prove_nothing_are_refused() {
+fn short_and_malformed_keys_are_rejected() {
     assert_eq!(TokenKey::secret(b"short").err(), Some(KeyError::Short));
     assert_eq!(TokenKey::public("no key").err(), Some(KeyError::Form));
     let certificate = include_str!("tests/rsa.pub").replace("PUBLIC KEY", "CERTIFICATE");
@@ -463,9 +473,9 @@ fn keys_that_prove_nothing_are_refused() {
 }
 
 proptest! {
-    /// Whatever is no token of ours opens nothing, and claims of whatever kinds are understood or refused.
+    /// Forged and modified tokens are rejected, and claims of any type cause no panic.
     #[test]
-    fn only_what_was_signed_opens(
+    fn only_validly_signed_tokens_are_accepted(
         text in "[A-Za-z0-9_-]{0,20}(\\.[A-Za-z0-9_-]{0,20}){0,3}",
         name in "(exp|nbf|acl|is_superuser|client_attrs|sub)",
         value in prop::sample::select(vec![
@@ -475,15 +485,15 @@ proptest! {
         at in any::<prop::sample::Index>(),
         letter in prop::sample::select(b"AZaz09-_.".to_vec()),
     ) {
-        prop_assert!(!matches!(judge(settings(), &text), Outcome::Allow(_)));
+        prop_assert!(!matches!(authenticate(settings(), &text), Outcome::Allow(_)));
         let token = sign(&json!({"alg": "HS256"}), &json!({name: value}));
-        _ = judge(settings(), &token);
+        _ = authenticate(settings(), &token);
         let good = sign(&json!({"alg": "HS256"}), &json!({"sub": "u"}));
-        prop_assert!(matches!(judge(settings(), &good), Outcome::Allow(_)));
+        prop_assert!(matches!(authenticate(settings(), &good), Outcome::Allow(_)));
         let mut changed = good.clone().into_bytes();
         changed[at.index(good.len())] = letter;
         let changed = String::from_utf8(changed).expect("letters");
-        let is_let_in = matches!(judge(settings(), &changed), Outcome::Allow(_));
-        prop_assert_eq!(is_let_in, changed == good, "{}", changed);
+        let is_accepted = matches!(authenticate(settings(), &changed), Outcome::Allow(_));
+        prop_assert_eq!(is_accepted, changed == good, "{}", changed);
     }
 }

@@ -1,46 +1,46 @@
-//! Filters of searches as they are written, RFC 4515.
+//! A parser for LDAP search filters (RFC 4515).
 
-/// Filters within filters.
+/// Maximum nesting depth.
 const DEPTH_MAX: usize = 32;
 
-/// Which entries a search is for, RFC 4511 section 4.5.1.7. Values are as they are meant, without escapes.
+/// An LDAP search filter with unescaped values (RFC 4511 section 4.5.1.7).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LdapFilter {
-    /// All of these hold; there is one at the least.
+    /// `&` of one or more filters.
     All(Vec<Self>),
-    /// One of these holds; there is one at the least.
+    /// `|` of one or more filters.
     Any(Vec<Self>),
-    /// An attribute compares like this with a value.
-    Compares(String, Comparison, String),
-    /// A rule of the directory's own fits.
-    Matches {
-        /// The attribute; `None`: all for which there is the rule.
+    /// A comparison of an attribute with a value.
+    Comparison(String, Comparison, String),
+    /// An extensible match.
+    Extensible {
+        /// The attribute; `None` for all that support the matching rule.
         attribute: Option<String>,
-        /// The rule; `None`: that of the attribute.
+        /// The matching rule; `None` for the attribute's equality rule.
         rule: Option<String>,
-        /// What it is given.
+        /// The assertion value.
         value: String,
-        /// Whether the entry's name counts as well.
-        is_in_name: bool,
+        /// Whether the attributes in the entry's DN are matched too.
+        is_dn_included: bool,
     },
-    /// This does not hold.
+    /// `!` of a filter.
     Not(Box<Self>),
-    /// A value of an attribute has these parts, in order.
-    Parts {
+    /// A substring match.
+    Substrings {
         /// The attribute.
         attribute: String,
-        /// It begins with this.
+        /// The required prefix.
         first: Option<String>,
-        /// None of them is empty.
+        /// Non-empty substrings that must occur in this order.
         middle: Vec<String>,
-        /// It ends with this.
+        /// The required suffix.
         last: Option<String>,
     },
-    /// There is such an attribute.
+    /// The attribute is present.
     Present(String),
 }
 
-/// How an attribute compares with a value.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
     /// `=`.
@@ -50,11 +50,12 @@ pub enum Comparison {
     /// `<=`.
     Less,
     /// `~=`.
-    Like,
+    Approximate,
 }
 
 impl LdapFilter {
-    /// Reads a filter; `None`: it is none, or a value is no text. Spaces between filters mean nothing.
+    /// Parses a filter, ignoring spaces between subfilters. `None` if it is malformed or a value is
+    /// not UTF-8.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut rest = text;
@@ -63,12 +64,16 @@ impl LdapFilter {
     }
 }
 
-/// Takes a filter with its parentheses off the front of `rest`.
+/// Consumes one parenthesized filter from `rest`.
 fn filter(rest: &mut &str, depth: usize) -> Option<LdapFilter> {
     let depth = depth.checked_sub(1)?;
     *rest = rest.trim_start().strip_prefix('(')?.trim_start();
-    let Some(sign) = rest.chars().next().filter(|sign| "&|!".contains(*sign)) else {
-        // Within a value it would be written as a number.
+    let Some(operator) = rest
+        .chars()
+        .next()
+        .filter(|operator| "&|!".contains(*operator))
+    else {
+        // A `)` inside a value is escaped, so the first one ends the item.
         let (text, after) = rest.split_once(')')?;
         *rest = after;
         return item(text);
@@ -83,7 +88,7 @@ fn filter(rest: &mut &str, depth: usize) -> Option<LdapFilter> {
         }
         filters.push(filter(rest, depth)?);
     }
-    match sign {
+    match operator {
         '&' => Some(LdapFilter::All(filters)),
         '|' => Some(LdapFilter::Any(filters)),
         _ if filters.len() == 1 => Some(LdapFilter::Not(Box::new(filters.remove(0)))),
@@ -91,22 +96,22 @@ fn filter(rest: &mut &str, depth: usize) -> Option<LdapFilter> {
     }
 }
 
-/// What stands in the parentheses of a filter without others in it.
+/// Parses a filter without subfilters, given without its parentheses.
 fn item(text: &str) -> Option<LdapFilter> {
     let (name, value) = text.split_once('=')?;
     if let Some(name) = name.strip_suffix(':') {
-        return extended(name, value);
+        return extensible(name, value);
     }
-    for (sign, comparison) in [
+    for (operator, comparison) in [
         ('>', Comparison::Greater),
         ('<', Comparison::Less),
-        ('~', Comparison::Like),
+        ('~', Comparison::Approximate),
     ] {
-        if let Some(name) = name.strip_suffix(sign) {
-            return Some(LdapFilter::Compares(
+        if let Some(name) = name.strip_suffix(operator) {
+            return Some(LdapFilter::Comparison(
                 attribute(name)?,
                 comparison,
-                plain(value)?,
+                unescape(value)?,
             ));
         }
     }
@@ -114,50 +119,53 @@ fn item(text: &str) -> Option<LdapFilter> {
     if value == "*" {
         return Some(LdapFilter::Present(attribute));
     }
-    let mut parts: Vec<_> = value.split('*').map(plain).collect::<Option<_>>()?;
+    let mut parts: Vec<_> = value.split('*').map(unescape).collect::<Option<_>>()?;
     let last = parts.pop()?;
     if parts.is_empty() {
-        return Some(LdapFilter::Compares(attribute, Comparison::Equal, last));
+        return Some(LdapFilter::Comparison(attribute, Comparison::Equal, last));
     }
-    let is_there = |part: &String| !part.is_empty();
-    let first = Some(parts.remove(0)).filter(is_there);
-    parts.iter().all(is_there).then_some(LdapFilter::Parts {
-        attribute,
-        first,
-        middle: parts,
-        last: Some(last).filter(is_there),
-    })
+    let non_empty = |part: &String| !part.is_empty();
+    let first = Some(parts.remove(0)).filter(non_empty);
+    parts
+        .iter()
+        .all(non_empty)
+        .then_some(LdapFilter::Substrings {
+            attribute,
+            first,
+            middle: parts,
+            last: Some(last).filter(non_empty),
+        })
 }
 
-/// `attribute:dn:rule`, of which one of the names may be missing, and the word between them.
-fn extended(name: &str, value: &str) -> Option<LdapFilter> {
+/// Parses `attribute:dn:rule`. `dn` is optional, as is either the attribute or the rule.
+fn extensible(name: &str, value: &str) -> Option<LdapFilter> {
     let mut parts = name.split(':').peekable();
-    let there = |text: &str| match text {
+    let optional = |text: &str| match text {
         "" => Some(None),
         text => attribute(text).map(Some),
     };
-    let attribute = there(parts.next()?)?;
-    let is_in_name = parts.next_if_eq(&"dn").is_some();
-    let rule = there(parts.next().unwrap_or_default())?;
-    let is_whole = parts.next().is_none() && (attribute.is_some() || rule.is_some());
-    let value = plain(value)?;
-    is_whole.then_some(LdapFilter::Matches {
+    let attribute = optional(parts.next()?)?;
+    let is_dn_included = parts.next_if_eq(&"dn").is_some();
+    let rule = optional(parts.next().unwrap_or_default())?;
+    let is_complete = parts.next().is_none() && (attribute.is_some() || rule.is_some());
+    let value = unescape(value)?;
+    is_complete.then_some(LdapFilter::Extensible {
         attribute,
         rule,
         value,
-        is_in_name,
+        is_dn_included,
     })
 }
 
-/// A name, or numbers with dots between them, with options behind semicolons.
+/// Validates an attribute description: a name or OID, with options after semicolons.
 fn attribute(text: &str) -> Option<String> {
-    let is_fit = |byte: u8| byte.is_ascii_alphanumeric() || b"-.;".contains(&byte);
-    let is_name = !text.is_empty() && text.bytes().all(is_fit);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-.;".contains(&byte);
+    let is_name = !text.is_empty() && text.bytes().all(is_allowed);
     is_name.then(|| text.to_owned())
 }
 
-/// A value without its escapes: `\2a` is a star.
-fn plain(text: &str) -> Option<String> {
+/// Decodes the hex escapes in a value, such as `\2a` for `*`.
+fn unescape(text: &str) -> Option<String> {
     let mut parts = text.split('\\');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {
@@ -166,8 +174,8 @@ fn plain(text: &str) -> Option<String> {
         bytes.push(u8::from_str_radix(digits, 16).ok().filter(|_| is_number)?);
         bytes.extend_from_slice(rest.as_bytes());
     }
-    let has_mark = text.contains(['(', '*', '\0']);
-    String::from_utf8(bytes).ok().filter(|_| !has_mark)
+    let has_unescaped = text.contains(['(', '*', '\0']);
+    String::from_utf8(bytes).ok().filter(|_| !has_unescaped)
 }
 
 #[cfg(test)]
@@ -177,11 +185,11 @@ mod tests {
     use super::*;
 
     fn equal(name: &str, value: &str) -> LdapFilter {
-        LdapFilter::Compares(name.to_owned(), Comparison::Equal, value.to_owned())
+        LdapFilter::Comparison(name.to_owned(), Comparison::Equal, value.to_owned())
     }
 
     fn parts(first: Option<&str>, middle: &[&str], last: Option<&str>) -> LdapFilter {
-        LdapFilter::Parts {
+        LdapFilter::Substrings {
             attribute: "cn".to_owned(),
             first: first.map(ToOwned::to_owned),
             middle: middle.iter().map(|part| (*part).to_owned()).collect(),
@@ -189,16 +197,16 @@ mod tests {
         }
     }
 
-    fn matches(attribute: Option<&str>, rule: Option<&str>, is_in_name: bool) -> LdapFilter {
-        LdapFilter::Matches {
+    fn matches(attribute: Option<&str>, rule: Option<&str>, is_dn_included: bool) -> LdapFilter {
+        LdapFilter::Extensible {
             attribute: attribute.map(ToOwned::to_owned),
             rule: rule.map(ToOwned::to_owned),
             value: "a=b".to_owned(),
-            is_in_name,
+            is_dn_included,
         }
     }
 
-    /// RFC 4515 section 4, and what directories of Microsoft are asked.
+    /// The examples of RFC 4515 section 4, and an Active Directory query.
     #[test]
     fn filters_mean_what_the_standard_says() {
         let not = |filter| LdapFilter::Not(Box::new(filter));
@@ -228,15 +236,15 @@ mod tests {
             ("(cn;lang-de=x=y)", equal("cn;lang-de", "x=y")),
             (
                 "(age>=7)",
-                LdapFilter::Compares("age".to_owned(), Comparison::Greater, "7".to_owned()),
+                LdapFilter::Comparison("age".to_owned(), Comparison::Greater, "7".to_owned()),
             ),
             (
                 "(age<=7)",
-                LdapFilter::Compares("age".to_owned(), Comparison::Less, "7".to_owned()),
+                LdapFilter::Comparison("age".to_owned(), Comparison::Less, "7".to_owned()),
             ),
             (
                 "(cn~=x)",
-                LdapFilter::Compares("cn".to_owned(), Comparison::Like, "x".to_owned()),
+                LdapFilter::Comparison("cn".to_owned(), Comparison::Approximate, "x".to_owned()),
             ),
             (
                 "(cn:caseExactMatch:=a=b)",
@@ -255,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_filter_is_refused() {
+    fn malformed_filters_are_rejected() {
         let deep = [
             "(!".repeat(DEPTH_MAX),
             "(a=b)".to_owned(),
@@ -295,19 +303,17 @@ mod tests {
     }
 
     proptest! {
-        /// However a client is called, its name stands for itself.
         #[test]
-        fn a_name_is_a_value_and_nothing_else(name in any::<String>()) {
+        fn an_escaped_name_parses_as_one_value(name in any::<String>()) {
             let mut text = "(&(uid=".to_owned();
-            super::super::escaped(&name, &mut text);
+            super::super::escape(&name, &mut text);
             text.push_str(")(a=b))");
             let expected = LdapFilter::All(vec![equal("uid", &name), equal("a", "b")]);
             prop_assert_eq!(LdapFilter::parse(&text), Some(expected));
         }
 
-        /// No text makes it fail otherwise than by saying so.
         #[test]
-        fn any_text_is_a_filter_or_none(text in "[(&|!)a=*:~<>\\\\2\u{fc} ]{0,40}") {
+        fn parsing_never_panics(text in "[(&|!)a=*:~<>\\\\2\u{fc} ]{0,40}") {
             _ = LdapFilter::parse(&text);
         }
     }

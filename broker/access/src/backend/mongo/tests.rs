@@ -1,27 +1,25 @@
-//! Filters that are filled, those that are refused, and what documents mean.
+//! Tests of `MongoDB` filters and documents.
 
 use serde_json::json;
 
-use super::super::template::tests::facts;
+use super::super::template::tests::inputs;
 use super::*;
 use crate::acl::Effect;
 
 fn object(value: Value) -> Map<String, Value> {
     let Value::Object(fields) = value else {
-        panic!("{value} is no object");
+        panic!("{value} is not an object");
     };
     fields
 }
 
 fn template(filter: Value, purpose: Purpose) -> Result<MongoTemplate, QueryError> {
-    MongoTemplate::new("c", &object(filter), purpose, HashForm::default())
+    MongoTemplate::new("c", &object(filter), purpose, HashSettings::default())
 }
 
 fn request(purpose: Purpose) -> MongoRequest {
     let template = template(json!({"username": "${username}"}), purpose).expect("valid");
-    template
-        .fill(&facts(Some("alice")))
-        .expect("there is a name")
+    template.fill(&inputs(Some("alice"))).expect("a request")
 }
 
 #[test]
@@ -37,17 +35,17 @@ fn a_name_is_never_an_operator() {
         "a\0b",
         "",
     ] {
-        let request = template.fill(&facts(Some(name))).expect("it can be asked");
+        let request = template.fill(&inputs(Some(name))).expect("a request");
         let expected =
             json!({"$or": [{"username": name}, {"id": {"$in": ["x-c", 7]}}], "on": true});
         assert_eq!(Value::Object(request.filter), expected);
     }
-    // `null` finds all that have no such field.
-    assert!(template.fill(&facts(None)).is_none());
+    // `null` would match every document without the field.
+    assert!(template.fill(&inputs(None)).is_none());
 }
 
 #[test]
-fn filters_in_which_a_name_could_be_more_are_refused() {
+fn injectable_filters_are_rejected() {
     for filter in [
         json!({"$where": "this.username == '${username}'"}),
         json!({"username": {"$regex": "^${username}$"}}),
@@ -63,13 +61,13 @@ fn filters_in_which_a_name_could_be_more_are_refused() {
             assert!(matches!(error, Err(QueryError::Operator(_))), "{filter}");
         }
     }
-    // What no client has a say in is the operator's own.
+    // Any operator is allowed if it contains no placeholder.
     let filter = json!({"username": "${username}", "$expr": {"$gt": ["$until", "$$NOW"]}, "id": {"$regex": "^a"}});
     assert!(template(filter, Purpose::Authentication).is_ok());
 }
 
 #[test]
-fn a_user_is_found_by_who_he_is() {
+fn an_authentication_filter_must_select_the_user() {
     for filter in [
         json!({}),
         json!({"is_active": true}),
@@ -77,7 +75,7 @@ fn a_user_is_found_by_who_he_is() {
         json!({"username": "${username}", "password": "${password}"}),
     ] {
         let found = template(filter.clone(), Purpose::Authentication).map(|_| ());
-        assert_eq!(found, Err(QueryError::Everybody), "{filter}");
+        assert_eq!(found, Err(QueryError::NoUserSelector), "{filter}");
     }
     assert!(template(json!({}), Purpose::Authorization).is_ok());
     assert!(template(json!({"a": "${topic"}), Purpose::Authorization).is_err());
@@ -94,19 +92,19 @@ fn a_document_is_a_user() {
     for (superuser, expected) in [(json!(true), true), (json!(0), false), (json!(null), false)] {
         let found = json!({"password_hash": "$plain$x", "is_superuser": superuser});
         let Ok(Answer::User(user)) = read(&[found]) else {
-            panic!("this is a user");
+            panic!("expected a user");
         };
-        assert!(user.password.is(b"x") && user.superuser == expected);
+        assert!(user.password.verify(b"x") && user.superuser == expected);
     }
     assert!(matches!(read(&[]), Ok(Answer::Ignore)));
     let nothing = json!({});
     assert_eq!(
         read(&[nothing]).err(),
         Some(ReplyError::HashMissing),
-        "he is there"
+        "the user exists"
     );
     let two = json!({"password_hash": "$plain$x"});
-    assert_eq!(read(&[two.clone(), two]).err(), Some(ReplyError::Many));
+    assert_eq!(read(&[two.clone(), two]).err(), Some(ReplyError::TooMany));
     let strange = json!({"password_hash": {"$binary": "eA=="}});
     assert!(read(&[strange]).is_err());
 }
@@ -121,17 +119,17 @@ fn documents_are_rules_in_their_order() {
     let documents = [
         json!({"username": "alice", "permission": "deny", "action": "publish", "topics": ["a", "eq b/+"], "qos": [1, 2]}),
         json!({"permission": "allow", "action": "all", "topic": "#", "retain": false, "ipaddress": "192.0.2.0/24"}),
-        // These are somebody else's.
+        // Rules for other clients are skipped.
         json!({"username": "ALICE", "permission": "allow", "action": "all", "topic": "#"}),
         json!({"clientid": "d", "permission": "allow", "action": "all", "topic": "#"}),
     ];
     let Ok(Answer::Rules(rules)) = read(&documents) else {
-        panic!("these are rules");
+        panic!("expected rules");
     };
     let effects: Vec<_> = rules.rules().iter().map(|rule| rule.effect).collect();
     assert_eq!(effects, [Effect::Deny, Effect::Deny, Effect::Allow]);
     let [first, .., last] = rules.rules() else {
-        panic!("there are three");
+        panic!("expected three rules");
     };
     assert_eq!(
         (first.actions.qos, last.actions.retain),
@@ -152,20 +150,20 @@ fn documents_are_rules_in_their_order() {
         assert!(read.is_err(), "{name} = {value}");
     }
     let nowhere = json!({"permission": "deny", "action": "all", "topics": []});
-    assert!(read(&[nowhere]).is_err(), "what it denies is not known");
+    assert!(read(&[nowhere]).is_err(), "a rule needs a topic");
     let many = vec![usual; request.documents_max()];
-    assert_eq!(read(&many).err(), Some(ReplyError::Many));
+    assert_eq!(read(&many).err(), Some(ReplyError::TooMany));
 }
 
 #[test]
 fn rules_may_differ_for_clients_of_one_user() {
     let digest = |purpose, client| {
         let template = template(json!({"username": "${username}"}), purpose).expect("valid");
-        let facts = Facts {
+        let inputs = TemplateValues {
             client,
-            ..facts(Some("alice"))
+            ..inputs(Some("alice"))
         };
-        let request = template.fill(&facts).expect("there is a name");
+        let request = template.fill(&inputs).expect("a request");
         super::super::Request::Mongo(request).digest()
     };
     let (user, rules) = (Purpose::Authentication, Purpose::Authorization);

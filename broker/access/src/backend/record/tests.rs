@@ -1,4 +1,4 @@
-//! Rows that are users or rules, and rows that are neither.
+//! Tests of reading rows as users and rules.
 
 use super::*;
 use crate::acl::RULES_MAX;
@@ -19,7 +19,7 @@ fn alice() -> ExactMatch {
 }
 
 #[test]
-fn who_is_found_has_to_be_the_client_to_the_letter() {
+fn returned_names_must_match_exactly() {
     for (name, value, is_known) in [
         ("username", "alice", true),
         ("username", "ALICE", false),
@@ -28,7 +28,7 @@ fn who_is_found_has_to_be_the_client_to_the_letter() {
         ("clientid", "C", false),
     ] {
         let found = [row(&[("password_hash", "$plain$x"), (name, value)])];
-        let read = Reading::User(HashForm::default(), false).read(&found, &alice());
+        let read = RowKind::User(HashSettings::default(), false).read(&found, &alice());
         assert_eq!(
             matches!(read, Ok(Answer::User(_))),
             is_known,
@@ -64,11 +64,11 @@ fn rows_are_rules_in_their_order() {
             ("username_re", "al.*"),
         ]),
     ];
-    let Ok(Answer::Rules(rules)) = Reading::Rules.read(&rows, &alice()) else {
-        panic!("these are rules");
+    let Ok(Answer::Rules(rules)) = RowKind::Rules.read(&rows, &alice()) else {
+        panic!("expected rules");
     };
     let [first, second] = rules.rules() else {
-        panic!("there are two");
+        panic!("expected two rules");
     };
     assert_eq!((first.effect, second.effect), (Effect::Deny, Effect::Allow));
     assert_eq!(
@@ -76,15 +76,15 @@ fn rows_are_rules_in_their_order() {
         (0b110, Some(true))
     );
     assert_eq!((second.actions.qos, second.actions.retain), (0b111, None));
-    assert!(first.who.len() == 1 && second.who.len() == 2);
+    assert!(first.conditions.len() == 1 && second.conditions.len() == 2);
     assert!(matches!(
-        Reading::Rules.read(&[], &alice()),
+        RowKind::Rules.read(&[], &alice()),
         Ok(Answer::Ignore)
     ));
 }
 
 #[test]
-fn what_is_not_understood_is_no_rule() {
+fn invalid_rule_rows_are_rejected() {
     let usual = [("permission", "allow"), ("action", "all"), ("topic", "a")];
     for (name, value) in [
         ("permission", "yes"),
@@ -100,68 +100,73 @@ fn what_is_not_understood_is_no_rule() {
         let others = usual.into_iter().filter(|(other, _)| *other != name);
         let pairs: Vec<_> = others.chain([(name, value)]).collect();
         assert!(
-            Reading::Rules.read(&[row(&pairs)], &alice()).is_err(),
+            RowKind::Rules.read(&[row(&pairs)], &alice()).is_err(),
             "{name} = {value}"
         );
     }
     let many = vec![row(&usual); RULES_MAX + 1];
     assert_eq!(
-        Reading::Rules.read(&many, &alice()).err(),
-        Some(ReplyError::Many)
+        RowKind::Rules.read(&many, &alice()).err(),
+        Some(ReplyError::TooMany)
     );
 }
 
 #[test]
-fn hashes_are_read_as_the_operator_says() {
-    let form = |function, salt| HashForm {
+fn bare_hashes_use_the_configured_function() {
+    let settings = |function, salt| HashSettings {
         function,
         rounds: ("sha256", 4096),
         salt,
-        ..HashForm::default()
+        ..HashSettings::default()
     };
     let sha = "2f9e53523b62abc141a2b4d6019d23cba835dbd0";
     let salted = "d897cc54e94fe33e4da398599cbdfbec";
     let rounds = "9e232173b33de1103c0af6da52900575568a079d1a79f5033ff53883174c9df0";
-    for (form, hash, is_right) in [
-        (form(Some("plain"), "none"), "correct horse", true),
-        (form(Some("sha1"), "none"), sha, true),
-        (form(Some("sha1"), "prefix"), sha, false),
-        (form(Some("md5"), "prefix"), salted, true),
-        (form(Some("pbkdf2"), "none"), rounds, true),
-        // A hash that speaks for itself is believed.
-        (form(Some("sha1"), "prefix"), "$plain$correct horse", true),
-        (form(None, "none"), "$plain$correct horse", true),
+    for (settings, hash, is_right) in [
+        (settings(Some("plain"), "none"), "correct horse", true),
+        (settings(Some("sha1"), "none"), sha, true),
+        (settings(Some("sha1"), "prefix"), sha, false),
+        (settings(Some("md5"), "prefix"), salted, true),
+        (settings(Some("pbkdf2"), "none"), rounds, true),
+        // A self-describing hash overrides the settings.
+        (
+            settings(Some("sha1"), "prefix"),
+            "$plain$correct horse",
+            true,
+        ),
+        (settings(None, "none"), "$plain$correct horse", true),
     ] {
         let fields = row(&[("password_hash", hash), ("salt", "NaCl")]);
-        let read = Reading::User(form, false).read(&[fields], &alice());
+        let read = RowKind::User(settings, false).read(&[fields], &alice());
         let Ok(Answer::User(user)) = read else {
             panic!("{hash}: {read:?}");
         };
-        assert_eq!(user.password.is(b"correct horse"), is_right, "{hash}");
+        assert_eq!(user.password.verify(b"correct horse"), is_right, "{hash}");
     }
     let bare = row(&[("password_hash", sha)]);
-    let read = Reading::User(form(None, "none"), false).read(&[bare], &alice());
+    let read = RowKind::User(settings(None, "none"), false).read(&[bare], &alice());
     assert_eq!(read.err(), Some(ReplyError::Hash(HashError::Kind)));
 }
 
 #[test]
-fn who_is_found_by_his_password_needs_no_hash() {
+fn a_query_that_checks_the_password_needs_no_hash() {
     let found = [row(&[("is_superuser", "true")])];
-    let read = |is_proved| Reading::User(HashForm::default(), is_proved).read(&found, &alice());
+    let read =
+        |is_verified| RowKind::User(HashSettings::default(), is_verified).read(&found, &alice());
     assert!(matches!(read(true), Ok(Answer::Allow(grant)) if grant.superuser));
     assert_eq!(read(false).err(), Some(ReplyError::HashMissing));
     let other = [row(&[("email", "x")])];
-    let read = Reading::User(HashForm::default(), true).read(&other, &alice());
+    let read = RowKind::User(HashSettings::default(), true).read(&other, &alice());
     assert_eq!(read.err(), Some(ReplyError::Column("email".to_owned())));
 }
 
 #[test]
 fn salts_and_plain_passwords_may_contain_dollar_signs() {
-    let form = |function| HashForm {
+    let settings = |function| HashSettings {
         function: Some(function),
         rounds: ("sha256", 7),
         salt: "prefix",
-        ..HashForm::default()
+        ..HashSettings::default()
     };
     // Made with Python's hashlib.
     for (function, hash, password) in [
@@ -180,8 +185,8 @@ fn salts_and_plain_passwords_may_contain_dollar_signs() {
         ("plain", "{a}b", "{a}b"),
         ("plain", "SCRAM-1", "SCRAM-1"),
     ] {
-        let stored = form(function).password(hash, "$a$b$").expect(hash);
-        assert!(stored.is(password.as_bytes()), "{hash}");
-        assert!(!stored.is(b"shut"), "{hash}");
+        let stored = settings(function).password(hash, "$a$b$").expect(hash);
+        assert!(stored.verify(password.as_bytes()), "{hash}");
+        assert!(!stored.verify(b"shut"), "{hash}");
     }
 }

@@ -1,4 +1,4 @@
-//! What is sent about a client, whatever it calls itself.
+//! Tests of HTTP request templates and escaping.
 
 use shard_engine::{AclRequest, Certificate};
 use wire_message::Qos;
@@ -14,20 +14,20 @@ fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
         .collect()
 }
 
-fn facts<'a>(client: &'a str, username: &'a str, password: &'a str) -> Facts<'a> {
-    Facts {
+fn inputs<'a>(client: &'a str, username: &'a str, password: &'a str) -> TemplateValues<'a> {
+    TemplateValues {
         client,
         password: Some(password),
-        ..template::tests::facts(Some(username))
+        ..template::tests::inputs(Some(username))
     }
 }
 
-fn template(form: &RequestForm) -> RequestTemplate {
-    RequestTemplate::new(form, Purpose::Authentication).expect("valid")
+fn template(settings: &RequestSettings) -> RequestTemplate {
+    RequestTemplate::new(settings, Purpose::Authentication).expect("valid")
 }
 
-fn form(method: Method, url: &str) -> RequestForm {
-    RequestForm {
+fn settings(method: Method, url: &str) -> RequestSettings {
+    RequestSettings {
         method,
         url: url.to_owned(),
         headers: pairs(&[("x-client", "${clientid}")]),
@@ -36,15 +36,15 @@ fn form(method: Method, url: &str) -> RequestForm {
 }
 
 #[test]
-fn names_stay_values_wherever_they_stand() {
+fn names_are_escaped_in_urls_and_bodies() {
     let nasty = "a\"b&c=d/../?#%00 ${password}\u{fc}";
-    let facts = facts("c-1", nasty, "p&q=\"");
+    let inputs = inputs("c-1", nasty, "p&q=\"");
     let encoded = "a%22b%26c%3Dd%2F..%2F%3F%23%2500%20%24%7Bpassword%7D%C3%BC";
-    let post = template(&form(
+    let post = template(&settings(
         Method::Post,
         "http://h:80/auth/${username}?from=${peerhost}",
     ));
-    let request = post.fill(&facts).expect("it can be sent");
+    let request = post.fill(&inputs).expect("a request");
     assert_eq!(
         request.url,
         format!("http://h:80/auth/{encoded}?from=192.0.2.1")
@@ -58,18 +58,18 @@ fn names_stay_values_wherever_they_stand() {
             .contains(&("content-type".into(), "application/json".into()))
     );
 
-    let get = template(&form(Method::Get, "http://h/auth"));
-    let request = get.fill(&facts).expect("it can be sent");
+    let get = template(&settings(Method::Get, "http://h/auth"));
+    let request = get.fill(&inputs).expect("a request");
     assert_eq!(
         request.url,
         format!("http://h/auth?u={encoded}&p=%3Cp%26q%3D%22%3E")
     );
     assert_eq!(request.body, None);
 
-    let mut posted = form(Method::Post, "http://h/auth");
+    let mut posted = settings(Method::Post, "http://h/auth");
     let kind = "application/x-www-form-urlencoded";
     posted.headers = pairs(&[("Content-Type", kind)]);
-    let request = template(&posted).fill(&facts).expect("it can be sent");
+    let request = template(&posted).fill(&inputs).expect("a request");
     assert_eq!(
         request.body,
         Some(format!("u={encoded}&p=%3Cp%26q%3D%22%3E"))
@@ -78,10 +78,10 @@ fn names_stay_values_wherever_they_stand() {
 }
 
 #[test]
-fn what_the_transport_knows_can_be_told() {
-    let form = RequestForm {
+fn transport_properties_are_substituted() {
+    let settings = RequestSettings {
         url: "http://h/${zone}/${cert_common_name}?d=${cert_subject}&l=${listener}".to_owned(),
-        ..RequestForm::default()
+        ..RequestSettings::default()
     };
     let certificate = Certificate {
         common_name: "a/b".into(),
@@ -95,19 +95,19 @@ fn what_the_transport_knows_can_be_told() {
         ),
         (None, "http://h/field/?d=&l=tcp%3Adefault"),
     ] {
-        let facts = Facts {
+        let inputs = TemplateValues {
             certificate,
             zone: "field",
-            ..facts("c", "u", "p")
+            ..inputs("c", "u", "p")
         };
-        let request = template(&form).fill(&facts).expect("it can be sent");
+        let request = template(&settings).fill(&inputs).expect("a request");
         assert_eq!(request.url, expected);
     }
 }
 
 #[test]
-fn who_would_split_a_header_or_leave_the_path_is_not_asked_about() {
-    let template = template(&form(Method::Post, "http://h/auth/${username}/x"));
+fn header_injection_and_path_traversal_produce_no_request() {
+    let template = template(&settings(Method::Post, "http://h/auth/${username}/x"));
     for (client, username, is_sent) in [
         ("c", "u", true),
         ("c\r\nx-admin: 1", "u", false),
@@ -117,23 +117,23 @@ fn who_would_split_a_header_or_leave_the_path_is_not_asked_about() {
         ("c", "...", true),
         ("c", "a/..", true),
     ] {
-        let request = template.fill(&facts(client, username, "p"));
+        let request = template.fill(&inputs(client, username, "p"));
         assert_eq!(request.is_some(), is_sent, "{client:?} {username:?}");
     }
 }
 
 #[test]
-fn every_part_of_a_question_makes_it_another() {
-    let template = template(&form(Method::Post, "http://h/${username}"));
-    let asked = [
+fn every_part_of_a_request_changes_its_digest() {
+    let template = template(&settings(Method::Post, "http://h/${username}"));
+    let cases = [
         ("c", "u", "p"),
         ("d", "u", "p"),
         ("c", "v", "p"),
         ("c", "u", "q"),
     ];
-    let digests = asked.map(|(client, username, password)| {
-        let request = template.fill(&facts(client, username, password));
-        Request::Http(request.expect("it can be sent")).digest()
+    let digests = cases.map(|(client, username, password)| {
+        let request = template.fill(&inputs(client, username, password));
+        Request::Http(request.expect("a request")).digest()
     });
     for (at, digest) in digests.iter().enumerate() {
         assert_eq!(digests.iter().position(|other| other == digest), Some(at));
@@ -141,13 +141,13 @@ fn every_part_of_a_question_makes_it_another() {
 }
 
 #[test]
-fn what_a_client_wants_can_be_asked() {
-    let form = RequestForm {
+fn action_properties_are_substituted() {
+    let settings = RequestSettings {
         url: "http://h/acl".to_owned(),
         body: pairs(&[("all", "${action} ${topic} ${qos} ${retain} ${clientid}")]),
-        ..RequestForm::default()
+        ..RequestSettings::default()
     };
-    let template = RequestTemplate::new(&form, Purpose::Authorization).expect("valid");
+    let template = RequestTemplate::new(&settings, Purpose::Authorization).expect("valid");
     let publish = AclRequest::Publish {
         topic: "a/b".into(),
         qos: Qos::AtLeastOnce,
@@ -157,32 +157,32 @@ fn what_a_client_wants_can_be_asked() {
         filter: "a/#".into(),
         qos: Qos::ExactlyOnce,
     };
-    for (wish, expected) in [
+    for (acl_request, expected) in [
         (publish, r#"{"all":"publish a/b 1 true c"}"#),
         (subscribe, r#"{"all":"subscribe a/# 2  c"}"#),
     ] {
-        let facts = Facts {
-            wish: Some(&wish),
-            ..facts("c", "u", "p")
+        let inputs = TemplateValues {
+            acl_request: Some(&acl_request),
+            ..inputs("c", "u", "p")
         };
-        let request = template.fill(&facts).expect("it can be sent");
+        let request = template.fill(&inputs).expect("a request");
         assert_eq!(request.body.as_deref(), Some(expected));
     }
 }
 
 #[test]
-fn a_form_that_can_not_be_used_is_refused() {
+fn invalid_settings_are_rejected() {
     let problem = |url: &str, headers: &[(&str, &str)], purpose| {
-        let form = RequestForm {
+        let settings = RequestSettings {
             url: url.to_owned(),
             headers: pairs(headers),
-            ..RequestForm::default()
+            ..RequestSettings::default()
         };
-        RequestTemplate::new(&form, purpose)
+        RequestTemplate::new(&settings, purpose)
             .expect_err(url)
             .to_string()
     };
-    let who = Purpose::Authentication;
+    let authentication = Purpose::Authentication;
     for url in [
         "",
         "h/x",
@@ -193,20 +193,23 @@ fn a_form_that_can_not_be_used_is_refused() {
         "http://h${clientid}/x",
     ] {
         assert_eq!(
-            problem(url, &[], who),
+            problem(url, &[], authentication),
             RequestError::Url.to_string(),
             "{url}"
         );
     }
     assert_eq!(
-        problem("http://h/${topic}", &[], who),
+        problem("http://h/${topic}", &[], authentication),
         "unknown placeholder `${topic}`"
     );
-    assert_eq!(problem("http://h/${x", &[], who), "`${` without `}`");
+    assert_eq!(
+        problem("http://h/${x", &[], authentication),
+        "`${` without `}`"
+    );
     let password = problem("http://h/${password}", &[], Purpose::Authorization);
     assert_eq!(password, "unknown placeholder `${password}`");
     for header in [("a b", "x"), ("", "x"), ("a", "x\ny")] {
-        let told = format!("header `{}` can't be sent", header.0);
-        assert_eq!(problem("http://h/", &[header], who), told);
+        let expected = format!("header `{}` can't be sent", header.0);
+        assert_eq!(problem("http://h/", &[header], authentication), expected);
     }
 }

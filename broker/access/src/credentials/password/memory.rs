@@ -1,53 +1,54 @@
-//! Memory for Argon2 that is kept from one hash to the next.
+//! Reusable working memory for Argon2.
 
 use argon2::password_hash::PasswordVerifier as _;
 use argon2::password_hash::phc::{Output, PasswordHash};
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use subtle::ConstantTimeEq as _;
 
-/// Blocks of 1 KiB that are kept at the most: 64 MiB, where a usual hash takes 19. A hash that wants more has memory of its own.
+/// Maximum number of 1 KiB blocks to keep: 64 MiB, where a default hash needs 19. Larger hashes
+/// allocate their own.
 const BLOCKS_MAX: usize = 64 << 10;
 
-/// What whoever compares many passwords keeps between them: the memory that Argon2 fills for each.
+/// Argon2 working memory that is reused between verifications.
 ///
-/// Memory that is new for each hash has to be cleared first, which takes a fifteenth of the whole time.
+/// This avoids zeroing fresh memory, which takes a fifteenth of the time of a hash.
 #[derive(Default)]
 pub struct HashMemory(Vec<Block>);
 
 impl HashMemory {
-    /// Whether nothing is kept.
+    /// Whether no memory is allocated.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether `hash`, which is one of Argon2, is that of `password`.
+    /// Verifies `password` against an Argon2 hash.
     pub(super) fn verify(&mut self, hash: &PasswordHash, password: &[u8]) -> bool {
         let blocks = Params::try_from(hash).map_or(0, |params| params.block_count());
         if blocks > BLOCKS_MAX {
             return Argon2::default().verify_password(password, hash).is_ok();
         }
         if blocks > self.0.len() {
-            // The former goes first, so that there are never both.
+            // Free the old buffer first, to limit peak memory.
             self.0 = Vec::new();
             self.0 = vec![Block::new(); blocks];
         }
         self.compare(hash, password).unwrap_or(false)
     }
 
-    /// `None`: there can be no such hash.
+    /// `None` if the hash's parameters are invalid.
     fn compare(&mut self, hash: &PasswordHash, password: &[u8]) -> Option<bool> {
-        let (salt, wanted) = (hash.salt.as_ref()?, hash.hash.as_ref()?);
+        let (salt, expected) = (hash.salt.as_ref()?, hash.hash.as_ref()?);
         let algorithm = Algorithm::try_from(hash.algorithm.as_str()).ok()?;
         let version = hash
             .version
             .map_or(Ok(Version::default()), Version::try_from);
         let argon2 = Argon2::new(algorithm, version.ok()?, Params::try_from(hash).ok()?);
         let mut output = [0; Output::MAX_LENGTH];
-        let output = output.get_mut(..wanted.len())?;
-        let made = argon2.hash_password_into_with_memory(password, salt, output, &mut self.0);
-        made.ok()?;
-        Some((*output).ct_eq(wanted.as_ref()).into())
+        let output = output.get_mut(..expected.len())?;
+        let derived = argon2.hash_password_into_with_memory(password, salt, output, &mut self.0);
+        derived.ok()?;
+        Some((*output).ct_eq(expected.as_ref()).into())
     }
 }
 
@@ -57,9 +58,9 @@ mod tests {
 
     use super::*;
 
-    /// What was left by one hash must not matter to the next, whether that takes more or less.
+    /// Data left by one hash must not affect the next, whether that needs more memory or less.
     #[test]
-    fn hashes_are_those_that_argon2_makes_with_memory_of_its_own() {
+    fn reused_memory_gives_the_same_hashes() {
         let mut memory = HashMemory::default();
         let versions = [Version::V0x10, Version::V0x13];
         for (kibibytes, passes, lanes, length) in [
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_more_than_is_kept_has_memory_of_its_own() {
+    fn an_oversized_hash_allocates_its_own_memory() {
         let mut memory = HashMemory::default();
         let params = Params::new(1 + (64 << 10) + 3, 1, 1, None).expect("valid");
         let hash = Argon2::from(params);

@@ -1,20 +1,21 @@
-//! Passwords of users who are new here: hashed now, or by another broker.
+//! Hashes new passwords and imports hashes from other brokers.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use ring::pbkdf2;
 
-use super::form::HashForm;
+use super::settings::HashSettings;
 use super::{HashError, Kind, Password, hash_password, hex, hex_digest};
 use crate::credentials::scram::{ScramHash, scram_password};
 
-/// Bytes that PBKDF2 makes.
+/// Output length of PBKDF2.
 const PBKDF2_BYTES: usize = 32;
 
-/// How scrypt is used for new passwords: 16 MiB five times, which OWASP takes for as good as 128 MiB once.
+/// The scrypt parameters `(log_n, r, p)`: 16 MiB five times, which OWASP rates equal to 128 MiB
+/// once.
 const SCRYPT: (u8, u32, u32) = (14, 8, 5);
 
-/// SCRAM by the words that operators have for it.
+/// Maps a configured function name to a SCRAM hash.
 fn scram(function: &str) -> Option<ScramHash> {
     match function {
         "scram_sha256" => Some(ScramHash::Sha256),
@@ -23,28 +24,29 @@ fn scram(function: &str) -> Option<ScramHash> {
     }
 }
 
-/// Whether a function leaves mere digits, which don't say how they were made.
-fn leaves_digits(function: &str) -> bool {
+/// Whether the function's output lacks a prefix that identifies it.
+fn has_bare_output(function: &str) -> bool {
     !["argon2id", "bcrypt", "scrypt"].contains(&function) && scram(function).is_none()
 }
 
-/// What is kept of a password that scrypt has hashed.
+/// Formats a scrypt hash as a PHC string.
 fn scrypt_text(salt: &[u8], hash: &[u8]) -> String {
     let (log_n, r, p) = SCRYPT;
     let [salt, hash] = [salt, hash].map(|bytes| STANDARD_NO_PAD.encode(bytes));
     format!("$scrypt$ln={log_n},r={r},p={p}${salt}${hash}")
 }
 
-/// Whether a hash says itself how it was made.
-pub(crate) fn speaks(hash: &str) -> bool {
+/// Whether a hash has a prefix that identifies its format.
+pub(crate) fn is_self_describing(hash: &str) -> bool {
     ["$", "{", "SCRAM-"].iter().any(|it| hash.starts_with(it))
 }
 
-impl HashForm {
-    /// The password of a user of another broker. The usual function there is SHA-256, and a hash without a salt had none.
+impl HashSettings {
+    /// Interprets a hash from another broker. The function defaults to SHA-256, and an empty `salt`
+    /// means unsalted.
     pub(crate) fn imported(self, hash: &str, salt: &str) -> Result<Password, HashError> {
-        let function = self.function.filter(|function| leaves_digits(function));
-        let form = Self {
+        let function = self.function.filter(|function| has_bare_output(function));
+        let settings = Self {
             function: function.or(Some("sha256")),
             salt: match (self.salt, salt) {
                 ("none", _) | (_, "") => "none",
@@ -53,10 +55,11 @@ impl HashForm {
             },
             ..self
         };
-        form.password(hash, salt)
+        settings.password(hash, salt)
     }
 
-    /// What no password is, and takes as long to compare with as one that is kept in this way.
+    /// A stand-in for unknown users that takes as long to verify as a real hash with these
+    /// settings.
     pub(crate) fn decoy(self) -> Password {
         let decoy = self.function.map(|function| {
             if let Some(hash) = scram(function) {
@@ -84,29 +87,30 @@ impl HashForm {
     #[must_use]
     pub fn is_slow(self) -> bool {
         let function = self.function.filter(|it| *it != "pbkdf2");
-        function.is_none_or(|it| !leaves_digits(it))
+        function.is_none_or(|it| !has_bare_output(it))
     }
 
-    /// Hashes a new password: by Argon2id, if there is no function. `chance` is another one each time.
+    /// Hashes a new password, by default with Argon2id. `random` provides the salt and must be
+    /// fresh each time.
     ///
     /// # Errors
     ///
-    /// [`HashError::Input`]: bcrypt takes 72 bytes at the most, and would pass over the rest.
-    pub fn hash(self, password: &[u8], chance: &[u8; 16]) -> Result<Password, HashError> {
+    /// [`HashError::Input`], for example if bcrypt would truncate a password of more than 72 bytes.
+    pub fn hash(self, password: &[u8], random: &[u8; 16]) -> Result<Password, HashError> {
         let function = match self.function {
-            None | Some("argon2id") => return Password::new(&hash_password(password, chance)?),
+            None | Some("argon2id") => return Password::new(&hash_password(password, random)?),
             Some("bcrypt") => {
                 let cost = self.cost.into();
-                let made = bcrypt::non_truncating_hash_with_salt(password, cost, *chance);
-                let made = made.map_err(|_| HashError::Input)?;
-                return Password::new(&made.format_for_version(bcrypt::Version::TwoB));
+                let derived = bcrypt::non_truncating_hash_with_salt(password, cost, *random);
+                let derived = derived.map_err(|_| HashError::Input)?;
+                return Password::new(&derived.format_for_version(bcrypt::Version::TwoB));
             }
             Some("scrypt") => {
-                let ((log_n, r, p), mut made) = (SCRYPT, [0; 32]);
+                let ((log_n, r, p), mut derived) = (SCRYPT, [0; 32]);
                 let params = scrypt::Params::new(log_n, r, p).map_err(|_| HashError::Input)?;
-                let hashed = scrypt::scrypt(password, chance, &params, &mut made);
+                let hashed = scrypt::scrypt(password, random, &params, &mut derived);
                 hashed.map_err(|_| HashError::Input)?;
-                return Password::new(&scrypt_text(chance, &made));
+                return Password::new(&scrypt_text(random, &derived));
             }
             Some("plain") => {
                 let plain = core::str::from_utf8(password).map_err(|_| HashError::Input)?;
@@ -115,9 +119,9 @@ impl HashForm {
             Some(function) => function,
         };
         if let Some(hash) = scram(function) {
-            return Password::new(&scram_password(hash, password, chance));
+            return Password::new(&scram_password(hash, password, random));
         }
-        let salt = STANDARD_NO_PAD.encode(chance);
+        let salt = STANDARD_NO_PAD.encode(random);
         let digits = if function == "pbkdf2" {
             self.pbkdf2(password, &salt)?
         } else {
@@ -132,20 +136,20 @@ impl HashForm {
         self.password(&digits, &salt)
     }
 
-    /// What PBKDF2 makes of a password, in hexadecimal digits.
+    /// Computes PBKDF2 in hexadecimal.
     fn pbkdf2(self, password: &[u8], salt: &str) -> Result<String, HashError> {
-        let mut made = [0; PBKDF2_BYTES];
-        // Whoever compares with it later finds the function by the same name.
-        let blank = hex(&made).into_iter().map(char::from);
+        let mut derived = [0; PBKDF2_BYTES];
+        // Parse a dummy hash, to resolve the function exactly as verification will.
+        let blank = hex(&derived).into_iter().map(char::from);
         let blank = self.password(&blank.collect::<String>(), salt)?;
         let Kind::Pbkdf2 {
             function, rounds, ..
-        } = Kind::of(&blank.0)?
+        } = Kind::parse(&blank.0)?
         else {
             return Err(HashError::Kind);
         };
-        pbkdf2::derive(function, rounds, salt.as_bytes(), password, &mut made);
-        Ok(hex(&made).into_iter().map(char::from).collect())
+        pbkdf2::derive(function, rounds, salt.as_bytes(), password, &mut derived);
+        Ok(hex(&derived).into_iter().map(char::from).collect())
     }
 }
 
@@ -170,36 +174,43 @@ mod tests {
     ];
 
     #[test]
-    fn a_new_password_opens_however_it_is_kept() {
+    fn a_new_password_verifies_with_every_function() {
         for function in FUNCTIONS {
             for salt in ["prefix", "suffix", "none"] {
                 let rounds = ("sha384", 7);
-                let form = HashForm {
+                let settings = HashSettings {
                     function,
                     rounds,
                     cost: 4,
                     salt,
                 };
-                let kept = |chance| form.hash(b"open", &[chance; 16]).expect("it can be hashed");
-                let password = kept(1);
-                assert!(password.is(b"open") && !password.is(b"shut"), "{form:?}");
-                assert_eq!(password.is_slow(), form.is_slow(), "{form:?}");
-                // Both are compared with in the same way.
-                let decoy = form.decoy();
+                let hashed = |random| {
+                    settings
+                        .hash(b"open", &[random; 16])
+                        .expect("it can be hashed")
+                };
+                let password = hashed(1);
+                assert!(
+                    password.verify(b"open") && !password.verify(b"shut"),
+                    "{settings:?}"
+                );
+                assert_eq!(password.is_slow(), settings.is_slow(), "{settings:?}");
+                // The decoy has the same format as a real hash.
+                let decoy = settings.decoy();
                 let kinds = [&password, &decoy].map(|it| {
-                    let kind = Kind::of(&it.0).expect("valid");
+                    let kind = Kind::parse(&it.0).expect("valid");
                     core::mem::discriminant(&kind)
                 });
-                assert_eq!(kinds[0], kinds[1], "{form:?}");
-                let has_salt = function != Some("plain") && (salt != "none" || form.is_slow());
-                assert_eq!(password != kept(2), has_salt, "{form:?}");
+                assert_eq!(kinds[0], kinds[1], "{settings:?}");
+                let has_salt = function != Some("plain") && (salt != "none" || settings.is_slow());
+                assert_eq!(password != hashed(2), has_salt, "{settings:?}");
             }
         }
     }
 
-    /// What others have exported: bare digits, and the salt beside them.
+    /// Other brokers export a bare digest and a separate salt.
     #[test]
-    fn a_salt_of_others_is_where_it_was() {
+    fn imported_hashes_use_the_configured_salt_position() {
         let digest = |text: &str| hex_digest("sha256", text.as_bytes());
         for (function, salt, text, expected) in [
             (None, "", "NaClopen", "$sha256$prefix$NaCl$"),
@@ -214,26 +225,26 @@ mod tests {
             (Some("bcrypt"), "", "NaClopen", "$sha256$prefix$NaCl$"),
             (Some("sha256"), "none", "open", "$sha256$none$$"),
         ] {
-            let form = HashForm {
+            let settings = HashSettings {
                 function,
                 salt,
-                ..HashForm::default()
+                ..HashSettings::default()
             };
-            let password = form.imported(&digest(text), "NaCl").expect("valid");
+            let password = settings.imported(&digest(text), "NaCl").expect("valid");
             assert_eq!(password.to_text(), format!("{expected}{}", digest(text)));
-            assert!(password.is(b"open"));
-            // Whoever has none needs none.
-            let password = form.imported(&digest("open"), "").expect("valid");
-            assert!(password.is(b"open"));
+            assert!(password.verify(b"open"));
+            // An empty salt means an unsalted hash.
+            let password = settings.imported(&digest("open"), "").expect("valid");
+            assert!(password.verify(b"open"));
         }
-        let bcrypt = HashForm {
+        let bcrypt = HashSettings {
             function: Some("bcrypt"),
             cost: 4,
-            ..HashForm::default()
+            ..HashSettings::default()
         };
         assert_eq!(bcrypt.hash(&[b'x'; 73], &[1; 16]), Err(HashError::Input));
-        let own = "$sha256$none$$c0ffee";
-        let damaged = HashForm::default().imported(own, "NaCl");
-        assert_eq!(damaged, Err(HashError::Damaged));
+        let truncated = "$sha256$none$$c0ffee";
+        let damaged = HashSettings::default().imported(truncated, "NaCl");
+        assert_eq!(damaged, Err(HashError::Malformed));
     }
 }

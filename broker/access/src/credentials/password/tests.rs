@@ -1,4 +1,4 @@
-//! Hashes that other software made, and what is none.
+//! Tests with hashes from other software and malformed ones.
 
 use super::*;
 
@@ -39,69 +39,69 @@ fn hashes_of_other_software_are_understood() {
     for hash in HASHES {
         let password = Password::new(hash).unwrap_or_else(|error| panic!("{hash}: {error}"));
         let mut memory = HashMemory::default();
-        assert!(password.is(PASSWORD), "{hash}");
-        assert!(password.is_with(&mut memory, PASSWORD), "{hash}");
+        assert!(password.verify(PASSWORD), "{hash}");
+        assert!(password.verify_with(&mut memory, PASSWORD), "{hash}");
         for other in [&b"correct horsf"[..], b"", b"correct horse "] {
-            assert!(!password.is(other), "{hash}");
-            assert!(!password.is_with(&mut memory, other), "{hash}");
+            assert!(!password.verify(other), "{hash}");
+            assert!(!password.verify_with(&mut memory, other), "{hash}");
         }
     }
 }
 
 #[test]
-fn what_we_make_is_argon2id_and_opens() {
+fn new_hashes_use_argon2id_and_verify() {
     let hash = hash_password(PASSWORD, b"0123456789abcdef").expect("hashes");
     assert!(
         hash.starts_with("$argon2id$v=19$m=19456,t=2,p=1$"),
         "{hash}"
     );
-    assert!(Password::new(&hash).expect("valid").is(PASSWORD));
+    assert!(Password::new(&hash).expect("valid").verify(PASSWORD));
     assert_eq!(hash_password(PASSWORD, b"short"), Err(HashError::Input));
 }
 
 #[test]
-fn functions_that_are_slow_on_purpose_are_known() {
-    let kept = HASHES.map(|hash| Password::new(hash).expect("valid"));
-    let slow = kept.iter().filter(|password| password.is_slow()).count();
+fn slow_functions_are_recognized() {
+    let hashed = HASHES.map(|hash| Password::new(hash).expect("valid"));
+    let slow = hashed.iter().filter(|password| password.is_slow()).count();
     // Argon2, scrypt, PBKDF2 five times, bcrypt twice, SCRAM twice and SHA-crypt three times.
     assert_eq!(slow, 14);
     assert!(Password::decoy().is_slow());
 }
 
 #[test]
-fn nothing_opens_the_decoy() {
+fn the_decoy_matches_no_password() {
     assert_eq!(Password::new(DECOY), Ok(Password::decoy()));
-    assert!(!Password::decoy().is(PASSWORD) && !Password::decoy().is(b""));
+    assert!(!Password::decoy().verify(PASSWORD) && !Password::decoy().verify(b""));
 }
 
 #[test]
-fn what_is_no_hash_is_refused() {
+fn invalid_hashes_are_rejected() {
     for (text, expected) in [
         ("", HashError::Kind),
         ("secret", HashError::Kind),
         ("$1$salt$hash", HashError::Kind),
-        ("$plain$", HashError::Damaged),
-        ("$argon2id$", HashError::Damaged),
+        ("$plain$", HashError::Malformed),
+        ("$argon2id$", HashError::Malformed),
         (
             "$argon2id$v=19$m=64,t=2,p=1$MDEyMzQ1Njc4OWFiY2RlZg",
-            HashError::Damaged,
+            HashError::Malformed,
         ),
-        ("$2b$04$short", HashError::Damaged),
-        ("$6$x", HashError::Damaged),
-        ("{SSHA}AAAA", HashError::Damaged),
-        ("{SSHA}?", HashError::Damaged),
-        ("{CRYPT}$6$rounds=5000$salt$hash", HashError::Damaged),
+        ("$2b$04$short", HashError::Malformed),
+        ("$6$x", HashError::Malformed),
+        ("{SSHA}AAAA", HashError::Malformed),
+        ("{SSHA}?", HashError::Malformed),
+        ("{CRYPT}$6$rounds=5000$salt$hash", HashError::Malformed),
         ("{CRYPT}$1$salt$hash", HashError::Kind),
-        ("$5$salt$hash", HashError::Damaged),
+        ("$5$salt$hash", HashError::Malformed),
         ("{NONE}x", HashError::Kind),
-        ("SCRAM-SHA-256$4096:AAAA$AAAA:AAAA", HashError::Damaged),
-        ("$7$0$AAAA$AAAA", HashError::Damaged),
-        ("$6$AAAA$", HashError::Damaged),
-        ("$7$101$AAAA$AAAA", HashError::Damaged),
-        ("$sha256$prefix$NaCl$abcd", HashError::Damaged),
+        ("SCRAM-SHA-256$4096:AAAA$AAAA:AAAA", HashError::Malformed),
+        ("$7$0$AAAA$AAAA", HashError::Malformed),
+        ("$6$AAAA$", HashError::Malformed),
+        ("$7$101$AAAA$AAAA", HashError::Malformed),
+        ("$sha256$prefix$NaCl$abcd", HashError::Malformed),
         (
             "$sha256$infix$NaCl$cc0c19e7e854dad3a1ac59d270a830024c7d2efa248ea80d0a27223f30bbf504",
-            HashError::Damaged,
+            HashError::Malformed,
         ),
     ] {
         assert_eq!(Password::new(text), Err(expected), "{text}");

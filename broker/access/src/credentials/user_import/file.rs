@@ -6,7 +6,7 @@ use core::str::Lines;
 use serde_json::{Deserializer, Value};
 
 use super::{ImportedUser, Secret};
-use crate::acl::{RuleError, truth};
+use crate::acl::{RuleError, parse_bool};
 use crate::credentials::users::User;
 use crate::csv::{Cells, Column, Table, TableRow};
 
@@ -107,11 +107,11 @@ impl Iterator for UserImport<'_> {
             Format::Json(json) => json.next_user(),
             Format::Lines(lines) => lines.find_map(|(index, line)| {
                 let (_, line) = wire_text::lines(line).next()?;
-                Some(found(index + 1, of_line(line)))
+                Some(found(index + 1, parse_line(line)))
             }),
             Format::Table(table) => {
                 let row = table.next();
-                row.map(|row| row.and_then(|row| found(row.line, of_row(&row))))
+                row.map(|row| row.and_then(|row| found(row.line, parse_row(&row))))
             }
         };
         self.has_ended = !matches!(next, Some(Ok(_)));
@@ -138,7 +138,7 @@ impl Json<'_> {
         let line = self.line;
         let mut objects = Deserializer::from_str(self.rest).into_iter::<Value>();
         let user = match objects.next() {
-            Some(Ok(object)) => ImportedUser::of_record(&object),
+            Some(Ok(object)) => ImportedUser::from_record(&object),
             _ if self.rest.starts_with(']') => Err("JSON allows no comma before `]`".to_owned()),
             _ => Err("this user is invalid or incomplete JSON".to_owned()),
         };
@@ -154,9 +154,9 @@ impl Json<'_> {
         self.rest.is_empty()
     }
 
-    /// Skips `sign` if it comes next.
-    fn take(&mut self, sign: char) -> bool {
-        let is_next = !self.is_empty() && self.rest.starts_with(sign);
+    /// Consumes `symbol` if it comes next.
+    fn take(&mut self, symbol: char) -> bool {
+        let is_next = !self.is_empty() && self.rest.starts_with(symbol);
         self.advance(usize::from(is_next));
         is_next
     }
@@ -173,7 +173,7 @@ fn found(line: usize, imported: Result<ImportedUser, String>) -> Found {
     Ok((line, imported))
 }
 
-fn of_line(line: &str) -> Result<ImportedUser, String> {
+fn parse_line(line: &str) -> Result<ImportedUser, String> {
     if !line.contains(':') && line.contains([',', ';', '\t']) {
         let message = "a table needs a header row with `user_id` and `password` or `password_hash`";
         return Err(message.to_owned());
@@ -183,7 +183,7 @@ fn of_line(line: &str) -> Result<ImportedUser, String> {
     ImportedUser::new(&name, hash, user.superuser)
 }
 
-fn of_row(row: &TableRow) -> Result<ImportedUser, String> {
+fn parse_row(row: &TableRow) -> Result<ImportedUser, String> {
     let [name, hash, salt, password] =
         ["user_id", "password_hash", "salt", "password"].map(|column| row.value(column));
     // Spaces can be part of a `$plain$` password, but of no other hash.
@@ -192,9 +192,9 @@ fn of_row(row: &TableRow) -> Result<ImportedUser, String> {
     } else {
         hash.trim()
     };
-    let superuser = truth(row.value("is_superuser"));
+    let superuser = parse_bool(row.value("is_superuser"));
     let superuser = superuser.ok_or("`is_superuser` must be true or false")?;
-    ImportedUser::new(name, Secret::told(hash, salt, password)?, superuser)
+    ImportedUser::new(name, Secret::from_fields(hash, salt, password)?, superuser)
 }
 
 #[cfg(test)]

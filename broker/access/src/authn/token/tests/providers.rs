@@ -12,10 +12,10 @@ fn refusal(settings: TokenSettings, claims: &Value) -> Option<String> {
     let auth = AuthRequest {
         username: Some(&token),
         password: Some(token.as_bytes()),
-        ..AuthRequest::nobody()
+        ..AuthRequest::anonymous()
     };
     let mut progress = Progress::default();
-    let outcome = tokens.judge(&auth, &mut progress, NOW);
+    let outcome = tokens.authenticate(&auth, &mut progress, NOW);
     let is_allowed = matches!(outcome, Ok(Outcome::Allow(_)));
     assert_eq!(is_allowed, progress.cause().is_none(), "{claims}");
     progress.cause().map(ToOwned::to_owned)
@@ -33,7 +33,7 @@ fn the_audience_may_be_a_list() {
         (json!([]), mismatch),
         (json!(null), mismatch),
     ] {
-        let found = refusal(wanting("aud", "mqtt"), &json!({"aud": audience}));
+        let found = refusal(requiring("aud", "mqtt"), &json!({"aud": audience}));
         assert_eq!(found.as_deref(), expected, "{audience}");
     }
 }

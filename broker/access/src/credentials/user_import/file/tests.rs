@@ -1,7 +1,7 @@
-//! The same users in every form, and files with mistakes.
+//! Tests of each import format and its errors.
 
 use super::*;
-use crate::credentials::password::HashForm;
+use crate::credentials::password::HashSettings;
 
 /// The digest of `correct horse` with `NaCl` in front of it.
 const DIGEST: &str = "cc0c19e7e854dad3a1ac59d270a830024c7d2efa248ea80d0a27223f30bbf504";
@@ -17,7 +17,7 @@ fn read(text: &str) -> (Vec<String>, Option<String>) {
     for imported in &mut imported_users {
         match imported {
             Ok((line, imported)) => {
-                let user = imported.user(HashForm::default(), &[7; 16]);
+                let user = imported.user(HashSettings::default(), &[7; 16]);
                 let user = user.expect("the hash is good");
                 users.push(format!("{line} {}", user.line(imported.name())));
             }
@@ -35,7 +35,7 @@ fn users(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn users_are_the_same_in_every_form() {
+fn every_format_yields_the_same_users() {
     let expected = [
         format!("2 \"00:1a\":$sha256$prefix$NaCl${DIGEST}:superuser"),
         format!("3 bob:$sha256$none$${DIGEST}"),
@@ -65,7 +65,7 @@ fn users_are_the_same_in_every_form() {
 }
 
 #[test]
-fn values_of_a_table_are_taken_to_the_letter() {
+fn table_values_are_read_verbatim() {
     let table = "user_id,password\n a ,\" b\n\"\"c\"\"\r\n \"\n# d,e \n";
     let imported_users = UserImport::new(table).expect("valid");
     let imported_users = imported_users.map(|it| it.expect("valid"));
@@ -77,9 +77,9 @@ fn values_of_a_table_are_taken_to_the_letter() {
     assert_eq!(imported_users.collect::<Vec<_>>(), expected);
 }
 
-/// Texts with a mistake, how many users stand before it, and how it is told.
-fn expect(mistakes: &[(&str, usize, &str)]) {
-    for (text, seen, expected) in mistakes {
+/// Checks invalid files against the number of users before the error, and its message.
+fn expect(cases: &[(&str, usize, &str)]) {
+    for (text, seen, expected) in cases {
         let (users, error) = read(text);
         assert_eq!(
             (users.len(), error.as_deref()),
@@ -90,7 +90,7 @@ fn expect(mistakes: &[(&str, usize, &str)]) {
 }
 
 #[test]
-fn a_mistake_in_a_table_is_told_with_its_line_and_field() {
+fn table_errors_name_the_line_and_field() {
     let name = "`user_id` must be text of 1 to 65535 bytes, without control characters";
     expect(&[
         ("a:$plain$x\nb:secret", 1, "line 2: unknown hash format"),
@@ -154,7 +154,7 @@ fn a_mistake_in_a_table_is_told_with_its_line_and_field() {
 }
 
 #[test]
-fn a_mistake_in_json_is_told_with_its_line_and_field() {
+fn json_errors_name_the_line_and_field() {
     expect(&[
         (
             "[{\"user_id\": \"a\", \"password\": \"x\"},\n{\"user_id\": 7}]",
@@ -185,7 +185,7 @@ fn a_mistake_in_json_is_told_with_its_line_and_field() {
 }
 
 #[test]
-fn where_nobody_stands_there_is_no_mistake() {
+fn a_file_without_users_is_valid() {
     for nothing in ["", "\n", "# nobody\n", "[]", "[ ]\n", "user_id,password\n"] {
         assert_eq!(users(nothing), [""; 0], "{nothing}");
     }
@@ -196,7 +196,7 @@ fn the_interpretation_of_a_bare_digest_is_named() {
     let table = format!("user_id,password_hash,salt\na,{DIGEST},NaCl\nb,{DIGEST},\nc,$plain$x,");
     let assumed = UserImport::new(&table).expect("valid").map(|found| {
         let (_, imported) = found.expect("valid");
-        let user = imported.user(HashForm::default(), &[7; 16]);
+        let user = imported.user(HashSettings::default(), &[7; 16]);
         imported
             .assumed_hash(&user.expect("valid"))
             .unwrap_or_default()

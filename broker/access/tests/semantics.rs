@@ -1,4 +1,4 @@
-//! What rules mean, against definitions that take their time.
+//! Checks rule semantics against brute-force reference implementations.
 
 use std::sync::Arc;
 
@@ -7,17 +7,22 @@ use proptest::prelude::*;
 use shard_engine::{AclAction, Certificate, Grant, Principal};
 use wire_message::{FilterRef, Qos, TopicRef};
 
-fn rule(effect: Effect, who: Vec<Condition>, actions: Actions, topics: Vec<Pattern>) -> AclRule {
+fn rule(
+    effect: Effect,
+    conditions: Vec<Condition>,
+    actions: Actions,
+    topics: Vec<Pattern>,
+) -> AclRule {
     AclRule {
         effect,
-        who,
+        conditions,
         actions,
         topics,
         origin: None,
     }
 }
 
-fn who<'a>(client: &'a str, username: Option<&'a str>) -> Principal<'a> {
+fn test_client<'a>(client: &'a str, username: Option<&'a str>) -> Principal<'a> {
     Principal {
         client,
         username,
@@ -29,8 +34,8 @@ fn who<'a>(client: &'a str, username: Option<&'a str>) -> Principal<'a> {
     }
 }
 
-/// Every topic of up to four levels of these names; one is hidden from wildcards, and one no rule names.
-fn universe() -> Vec<String> {
+/// Every topic of up to four levels. One level name starts with `$`, and one occurs in no rule.
+fn all_topics() -> Vec<String> {
     let names = ["a", "b", "other", "$s"];
     let mut topics: Vec<String> = names.map(str::to_owned).to_vec();
     let mut last = topics.clone();
@@ -55,7 +60,7 @@ fn filter() -> impl Strategy<Value = String> {
     })
 }
 
-/// Names as clients may choose them, to mean more than themselves too.
+/// Client-chosen names, including injection attempts.
 fn name() -> impl Strategy<Value = &'static str> {
     prop::sample::select(vec!["a", "b", "+", "#", "a/b", "", "$s", "${username}"])
 }
@@ -111,7 +116,7 @@ fn condition() -> impl Strategy<Value = Condition> {
     ]
 }
 
-fn some_rule() -> impl Strategy<Value = AclRule> {
+fn any_rule() -> impl Strategy<Value = AclRule> {
     let effect = prop::sample::select(vec![Effect::Allow, Effect::Deny]);
     let actions = (1..4_u8, 1..8_u8, prop::option::of(any::<bool>()));
     let actions = actions.prop_map(|(which, qos, retain)| Actions {
@@ -123,71 +128,67 @@ fn some_rule() -> impl Strategy<Value = AclRule> {
     let conditions = prop::collection::vec(condition(), 0..3);
     let topics = prop::collection::vec(pattern(), 0..3);
     (effect, conditions, actions, topics)
-        .prop_map(|(effect, who, actions, topics)| rule(effect, who, actions, topics))
+        .prop_map(|(effect, conditions, actions, topics)| rule(effect, conditions, actions, topics))
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
-    /// An allowing rule fits a subscription that can receive nothing else; a denying rule one that can
-    /// receive anything of it.
     #[test]
-    fn subscriptions_stand_for_the_topics_they_match(wanted in filter(), ruled in filter()) {
-        let (f, p) = (FilterRef::new(&wanted).expect("valid"), FilterRef::new(&ruled).expect("valid"));
-        let topics = universe();
+    fn allow_rules_match_subsets_and_deny_rules_overlaps(requested in filter(), rule_filter in filter()) {
+        let (f, p) = (FilterRef::new(&requested).expect("valid"), FilterRef::new(&rule_filter).expect("valid"));
+        let topics = all_topics();
         let topics: Vec<_> = topics.iter().map(|text| TopicRef::new(text).expect("valid")).collect();
         let received = || topics.iter().filter(|topic| f.matches(**topic));
         let whole = received().all(|topic| p.matches(*topic));
         let part = received().any(|topic| p.matches(*topic));
-        let intent = AclAction::Subscribe { filter: &wanted, qos: Qos::AtMostOnce };
+        let action = AclAction::Subscribe { filter: &requested, qos: Qos::AtMostOnce };
         for (effect, expected) in [(Effect::Allow, whole), (Effect::Deny, part)] {
-            let topic = Pattern::parse(&ruled).expect("valid");
+            let topic = Pattern::parse(&rule_filter).expect("valid");
             let rule = rule(effect, Vec::new(), Actions::ALL, vec![topic]);
-            prop_assert_eq!(rule.fits(&who("c", None), &intent), expected, "{:?}", effect);
+            prop_assert_eq!(rule.matches(&test_client("c", None), &action), expected, "{:?}", effect);
         }
     }
 
-    /// The index finds the rule that trying each in turn would find.
     #[test]
-    fn the_first_rule_that_fits_decides(
-        rules in prop::collection::vec(some_rule(), 0..12),
+    fn the_index_agrees_with_a_linear_scan(
+        rules in prop::collection::vec(any_rule(), 0..12),
         client in name(),
         username in prop::option::of(name()),
         is_user in any::<bool>(),
         attribute in name(),
         certificate in prop::option::of(name()),
         zone in name(),
-        topic in prop::sample::select(universe()),
-        wanted in filter(),
+        topic in prop::sample::select(all_topics()),
+        requested in filter(),
         qos in 0..3_u8,
         retain in any::<bool>(),
     ) {
         let mut grant = Grant::default();
-        // There is none without a text.
+        // An empty value leaves the attribute unset.
         grant.attributes.set("t", attribute);
         grant.certificate = certificate.map(|name| {
             let (common_name, subject) = (name.into(), name.into());
             Arc::new(Certificate { common_name, subject, ..Certificate::default() })
         });
-        let who = Principal { is_user, zone, grant: Some(&grant), ..who(client, username) };
+        let principal = Principal { is_user, zone, grant: Some(&grant), ..test_client(client, username) };
         let qos = Qos::from_bits(qos).expect("valid");
-        let intents = [
+        let actions = [
             AclAction::Publish { topic: &topic, qos, retain },
             AclAction::Subscribe { filter: &topic, qos },
-            AclAction::Subscribe { filter: &wanted, qos },
+            AclAction::Subscribe { filter: &requested, qos },
         ];
         let set = RuleSet::new(rules.clone());
-        for intent in intents {
-            let naive = rules.iter().position(|rule| rule.fits(&who, &intent));
-            let found = set.decide(&who, &intent).map(|(place, _)| place);
-            prop_assert_eq!(found, naive, "{:?} {:?}", who, intent);
+        for action in actions {
+            let naive = rules.iter().position(|rule| rule.matches(&principal, &action));
+            let found = set.decide(&principal, &action).map(|(index, _)| index);
+            prop_assert_eq!(found, naive, "{:?} {:?}", principal, action);
         }
     }
 }
 
-/// What a client may publish to by a rule that names something of it, if anything.
 #[test]
-fn topics_name_what_is_known_of_a_client() {
+fn placeholders_match_only_safe_client_values() {
     let named = |common_name: &str| Grant {
         certificate: Some(Arc::new(Certificate {
             common_name: common_name.into(),
@@ -198,7 +199,7 @@ fn topics_name_what_is_known_of_a_client() {
     };
     let grants = ["gw-7", "a+b", "#", "a/b", ""].map(named);
     let [gateway, plus, rest, slash, nameless] = grants.each_ref().map(Some);
-    for (place, zone, grant, value) in [
+    for (key, zone, grant, value) in [
         ("cert_common_name", "", gateway, Some("gw-7")),
         ("cert_common_name", "", plus, None),
         ("cert_common_name", "", rest, None),
@@ -212,21 +213,21 @@ fn topics_name_what_is_known_of_a_client() {
         ("zone", "field", None, Some("field")),
         ("zone", "", None, None),
     ] {
-        let who = Principal {
+        let principal = Principal {
             zone,
             grant,
-            ..who("c", None)
+            ..test_client("c", None)
         };
         let rules = |effect: &str| {
             let text =
-                format!("{effect} all publish up/${{{place}}}/x\nallow all publish up/other/x");
+                format!("{effect} all publish up/${{{key}}}/x\nallow all publish up/other/x");
             RuleSet::new(broker_access::parse_rules(&text).expect("valid"))
         };
-        let said = |effect, name: &str| {
+        let decide = |effect, name: &str| {
             let topic = &format!("up/{name}/x");
             let (qos, retain) = (Qos::AtMostOnce, false);
-            let intent = AclAction::Publish { topic, qos, retain };
-            rules(effect).decide(&who, &intent)
+            let action = AclAction::Publish { topic, qos, retain };
+            rules(effect).decide(&principal, &action)
         };
         for name in [
             "gw-7",
@@ -241,19 +242,26 @@ fn topics_name_what_is_known_of_a_client() {
             "CN=gw-7,O=Example",
         ] {
             let expected = (value == Some(name)).then_some((0, Effect::Allow));
-            assert_eq!(said("allow", name), expected, "{place} of {who:?}: {name}");
+            assert_eq!(
+                decide("allow", name),
+                expected,
+                "{key} of {principal:?}: {name}"
+            );
         }
-        // Who has no such name, or one that would mean more than itself, is met by what denies.
+        // A deny rule matches if the value is missing or unsafe.
         let expected = if value.is_some() {
             (1, Effect::Allow)
         } else {
             (0, Effect::Deny)
         };
-        assert_eq!(said("deny", "other"), Some(expected), "{place} of {who:?}");
+        assert_eq!(
+            decide("deny", "other"),
+            Some(expected),
+            "{key} of {principal:?}"
+        );
     }
 }
 
-/// Deciding allocates nothing, whatever is asked.
 #[test]
 fn a_decision_allocates_nothing() {
     let text = "deny user ~eve.* publish #\nallow all publish a/${peerhost}\nallow client c from 10.0.0.0/8 publish a/${clientid}/#\n\
@@ -263,24 +271,24 @@ fn a_decision_allocates_nothing() {
     let retain = true;
     let publish = |topic| AclAction::Publish { topic, qos, retain };
     let subscribe = |filter| AclAction::Subscribe { filter, qos };
-    let intents = [
+    let actions = [
         (publish("a/c/x"), Effect::Allow),
         (publish("a/d/x"), Effect::Deny),
         (subscribe("a/b/c"), Effect::Allow),
         (subscribe("a/+/c"), Effect::Allow),
         (subscribe("a/#"), Effect::Deny),
     ];
-    let who = who("c", Some("bob"));
-    // An expression makes its scratch memory when it is used first.
-    _ = rules.decide(&who, &intents[0].0);
-    for (intent, expected) in intents {
+    let principal = test_client("c", Some("bob"));
+    // Warm up, so that one-time allocations are not counted.
+    _ = rules.decide(&principal, &actions[0].0);
+    for (action, expected) in actions {
         let mut decided = None;
-        let allocated = allocation_counter::measure(|| decided = rules.decide(&who, &intent));
-        assert_eq!(allocated.count_total, 0, "{intent:?}");
+        let allocated = allocation_counter::measure(|| decided = rules.decide(&principal, &action));
+        assert_eq!(allocated.count_total, 0, "{action:?}");
         assert_eq!(
             decided.map(|(_, effect)| effect),
             Some(expected),
-            "{intent:?}"
+            "{action:?}"
         );
     }
 }
