@@ -1,4 +1,4 @@
-//! Bytes that a node holds of others' filters and of claims, as it asked for them. `perf gate` divides them by their number.
+//! Bytes allocated for remote filters and for claims. `perf gate` divides them by the entry count.
 //!
 //! `cargo run --release -p cluster-link --example held_bytes -- exact|wildcard|claim COUNT`
 #![expect(clippy::print_stdout, reason = "a program, not a library")]
@@ -16,7 +16,7 @@ use cluster_link::interest::{Pattern, Wish};
 
 use fleet::{PEERS, SEED, learn, meet, nothing, tell};
 
-/// With one million filters, what the broker has with 64 million: its table has 6 bits more.
+/// Six bits fewer than in the broker, so one million filters model 64 million.
 const PRECISION: u32 = 32;
 
 fn main() {

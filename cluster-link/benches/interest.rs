@@ -1,7 +1,7 @@
-//! One node's view of what 20 others want: memory, look-ups, changes.
+//! Memory, lookup and update costs of the interest of 20 peers.
 //!
-//! `cargo bench -p cluster-link --bench interest -- [FILTERS] [PRECISION]`: exact filters in all
-//! (20,000,000), and the bits that tell them and their peers apart (36).
+//! `cargo bench -p cluster-link --bench interest -- [FILTERS] [PRECISION]`: the total of exact filters (20,000,000),
+//! and the fingerprint precision in bits (36).
 #![expect(
     clippy::disallowed_methods,
     clippy::print_stdout,

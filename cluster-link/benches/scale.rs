@@ -1,7 +1,7 @@
-//! What a node of a very large cluster has to carry, for `perf scale`: a line for each figure, `name value`.
+//! Per-node costs in a very large cluster, printed as `name value` lines for `perf scale`.
 //!
-//! `cargo bench -p cluster-link --bench scale -- [FILTERS] [CLAIMS]`: exact filters of 20 other nodes in all
-//! (100,000,000), and client ids that this node decides about (10,000,000).
+//! `cargo bench -p cluster-link --bench scale -- [FILTERS] [CLAIMS]`: the total of exact filters on 20 peers
+//! (100,000,000), and the client IDs that this node coordinates (10,000,000).
 #![expect(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -30,12 +30,12 @@ use world::World;
 /// Bits that tell filters and nodes apart, as in the broker.
 const PRECISION: u32 = 38;
 
-/// How often things are done that are timed one by one.
+/// Iterations of each timed operation.
 const TIMES: u64 = 1_000_000;
 
 const GOSSIPERS: usize = 100;
 
-/// Virtual time in which the gossip of a cluster at rest is counted.
+/// Virtual time over which idle gossip traffic is measured.
 const REST: Duration = Duration::from_mins(10);
 
 fn main() {
@@ -51,7 +51,7 @@ fn say(name: &str, value: f64) {
     println!("{name} {value}");
 }
 
-/// Nanoseconds that each of so many takes.
+/// Mean nanoseconds for each of `count` operations.
 fn nanoseconds(count: u64, act: impl FnOnce()) -> f64 {
     let start = Clock::now();
     act();
@@ -66,7 +66,7 @@ fn bytes_left(act: impl FnOnce()) -> f64 {
 fn interest(filters: u64) {
     let (mut interest, mut announcers) = (nothing(PRECISION), Vec::new());
     let each = filters / u64::from(PEERS);
-    // As a node that joins is told: much at once, which takes less for each.
+    // Load in bulk, as a joining node does, which is cheaper per filter.
     let bytes = bytes_left(|| announcers = learn(&mut interest, each, each));
     let known = interest.len() as f64;
     say("filters", known);
@@ -110,7 +110,7 @@ fn arbiter(count: u64) {
     black_box(claims);
 }
 
-/// A cluster in virtual time, where a datagram of a hundred is lost.
+/// Measures gossip in virtual time with 1% datagram loss.
 fn gossip() {
     let mut world = World::settled(1, GOSSIPERS);
     world.run(REST);

@@ -1,9 +1,8 @@
-//! One session for each client id in the whole cluster.
+//! Coordination that keeps one session per client ID in the cluster.
 //!
-//! Every client id has an arbiter among the live nodes, which [`Electorate`] names alike on all of
-//! them. It puts claims to the id in order and remembers who holds the session ([`Claims`]); the
-//! session itself stays where its client is. So a node keeps a few bytes for its share of the clients,
-//! and nobody keeps a list of all.
+//! Each client ID has a coordinator among the live nodes, and [`Electorate`] picks the same one on every node. The
+//! coordinator orders claims to the ID and records the session's owner in [`Claims`]. The session stays on its client's
+//! node. A node thus stores a few bytes for each client in its share, and there is no global registry.
 
 mod claims;
 mod electorate;

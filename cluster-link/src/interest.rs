@@ -1,8 +1,7 @@
-//! Who wants which topics on other nodes.
+//! Replication of subscription interest between nodes.
 //!
-//! Each shard owns the filters of some keys and tells the owners of the same keys on every other node
-//! which of them its node wants: an [`Announcer`] for each of those, one [`RemoteInterest`] for all
-//! that come in.
+//! Each shard owns the filters of some keys, and announces its node's interest in them to the owners of the same keys
+//! on every other node. It has one [`Announcer`] per remote owner, and one [`RemoteInterest`] for all that it receives.
 
 mod announcer;
 mod exact;

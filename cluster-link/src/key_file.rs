@@ -1,4 +1,4 @@
-//! The file that makes a machine a node of a cluster: the same on all of them.
+//! The cluster key file, identical on all nodes.
 
 use thiserror::Error;
 use wire_message::Seed;
@@ -9,20 +9,19 @@ use crate::membership::{ClusterKey, Keyring};
 /// The secrets that all nodes of a cluster share.
 #[derive(Clone, Debug)]
 pub struct KeyFile {
-    /// Keys the hashes of filters, client ids and topics, which must be alike on all nodes. It stays when the key
-    /// changes.
+    /// Seed for hashing filters, client IDs and topics identically on all nodes. It survives key rotation.
     pub seed: Seed,
     /// The keys in force.
     pub keys: Keyring,
 }
 
-/// What is wrong with a key file.
+/// An error in a key file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KeyFileError {
-    /// A line is none of those that a key file has.
+    /// The line with this number is invalid.
     #[error("line {0} is not a `seed`, `key` or `accept` entry with the required number of digits")]
     Line(usize),
-    /// A line is missing that every key file has.
+    /// A required entry is missing.
     #[error("the line `{0} = ...` is missing")]
     Missing(&'static str),
 }
@@ -41,11 +40,11 @@ impl KeyFile {
         )
     }
 
-    /// Reads a file.
+    /// Parses a key file.
     ///
     /// # Errors
     ///
-    /// [`KeyFileError`], without anything of the secrets.
+    /// [`KeyFileError`], which never contains a secret.
     pub fn parse(text: &str) -> Result<Self, KeyFileError> {
         let (mut seed, mut sending, mut accepted) = (None, None, None);
         for (number, line) in (1..).zip(text.lines()) {
@@ -101,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_by_its_line() {
+    fn errors_name_their_line() {
         let seed = "seed = 0001020304050607\n";
         let parse = |text: &str| KeyFile::parse(text).map(|_| ());
         assert_eq!(parse(""), Err(KeyFileError::Missing("seed")));

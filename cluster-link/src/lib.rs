@@ -1,8 +1,7 @@
-//! What spans machines: who belongs to the cluster, who wants which topics, and the ordered links
-//! between nodes. Pure: no socket, no clock, no randomness but from an injected seed.
+//! The cluster protocols: membership, interest replication and ordered links between nodes.
 //!
-//! Each part is a state machine of its own that a driver feeds with datagrams, frames and times,
-//! and whose outputs it carries out. Nothing here knows an MQTT packet.
+//! Each is a pure state machine, without sockets, clocks or randomness other than an injected seed. A driver feeds it
+//! datagrams, frames and the time, and executes its outputs. Nothing here parses MQTT packets.
 //!
 //! Start with [`membership::Membership`].
 

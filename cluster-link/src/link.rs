@@ -1,8 +1,8 @@
 //! Ordered streams between nodes that survive their connections.
 //!
-//! A shard has one [`Sender`] for each other node, and that node a [`Receiver`] for it. Frames are
-//! numbered and kept until the receiver is done with them, so a new connection goes on where the last
-//! one broke off: nothing is lost, nothing comes twice. What a frame holds is the driver's business.
+//! A shard has one [`Sender`] per remote node, which has a matching [`Receiver`]. Frames are numbered and buffered
+//! until acknowledged, so a new connection resumes the stream without loss or duplicates. The driver defines the
+//! payloads.
 //!
 //! ```text
 //! sender                                receiver
@@ -51,41 +51,41 @@ pub use self::sealed_stream::{End, Exchange, SealedStream, Unsealed};
 pub use self::sender::{Full, Sender};
 pub use self::ticket::Ticket;
 
-/// Who opens a link, and from where on it can send.
+/// The opening frame of a link, with the sender's identity and resume position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The sending node.
     pub node: NodeId,
-    /// Its run: frames of another run are another stream.
+    /// The sender's incarnation. Each incarnation has its own stream.
     pub run: u64,
     /// The sending shard.
     pub shard: u8,
-    /// The number of shards there.
+    /// The node's shard count.
     pub shards: u16,
     /// The number of the oldest frame it still has, or of its next one.
     pub first: u64,
-    /// The oldest and the latest version it speaks.
+    /// The minimum and maximum protocol versions that it supports.
     pub versions: (u16, u16),
 }
 
 /// Why a connection must be closed. The stream itself is unharmed, and goes on with the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum LinkError {
-    /// The peer names frames that this end does not have.
+    /// The peer refers to a frame out of sequence.
     #[error("peer is at frame {next}, which does not exist here")]
     Disorder {
-        /// The frame it named.
+        /// The sequence number that it sent.
         next: u64,
     },
-    /// What came is no frame, or none that may come now.
+    /// The frame is invalid, or not allowed in this state.
     #[error("frame is malformed")]
     Malformed,
     /// The nodes have no version in common.
     #[error("peer speaks versions {min} to {max}")]
     Version {
-        /// The oldest it speaks.
+        /// The peer's minimum version.
         min: u16,
-        /// The latest it speaks.
+        /// The peer's maximum version.
         max: u16,
     },
 }

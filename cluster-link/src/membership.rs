@@ -1,17 +1,17 @@
-//! Who belongs to the cluster and is up: SWIM gossip in sealed datagrams.
+//! Cluster membership and failure detection, by SWIM gossip over encrypted datagrams.
 
 mod admission;
 mod codec;
+mod context;
 mod identity;
 pub mod limits;
 mod outputs;
 mod profile;
 mod reader;
+mod rejoin;
 mod replay;
-mod reunion;
 mod seal;
 mod settings;
-mod surroundings;
 mod timers;
 
 use core::net::SocketAddr;
@@ -22,12 +22,12 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use wire_message::Instant;
 
-use self::admission::{Admission, Runs};
+use self::admission::{Admission, Incarnations};
 use self::codec::Codec;
+use self::context::{GossipContext, Kind, member};
 use self::identity::{Identity, REMOVED};
 pub(crate) use self::reader::Reader;
-use self::seal::{Place, Sealer};
-use self::surroundings::{Kind, Surroundings, member};
+use self::seal::{DatagramId, Sealer};
 use self::timers::Timer;
 use crate::NodeId;
 
@@ -38,43 +38,42 @@ pub use self::settings::Settings;
 
 type Swim = Foca<Identity, Codec, SmallRng, NoCustomBroadcast>;
 
-/// Datagrams that were not taken, by reason.
+/// Counts of rejected datagrams, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Refusals {
-    /// Sealed with a key in force, but not understood.
+    /// Authentic, but not decodable.
     pub malformed: u64,
-    /// From a run of a node that is not its latest one.
+    /// From a superseded incarnation of a node.
     pub outdated: u64,
     /// From a node that was removed for good.
     pub removed: u64,
-    /// Came before, or too late to tell.
+    /// A duplicate, or older than the replay window.
     pub replayed: u64,
-    /// Not sealed with a key in force.
+    /// Not authenticated by any accepted key.
     pub unsealed: u64,
 }
 
 /// One node's view of the cluster.
 ///
-/// It starts alone, and whether others answer changes nothing for it but this view. Feed it every
-/// datagram and call it in time; then send and tell what it has put into [`Outputs`]. If the process
-/// stood still, feed it what came meanwhile before [`Self::handle_timeout`].
+/// A node starts alone, and the reachability of others affects only this view. Pass in every datagram and timeout, then
+/// process the [`Outputs`]. After a process stall, pass in pending datagrams before [`Self::handle_timeout`].
 pub struct Membership {
     swim: Swim,
-    around: Surroundings,
-    runs: Runs,
+    gossip_io: GossipContext,
+    incarnations: Incarnations,
     seeds: Vec<SocketAddr>,
-    /// Picks whom to look for.
-    choice: SmallRng,
-    /// Nodes for which the gossip's times are set.
+    /// Selects the nodes to contact for a rejoin.
+    rng: SmallRng,
+    /// The cluster size for which the gossip timing is configured.
     size: usize,
-    /// Left, removed or superseded: nothing is sent or taken any more.
-    is_over: bool,
+    /// This node has left, or is removed or superseded, and neither sends nor receives.
+    is_stopped: bool,
     content: Vec<u8>,
     refusals: Refusals,
 }
 
 impl Membership {
-    /// A node that knows nobody yet. Its first timeout is at once.
+    /// Creates a node without known members. Its first timeout is due immediately.
     ///
     /// # Errors
     ///
@@ -90,25 +89,25 @@ impl Membership {
         let mut random = SmallRng::from_seed(core::array::from_fn(|at| settings.salt[at % 16]));
         let sealer = Sealer::new(settings.keys, &settings.cluster, settings.salt);
         let mut membership = Self {
-            runs: Runs::new(identity.node, identity.run, settings.salt),
+            incarnations: Incarnations::new(identity.node, identity.run, settings.salt),
             swim: swim(identity, 1, random.fork(), false),
-            around: Surroundings::new(sealer),
+            gossip_io: GossipContext::new(sealer),
             seeds: settings.seeds,
-            choice: random,
+            rng: random,
             size: 1,
-            is_over: false,
+            is_stopped: false,
             content: Vec::new(),
             refusals: Refusals::default(),
         };
-        // Nobody is there yet to be told.
-        let mut nothing = Outputs::default();
+        // There are no members to notify yet.
+        let mut discarded = Outputs::default();
         for node in settings.removed {
-            membership.bury(node, now, &mut nothing);
+            membership.mark_removed(node, now, &mut discarded);
         }
         membership
-            .around
+            .gossip_io
             .timers
-            .add(Timer::Reunion, core::time::Duration::ZERO, now);
+            .add(Timer::RejoinRound, core::time::Duration::ZERO, now);
         Ok(membership)
     }
 
@@ -117,14 +116,14 @@ impl Membership {
         self.swim.iter_members().map(|known| member(known.id()))
     }
 
-    /// Whether a node did not answer and has not objected yet.
+    /// Whether a node has failed a probe and not yet refuted the suspicion.
     #[must_use]
     pub fn is_suspected(&self, node: NodeId) -> bool {
         let mut members = self.swim.iter_members();
         members.any(|known| known.id().node == node && known.state() == State::Suspect)
     }
 
-    /// Datagrams that were not taken.
+    /// Counts of rejected datagrams, by reason.
     #[must_use]
     pub const fn refusals(&self) -> Refusals {
         self.refusals
@@ -138,14 +137,14 @@ impl Membership {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if self.is_over {
+        if self.is_stopped {
             return;
         }
         let mut content = core::mem::take(&mut self.content);
-        match self.around.sealer.open(datagram, &mut content) {
-            Some(place) => {
+        match self.gossip_io.sealer.open(datagram, &mut content) {
+            Some(datagram_id) => {
                 if self
-                    .handle_content(from, place, &content, now, out)
+                    .handle_content(from, datagram_id, &content, now, out)
                     .is_none()
                 {
                     self.refusals.malformed += 1;
@@ -159,11 +158,11 @@ impl Membership {
 
     /// Does what is due at `now`. Early or repeated calls are harmless.
     pub fn handle_timeout(&mut self, now: Instant, out: &mut Outputs) {
-        while let Some(timer) = self.around.timers.pop(now) {
+        while let Some(timer) = self.gossip_io.timers.pop(now) {
             match timer {
-                Timer::Reunion => self.reunite(now, out),
+                Timer::RejoinRound => self.rejoin_round(now, out),
                 Timer::Swim(timer) => {
-                    let done = self.swim.handle_timer(timer, self.around.at(now, out));
+                    let done = self.swim.handle_timer(timer, self.gossip_io.at(now, out));
                     debug_assert!(done.is_ok(), "{done:?}");
                 }
             }
@@ -174,20 +173,20 @@ impl Membership {
     /// When to call [`Self::handle_timeout`]; ask again after every other call.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.around.timers.next_due()
+        self.gossip_io.timers.next_due()
     }
 
-    /// Changes where other nodes are looked for, such as after a name resolves to others.
+    /// Replaces the seed addresses, for example after a DNS change.
     pub fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
         self.seeds = seeds;
     }
 
     /// Changes the keys in force.
     pub fn set_keys(&mut self, keys: Keyring) {
-        self.around.sealer.keys = keys;
+        self.gossip_io.sealer.keys = keys;
     }
 
-    /// Changes what this node says of itself. For the others it stays up.
+    /// Updates this node's profile. Other nodes continue to see it as up.
     ///
     /// # Errors
     ///
@@ -199,7 +198,7 @@ impl Membership {
         out: &mut Outputs,
     ) -> Result<(), ProfileTooLong> {
         profile.check()?;
-        if self.is_over {
+        if self.is_stopped {
             return Ok(());
         }
         let identity = Identity {
@@ -207,29 +206,29 @@ impl Membership {
             profile: Arc::new(profile),
             ..self.swim.identity().clone()
         };
-        // The library's own way has the cluster take the node for dead in between.
-        self.begin_anew(identity, false, now, out);
-        let told = self.swim.gossip(self.around.at(now, out));
-        debug_assert!(told.is_ok(), "{told:?}");
+        // With foca's own identity change, the cluster would briefly consider the node down.
+        self.restart_swim(identity, false, now, out);
+        let gossiped = self.swim.gossip(self.gossip_io.at(now, out));
+        debug_assert!(gossiped.is_ok(), "{gossiped:?}");
         Ok(())
     }
 
-    /// Says goodbye. The others take this node for down at once; it takes no further part.
+    /// Leaves the cluster gracefully and stops gossiping. Other nodes mark this one as down immediately.
     pub fn leave(&mut self, now: Instant, out: &mut Outputs) {
-        if !self.is_over {
-            self.begin_anew(self.own().clone(), true, now, out);
-            let left = self.swim.leave_cluster(self.around.at(now, out));
+        if !self.is_stopped {
+            self.restart_swim(self.own().clone(), true, now, out);
+            let left = self.swim.leave_cluster(self.gossip_io.at(now, out));
             debug_assert!(left.is_ok(), "{left:?}");
-            self.is_over = true;
-            self.around.timers.clear();
+            self.is_stopped = true;
+            self.gossip_io.timers.clear();
         }
     }
 
-    /// Takes the opened content of a datagram; `None` if it is malformed.
+    /// Handles a decrypted datagram; `None` if it is malformed.
     fn handle_content(
         &mut self,
         from: SocketAddr,
-        place: Place,
+        datagram_id: DatagramId,
         content: &[u8],
         now: Instant,
         out: &mut Outputs,
@@ -237,11 +236,14 @@ impl Membership {
         let (kind, body) = content.split_first()?;
         let mut reader = Reader(body);
         let sender = Identity::read_bare(&mut reader, |_| Some(Arc::clone(&self.own().profile)))?;
-        if place.salt == self.around.sealer.salt() {
+        if datagram_id.salt == self.gossip_io.sealer.salt() {
             // This node is among its own seeds.
             return Some(());
         }
-        match self.runs.admit(sender.node, sender.run, place) {
+        match self
+            .incarnations
+            .admit(sender.node, sender.run, datagram_id)
+        {
             Admission::Fresh if sender.node == self.own().node => {
                 self.end(Event::Superseded { run: sender.run }, out);
                 return Some(());
@@ -249,7 +251,7 @@ impl Membership {
             Admission::Fresh => {}
             Admission::Outdated(latest) => {
                 self.refusals.outdated += 1;
-                self.tell_superseded(from, sender.run, latest, out);
+                self.send_superseded(from, sender.run, latest, out);
                 return Some(());
             }
             Admission::Replayed => {
@@ -259,13 +261,13 @@ impl Membership {
         }
         if self.removed().any(|node| node == sender.node) {
             self.refusals.removed += 1;
-            self.tell_removed(from, &[sender.node], out);
+            self.send_removed(from, &[sender.node], out);
             return Some(());
         }
         self.handle_message(Kind::of(*kind)?, from, body, now, out)
     }
 
-    /// Takes what a member says.
+    /// Handles a message from an admitted sender.
     fn handle_message(
         &mut self,
         kind: Kind,
@@ -278,10 +280,10 @@ impl Membership {
         let sender = Identity::read_bare(&mut reader, |_| Some(Arc::clone(&self.own().profile)))?;
         match kind {
             Kind::Swim => {
-                let was_up = self.around.up.contains(&sender.node);
-                let taken = self.swim.handle_data(body, self.around.at(now, out));
-                if !was_up && self.around.up.contains(&sender.node) {
-                    self.tell_removed(from, &self.removed().collect::<Vec<_>>(), out);
+                let was_up = self.gossip_io.up.contains(&sender.node);
+                let taken = self.swim.handle_data(body, self.gossip_io.at(now, out));
+                if !was_up && self.gossip_io.up.contains(&sender.node) {
+                    self.send_removed(from, &self.removed().collect::<Vec<_>>(), out);
                 }
                 taken.ok()
             }
@@ -292,7 +294,7 @@ impl Membership {
                         self.end(Event::Removed, out);
                         break;
                     }
-                    self.bury(node, now, out);
+                    self.mark_removed(node, now, out);
                 }
                 Some(())
             }
@@ -306,17 +308,17 @@ impl Membership {
         }
     }
 
-    /// Goes on as `identity`, with all that is known of others.
-    fn begin_anew(
+    /// Restarts SWIM as `identity`, keeping the member list.
+    fn restart_swim(
         &mut self,
         identity: Identity,
         is_leaving: bool,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let fresh = swim(identity, self.size, self.choice.fork(), is_leaving);
+        let fresh = swim(identity, self.size, self.rng.fork(), is_leaving);
         let old = core::mem::replace(&mut self.swim, fresh);
-        self.around.timers.clear_swim();
+        self.gossip_io.timers.clear_swim();
         let known = old
             .iter_membership_state()
             .map(|known| match known.state() {
@@ -325,11 +327,13 @@ impl Membership {
                 }
                 State::Down => known.clone(),
             });
-        let applied = self.swim.apply_many(known, false, self.around.at(now, out));
+        let applied = self
+            .swim
+            .apply_many(known, false, self.gossip_io.at(now, out));
         debug_assert!(applied.is_ok(), "{applied:?}");
     }
 
-    /// Fits the gossip's times to the number of nodes.
+    /// Adapts the gossip timing to the cluster size.
     fn resize(&mut self) {
         let size = self.swim.num_members() + 1;
         if size != self.size {
@@ -339,19 +343,19 @@ impl Membership {
         }
     }
 
-    fn tell_superseded(&mut self, to: SocketAddr, run: u64, latest: u64, out: &mut Outputs) {
+    fn send_superseded(&mut self, to: SocketAddr, run: u64, latest: u64, out: &mut Outputs) {
         let own = self.swim.identity();
-        self.around.send(to, Kind::Superseded, out, |bytes| {
+        self.gossip_io.send(to, Kind::Superseded, out, |bytes| {
             own.write_bare(bytes);
             bytes.extend(run.to_be_bytes());
             bytes.extend(latest.to_be_bytes());
         });
     }
 
-    /// Others go on without this node.
+    /// Stops gossiping and reports the reason.
     fn end(&mut self, why: Event, out: &mut Outputs) {
-        self.is_over = true;
-        self.around.timers.clear();
+        self.is_stopped = true;
+        self.gossip_io.timers.clear();
         out.events.push(why);
     }
 

@@ -1,12 +1,12 @@
-//! Which machine: an id of its own.
+//! Node IDs.
 
 use core::fmt;
 
 use crate::hex;
 
-/// A node's identity: 128 random bits that it drew once and keeps in its data folder.
+/// A node's identity: 128 random bits, generated once and stored in its data directory.
 ///
-/// Names and addresses may change, the id stays. The id of all zeros is no node's.
+/// It survives changes of name and address. The all-zero ID is reserved.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub [u8; 16]);
 
@@ -14,7 +14,7 @@ impl NodeId {
     /// Stands for a node whose id is not known yet.
     pub(crate) const UNKNOWN: Self = Self([0; 16]);
 
-    /// Reads the 32 digits that the id is written with; `None` if they are none, or nobody's.
+    /// Parses 32 hexadecimal digits; `None` if they are invalid or all zero.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         hex::read(text).map(Self).filter(|id| *id != Self::UNKNOWN)

@@ -1,6 +1,6 @@
-//! Other nodes by small numbers.
+//! Compact local numbers for remote nodes.
 
-/// Peers that a node can tell apart.
+/// Maximum number of peers per node.
 ///
 /// Full: a further one gets no number, and is sent everything or nothing, as the driver decides.
 pub const PEERS_MAX: usize = 128;
@@ -10,7 +10,7 @@ const _: () = assert!(
     "a set of peers is one word"
 );
 
-/// The number under which a node knows another one. Worth nothing elsewhere.
+/// The number of a remote node, meaningful only on the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer(pub u8);
 

@@ -1,5 +1,5 @@
-//! Nodes that tell each other what they want, over a network that loses, copies and reorders, from
-//! seeds, against plain sets of filters. `SIM_SEED=7 cargo nextest run -p cluster-link` runs one seed.
+//! Seeded simulation of interest replication with loss, duplication and reordering, checked against plain sets.
+//! `SIM_SEED=7 cargo nextest run -p cluster-link` runs one seed.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use wire_message::{FilterRef, Seed, ShardId, TopicRef};
 
 const SEED: Seed = Seed(11);
 const PEERS: usize = 3;
-/// Shards of every peer, and shards of the node that hears them.
+/// Shard counts of each peer and of the receiving node.
 const SENDERS: usize = 2;
 const RECEIVERS: usize = 3;
 
@@ -53,7 +53,7 @@ struct Stream {
     filters: BTreeSet<Filter>,
     /// The filters at each version.
     history: Vec<BTreeSet<Filter>>,
-    under_way: Vec<Frame>,
+    in_flight: Vec<Frame>,
 }
 
 impl Stream {
@@ -77,7 +77,7 @@ struct World {
 }
 
 /// Peer, sending shard and receiving shard of a stream.
-fn place(stream: usize) -> (Peer, ShardId, usize) {
+fn endpoints(stream: usize) -> (Peer, ShardId, usize) {
     let number = |number: usize| u8::try_from(number).expect("small");
     let (rest, receiver) = (stream / RECEIVERS, stream % RECEIVERS);
     (
@@ -103,7 +103,7 @@ impl World {
             announcer: Announcer::default(),
             filters: BTreeSet::new(),
             history: vec![BTreeSet::new()],
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
         };
         Self {
             random: SmallRng::seed_from_u64(seed),
@@ -171,21 +171,21 @@ impl World {
         let stream = &mut self.streams[stream];
         if let Some(delta) = stream.announcer.flush() {
             stream.history.push(stream.filters.clone());
-            stream.under_way.push(Frame::Delta(delta));
+            stream.in_flight.push(Frame::Delta(delta));
         }
     }
 
     fn inquire(&mut self, at: usize) {
-        let (peer, shard, receiver) = place(at);
+        let (peer, shard, receiver) = endpoints(at);
         let inquiry = self.receivers[receiver]
             .inquiry(peer, shard)
             .expect("it is open");
-        self.streams[at].under_way.push(Frame::Inquiry(inquiry));
+        self.streams[at].in_flight.push(Frame::Inquiry(inquiry));
     }
 
-    /// A frame arrives; asks again if that is due.
+    /// Delivers a frame, and requests a repair if needed.
     fn arrive(&mut self, at: usize, frame: &Frame) {
-        let (peer, shard, receiver) = place(at);
+        let (peer, shard, receiver) = endpoints(at);
         let interest = &mut self.receivers[receiver];
         let asks = match frame {
             Frame::Delta(delta) => interest.handle_delta(peer, shard, delta),
@@ -194,7 +194,7 @@ impl World {
                 self.flush(at);
                 let stream = &mut self.streams[at];
                 let answer = stream.answer(inquiry);
-                stream.under_way.extend(answer.map(Frame::Repair));
+                stream.in_flight.extend(answer.map(Frame::Repair));
                 false
             }
         };
@@ -203,7 +203,7 @@ impl World {
         }
     }
 
-    /// One event by chance on a bad network.
+    /// Performs one random event.
     fn step(&mut self) {
         let at = self.random.random_range(0..self.streams.len());
         match self.random.random_range(0..10) {
@@ -211,14 +211,14 @@ impl World {
             4 => self.flush(at),
             5 if self.random.random_bool(0.2) => self.inquire(at),
             _ => {
-                let count = self.streams[at].under_way.len();
+                let count = self.streams[at].in_flight.len();
                 if count == 0 {
                     return;
                 }
                 let frame = self.random.random_range(0..count.min(3));
                 let frame = match self.random.random_range(0..20) {
-                    0 => self.streams[at].under_way[frame].clone(),
-                    _ => self.streams[at].under_way.remove(frame),
+                    0 => self.streams[at].in_flight[frame].clone(),
+                    _ => self.streams[at].in_flight.remove(frame),
                 };
                 if self.random.random_bool(0.9) {
                     self.arrive(at, &frame);
@@ -227,7 +227,7 @@ impl World {
         }
     }
 
-    /// Compares what the receiver says about a topic with the filters it has heard of.
+    /// Checks a topic lookup against the filters received so far.
     fn check(&mut self) {
         let topic = self.topic();
         let topic = TopicRef::new(&topic).expect("valid");
@@ -240,7 +240,7 @@ impl World {
             if unknown.contains(peer) {
                 assert!(
                     wanted.peers.contains(peer),
-                    "who is not known gets everything"
+                    "a peer that is out of sync matches every topic"
                 );
                 continue;
             }
@@ -249,9 +249,9 @@ impl World {
                 .streams
                 .iter()
                 .enumerate()
-                .filter(|(at, _)| place(*at).0 == peer)
+                .filter(|(at, _)| endpoints(*at).0 == peer)
             {
-                let (_, shard, receiver) = place(at);
+                let (_, shard, receiver) = endpoints(at);
                 let heard = self.receivers[receiver]
                     .inquiry(peer, shard)
                     .expect("it is open")
@@ -278,14 +278,14 @@ impl World {
         }
     }
 
-    /// Everything arrives in order, and a last inquiry finds what is missing.
+    /// Delivers everything in order, then repairs what is missing.
     fn settle(&mut self) {
         for at in 0..self.streams.len() {
             self.flush(at);
             for _ in 0..4 {
                 self.inquire(at);
-                while !self.streams[at].under_way.is_empty() {
-                    let frame = self.streams[at].under_way.remove(0);
+                while !self.streams[at].in_flight.is_empty() {
+                    let frame = self.streams[at].in_flight.remove(0);
                     self.arrive(at, &frame);
                 }
             }
@@ -296,7 +296,7 @@ impl World {
                 .all(|interest| interest.unknown().is_empty())
         );
         for (at, stream) in self.streams.iter().enumerate() {
-            let (peer, shard, receiver) = place(at);
+            let (peer, shard, receiver) = endpoints(at);
             let inquiry = self.receivers[receiver]
                 .inquiry(peer, shard)
                 .expect("it is open");
@@ -332,7 +332,7 @@ fn seeds() -> Vec<u64> {
 }
 
 #[test]
-fn what_is_known_of_others_is_what_they_said() {
+fn remote_interest_matches_the_announcements() {
     for seed in seeds() {
         let outcome = std::panic::catch_unwind(|| {
             let mut world = World::new(seed);

@@ -164,7 +164,7 @@ impl World {
         }
     }
 
-    /// Without chance: until the receiver is done with everything.
+    /// Runs without faults until all frames are acknowledged.
     fn finish(&mut self) {
         let last = self.pushed.len() as u64;
         for _ in 0..10_000 {
@@ -220,7 +220,7 @@ fn whatever_breaks_frames_come_once_and_in_order() {
 }
 
 #[test]
-fn a_receiver_that_forgot_everything_gets_what_it_was_not_done_with() {
+fn a_restarted_receiver_gets_unacknowledged_frames_again() {
     each_seed(|seed| {
         let mut world = World::new(seed, true);
         (0..2_000).for_each(|_| world.step());
@@ -234,7 +234,7 @@ fn a_receiver_that_forgot_everything_gets_what_it_was_not_done_with() {
     });
 }
 
-/// A sender in version 1, as it was first. Later versions must read it.
+/// The original version 1 hello, which all later versions must decode.
 const HELLO: &[u8] = &[
     44, 0, 0, 0, 0, 39, 0, 0, 0, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 4, 3, 2, 1, 0, 0,
     0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 8, 0, 3,
@@ -262,7 +262,7 @@ fn a_hello_of_version_1_is_read_for_ever() {
 }
 
 #[test]
-fn frames_are_compressed_for_those_who_understand_it() {
+fn frames_are_compressed_if_the_receiver_supports_it() {
     for (latest, is_compressed) in [(1, false), (2, true)] {
         let (mut sender, mut hello) = (sender(1), Vec::new());
         sender.compress();

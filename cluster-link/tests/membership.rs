@@ -29,7 +29,7 @@ fn each_seed(check: impl Fn(u64)) {
     }
 }
 
-/// The nodes that were taken for dead, by whom.
+/// The `Down` events, each with the reporting node.
 fn downs(world: &World) -> Vec<(usize, Event)> {
     let events = world.events.iter();
     let downs = events.filter(|(_, _, event)| matches!(event, Event::Down(_)));
@@ -38,7 +38,7 @@ fn downs(world: &World) -> Vec<(usize, Event)> {
         .collect()
 }
 
-/// Prints a line for each size of cluster, and holds it to its bounds.
+/// Prints the measurements for each cluster size and checks their bounds.
 #[test]
 fn figures() {
     println!("| nodes | joined | death known to all | sent by a node | false deaths |");
@@ -80,7 +80,7 @@ fn a_link_cut_in_one_direction_kills_nobody() {
 }
 
 #[test]
-fn a_node_that_nobody_hears_is_taken_for_dead_and_comes_back() {
+fn an_unreachable_node_is_marked_down_and_rejoins() {
     each_seed(|seed| {
         let mut world = World::settled(seed, 5);
         world.network.lets_through = |from, _| from != 4;
@@ -95,7 +95,7 @@ fn a_node_that_nobody_hears_is_taken_for_dead_and_comes_back() {
 }
 
 #[test]
-fn a_cluster_cut_in_two_grows_together_by_itself() {
+fn a_network_partition_heals_automatically() {
     each_seed(|seed| {
         let mut world = World::settled(seed, 9);
         world.network.lets_through = |from, to| (from < 4) == (to < 4);
@@ -208,7 +208,7 @@ fn a_node_that_leaves_is_gone_at_once() {
 }
 
 #[test]
-fn a_removed_node_stays_away_and_is_told() {
+fn a_removed_node_is_rejected_and_notified() {
     each_seed(|seed| {
         let mut world = World::settled(seed, 5);
         let last = |world: &World, at| {
@@ -265,7 +265,7 @@ fn of_two_processes_with_one_id_the_later_one_stays() {
 }
 
 #[test]
-fn a_process_that_stood_still_blames_nobody() {
+fn a_stalled_process_marks_no_peer_down() {
     each_seed(|seed| {
         let mut world = World::settled(seed, 5);
         let asleep = world.nodes.remove(&4).expect("it is there");

@@ -10,8 +10,8 @@ const PEERS: u8 = 20;
 /// The precision of the broker.
 const PRECISION: u32 = 38;
 
-/// What a page does not say of a filter is all that counts. So a table with a bit less of precision stands for one with
-/// twice as many filters, and these tests for tables with 2^`SCALE` times as many.
+/// Entry size depends only on the bits that the page index does not imply. One bit less of precision therefore models
+/// twice as many filters, and these tests model tables 2^`SCALE` times as large.
 const SCALE: u32 = 9;
 
 /// Bytes that `make` leaves allocated, for each of `count`.
@@ -46,9 +46,9 @@ fn hash(number: u64) -> u64 {
     Seed(3).hash(&number.to_le_bytes())
 }
 
-/// For each of a thousand topics that a peer does not want, those that it is sent in vain.
+/// False positives per thousand topics that a peer does not subscribe to.
 #[expect(clippy::cast_precision_loss, reason = "the numbers are small")]
-fn sent_in_vain(interest: &RemoteInterest, peers: u8) -> f64 {
+fn false_positives_per_mille(interest: &RemoteInterest, peers: u8) -> f64 {
     const TOPICS: u64 = 30_000;
     let topic = TopicRef::new("none").expect("valid");
     let mut sent = 0;
@@ -60,7 +60,7 @@ fn sent_in_vain(interest: &RemoteInterest, peers: u8) -> f64 {
     sent as f64 / (TOPICS * u64::from(peers)) as f64 * 1000.0
 }
 
-/// A table grows from nothing to 150 million filters, told by `peers` in turn.
+/// Grows a table to the equivalent of 150 million filters, announced by `peers` in turn.
 fn grow(peers: u8) {
     let mut interest = RemoteInterest::new(Scope {
         shard: ShardId(0),
@@ -91,8 +91,11 @@ fn grow(peers: u8) {
         );
         if count > next_look {
             next_look *= 2;
-            let in_vain = sent_in_vain(&interest, peers);
-            assert!(in_vain <= 1.0, "{in_vain} of 1000 with {stands_for}");
+            let false_positives = false_positives_per_mille(&interest, peers);
+            assert!(
+                false_positives <= 1.0,
+                "{false_positives} of 1000 with {stands_for}"
+            );
         }
         if stands_for > 150_000_000 {
             break;
@@ -108,9 +111,9 @@ fn an_exact_filter_takes_2_bytes_however_many_there_are_and_3_mb_in_all() {
 }
 
 #[test]
-fn the_allocator_says_so_too() {
+fn the_allocator_confirms_the_size_of_exact_filters() {
     const COUNT: u64 = 500_000;
-    // As 64 million.
+    // Models 64 million filters.
     let (bytes, interest) = each(COUNT, || {
         interest(COUNT, PRECISION - 7, |number| Wish::Exact(hash(number)))
     });

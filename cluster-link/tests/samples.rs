@@ -1,8 +1,8 @@
-//! What nodes tell each other, as bytes of every version there was: nodes of this version understand them for ever,
-//! and write what those of the version before understand.
+//! Golden samples of the wire format. This version must decode those of every version, and encode what the previous
+//! version can decode.
 //!
-//! A new kind needs a line more, which a test names. If the links get a new version, the samples here stay, and what
-//! is new gets a file of its own.
+//! A new message kind needs a new sample, which a failing test names. A new protocol version gets its own file, and
+//! existing samples stay.
 
 mod catalogue;
 
@@ -24,7 +24,7 @@ const VERSION_2: &str = include_str!("samples/version_2.txt");
 fn hex(bytes: &[u8]) -> String {
     let mut text = String::new();
     for byte in bytes {
-        write!(text, "{byte:02x}").expect("a string takes all");
+        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
     }
     text
 }
@@ -50,14 +50,14 @@ fn nothing_is_without_a_sample() {
         .map(|(name, sample)| (name, sample.write()));
     for (name, bytes) in all.chain(link()).chain([announcement()]) {
         if !samples.contains_key(name) {
-            writeln!(missing, "{name} {}", hex(&bytes)).expect("a string takes all");
+            writeln!(missing, "{name} {}", hex(&bytes)).expect("writing to a string cannot fail");
         }
     }
     assert!(missing.is_empty(), "lines to be added:\n{missing}");
 }
 
 #[test]
-fn what_version_2_says_is_understood_and_understands_what_is_said_now() {
+fn version_2_is_compatible_in_both_directions() {
     let samples = samples();
     for (name, sample) in all() {
         let (bytes, written) = (&samples[name], sample.write());
@@ -70,7 +70,7 @@ fn what_version_2_says_is_understood_and_understands_what_is_said_now() {
     }
 }
 
-/// Kinds that this version reads, of what `read` is given a kind of and nothing else.
+/// The kind bytes that this version recognizes.
 fn kinds(is_known: impl Fn(u8) -> bool) -> impl Iterator<Item = u8> {
     (0..=u8::MAX).filter(move |kind| is_known(*kind))
 }
@@ -82,7 +82,7 @@ fn all_kinds_have_a_sample() {
     for kind in kinds(|kind| Freight::read(&[kind]) == malformed) {
         let inner = kinds(|inner| Freight::read(&[kind, 0, inner]) == malformed);
         match kind {
-            // These have kinds of their own behind the shard.
+            // These have a nested kind after the shard number.
             0 | 3 => beginnings.extend(inner.map(|inner| vec![kind, 3, inner])),
             _ => beginnings.push(vec![kind]),
         }
@@ -107,7 +107,7 @@ fn all_kinds_have_a_sample() {
     }
 }
 
-/// One that has two frames, of 5 and of 1,440 bytes.
+/// A sender with two frames, of 5 and 1,440 bytes.
 fn sender() -> Sender {
     let mut sender = Sender::new(NodeId([1; 16]), 0x0102_0304, 3, 8, 4_000);
     sender.push(b"short").expect("there is room");
@@ -117,7 +117,7 @@ fn sender() -> Sender {
     sender
 }
 
-/// What both ends of a link say now.
+/// The bytes that both ends of a link produce in this version.
 fn link() -> [(&'static str, Vec<u8>); 4] {
     let [mut hello, mut welcome, mut frames, mut packed] = [const { Vec::new() }; 4];
     for (is_packed, frames) in [(false, &mut frames), (true, &mut packed)] {
@@ -202,7 +202,7 @@ fn profile(node: u8) -> Profile {
     Profile::new(&format!("north-{node}"), address)
 }
 
-/// How a node asks its seed to join.
+/// A node's join announcement to its seed.
 fn announcement() -> (&'static str, Vec<u8>) {
     let mut out = Outputs::default();
     gossip(2, profile(2)).handle_timeout(START, &mut out);

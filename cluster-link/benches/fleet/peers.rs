@@ -1,4 +1,4 @@
-//! Peers with very many filters, each of its own device.
+//! Simulated peers with one filter for each of many devices.
 
 use core::fmt::Write;
 
@@ -9,7 +9,7 @@ use wire_message::{Seed, ShardId};
 pub(crate) const PEERS: u8 = 20;
 pub(crate) const SEED: Seed = Seed(1);
 
-/// What a shard that has no others knows of its peers: nothing yet.
+/// An empty interest table for a node with one shard.
 pub(crate) fn nothing(precision: u32) -> RemoteInterest {
     RemoteInterest::new(Scope {
         shard: ShardId(0),
@@ -29,7 +29,7 @@ pub(crate) fn hash(number: u64, buffer: &mut String) -> u64 {
     SEED.hash(buffer.as_bytes())
 }
 
-/// All peers tell of their filters, `each` of them, in deltas of `at_once`; the ends that tell are returned.
+/// Has every peer announce `each` filters in deltas of `at_once`, and returns the announcers.
 pub(crate) fn learn(interest: &mut RemoteInterest, each: u64, at_once: u64) -> Vec<Announcer> {
     let mut buffer = String::new();
     let peers = (0..PEERS).map(|peer| {
@@ -47,7 +47,7 @@ pub(crate) fn learn(interest: &mut RemoteInterest, each: u64, at_once: u64) -> V
     peers.collect()
 }
 
-/// A peer that wants nothing yet, and is known to.
+/// Adds a peer that is in sync and has no filters.
 pub(crate) fn meet(interest: &mut RemoteInterest, peer: Peer) -> Announcer {
     interest.open(peer, 1);
     let announcer = Announcer::default();
@@ -55,7 +55,7 @@ pub(crate) fn meet(interest: &mut RemoteInterest, peer: Peer) -> Announcer {
     announcer
 }
 
-/// A peer tells what has changed.
+/// Applies a peer's pending delta.
 pub(crate) fn tell(interest: &mut RemoteInterest, peer: Peer, announcer: &mut Announcer) {
     let delta = announcer.flush().expect("something changed");
     assert!(!interest.handle_delta(peer, ShardId(0), &delta));

@@ -1,4 +1,4 @@
-//! Who holds the session of each client id that this node is the arbiter of.
+//! Session ownership for the client IDs that this node coordinates.
 
 use std::collections::VecDeque;
 
@@ -6,12 +6,12 @@ use crate::{Peer, PeerSet};
 
 /// The order of the claims to a client id: the holder with the highest epoch has the session.
 ///
-/// Milliseconds of wall time or more, so that a claim made after all traces of an earlier one were lost
-/// still counts as the later one, as far as clocks agree.
+/// An epoch is at least the wall time in milliseconds. A new claim therefore outranks an earlier one even if all
+/// records of that were lost, within clock skew.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
 
-/// Stands for the arbiter itself among those who hold sessions; so it can't be another node's number.
+/// The peer number reserved for the coordinator itself.
 pub const OWN: Peer = Peer(127);
 
 const _: () = assert!(OWN.0 as usize == crate::PEERS_MAX - 1, "the last number");
@@ -19,52 +19,51 @@ const _: () = assert!(OWN.0 as usize == crate::PEERS_MAX - 1, "the last number")
 /// A node that has the session of a client id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Holding {
-    /// The node, by its number on the arbiter.
+    /// The owner's peer number on the coordinator.
     pub holder: Peer,
-    /// Its claim.
+    /// The epoch of its claim.
     pub epoch: Epoch,
 }
 
-/// The answer to a claim. The claimant holds the client id from here on.
+/// The reply to a claim, which makes the claimant the owner of the client ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The claim's place in the order.
+    /// The epoch assigned to the claim.
     pub epoch: Epoch,
-    /// From whom to take the session over.
+    /// The previous owner, from which to take over the session.
     pub before: Option<Holding>,
-    /// Nodes that may have a session which the arbiter has not heard of yet: ask them, too.
+    /// Nodes that have not reported their sessions yet, and so must be queried too.
     pub unheard: PeerSet,
 }
 
-/// The claims that this node arbitrates: 16 bytes each, and some room.
+/// The claims that this node coordinates, at 16 bytes each plus spare capacity.
 #[derive(Debug)]
 pub struct Claims {
     /// Sorted by client. The lower bits of a client's hash choose a page.
     pages: Vec<Vec<Entry>>,
     len: usize,
     unheard: PeerSet,
-    /// Pages still to be looked through for clients that have another arbiter now.
+    /// Pages still to be swept for clients whose coordinator has changed.
     stale: VecDeque<usize>,
 }
 
-/// What is known of a client id.
+/// The ownership record of a client ID.
 #[derive(Clone, Copy)]
-struct Known {
+struct ClaimRecord {
     last: Holding,
-    /// A later claim than this one has come to nothing. Its client may have a session that was told of too early, or not
-    /// at all.
-    is_doubtful: bool,
+    /// A later claim was annulled. The client may have a session that was reported before that, or never.
+    is_uncertain: bool,
 }
 
-/// A client's hash; then what is known: a bit for doubt, 56 for the epoch, 7 for the holder.
+/// A client ID hash and its packed record: 1 bit of uncertainty, 56 of epoch and 7 of owner.
 type Entry = (u64, u64);
 
 const _: () = assert!(size_of::<Entry>() == 16);
 
-/// The epoch of a claim that has come to nothing.
-const NOTHING: Epoch = Epoch(0);
+/// The epoch of an annulled claim.
+const ANNULLED: Epoch = Epoch(0);
 
-/// Claims of a page on average before there is one page more.
+/// Average claims per page above which a page is split.
 const PAGE_CLAIMS: usize = 64;
 
 impl Default for Claims {
@@ -79,18 +78,18 @@ impl Default for Claims {
 }
 
 impl Claims {
-    /// A client connects to `claimant`, `now` in milliseconds of wall time.
+    /// Records that a client connects to `claimant`. `now` is wall time in milliseconds.
     pub fn claim(&mut self, client: u64, claimant: Peer, now: u64) -> Verdict {
         let before = self.holding(client);
-        let next = before.map_or(NOTHING.0, |before| before.epoch.0) + 1;
+        let next = before.map_or(ANNULLED.0, |before| before.epoch.0) + 1;
         let epoch = Epoch(next.max(now));
         let holding = Holding {
             holder: claimant,
             epoch,
         };
-        let known = Known {
+        let known = ClaimRecord {
             last: holding,
-            is_doubtful: false,
+            is_uncertain: false,
         };
         self.set(client, Some(known));
         Verdict {
@@ -100,49 +99,49 @@ impl Claims {
         }
     }
 
-    /// A node tells of a session that it has, or has claimed, after the arbiter changed. The one that must end, if there
-    /// are two: it has the lower epoch.
-    pub fn report(&mut self, client: u64, told: Holding) -> Option<Holding> {
+    /// Records a session or claim that a node reports after a coordinator change. On a conflict, returns the one with
+    /// the lower epoch, which must end.
+    pub fn report(&mut self, client: u64, reported: Holding) -> Option<Holding> {
         let known = self.known(client);
         let last = known.map(|known| known.last);
-        if last.is_some_and(|last| last.holder != told.holder && last.epoch >= told.epoch) {
-            return Some(told);
+        if last.is_some_and(|last| last.holder != reported.holder && last.epoch >= reported.epoch) {
+            return Some(reported);
         }
-        let known = Known {
-            last: told,
-            is_doubtful: known.is_some_and(|known| known.is_doubtful),
+        let known = ClaimRecord {
+            last: reported,
+            is_uncertain: known.is_some_and(|known| known.is_uncertain),
         };
         self.set(client, Some(known));
-        // A later claim of the same node has come to nothing, or it would not tell of this one.
-        last.filter(|last| last.holder != told.holder && last.epoch != NOTHING)
+        // A node reports an older claim only if its later one failed, so it never conflicts with itself.
+        last.filter(|last| last.holder != reported.holder && last.epoch != ANNULLED)
     }
 
-    /// The session of a claim has ended. Nothing happens if there has been a later claim.
+    /// Releases the claim of a session that has ended, unless a later claim exists.
     pub fn release(&mut self, client: u64, ended: Holding) {
         let known = self.known(client).filter(|known| known.last == ended);
-        if known.is_some_and(|known| known.is_doubtful) {
+        if known.is_some_and(|known| known.is_uncertain) {
             self.annul(client, ended);
         } else if known.is_some() {
             self.set(client, None);
         }
     }
 
-    /// The last claim to a client id was `nothing`, or an earlier one of that node, and there is no session. Any other session
-    /// counts as the later one from here on. Others may have been told of before, in vain: so until the next claim somebody
-    /// holds the id, whatever ends, and who claims it learns that there may be a session.
-    pub fn annul(&mut self, client: u64, nothing: Holding) {
-        let holder = nothing.holder;
+    /// Annuls a claim that produced no session, if the latest claim is this one or an earlier one of the same node. Any
+    /// other session then outranks it. Reports of other sessions may already have been rejected, so the record survives
+    /// every release until the next claim, whose claimant learns that a session may exist.
+    pub fn annul(&mut self, client: u64, annulled: Holding) {
+        let holder = annulled.holder;
         if self
             .holding(client)
-            .is_some_and(|known| known.holder == holder && known.epoch <= nothing.epoch)
+            .is_some_and(|known| known.holder == holder && known.epoch <= annulled.epoch)
         {
             let last = Holding {
                 holder,
-                epoch: NOTHING,
+                epoch: ANNULLED,
             };
-            let known = Known {
+            let known = ClaimRecord {
                 last,
-                is_doubtful: true,
+                is_uncertain: true,
             };
             self.set(client, Some(known));
         }
@@ -154,22 +153,22 @@ impl Claims {
         self.known(client).map(|known| known.last)
     }
 
-    fn known(&self, client: u64) -> Option<Known> {
-        let page = &self.pages[place(client, self.pages.len())];
+    fn known(&self, client: u64) -> Option<ClaimRecord> {
+        let page = &self.pages[page_index(client, self.pages.len())];
         let at = page
             .binary_search_by_key(&client, |(client, _)| *client)
             .ok()?;
         Some(unpack(page[at].1))
     }
 
-    /// The live nodes changed: `unheard` are those that have to report their sessions to this node.
-    /// [`Self::sweep`] lets go of clients that have another arbiter now.
+    /// Handles a membership change. `unheard` are the nodes that must report their sessions to this one. Call
+    /// [`Self::sweep`] to drop clients whose coordinator has changed.
     pub fn change(&mut self, unheard: PeerSet) {
         self.unheard = unheard;
         self.stale = (0..self.pages.len()).collect();
     }
 
-    /// A node has reported all its sessions, or is gone.
+    /// Stops waiting for a node that has reported all its sessions or left.
     pub const fn heard(&mut self, peer: Peer) {
         self.unheard.remove(peer);
     }
@@ -180,8 +179,8 @@ impl Claims {
         self.unheard.is_empty()
     }
 
-    /// Lets go of clients for which `is_mine` is false, in `budget` pages of some 64. True if nothing
-    /// is left to be done.
+    /// Drops clients for which `is_mine` is false from up to `budget` pages of about 64. Returns true when the sweep is
+    /// complete.
     pub fn sweep(&mut self, budget: usize, is_mine: impl Fn(u64) -> bool) -> bool {
         for page in self.stale.drain(..budget.min(self.stale.len())) {
             let page = &mut self.pages[page];
@@ -205,9 +204,9 @@ impl Claims {
         self.len == 0
     }
 
-    fn set(&mut self, client: u64, known: Option<Known>) {
-        let place = place(client, self.pages.len());
-        let page = &mut self.pages[place];
+    fn set(&mut self, client: u64, known: Option<ClaimRecord>) {
+        let page_index = page_index(client, self.pages.len());
+        let page = &mut self.pages[page_index];
         let found = page.binary_search_by_key(&client, |(client, _)| *client);
         match (found, known) {
             (Ok(at), Some(known)) => page[at].1 = pack(known),
@@ -229,13 +228,13 @@ impl Claims {
         }
     }
 
-    /// Adds one page, with some of another one's clients.
+    /// Splits one page in two.
     fn split(&mut self) {
         let (new, count) = (self.pages.len(), self.pages.len() + 1);
         let from = new - (1 << new.ilog2());
         let (stay, go) = core::mem::take(&mut self.pages[from])
             .into_iter()
-            .partition::<Vec<_>, _>(|(client, _)| place(*client, count) == from);
+            .partition::<Vec<_>, _>(|(client, _)| page_index(*client, count) == from);
         self.pages.push(go);
         self.pages[from] = stay;
         self.pages[from].shrink_to_fit();
@@ -247,26 +246,26 @@ impl Claims {
 }
 
 /// A client's page among `pages`: linear hashing.
-fn place(client: u64, pages: usize) -> usize {
+fn page_index(client: u64, pages: usize) -> usize {
     let low = |bits: u32| usize::try_from(client & ((1 << bits) - 1)).expect("few bits");
     let level = pages.ilog2();
     let page = low(level + 1);
     if page < pages { page } else { low(level) }
 }
 
-const fn pack(known: Known) -> u64 {
+const fn pack(known: ClaimRecord) -> u64 {
     let Holding { holder, epoch } = known.last;
-    (known.is_doubtful as u64) << 63 | epoch.0 << 8 >> 1 | holder.0 as u64
+    (known.is_uncertain as u64) << 63 | epoch.0 << 8 >> 1 | holder.0 as u64
 }
 
-fn unpack(packed: u64) -> Known {
+fn unpack(packed: u64) -> ClaimRecord {
     let last = Holding {
         holder: Peer(u8::try_from(packed & 127).expect("7 bits")),
         epoch: Epoch(packed << 1 >> 8),
     };
-    Known {
+    ClaimRecord {
         last,
-        is_doubtful: packed >> 63 == 1,
+        is_uncertain: packed >> 63 == 1,
     }
 }
 
@@ -279,7 +278,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Claims are ordered as they come, whatever the clock says, and the last one holds.
+        /// Claims are ordered by arrival regardless of the clock, and the last one wins.
         #[test]
         fn the_last_claim_holds(
             steps in prop::collection::vec((0..500_u64, 0..9_u8, 0..50_u64, 0..8_u8), 0..1_500),
@@ -290,7 +289,7 @@ mod tests {
                 if what == 0 {
                     if let Some(ended) = model.remove(&client) {
                         claims.release(client, ended);
-                        // The end of an earlier session comes late.
+                        // A late release of an earlier session.
                         claims.release(client, ended);
                     }
                 } else {
@@ -307,9 +306,9 @@ mod tests {
             }
         }
 
-        /// A new arbiter finds out the last claim from what the nodes report, in any order.
+        /// A new coordinator recovers the latest claim from reports in any order.
         #[test]
-        fn a_new_arbiter_finds_the_last_claim(
+        fn a_new_coordinator_recovers_the_latest_claim(
             peers in prop::collection::vec(0..6_u8, 1..20), order in any::<u64>(),
         ) {
             let (mut old, mut last) = (Claims::default(), BTreeMap::new());
@@ -331,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_change_of_nodes_claims_ask_those_that_were_not_heard() {
+    fn claims_list_unreported_nodes_after_a_membership_change() {
         let mut claims = Claims::default();
         for client in 0..10_000_u64 {
             claims.claim(client, Peer(1), 0);
@@ -351,27 +350,31 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_that_came_to_nothing_hides_no_session_and_is_not_forgotten() {
+    fn an_annulled_claim_hides_no_session_and_stays_recorded() {
         let mut claims = Claims::default();
-        let told = |holder, epoch| Holding {
+        let reported = |holder, epoch| Holding {
             holder: Peer(holder),
             epoch: Epoch(epoch),
         };
         claims.claim(5, Peer(1), 100);
-        assert_eq!(claims.report(5, told(2, 50)), Some(told(2, 50)));
-        claims.annul(5, told(3, 100));
-        assert_eq!(claims.holding(5), Some(told(1, 100)), "it is another's");
-        claims.annul(5, told(1, 99));
-        assert_eq!(claims.holding(5), Some(told(1, 100)), "it is a later one");
-        claims.annul(5, told(1, 100));
-        assert_eq!(claims.holding(5), Some(told(1, 0)));
-        assert_eq!(claims.report(5, told(2, 50)), None);
-        assert_eq!(claims.report(5, told(4, 40)), Some(told(4, 40)));
-        assert_eq!(claims.holding(5), Some(told(2, 50)));
-        claims.release(5, told(2, 50));
-        assert_eq!(claims.holding(5), Some(told(2, 0)), "4 has one");
+        assert_eq!(claims.report(5, reported(2, 50)), Some(reported(2, 50)));
+        claims.annul(5, reported(3, 100));
+        assert_eq!(claims.holding(5), Some(reported(1, 100)), "it is another's");
+        claims.annul(5, reported(1, 99));
+        assert_eq!(
+            claims.holding(5),
+            Some(reported(1, 100)),
+            "it is a later one"
+        );
+        claims.annul(5, reported(1, 100));
+        assert_eq!(claims.holding(5), Some(reported(1, 0)));
+        assert_eq!(claims.report(5, reported(2, 50)), None);
+        assert_eq!(claims.report(5, reported(4, 40)), Some(reported(4, 40)));
+        assert_eq!(claims.holding(5), Some(reported(2, 50)));
+        claims.release(5, reported(2, 50));
+        assert_eq!(claims.holding(5), Some(reported(2, 0)), "4 has one");
         claims.claim(5, Peer(3), 200);
-        claims.release(5, told(3, 200));
+        claims.release(5, reported(3, 200));
         assert_eq!(claims.holding(5), None, "3 has asked all");
     }
 }

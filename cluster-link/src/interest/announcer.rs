@@ -1,4 +1,4 @@
-//! Tells one shard of another node what this shard's part of the filters is.
+//! Announces this shard's filters to one shard of another node.
 
 use super::limits::PARTS;
 use super::message::{Delta, Inquiry, Repair, Wish, part};
@@ -6,8 +6,8 @@ use super::message::{Delta, Inquiry, Repair, Wish, part};
 /// The sending end of a stream of interest: from the owner of a slice of this node's filters to the
 /// owner of the same keys on another node.
 ///
-/// It keeps sums, no filters: the owner has those. Tell it of every filter that the node's first
-/// session wants, or that no session wants any more.
+/// It stores only checksums; the owner stores the filters. Notify it whenever a filter gains its first subscriber on
+/// this node or loses its last.
 #[derive(Clone, Debug)]
 pub struct Announcer {
     version: u64,
@@ -28,24 +28,24 @@ impl Default for Announcer {
 }
 
 impl Announcer {
-    /// Notes that a filter is wanted from here on, or not any more.
+    /// Records that a filter was added or removed.
     ///
     /// # Panics
     ///
-    /// If more filters go than came: corrupt routing must not continue.
+    /// If more filters are removed than were added: corrupt routing must not continue.
     pub fn change(&mut self, is_wanted: bool, wish: Wish) {
         let digest = wish.digest();
         let (sum, count) = (&mut self.sums[part(digest)], &mut self.counts[part(digest)]);
         if is_wanted {
             (*sum, *count) = (sum.wrapping_add(digest), *count + 1);
         } else {
-            assert!(*count > 0, "a filter is taken back that was not announced");
+            assert!(*count > 0, "removed a filter that was not announced");
             (*sum, *count) = (sum.wrapping_sub(digest), *count - 1);
         }
         self.changes.push((is_wanted, wish));
     }
 
-    /// Notes a filter that was wanted before there was anybody to be told.
+    /// Adds a filter that predates this stream to the checksums, without a delta.
     pub fn learn(&mut self, wish: &Wish) {
         let digest = wish.digest();
         let part = part(digest);
@@ -53,7 +53,7 @@ impl Announcer {
         self.counts[part] += 1;
     }
 
-    /// What to send at the end of a turn; `None` if nothing changed.
+    /// Takes the delta to send at the end of a turn; `None` if nothing changed.
     pub fn flush(&mut self) -> Option<Delta> {
         if self.changes.is_empty() {
             return None;
@@ -65,15 +65,14 @@ impl Announcer {
         })
     }
 
-    /// The receiver has heard an announcer before this one, which was forgotten here and not there. This one counts on from
-    /// there, or what it says would be taken for old.
+    /// Advances to the receiver's version. The receiver may remember a previous announcer, and would discard lower
+    /// versions as stale.
     pub fn catch_up(&mut self, inquiry: &Inquiry) {
         self.version = self.version.max(inquiry.version);
     }
 
-    /// What a receiver is told that may have missed something: the sums of all parts and no filters. It asks for
-    /// what differs. Whoever has all filters of some parts, see [`Gathering`](super::Gathering), adds them. Send what
-    /// [`Self::flush`] gives before.
+    /// Builds a repair with all checksums and no filters, so the receiver can request the parts that differ. The caller
+    /// may add complete parts from a [`Gathering`](super::Gathering). Send the result of [`Self::flush`] first.
     #[must_use]
     pub fn summary(&self) -> Repair {
         Repair {
@@ -83,24 +82,27 @@ impl Announcer {
         }
     }
 
-    /// The parts that a receiver is to be given that compares or does not know, a bit for each; `None` if it has
-    /// everything right. Call it when nothing is left to be flushed.
+    /// Returns a bit mask of the parts to repair, or `None` if the receiver is in sync. Flush before calling this.
     ///
-    /// Without any it is to be sent the sums alone, see [`Self::summary`].
+    /// If the mask is empty, send only [`Self::summary`].
     #[must_use]
     pub fn due(&self, inquiry: &Inquiry) -> Option<u64> {
-        let is_level = inquiry.version == self.version;
-        if is_level && inquiry.unknown == 0 && *inquiry.sums == self.sums {
+        let is_same_version = inquiry.version == self.version;
+        if is_same_version && inquiry.unknown == 0 && *inquiry.sums == self.sums {
             return None;
         }
-        // What it knows up to an earlier version, deltas under way will change.
-        let due = if is_level { u64::MAX } else { inquiry.unknown };
+        // Deltas in flight will update the parts that the receiver knows at an earlier version.
+        let due = if is_same_version {
+            u64::MAX
+        } else {
+            inquiry.unknown
+        };
         let differs = |part: &usize| inquiry.sums[*part] != self.sums[*part];
         let parts = (0..PARTS).filter(differs);
         Some(parts.fold(0, |parts, part| parts | due & 1 << part))
     }
 
-    /// As many of these parts as have `room` filters together, and one at least if there is any.
+    /// Selects from `parts` up to a total of `room` filters, but always the first part.
     #[must_use]
     pub fn choose(&self, parts: u64, room: usize) -> u64 {
         let (mut chosen, mut count) = (0, 0);

@@ -1,31 +1,29 @@
-//! Which peers want a topic by a filter equal to it: fingerprints of all peers in one table.
+//! One fingerprint table for the exact filters of all peers.
 //!
-//! A look-up reads one page, whatever the number of peers. A filter that no peer wants is found by
-//! mistake if its fingerprint is that of another one; a filter that a peer wants is always found.
-//! Each peer's fingerprints are counted, so what is taken out is exactly what was put in.
+//! A lookup reads one page, regardless of the number of peers. Collisions cause false positives, but there are no false
+//! negatives. The table is a multiset, so a removal undoes exactly one insertion.
 //!
 //! The table grows by one page at a time (linear hashing), so no insertion rebuilds it.
 //!
-//! A number in a page is what the page does not say of the fingerprint, and the peer. Bits for the peer
-//! are taken from the fingerprint's highest ones, when a page first has such a peer. So entries take the same room
-//! however many peers there are, and with more peers, each of which has fewer filters, fingerprints are shorter.
+//! An entry holds the peer and the fingerprint bits that its page index does not imply. When a page needs more bits for
+//! a peer number, it takes them from the top of the fingerprint. Entry size is thus independent of the number of peers:
+//! more peers, each with fewer filters, get shorter fingerprints.
 
 use super::limits::{PAGE_NUMBERS, PARTS};
 use super::page::{Page, bits_of, mask};
 use crate::{Peer, PeerSet};
 
-/// What is kept of an exact filter's hash: the lowest bits choose a page, and up to [`PEER_BITS`] of the highest ones
-/// may be forgotten.
+/// The stored part of a filter's hash. The low bits select a page; up to [`PEER_BITS`] high bits may be truncated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Fingerprint(pub(super) u64);
 
 #[derive(Debug)]
 pub(super) struct ExactTable {
-    /// Bits of a fingerprint of which nothing is forgotten.
+    /// Width of a fingerprint before truncation.
     bits: u32,
     pages: Vec<Page>,
     entries: usize,
-    /// Peers whose entries are taken out whenever their page is written.
+    /// Departed peers, whose entries are removed whenever their page is rewritten.
     pub(super) gone: PeerSet,
     scratch: Vec<u64>,
 }
@@ -52,16 +50,16 @@ impl ExactTable {
     /// Adds the peers that want a filter of this fingerprint.
     #[inline]
     pub(super) fn lookup(&self, fingerprint: Fingerprint, peers: &mut PeerSet) {
-        let (page, depth) = self.place(fingerprint);
+        let (page, depth) = self.locate(fingerprint);
         let page = &self.pages[page];
         let rest = self.rest(fingerprint, depth, page.peer_bits.into());
         let (from, to) = (rest << page.peer_bits, (rest + 1) << page.peer_bits);
         page.each(from, to, |number| peers.insert(peer_of(number - from)));
     }
 
-    /// Takes one entry out; false if there is none.
+    /// Removes one entry; false if it is absent.
     pub(super) fn remove(&mut self, fingerprint: Fingerprint, peer: Peer) -> bool {
-        let (page, depth) = self.place(fingerprint);
+        let (page, depth) = self.locate(fingerprint);
         let mut found = false;
         let bits = self.pages[page].peer_bits.into();
         let entry = entry(self.rest(fingerprint, depth, bits), peer);
@@ -77,11 +75,11 @@ impl ExactTable {
 
     /// Adds many entries of one peer, each page written once.
     pub(super) fn extend(&mut self, peer: Peer, fingerprints: &mut [Fingerprint]) {
-        fingerprints.sort_unstable_by_key(|fingerprint| self.place(*fingerprint).0);
+        fingerprints.sort_unstable_by_key(|fingerprint| self.locate(*fingerprint).0);
         let mut left = &*fingerprints;
         while let Some(first) = left.first() {
-            let (page, depth) = self.place(*first);
-            let same = left.partition_point(|fingerprint| self.place(*fingerprint).0 == page);
+            let (page, depth) = self.locate(*first);
+            let same = left.partition_point(|fingerprint| self.locate(*fingerprint).0 == page);
             let (here, rest) = left.split_at(same);
             let bits = bits_of(peer.0.into()).max(self.pages[page].peer_bits.into());
             let width = self.width(depth, bits);
@@ -133,9 +131,9 @@ impl ExactTable {
         self.pages.capacity() * size_of::<Page>() + pages.sum::<usize>()
     }
 
-    /// A fingerprint's page, and how many of its bits that says.
+    /// Returns a fingerprint's page index and that page's depth.
     #[inline]
-    fn place(&self, fingerprint: Fingerprint) -> (usize, u32) {
+    fn locate(&self, fingerprint: Fingerprint) -> (usize, u32) {
         let level = self.pages.len().ilog2();
         let page = |bits: u32| {
             let page = fingerprint.0 & mask(bits);
@@ -148,7 +146,7 @@ impl ExactTable {
         (page(level), level)
     }
 
-    /// How many bits of its entries' fingerprints a page's number says.
+    /// Number of fingerprint bits implied by a page's index.
     #[inline]
     const fn depth(&self, page: usize) -> u32 {
         let level = self.pages.len().ilog2();
@@ -160,32 +158,32 @@ impl ExactTable {
         }
     }
 
-    /// Bits that a page says neither by its number nor forgets for the sake of `peer_bits`.
+    /// Number of fingerprint bits stored in an entry.
     #[inline]
     const fn width(&self, depth: u32, peer_bits: u32) -> u32 {
         self.bits - depth - peer_bits
     }
 
-    /// What a page keeps of a fingerprint.
+    /// The fingerprint bits stored in an entry.
     #[inline]
     const fn rest(&self, fingerprint: Fingerprint, depth: u32, peer_bits: u32) -> u64 {
         (fingerprint.0 >> depth) & mask(self.width(depth, peer_bits))
     }
 
-    /// Has `change` change a page's sorted entries, which get `peer_bits` for the peer, no fewer than they have.
+    /// Applies `change` to a page's sorted entries and repacks them. `peer_bits` must not shrink.
     fn write(&mut self, page: usize, peer_bits: u32, change: impl FnOnce(&mut Vec<u64>)) {
         let mut entries = core::mem::take(&mut self.scratch);
         self.take(page, peer_bits, &mut entries);
         change(&mut entries);
         self.put(page, peer_bits, &mut entries);
-        // Unless it held what came all at once.
+        // Do not keep a buffer that a bulk insertion has enlarged.
         if entries.capacity() <= 8 * PAGE_NUMBERS {
             self.scratch = entries;
         }
     }
 
-    /// Takes a page's entries, with the peer in the lowest [`PEER_BITS`] bits, and of the fingerprint what is left beside
-    /// `peer_bits`, no fewer than the page has.
+    /// Moves a page's entries to `out`, with the peer in the low [`PEER_BITS`] bits and the fingerprint truncated to
+    /// leave room for `peer_bits`, which must not shrink.
     fn take(&mut self, page: usize, peer_bits: u32, out: &mut Vec<u64>) {
         out.clear();
         let width = self.width(self.depth(page), peer_bits);
@@ -216,7 +214,7 @@ impl ExactTable {
         self.pages[page] = Page::pack(entries, u8::try_from(peer_bits).expect("at most 7"));
     }
 
-    /// Fits the number of pages to that of entries.
+    /// Splits or merges pages to keep the load factor in range.
     fn balance(&mut self) {
         while self.entries > self.pages.len() * PAGE_NUMBERS {
             self.split();
@@ -226,7 +224,7 @@ impl ExactTable {
         }
     }
 
-    /// Adds a page, with half of another one's entries.
+    /// Splits one page in two.
     fn split(&mut self) {
         let level = self.pages.len().ilog2();
         let from = self.pages.len() - (1 << level);
@@ -242,7 +240,7 @@ impl ExactTable {
             !goes
         });
         if self.pages.len() == self.pages.capacity() {
-            // Twice as many, as usual, would be a bit for each entry.
+            // Doubling the capacity would cost one bit per entry.
             self.pages.reserve_exact(self.pages.len() / 16 + 1);
         }
         self.pages.push(Page::default());
@@ -272,7 +270,7 @@ impl ExactTable {
     }
 }
 
-/// Bits for a peer in an entry that is not packed, and the most in one that is.
+/// Width of the peer number in an unpacked entry, and its maximum in a packed one.
 pub(super) const PEER_BITS: u32 = 7;
 const PEER_MASK: u64 = (1 << PEER_BITS) - 1;
 

@@ -1,67 +1,66 @@
-//! The filters of some parts of a stream, found a few at a time.
+//! Incremental scan for the filters in selected parts of an interest stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::limits::{PARTS, REPAIR_FILTERS_MAX};
 use super::message::{Wish, part};
 
-/// Collects what an answer to an [`Inquiry`](super::Inquiry) needs, while filters come and go.
+/// Collects the filters that answer an [`Inquiry`](super::Inquiry) while subscriptions keep changing.
 ///
-/// Whoever walks through all filters of a stream gives it those that he finds, and tells it of each one that comes
-/// or goes where he has been. What he has not reached yet he finds as it is then.
+/// The caller scans the stream's filters, passes in each one, and reports changes in the range already scanned. The
+/// scan itself picks up changes ahead of its cursor.
 #[derive(Clone, Debug)]
 pub struct Gathering {
     parts: BTreeMap<u8, Vec<Wish>>,
-    /// What came where the walk has been, and what went that was found.
-    came: BTreeSet<Wish>,
-    gone: BTreeSet<Wish>,
+    /// Changes in the range already scanned.
+    added: BTreeSet<Wish>,
+    removed: BTreeSet<Wish>,
 }
 
 impl Gathering {
-    /// For these parts, a bit for each.
+    /// Starts a scan for the parts in this bit mask.
     #[must_use]
     pub fn new(parts: u64) -> Self {
         let chosen = (0..).take(PARTS).filter(|part| parts >> part & 1 == 1);
         Self {
             parts: chosen.map(|part| (part, Vec::new())).collect(),
-            came: BTreeSet::new(),
-            gone: BTreeSet::new(),
+            added: BTreeSet::new(),
+            removed: BTreeSet::new(),
         }
     }
 
-    /// A filter was found. Those of other parts are passed over.
+    /// Adds a scanned filter, if its part is selected.
     pub fn take(&mut self, wish: Wish) {
-        if let Some(filters) = self.parts.get_mut(&number(&wish))
-            // It was found before at a place that it has left.
-            && (self.gone.is_empty() || !self.gone.remove(&wish))
+        if let Some(filters) = self.parts.get_mut(&part_of(&wish))
+            // A filter that was collected, removed and added again ahead of the cursor is already listed.
+            && (self.removed.is_empty() || !self.removed.remove(&wish))
         {
             filters.push(wish);
         }
     }
 
-    /// A filter has come, or gone, where the walk has been.
+    /// Records that a filter was added or removed in the range already scanned.
     pub fn change(&mut self, is_wanted: bool, wish: &Wish) {
-        if !self.parts.contains_key(&number(wish)) {
+        if !self.parts.contains_key(&part_of(wish)) {
             return;
         }
         let (to, from) = if is_wanted {
-            (&mut self.came, &mut self.gone)
+            (&mut self.added, &mut self.removed)
         } else {
-            (&mut self.gone, &mut self.came)
+            (&mut self.removed, &mut self.added)
         };
         if !from.remove(wish) {
             to.insert(wish.clone());
         }
     }
 
-    /// The parts that have not been taken out, a bit for each.
+    /// Bit mask of the parts not yet taken.
     #[must_use]
     pub fn left(&self) -> u64 {
         self.parts.keys().fold(0, |left, part| left | 1 << part)
     }
 
-    /// Takes out all filters of some of these `parts`, as many as one repair carries. To be called when the walk is
-    /// over and all changes were told.
+    /// Takes as many of `parts` as fit in one repair. Call it once the scan is complete and all changes are reported.
     pub fn parts(&mut self, parts: u64) -> Vec<(u8, Vec<Wish>)> {
         let (mut taken, mut count) = (Vec::new(), 0);
         let chosen: Vec<u8> = self.parts.keys().copied().collect();
@@ -71,17 +70,17 @@ impl Gathering {
                 break;
             }
             let mut filters = self.parts.remove(&part).unwrap_or_default();
-            if !self.gone.is_empty() {
-                filters.retain(|wish| !self.gone.remove(wish));
+            if !self.removed.is_empty() {
+                filters.retain(|wish| !self.removed.remove(wish));
             }
-            filters.extend(self.came.extract_if(.., |wish| number(wish) == part));
+            filters.extend(self.added.extract_if(.., |wish| part_of(wish) == part));
             taken.push((part, filters));
         }
         taken
     }
 }
 
-fn number(wish: &Wish) -> u8 {
+fn part_of(wish: &Wish) -> u8 {
     u8::try_from(part(wish.digest())).expect("there are few parts")
 }
 
@@ -98,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_where_the_walk_has_been_counts() {
+    fn changes_in_the_scanned_range_are_applied() {
         let mut gathering = Gathering::new(u64::MAX);
         gathering.take(ONE);
         gathering.change(false, &ONE);
@@ -110,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_comes_back_ahead_of_the_walk_is_there_once() {
+    fn a_filter_added_again_ahead_of_the_cursor_is_listed_once() {
         let mut gathering = Gathering::new(u64::MAX);
         gathering.take(ONE);
         gathering.change(false, &ONE);

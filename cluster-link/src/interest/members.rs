@@ -1,31 +1,31 @@
-//! How many members of a shared subscription a node has.
+//! Per-node member counts of shared subscriptions.
 //!
-//! That goes among the filters that the node wants, and so is compared and repaired like them. It looks like a filter that
-//! no topic matches, so earlier versions keep it and make nothing of it. Who has one member that is connected does not say so.
+//! A count is encoded as a pseudo-filter, and so is compared and repaired like other interest. It matches no topic, so
+//! earlier versions store it without effect. The default, one connected member, is not announced.
 
 use super::message::{Pattern, Wish};
 
-/// Behind this stands the filter, which no filter can: a topic has no `#`.
-const MARK: &str = "#/";
+/// Prefix of a pseudo-filter. No valid filter or topic starts with it.
+const PSEUDO_FILTER_PREFIX: &str = "#/";
 
 /// Members of a shared subscription on one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Those that are connected.
+    /// Connected members.
     pub online: u32,
-    /// Those whose session waits for them. Others are told of them only if nobody is connected.
+    /// Disconnected members with a session. Announced only if no member is connected.
     pub offline: u32,
 }
 
 impl Members {
-    /// What is taken for granted.
+    /// The default when no count is announced.
     pub(super) const ONE: Self = Self {
         online: 1,
         offline: 0,
     };
 
-    /// As other nodes know it. Numbers from 32 on are rounded to five binary digits, so that a large group does not speak of each
-    /// member that comes or goes.
+    /// The counts as announced. From 32 up they are rounded to five significant bits, so that a large group does not
+    /// announce every change.
     #[must_use]
     pub const fn told(self) -> Self {
         if self.online > 0 {
@@ -40,7 +40,7 @@ impl Members {
         }
     }
 
-    /// What says so among the filters that a node wants; `None`: nothing has to.
+    /// Encodes the counts as a pseudo-filter; `None` if none is needed.
     #[must_use]
     pub fn wish(self, filter: &str, group: &str) -> Option<Wish> {
         let Self { online, offline } = self.told();
@@ -50,17 +50,17 @@ impl Members {
             (online, _) => online.to_string(),
         };
         Some(Wish::Pattern(Pattern {
-            filter: format!("{MARK}{filter}").into(),
+            filter: format!("{PSEUDO_FILTER_PREFIX}{filter}").into(),
             group: format!("{group}/{count}").into(),
         }))
     }
 
-    /// What begins all that can be said of the members of a group, and ends with a number.
+    /// The bytes of a group's pseudo-filter that precede the count.
     pub(super) fn prefix(filter: &str, group: &str) -> Vec<u8> {
-        format!("{MARK}{filter}\0{group}/").into_bytes()
+        format!("{PSEUDO_FILTER_PREFIX}{filter}\0{group}/").into_bytes()
     }
 
-    /// Reads the number.
+    /// Parses the count of a pseudo-filter.
     pub(super) fn parse(count: &[u8]) -> Option<Self> {
         let count = core::str::from_utf8(count).ok()?;
         let (online, offline) = match count.strip_prefix('-') {
@@ -72,10 +72,12 @@ impl Members {
 }
 
 impl Pattern {
-    /// The filter that it is about.
+    /// The topic filter, without any pseudo-filter prefix.
     #[must_use]
     pub fn subject(&self) -> &str {
-        self.filter.strip_prefix(MARK).unwrap_or(&self.filter)
+        self.filter
+            .strip_prefix(PSEUDO_FILTER_PREFIX)
+            .unwrap_or(&self.filter)
     }
 }
 
@@ -89,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_numbers_are_told_roughly_and_small_ones_to_the_letter() {
+    fn only_large_counts_are_rounded() {
         assert!((0..32).all(|count| rounded(count) == count));
         assert_eq!(
             (rounded(63), rounded(100), rounded(u32::MAX)),
@@ -99,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn one_member_is_taken_for_granted_and_others_come_back() {
+    fn one_member_is_the_default_and_other_counts_round_trip() {
         let members = |online, offline| Members { online, offline };
         for silent in [members(0, 0), members(1, 0), members(1, 9)] {
             assert_eq!(silent.wish("a/+", "g"), None);

@@ -1,4 +1,4 @@
-//! What nodes tell each other about the filters that their sessions want.
+//! Messages of the interest replication protocol.
 
 use rkyv::{Archive, Deserialize, Serialize};
 use wire_message::Seed;
@@ -24,32 +24,32 @@ pub enum Wish {
     Pattern(Pattern),
 }
 
-/// What changed in a stream since the last delta.
+/// The changes to a stream since the previous delta.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {
     /// The number of this delta in its stream: the first is 1.
     pub version: u64,
-    /// Filters that are wanted from here on (true) or not any more (false), in order.
+    /// Filters added (true) or removed (false), in order.
     pub changes: Vec<(bool, Wish)>,
 }
 
-/// What a receiver has of a stream, to be compared and repaired.
+/// A repair request, with the receiver's state of a stream.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Inquiry {
-    /// The latest version it has heard of.
+    /// The latest version received.
     pub version: u64,
-    /// Parts that it does not know up to that version.
+    /// Bit mask of the parts that are not in sync at that version.
     pub unknown: u64,
-    /// The sum of each part's filters.
+    /// The checksum of each part.
     pub sums: Box<[u64; PARTS]>,
 }
 
 /// An answer to an [`Inquiry`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
-    /// The version of all that follows.
+    /// The stream version of the checksums and filters.
     pub version: u64,
-    /// The sum of each part's filters.
+    /// The checksum of each part.
     pub sums: Box<[u64; PARTS]>,
     /// All filters of some parts.
     pub parts: Vec<(u8, Vec<Wish>)>,
@@ -65,7 +65,7 @@ impl Pattern {
 }
 
 impl Wish {
-    /// What stands for the filter in its part's sum, the same on every node.
+    /// The filter's contribution to its part's checksum, identical on every node.
     pub(super) fn digest(&self) -> u64 {
         match self {
             Self::Exact(hash) => *hash,
@@ -92,8 +92,7 @@ pub(super) fn part(digest: u64) -> usize {
 mod tests {
     use super::*;
 
-    /// Nodes of different versions compare these numbers. If this fails, what nodes tell each other
-    /// needs a hash of its own.
+    /// Nodes of different versions compare these hashes. If this fails, the protocol needs its own stable hash.
     #[test]
     fn hashes_are_the_same_in_all_versions() {
         let pattern = Pattern {

@@ -1,23 +1,23 @@
-//! A few hundred sorted numbers in little more bits than they need.
+//! Elias-Fano encoding of a few hundred sorted numbers.
 //!
 //! ```text
-//! word 0 ..              one 1 for each number and one 0 behind each of 256 groups
-//! then                   what the group does not say of each number, packed
+//! word 0 ..              a 1 per number and a 0 after each of the 256 groups
+//! then                   the packed low bits of each number
 //! ```
 //!
-//! A number's group is its highest 8 bits, counted from the highest bit that the page's largest
-//! number has. So a page costs what its numbers differ in, and their common zeros cost nothing.
+//! A number's group is its top 8 bits, at the width of the page's largest number. Leading zeros that all numbers share
+//! take no space.
 
 use super::limits::{PAGE_GROUP_BITS, PAGE_GROUPS};
 
-/// Sorted numbers, packed. The same number may stand more than once.
+/// A packed sorted list, which may contain duplicates.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Page {
     words: Box<[u64]>,
     count: u32,
-    /// Bits of a number that its group does not say.
+    /// Bits stored per number, below those of its group.
     low_bits: u8,
-    /// The lowest bits, by which the table tells peers apart.
+    /// Number of low bits that identify the peer.
     pub(super) peer_bits: u8,
 }
 
@@ -29,7 +29,7 @@ impl Page {
             return Self::default();
         };
         let bits = bits_of(*largest);
-        // All that differ in the peer only stand in one group.
+        // Numbers that differ only in the peer must share a group.
         let low_bits = bits.saturating_sub(PAGE_GROUP_BITS).max(peer_bits.into());
         let head = (numbers.len() + PAGE_GROUPS).div_ceil(64);
         let packed = (numbers.len() * low_bits as usize).div_ceil(64);
@@ -37,8 +37,8 @@ impl Page {
         let (groups, low) = words.split_at_mut(head);
         let (mask, mut at) = (mask(low_bits), 0);
         for (index, number) in numbers.iter().enumerate() {
-            let place = index + index_of(number >> low_bits);
-            groups[place / 64] |= 1 << (place % 64);
+            let position = index + index_of(number >> low_bits);
+            groups[position / 64] |= 1 << (position % 64);
             let value = number & mask;
             if low_bits > 0 {
                 low[at / 64] |= value << (at % 64);
@@ -63,17 +63,17 @@ impl Page {
     /// Appends all numbers in order.
     pub(super) fn unpack(&self, out: &mut Vec<u64>) {
         let (groups, low) = self.words.split_at(self.head());
-        let (mut index, mut place) = (0, 0);
+        let (mut index, mut position) = (0, 0);
         while index < self.len() {
             // The next 1; every 0 on the way ends a group.
-            let rest = groups[place / 64] >> (place % 64);
+            let rest = groups[position / 64] >> (position % 64);
             if rest == 0 {
-                place = (place / 64 + 1) * 64;
+                position = (position / 64 + 1) * 64;
                 continue;
             }
-            place += rest.trailing_zeros() as usize;
-            out.push(((place - index) as u64) << self.low_bits | self.low(low, index));
-            (index, place) = (index + 1, place + 1);
+            position += rest.trailing_zeros() as usize;
+            out.push(((position - index) as u64) << self.low_bits | self.low(low, index));
+            (index, position) = (index + 1, position + 1);
         }
     }
 
@@ -86,20 +86,20 @@ impl Page {
         }
         let group = index_of(group);
         let (groups, low) = self.words.split_at(self.head());
-        let mut place = if group == 0 {
+        let mut position = if group == 0 {
             0
         } else {
             after_zero(groups, group - 1)
         };
-        while place < groups.len() * 64 && groups[place / 64] >> (place % 64) & 1 == 1 {
-            let number = (group as u64) << self.low_bits | self.low(low, place - group);
+        while position < groups.len() * 64 && groups[position / 64] >> (position % 64) & 1 == 1 {
+            let number = (group as u64) << self.low_bits | self.low(low, position - group);
             if number >= to {
                 break;
             }
             if number >= from {
                 take(number);
             }
-            place += 1;
+            position += 1;
         }
     }
 
@@ -137,7 +137,7 @@ pub(super) const fn bits_of(number: u64) -> u32 {
     u64::BITS - number.leading_zeros()
 }
 
-/// As many ones, fewer than 64.
+/// A mask of the low `bits` bits, which must be fewer than 64.
 pub(super) const fn mask(bits: u32) -> u64 {
     (1 << bits) - 1
 }
@@ -146,7 +146,7 @@ fn index_of(group: u64) -> usize {
     usize::try_from(group).expect("a group's number is small")
 }
 
-/// The place behind the 0 that has `before` others before it.
+/// The position after the nth zero bit, counting from 0.
 #[inline]
 fn after_zero(words: &[u64], before: usize) -> usize {
     let mut left = u32::try_from(before).expect("a page has 256 groups");
@@ -160,7 +160,7 @@ fn after_zero(words: &[u64], before: usize) -> usize {
     words.len() * 64
 }
 
-/// The place of the 1 that has `left` others below it.
+/// The position of the nth set bit, counting from 0.
 #[inline]
 const fn nth_one(mut word: u64, left: u32) -> usize {
     let mut below = 0;
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// What was packed comes back, and look-ups find what stands in their range.
+        /// Packing round-trips, and range lookups return exactly the numbers in range.
         #[test]
         fn a_page_is_a_sorted_list(
             bits in 1..60_u32, mut numbers in prop::collection::vec(any::<u64>(), 0..700), peer_bits in 0..8_u8,

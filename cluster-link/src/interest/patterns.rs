@@ -1,7 +1,7 @@
-//! Which peers want a topic by a filter with wildcards or by a shared subscription: texts in order.
+//! A sorted index of the wildcard filters and shared subscriptions of peers.
 //!
-//! An entry is `filter 0 group 0 peer shard` in bytes. The filters that can match a topic are found
-//! level by level: each step looks for the first text from some prefix on.
+//! An entry is the bytes `filter 0 group 0 peer shard`. Matching proceeds level by level, and each step seeks the first
+//! entry with a given prefix.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -17,7 +17,7 @@ use crate::{Peer, PeerSet};
 pub struct Group {
     /// The share name.
     pub group: Box<str>,
-    /// The filter; a group's name means another group with another filter.
+    /// The filter. The same share name with another filter is a different group.
     pub filter: Box<str>,
     /// Peers with members.
     pub peers: PeerSet,
@@ -28,7 +28,7 @@ pub(super) struct Patterns {
     entries: BTreeSet<Box<[u8]>>,
 }
 
-/// The shard of a peer that told of a pattern.
+/// The remote shard that announced a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Source {
     pub(super) peer: Peer,
@@ -50,8 +50,8 @@ impl Patterns {
         self.entries.remove(&entry(pattern, source))
     }
 
-    /// Looks at up to `count` entries behind `after`, and keeps those for which `keep` is true. The
-    /// last one seen, if there may be more.
+    /// Visits up to `count` entries after `after` and retains those that `keep` accepts. Returns a cursor if more may
+    /// follow.
     pub(super) fn sweep(
         &mut self,
         after: Option<&[u8]>,
@@ -80,50 +80,49 @@ impl Patterns {
             return;
         };
         let topic_text = topic.as_str().as_bytes();
-        // How filters begin that may match: the first entry that does so, how many of its bytes that are, and the levels of
-        // the topic behind them.
-        let mut beginning = Some((&**first, 0, topic_text));
-        // There is mostly one at a time, and no need for these.
+        // A candidate prefix: the first entry that has it, its length, and the remaining topic levels.
+        let mut candidate = Some((&**first, 0, topic_text));
+        // Usually there is only one candidate, so this does not allocate.
         let mut others = Vec::new();
         let mut text = Vec::with_capacity(topic_text.len() + 4);
-        while let Some((first, length, rest)) = beginning.take().or_else(|| others.pop()) {
+        while let Some((first, length, rest)) = candidate.take().or_else(|| others.pop()) {
             text.clear();
             text.extend(&first[..length]);
             let end = rest.iter().position(|byte| *byte == b'/');
             let level = &rest[..end.unwrap_or(rest.len())];
-            // Entries are in order: none has a wildcard here if the first one has something later.
+            // Entries are sorted: if the first sorts after a wildcard here, none has that wildcard.
             let next = first
                 .get(length)
                 .filter(|_| length > 0 || !topic.is_dollar());
             let may_have = |wildcard| next.is_some_and(|next| *next <= wildcard);
             if may_have(b'#') {
-                self.matched(&mut text, b"#", first, peers, groups);
+                self.collect_matches(&mut text, b"#", first, peers, groups);
             }
             for level in [Some(level), may_have(b'+').then_some(&b"+"[..])] {
                 let Some(level) = level else { continue };
                 if end.is_none() {
-                    self.matched(&mut text, level, first, peers, groups);
+                    self.collect_matches(&mut text, level, first, peers, groups);
                 }
                 text.extend(level);
                 text.push(b'/');
                 if let Some(end) = end {
                     let first = self.first(&text, first);
                     let longer = first.map(|first| (first, text.len(), &rest[end + 1..]));
-                    if beginning.is_none() {
-                        beginning = longer;
+                    if candidate.is_none() {
+                        candidate = longer;
                     } else {
                         others.extend(longer);
                     }
                 } else {
                     // `a/#` matches `a`, too.
-                    self.matched(&mut text, b"#", first, peers, groups);
+                    self.collect_matches(&mut text, b"#", first, peers, groups);
                 }
                 text.truncate(length);
             }
         }
     }
 
-    /// Adds the peers that want this very filter, or have members of this very group.
+    /// Adds the peers that announced exactly this filter and group.
     pub(super) fn wanting(&self, pattern: &Pattern, peers: &mut PeerSet) {
         let mut text = Vec::new();
         pattern.write(&mut text);
@@ -134,16 +133,16 @@ impl Patterns {
         same.for_each(|entry| peers.insert(split(entry).1.peer));
     }
 
-    /// The members that each peer has said to have of a group, if it has not just one that is connected.
+    /// The announced member counts of a group. Peers with the default count are absent.
     pub(super) fn members(&self, filter: &str, group: &str) -> Vec<(Peer, Members)> {
         let prefix = Members::prefix(filter, group);
-        let told = self.from(&prefix);
-        let told = told.map_while(|entry| entry.strip_prefix(&*prefix));
-        let told = told.filter_map(|rest| {
+        let announced = self.from(&prefix);
+        let announced = announced.map_while(|entry| entry.strip_prefix(&*prefix));
+        let announced = announced.filter_map(|rest| {
             let (count, source) = split(rest);
             Some((source.peer, Members::parse(count)?))
         });
-        told.collect()
+        announced.collect()
     }
 
     /// Whether any filter begins with a wildcard.
@@ -151,11 +150,11 @@ impl Patterns {
         let Some(first) = self.entries.first() else {
             return false;
         };
-        let mut beginnings = [&b"#\0"[..], b"+"].into_iter();
-        beginnings.any(|beginning| self.first(beginning, first).is_some())
+        let mut prefixes = [&b"#\0"[..], b"+"].into_iter();
+        prefixes.any(|candidate| self.first(candidate, first).is_some())
     }
 
-    /// The first entry that begins with `prefix`. None that does stands before `known`, which often saves the search.
+    /// The first entry that starts with `prefix`. `known` is a lower bound, which often saves the search.
     fn first<'a>(&'a self, prefix: &[u8], known: &'a [u8]) -> Option<&'a [u8]> {
         let first = if known < prefix {
             self.from(prefix).next()?
@@ -165,8 +164,8 @@ impl Patterns {
         first.starts_with(prefix).then_some(first)
     }
 
-    /// Adds who wants the filter `prefix` and `level`; `known` as for [`Self::first`].
-    fn matched(
+    /// Adds the subscribers of the filter `prefix` followed by `level`. For `known`, see [`Self::first`].
+    fn collect_matches(
         &self,
         prefix: &mut Vec<u8>,
         level: &[u8],
@@ -237,5 +236,5 @@ fn split(entry: &[u8]) -> (&[u8], Source) {
 }
 
 fn text(bytes: &[u8]) -> &str {
-    core::str::from_utf8(bytes).expect("entries are made of texts")
+    core::str::from_utf8(bytes).expect("entries are built from UTF-8 strings")
 }

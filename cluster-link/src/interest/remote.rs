@@ -1,6 +1,6 @@
-//! What all other nodes want, as far as one shard owns it.
+//! One shard's slice of the interest of all other nodes.
 
-mod wanting;
+mod by_filter;
 
 use std::collections::BTreeMap;
 
@@ -23,19 +23,19 @@ pub struct Wanted {
     pub groups: Vec<Group>,
 }
 
-/// What one shard of a peer has told.
+/// Replication state of the stream from one remote shard.
 #[derive(Debug)]
 struct Stream {
     version: u64,
-    /// The parts that are known up to that version.
+    /// Bit mask of the parts in sync at that version.
     known: u64,
     sums: [u64; PARTS],
 }
 
-/// What all peers want of the topics that one shard owns.
+/// The interest of all peers in the topics that one shard owns.
 ///
-/// What a peer wants is known part by part. As long as any part is not, the peer is sent everything:
-/// a message too many costs a frame, one too few would be lost.
+/// Interest is synchronized part by part. A peer with any part out of sync receives every message: a needless message
+/// costs a frame, but an omitted one would be lost.
 #[derive(Debug)]
 pub struct RemoteInterest {
     scope: Scope,
@@ -48,7 +48,7 @@ pub struct RemoteInterest {
     sweep: Sweep,
 }
 
-/// How far the entries of peers that are gone have been taken out.
+/// Cursor of the sweep that removes the entries of departed peers.
 #[derive(Debug, Default)]
 struct Sweep {
     page: usize,
@@ -56,7 +56,7 @@ struct Sweep {
 }
 
 impl RemoteInterest {
-    /// Knows no peer.
+    /// Creates a table without peers.
     ///
     /// # Panics
     ///
@@ -75,12 +75,11 @@ impl RemoteInterest {
         }
     }
 
-    /// A peer joined, or begins anew after a restart. Each of its shards is to be asked by
-    /// [`Self::inquiry`].
+    /// Adds a peer that joined or restarted. Send [`Self::inquiry`] to each of its shards.
     ///
     /// # Panics
     ///
-    /// If the number is out of range, in use, or was given up and not swept yet.
+    /// If the peer number is out of range, in use, or closed and not yet swept.
     pub fn open(&mut self, peer: Peer, senders: usize) {
         assert!(usize::from(peer.0) < PEERS_MAX, "{peer:?} is out of range");
         assert!(!self.exact.gone.contains(peer), "{peer:?} was not swept");
@@ -98,16 +97,16 @@ impl RemoteInterest {
         self.unknown.insert(peer);
     }
 
-    /// A peer is away, and was there before this process began: it is sent everything until it was opened and has said what it
-    /// wants, or is closed.
+    /// Registers an absent peer known from before this process started. It matches every topic until it is opened and
+    /// in sync, or closed.
     pub fn recall(&mut self, peer: Peer) {
         if !self.senders.contains_key(&peer) && !self.exact.gone.contains(peer) {
             self.unknown.insert(peer);
         }
     }
 
-    /// A peer begins anew after a restart, with as many shards as before. What it wanted counts until it says
-    /// otherwise; each of its shards is to be asked by [`Self::inquiry`].
+    /// Handles a peer's restart with an unchanged shard count. Its filters stay in force until repaired. Send
+    /// [`Self::inquiry`] to each of its shards.
     pub fn restart(&mut self, peer: Peer) {
         let streams = self.streams.iter_mut();
         for (_, stream) in streams.filter(|(source, _)| source.peer == peer) {
@@ -116,7 +115,7 @@ impl RemoteInterest {
         }
     }
 
-    /// A peer is gone. Its number is free again when [`Self::sweep`] says so.
+    /// Removes a peer. Its number can be reused once [`Self::sweep`] returns true.
     pub fn close(&mut self, peer: Peer) {
         self.unknown.remove(peer);
         if self.senders.remove(&peer).is_some() {
@@ -126,8 +125,8 @@ impl RemoteInterest {
         }
     }
 
-    /// Takes out some of what peers wanted that are gone: `budget` pages of a few hundred filters
-    /// each. True if nothing is left.
+    /// Removes entries of departed peers from up to `budget` pages of a few hundred filters. Returns true when none
+    /// remain.
     pub fn sweep(&mut self, budget: usize) -> bool {
         let gone = self.exact.gone;
         if gone.is_empty() {
@@ -170,14 +169,17 @@ impl RemoteInterest {
 
     /// The members of a group on each peer that has any.
     pub fn members(&self, group: &Group) -> impl Iterator<Item = (Peer, Members)> {
-        let told = self.patterns.members(&group.filter, &group.group);
+        let announced = self.patterns.members(&group.filter, &group.group);
         group.peers.iter().map(move |peer| {
-            let told = told.iter().find(|(other, _)| *other == peer);
-            (peer, told.map_or(Members::ONE, |(_, members)| *members))
+            let announced = announced.iter().find(|(other, _)| *other == peer);
+            (
+                peer,
+                announced.map_or(Members::ONE, |(_, members)| *members),
+            )
         })
     }
 
-    /// Peers that are sent everything, because what they want is not fully known yet.
+    /// Peers that receive every message because their interest is not in sync.
     #[must_use]
     pub const fn unknown(&self) -> PeerSet {
         self.unknown
@@ -207,7 +209,7 @@ impl RemoteInterest {
         self.exact.bytes()
     }
 
-    /// What to ask a peer's shard, to learn or to compare; `None` if the peer is not there.
+    /// Builds the repair request for a peer's shard; `None` for an unknown peer.
     #[must_use]
     pub fn inquiry(&self, peer: Peer, shard: ShardId) -> Option<Inquiry> {
         let stream = self.streams.get(&Source { peer, shard })?;
@@ -218,9 +220,9 @@ impl RemoteInterest {
         })
     }
 
-    /// Takes what changed on a peer. True if the peer's shard must be asked by [`Self::inquiry`].
+    /// Applies a delta. Returns true if the peer's shard must be sent an [`Self::inquiry`].
     ///
-    /// Routes from before are out of date for the filters that the delta names.
+    /// Invalidates cached routes for the filters in the delta.
     pub fn handle_delta(&mut self, peer: Peer, shard: ShardId, delta: &Delta) -> bool {
         let source = Source { peer, shard };
         let Some(stream) = self.streams.get_mut(&source) else {
@@ -240,9 +242,9 @@ impl RemoteInterest {
             if known >> part & 1 == 0 {
                 continue;
             }
-            let is_right = match (wish, is_wanted) {
+            let is_consistent = match (wish, is_wanted) {
                 (Wish::Exact(hash), true) => {
-                    // Many at once cost less.
+                    // Batched insertion is cheaper.
                     new.push(self.fingerprint(*hash));
                     true
                 }
@@ -259,30 +261,30 @@ impl RemoteInterest {
             } else {
                 sums[part].wrapping_sub(digest)
             };
-            // What comes or goes a second time, no announcer says.
-            known &= !(u64::from(!is_right) << part);
+            // An announcer never adds or removes a filter twice, so that means the part is out of sync.
+            known &= !(u64::from(!is_consistent) << part);
         }
         self.exact.extend(peer, &mut new);
         if let Some(stream) = self.streams.get_mut(&source) {
             (stream.known, stream.sums) = (known, sums);
         }
-        self.judge(source)
+        self.update_sync_state(source)
     }
 
-    /// Takes the answer to an inquiry. True if the peer's shard must be asked again.
+    /// Applies a repair. Returns true if another request is needed.
     ///
-    /// All routes from before are out of date.
+    /// Invalidates all cached routes.
     pub fn handle_repair(&mut self, peer: Peer, shard: ShardId, repair: &Repair) -> bool {
         let source = Source { peer, shard };
-        let is_late = |stream: &Stream| repair.version < stream.version;
-        if self.streams.get(&source).is_none_or(is_late) {
-            return self.streams.contains_key(&source) && self.judge(source);
+        let is_stale = |stream: &Stream| repair.version < stream.version;
+        if self.streams.get(&source).is_none_or(is_stale) {
+            return self.streams.contains_key(&source) && self.update_sync_state(source);
         }
         let parts = repair.parts.iter();
         let named = parts.fold(0, |named, (part, _)| {
             named | 1_u64 << (usize::from(*part) % PARTS)
         });
-        self.forget(source, named);
+        self.clear_parts(source, named);
         let (mut exact, mut sums) = (Vec::new(), [0_u64; PARTS]);
         for wish in repair.parts.iter().flat_map(|(_, wishes)| wishes) {
             let digest = wish.digest();
@@ -305,15 +307,15 @@ impl RemoteInterest {
                 if named >> part & 1 == 1 {
                     stream.sums[part] = sum;
                 }
-                // The sum decides, whatever came in which order.
+                // The checksum decides, regardless of arrival order.
                 stream.known |= u64::from(stream.sums[part] == repair.sums[part]) << part;
             }
         }
-        self.judge(source)
+        self.update_sync_state(source)
     }
 
     /// Takes out all filters of some parts of a stream.
-    fn forget(&mut self, source: Source, parts: u64) {
+    fn clear_parts(&mut self, source: Source, parts: u64) {
         let sums = self.streams[&source].sums.iter().enumerate();
         let filled = sums.fold(0, |filled, (part, sum)| {
             filled | u64::from(*sum != 0) << part
@@ -334,8 +336,8 @@ impl RemoteInterest {
         self.patterns.sweep(None, usize::MAX, keep);
     }
 
-    /// Whether a stream is not fully known; with it, whether its peer is.
-    fn judge(&mut self, source: Source) -> bool {
+    /// Updates whether the peer is in sync, and returns true if this stream needs repair.
+    fn update_sync_state(&mut self, source: Source) -> bool {
         let first = Source {
             shard: ShardId(0),
             ..source

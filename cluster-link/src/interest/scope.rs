@@ -1,4 +1,4 @@
-//! Which filters a table is for, and what it keeps of their hashes.
+//! The key range of an interest table and the layout of its fingerprints.
 
 use core::ops::RangeInclusive;
 
@@ -10,20 +10,19 @@ use super::page::{bits_of, mask};
 /// Bits of a hash that name its bucket: see `shard_topics::Bucket`.
 const BUCKET_BITS: u32 = 16;
 
-/// Whose interest a [`RemoteInterest`](super::RemoteInterest) keeps.
+/// The shard and precision of a [`RemoteInterest`](super::RemoteInterest).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scope {
     /// This shard.
     pub shard: ShardId,
     /// Shards of this process.
     pub shards: usize,
-    /// Bits that tell filters and peers apart, 29 to 48. With `n` filters of all peers together, `n` to `2 n` of
-    /// 2^`precision` topics that a peer does not want are sent there in vain, if all have as many filters. One more bit
-    /// halves them, and costs a bit for each filter.
+    /// Bits that distinguish filters and peers, 29 to 48. With `n` filters spread evenly over all peers, a peer's false
+    /// positive rate is `n` to `2 n` in 2^`precision`. Each extra bit halves the rate and costs one bit per filter.
     pub precision: u32,
 }
 
-/// The least has all bits by which parts are told apart; the most leaves room for the peer.
+/// The minimum includes all bits that select a part; the maximum leaves room for the peer number.
 pub(super) const PRECISIONS: RangeInclusive<u32> = 29..=48;
 
 impl Scope {
@@ -32,8 +31,8 @@ impl Scope {
         self.lower_bits() + self.row_bits() + PEER_BITS
     }
 
-    /// The bits above the lower half first, so that pages and parts depend on them; then what of the bucket is not
-    /// the same for all filters of this shard; last the bits that the table may forget.
+    /// Builds a fingerprint. From low to high: bits of the hash's upper half, which select page and part; the bucket's
+    /// index within this shard; and the bits that the table may truncate.
     pub(super) const fn fingerprint(self, hash: u64) -> Fingerprint {
         let (lower_bits, row_bits) = (self.lower_bits(), self.row_bits());
         let (row, upper) = (bucket(hash) / self.shards as u64, hash >> 32);
@@ -47,7 +46,7 @@ impl Scope {
         bucket(hash) % self.shards as u64 == self.shard.index() as u64
     }
 
-    /// The bucket of a fingerprint on this shard, whatever the table has forgotten.
+    /// Recovers the bucket from a fingerprint on this shard, even a truncated one.
     pub(super) fn bucket(self, fingerprint: Fingerprint) -> usize {
         let row = fingerprint.0 >> self.lower_bits() & mask(self.row_bits());
         let row = usize::try_from(row).expect("a bucket has 16 bits");

@@ -1,4 +1,4 @@
-//! What frames hold: interest, told and repaired.
+//! Encoding of interest messages.
 
 use rkyv::api::high::{HighDeserializer, HighValidator};
 use rkyv::bytecheck::CheckBytes;
@@ -9,14 +9,14 @@ use super::LinkError;
 use super::frame;
 use crate::interest::{Delta, Inquiry, Repair};
 
-/// The content of a frame: one byte for its kind, then an archive as in frames that steer a link.
+/// An interest message, encoded as a kind byte and a length-prefixed archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// What changed in the sender's interest.
+    /// Changes to the sender's interest.
     Delta(Delta),
-    /// What the sender knows of the receiver's.
+    /// A repair request, with the sender's view of the receiver's interest.
     Inquiry(Inquiry),
-    /// What an inquiry showed to be missing.
+    /// The reply to a repair request.
     Repair(Repair),
 }
 
@@ -39,7 +39,7 @@ impl Content {
         }
     }
 
-    /// Reads what [`super::Receiver::handle_bytes`] gave; `None` if it is of a later version's kind.
+    /// Decodes a payload from [`super::Receiver::handle_bytes`]; `None` for a kind from a later version.
     ///
     /// # Errors
     ///
@@ -55,7 +55,7 @@ impl Content {
     }
 }
 
-/// The first archive of a body, taken out of it.
+/// Deserializes the first archive of a body.
 pub(super) fn owned<T>(body: &[u8]) -> Result<T, LinkError>
 where
     T: Archive,
@@ -72,7 +72,7 @@ mod tests {
     use crate::interest::{Pattern, Wish};
 
     #[test]
-    fn contents_come_back_and_damaged_ones_are_refused() {
+    fn interest_messages_round_trip_and_corrupt_ones_are_rejected() {
         let pattern = Wish::Pattern(Pattern {
             filter: "a/+".into(),
             group: "g".into(),

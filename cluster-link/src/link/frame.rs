@@ -4,8 +4,8 @@
 //! length of the rest 4 | kind 1 | body
 //! ```
 //!
-//! The body of a frame that opens or steers a link is a row of archives, each behind its length. Later
-//! versions add archives at the end; who does not know them skips them, and kinds it does not know.
+//! The body of a control frame is a sequence of length-prefixed archives. Later versions append archives; readers skip
+//! unknown archives and frame kinds.
 
 use rkyv::api::high::{HighSerializer, HighValidator};
 use rkyv::api::low::{LowSerializer, to_bytes_in_with_alloc};
@@ -22,16 +22,16 @@ use crate::NodeId;
 /// Bytes before the body.
 pub(super) const HEAD: usize = 5;
 
-/// Bytes before the content of a frame that has some: its head and its number.
+/// Bytes before the payload of a data frame: the header and the sequence number.
 pub const FRAME_ROOM: usize = HEAD + 8;
 
-/// What frames of a sender are.
+/// Frame kinds from sender to receiver.
 pub(super) const HELLO: u8 = 0;
 pub(super) const CONTENT: u8 = 1;
 /// Frames with content, compressed; from version 2 on. See [`super::packed`].
 pub(super) const PACKED: u8 = 2;
 
-/// What frames of a receiver are.
+/// Frame kinds from receiver to sender.
 pub(super) const WELCOME: u8 = 0;
 pub(super) const PROGRESS: u8 = 1;
 
@@ -50,17 +50,17 @@ pub(super) struct HelloV1 {
 /// Answers a hello.
 #[derive(Archive, Serialize)]
 pub(super) struct WelcomeV1 {
-    /// The frame to go on with.
+    /// The sequence number at which to resume.
     pub(super) next: u64,
     pub(super) version: u16,
 }
 
-/// How far the receiver is.
+/// A cumulative acknowledgement and window update.
 #[derive(Archive, Serialize)]
 pub(super) struct ProgressV1 {
-    /// Frames up to this one are done with.
+    /// All frames up to this one are fully processed.
     pub(super) settled: u64,
-    /// Bytes of frames that may be under way or in work.
+    /// Maximum bytes of unacknowledged frames.
     pub(super) window: u64,
 }
 
@@ -69,7 +69,7 @@ pub(super) fn write<T: Archived>(kind: u8, value: &T, out: &mut Vec<u8>) {
     enclose(kind, out, |out| put(value, out));
 }
 
-/// The same for what comes often.
+/// Appends a frame with one fixed-size archive, without a temporary buffer.
 pub(super) fn write_fixed<T: Fixed>(kind: u8, value: &T, out: &mut Vec<u8>) {
     enclose(kind, out, |out| {
         let archive = size_of::<T::Archived>();
@@ -90,10 +90,10 @@ pub(super) fn enclose(kind: u8, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u
     out[start..start + 4].copy_from_slice(&length.to_le_bytes());
 }
 
-/// Appends an archive behind its length.
+/// Appends a length-prefixed archive.
 pub(super) fn put<T: Archived>(value: &T, out: &mut Vec<u8>) {
     let archive = rkyv::api::high::to_bytes_in::<_, Failure>(value, Vec::new())
-        .expect("a vector takes all bytes");
+        .expect("writing to a vector cannot fail");
     let length = u32::try_from(archive.len()).expect("an archive is shorter than 4 GiB");
     out.extend(length.to_le_bytes());
     out.extend(archive);
@@ -106,7 +106,7 @@ pub(super) fn put_into<T: Fixed>(value: &T, room: &mut [u8]) {
         .expect("there is room, and nothing to allocate");
 }
 
-/// What is archived in so many bytes, always.
+/// A type whose archive has a fixed size.
 pub(super) trait Fixed:
     for<'a> Serialize<LowSerializer<Buffer<'a>, SubAllocator<'a>, Failure>>
 {
@@ -114,7 +114,7 @@ pub(super) trait Fixed:
 
 impl<T> Fixed for T where T: for<'a> Serialize<LowSerializer<Buffer<'a>, SubAllocator<'a>, Failure>> {}
 
-/// What is archived: serialised into a vector, with allocations of the serialiser's own.
+/// A type that can be archived into a vector, using the serializer's arena.
 pub(super) trait Archived:
     for<'a> Serialize<HighSerializer<Vec<u8>, ArenaHandle<'a>, Failure>>
 {
@@ -138,7 +138,7 @@ where
 /// A frame's kind, body and whole length.
 pub(super) type Frame<'a> = (u8, &'a [u8], usize);
 
-/// The first frame of `bytes`; `None` if it is not there whole.
+/// The first frame of `bytes`; `None` if it is incomplete.
 pub(super) fn split(bytes: &[u8]) -> Result<Option<Frame<'_>>, LinkError> {
     let Some((length, rest)) = bytes.split_first_chunk() else {
         return Ok(None);
@@ -154,11 +154,11 @@ pub(super) fn split(bytes: &[u8]) -> Result<Option<Frame<'_>>, LinkError> {
 }
 
 impl Hello {
-    /// Reads how a connection begins, and how many bytes that takes; `None` if they are not all there.
+    /// Decodes the opening frame and returns it with its length; `None` if it is incomplete.
     ///
     /// # Errors
     ///
-    /// [`LinkError::Malformed`]: whoever connected is no node.
+    /// [`LinkError::Malformed`] if it is not a valid hello.
     pub fn read(bytes: &[u8]) -> Result<Option<(Self, usize)>, LinkError> {
         let Some((kind, body, length)) = split(bytes)? else {
             return Ok(None);

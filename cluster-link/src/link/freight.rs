@@ -1,7 +1,7 @@
-//! What a frame carries from a shard to another node: messages, and interest in them.
+//! Payloads of data frames: messages, interest updates and RPCs.
 //!
 //! ```text
-//! kind 1 | archive of its particulars, behind its length | bytes that these speak of | what earlier versions skip
+//! kind 1 | length-prefixed metadata archive | message bytes | trailer that earlier versions skip
 //! ```
 
 use std::borrow::Cow;
@@ -18,26 +18,26 @@ use super::{Content, Leavers, Letter, LinkError, Ticket, Witness};
 pub enum Freight<'a> {
     /// Interest, for one shard of the receiver.
     Interest(ShardId, Content),
-    /// What concerns sessions, for one shard of the receiver.
+    /// An RPC for one shard of the receiver.
     Letter(ShardId, Cow<'a, Letter>),
     /// A message.
     Message(MessageFreight<'a>),
-    /// Usual publishes of one client.
+    /// A batch of fast-path PUBLISH packets from one client.
     Packets(PacketsFreight<'a>),
 }
 
 /// A message for the sessions of the receiving node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageFreight<'a> {
-    /// Where it was published.
+    /// The topic name.
     pub topic: &'a [u8],
     /// Encoded properties.
     pub properties: &'a [u8],
-    /// The application's bytes.
+    /// The application payload.
     pub payload: &'a [u8],
-    /// Who published it.
+    /// The publisher's ID.
     pub publisher: u64,
-    /// Seconds for which it is worth delivering; `None`: for ever.
+    /// Seconds until the message expires; `None`: never.
     pub expiry_s: Option<u32>,
     /// Quality of service, 0 to 2.
     pub qos: u8,
@@ -47,58 +47,59 @@ pub struct MessageFreight<'a> {
     pub plain: bool,
     /// Shared subscriptions of which one member gets it, by their hashes.
     pub groups: Vec<u64>,
-    /// When the node that it was published to received it, in milliseconds since 1970 by that node's clock; `None`: that has an
-    /// earlier version. Stands behind the payload.
+    /// Unix time in milliseconds at which the origin node received it, by that node's clock; `None` from earlier
+    /// versions. Encoded after the payload.
     pub received_at: Option<u64>,
-    /// What it is known by if it comes again: for QoS 2. Stands behind the time, and needs one.
+    /// The deduplication key of a QoS 2 message. Encoded after `received_at`, which it requires.
     pub ticket: Option<Ticket>,
-    /// Who has it from earlier attempts. They stand behind the ticket as an archive, if there are any, and need one.
+    /// Evidence of delivery by earlier attempts. If not empty, encoded as an archive after `ticket`, which it requires.
     pub witnesses: Vec<Witness>,
-    /// It is for these sessions only. They stand before all else, behind a kind of their own: earlier versions skip the message.
+    /// Restricts delivery to these sessions. Encoded first, under a separate kind, so earlier versions skip the
+    /// message.
     pub leavers: Option<Leavers>,
-    /// Nobody waits to hear that the receiver is done with it, so that it may say so later, for many frames at once. Stands in the place of
-    /// the ticket: what has one is not patient.
+    /// Whether the receiver may delay and batch the acknowledgement, because nothing waits for it. Encoded in place of
+    /// `ticket`, so the two are mutually exclusive.
     pub is_patient: bool,
 }
 
-/// Publishes of one client, in order, as they came.
+/// Raw PUBLISH packets of one client, in arrival order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PacketsFreight<'a> {
-    /// Who published them.
+    /// The publisher's ID.
     pub publisher: u64,
     /// Whether they are packets of MQTT 5.0.
     pub is_v5: bool,
     /// The packets.
     pub bytes: &'a [u8],
-    /// When they came, as for a message.
+    /// See [`MessageFreight::received_at`].
     pub received_at: Option<u64>,
-    /// As for a message, if one of them has QoS 2.
+    /// The deduplication key, if any packet has QoS 2.
     pub ticket: Option<Ticket>,
-    /// As for a message.
+    /// See [`MessageFreight::is_patient`].
     pub is_patient: bool,
 }
 
 impl PacketsFreight<'_> {
-    /// Bytes before the packets of a frame that is made where they stand.
+    /// Headroom needed before the packets to build a frame in place.
     pub const ROOM: usize = FRAME_ROOM + PACKETS_HEAD;
 
-    /// Bytes behind them, at the most.
+    /// Maximum size of the trailer after the packets.
     pub const END: usize = 8 + Ticket::BYTES;
 
-    /// Makes a frame for [`super::Sender::push_frame`] of these packets, which stand in `frame` behind [`Self::ROOM`] bytes.
-    /// What `self` has of them does not count.
+    /// Builds a frame for [`super::Sender::push_frame`] in place. The packets follow [`Self::ROOM`] bytes of headroom
+    /// in `frame`; `self.bytes` is ignored.
     ///
     /// # Panics
     ///
-    /// If there is no such room.
+    /// If the headroom is missing.
     pub fn frame(&self, frame: &mut Vec<u8>) {
         self.enclose(frame, FRAME_ROOM);
     }
 
-    /// Puts what belongs to packets before and behind them: they stand at the end of `out`, behind room that begins at `start`.
+    /// Writes the header and trailer around the packets at the end of `out`. The headroom begins at `start`.
     fn enclose(&self, out: &mut Vec<u8>, start: usize) {
         let (head, packets) = out[start..].split_at_mut(PACKETS_HEAD);
-        let particulars = PacketsV1 {
+        let metadata = PacketsV1 {
             publisher: self.publisher,
             bytes: length(packets),
             is_v5: self.is_v5,
@@ -106,8 +107,8 @@ impl PacketsFreight<'_> {
         let (begin, archive) = head.split_at_mut(1 + 4);
         begin[0] = PACKETS;
         begin[1..].copy_from_slice(&length(archive).to_le_bytes());
-        frame::put_into(&particulars, archive);
-        put_end(self.received_at, self.ticket, self.is_patient, out);
+        frame::put_into(&metadata, archive);
+        write_trailer(self.received_at, self.ticket, self.is_patient, out);
     }
 }
 
@@ -117,7 +118,7 @@ struct MessageV1 {
     topic_bytes: u32,
     properties_bytes: u32,
     payload_bytes: u32,
-    /// [`FOR_EVER`]: it does not expire.
+    /// [`NO_EXPIRY`]: it does not expire.
     expiry_s: u32,
     qos: u8,
     retain: bool,
@@ -132,13 +133,13 @@ struct PacketsV1 {
     is_v5: bool,
 }
 
-/// Bytes before packets: their kind, and the archive behind its length.
+/// Size of a batch header: the kind and a length-prefixed archive.
 const PACKETS_HEAD: usize = 1 + 4 + size_of::<ArchivedPacketsV1>();
 
-const FOR_EVER: u32 = u32::MAX;
+const NO_EXPIRY: u32 = u32::MAX;
 
-/// All that stands behind the time of what is patient.
-const PATIENT: u8 = 1;
+/// The only byte after the timestamp if the acknowledgement may be delayed.
+const LAZY_ACK: u8 = 1;
 
 const INTEREST: u8 = 0;
 const MESSAGE: u8 = 1;
@@ -147,7 +148,7 @@ const LETTER: u8 = 3;
 const MESSAGE_FOR_LEAVERS: u8 = 4;
 
 impl<'a> Freight<'a> {
-    /// Whether nobody waits to hear that the receiver is done with it.
+    /// Whether the receiver may delay the acknowledgement.
     #[must_use]
     pub const fn is_patient(&self) -> bool {
         match self {
@@ -157,11 +158,11 @@ impl<'a> Freight<'a> {
         }
     }
 
-    /// Appends the freight, for [`super::Sender::push`].
+    /// Appends the encoded payload, for [`super::Sender::push`].
     ///
     /// # Panics
     ///
-    /// If a part has 4 GiB or more: no packet has.
+    /// If a field has 4 GiB or more, which no MQTT packet allows.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Interest(shard, content) => {
@@ -173,12 +174,12 @@ impl<'a> Freight<'a> {
                 letter.write(out);
             }
             Self::Message(message) => {
-                let particulars = MessageV1 {
+                let metadata = MessageV1 {
                     publisher: message.publisher,
                     topic_bytes: length(message.topic),
                     properties_bytes: length(message.properties),
                     payload_bytes: length(message.payload),
-                    expiry_s: message.expiry_s.unwrap_or(FOR_EVER),
+                    expiry_s: message.expiry_s.unwrap_or(NO_EXPIRY),
                     qos: message.qos,
                     retain: message.retain,
                     plain: message.plain,
@@ -191,11 +192,11 @@ impl<'a> Freight<'a> {
                     }
                     None => out.push(MESSAGE),
                 }
-                frame::put(&particulars, out);
+                frame::put(&metadata, out);
                 for part in [message.topic, message.properties, message.payload] {
                     append(out, part);
                 }
-                put_end(message.received_at, message.ticket, message.is_patient, out);
+                write_trailer(message.received_at, message.ticket, message.is_patient, out);
                 if !message.witnesses.is_empty() {
                     frame::put(&message.witnesses, out);
                 }
@@ -209,7 +210,7 @@ impl<'a> Freight<'a> {
         }
     }
 
-    /// Reads what [`super::Receiver::handle_bytes`] gave; `None` if it is of a later version's kind.
+    /// Decodes a payload from [`super::Receiver::handle_bytes`]; `None` for a kind from a later version.
     ///
     /// # Errors
     ///
@@ -229,20 +230,20 @@ impl<'a> Freight<'a> {
             }
             MESSAGE => read_message(body, None).map(|message| Some(Self::Message(message))),
             MESSAGE_FOR_LEAVERS => {
-                let body_behind = body.get(Leavers::BYTES..).ok_or(LinkError::Malformed)?;
-                let message = read_message(body_behind, Leavers::read(body))?;
+                let message_body = body.get(Leavers::BYTES..).ok_or(LinkError::Malformed)?;
+                let message = read_message(message_body, Leavers::read(body))?;
                 Ok(Some(Self::Message(message)))
             }
             PACKETS => {
-                let particulars = frame::read::<ArchivedPacketsV1>(body)?;
-                let mut rest = behind_archive(body)?;
+                let metadata = frame::read::<ArchivedPacketsV1>(body)?;
+                let mut rest = after_archive(body)?;
                 Ok(Some(Self::Packets(PacketsFreight {
-                    publisher: particulars.publisher.to_native(),
-                    is_v5: particulars.is_v5,
-                    bytes: part(&mut rest, particulars.bytes.to_native())?,
+                    publisher: metadata.publisher.to_native(),
+                    is_v5: metadata.is_v5,
+                    bytes: part(&mut rest, metadata.bytes.to_native())?,
                     received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
                     ticket: rest.get(8..).and_then(Ticket::read),
-                    is_patient: rest.get(8..) == Some(&[PATIENT]),
+                    is_patient: rest.get(8..) == Some(&[LAZY_ACK]),
                 })))
             }
             _ => Ok(None),
@@ -251,19 +252,19 @@ impl<'a> Freight<'a> {
 }
 
 fn read_message(body: &[u8], leavers: Option<Leavers>) -> Result<MessageFreight<'_>, LinkError> {
-    let particulars = frame::read::<ArchivedMessageV1>(body)?;
-    let mut rest = behind_archive(body)?;
-    let expiry_s = particulars.expiry_s.to_native();
+    let metadata = frame::read::<ArchivedMessageV1>(body)?;
+    let mut rest = after_archive(body)?;
+    let expiry_s = metadata.expiry_s.to_native();
     Ok(MessageFreight {
-        topic: part(&mut rest, particulars.topic_bytes.to_native())?,
-        properties: part(&mut rest, particulars.properties_bytes.to_native())?,
-        payload: part(&mut rest, particulars.payload_bytes.to_native())?,
-        publisher: particulars.publisher.to_native(),
-        expiry_s: Some(expiry_s).filter(|seconds| *seconds != FOR_EVER),
-        qos: particulars.qos,
-        retain: particulars.retain,
-        plain: particulars.plain,
-        groups: particulars
+        topic: part(&mut rest, metadata.topic_bytes.to_native())?,
+        properties: part(&mut rest, metadata.properties_bytes.to_native())?,
+        payload: part(&mut rest, metadata.payload_bytes.to_native())?,
+        publisher: metadata.publisher.to_native(),
+        expiry_s: Some(expiry_s).filter(|seconds| *seconds != NO_EXPIRY),
+        qos: metadata.qos,
+        retain: metadata.retain,
+        plain: metadata.plain,
+        groups: metadata
             .groups
             .iter()
             .map(|hash| hash.to_native())
@@ -275,18 +276,23 @@ fn read_message(body: &[u8], leavers: Option<Leavers>) -> Result<MessageFreight<
             .and_then(|end| owned(end).ok())
             .unwrap_or_default(),
         leavers,
-        is_patient: rest.get(8..) == Some(&[PATIENT]),
+        is_patient: rest.get(8..) == Some(&[LAZY_ACK]),
     })
 }
 
-/// Appends what the first version did not have.
-fn put_end(received_at: Option<u64>, ticket: Option<Ticket>, is_patient: bool, out: &mut Vec<u8>) {
+/// Appends the optional trailer, which the first protocol version lacks.
+fn write_trailer(
+    received_at: Option<u64>,
+    ticket: Option<Ticket>,
+    is_patient: bool,
+    out: &mut Vec<u8>,
+) {
     let Some(at) = received_at else { return };
     out.extend(at.to_le_bytes());
     if let Some(ticket) = ticket {
         ticket.write(out);
     } else if is_patient {
-        out.push(PATIENT);
+        out.push(LAZY_ACK);
     }
 }
 
@@ -294,20 +300,20 @@ fn length(part: &[u8]) -> u32 {
     u32::try_from(part.len()).expect("a packet has less than 4 GiB")
 }
 
-/// What follows the first archive.
-fn behind_archive(body: &[u8]) -> Result<&[u8], LinkError> {
-    let behind = body.split_first_chunk().and_then(|(length, rest)| {
+/// The bytes after the first archive.
+fn after_archive(body: &[u8]) -> Result<&[u8], LinkError> {
+    let tail = body.split_first_chunk().and_then(|(length, rest)| {
         let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
         rest.get(length..)
     });
-    behind.ok_or(LinkError::Malformed)
+    tail.ok_or(LinkError::Malformed)
 }
 
 /// Takes a part from the front of `rest`.
 fn part<'a>(rest: &mut &'a [u8], length: u32) -> Result<&'a [u8], LinkError> {
     let length = usize::try_from(length).map_err(|_| LinkError::Malformed)?;
-    let (part, behind) = rest.split_at_checked(length).ok_or(LinkError::Malformed)?;
-    *rest = behind;
+    let (part, tail) = rest.split_at_checked(length).ok_or(LinkError::Malformed)?;
+    *rest = tail;
     Ok(part)
 }
 

@@ -1,18 +1,18 @@
-//! The first sealed words of both ends of a connection.
+//! The first encrypted message from each end of a connection.
 
 use crate::NodeId;
 use crate::membership::Reader;
 
-/// Who is at an end of a connection. Whoever could seal it is that node.
+/// The identity of one end of a connection, authenticated by its encryption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Greeting {
     /// The node.
     pub node: NodeId,
-    /// Its run.
+    /// The node's incarnation.
     pub run: u64,
     /// The shard that sends or receives on the link.
     pub shard: u8,
-    /// The number of shards there.
+    /// The node's shard count.
     pub shards: u16,
 }
 
@@ -25,7 +25,7 @@ impl Greeting {
         out.extend(self.shards.to_be_bytes());
     }
 
-    /// Reads a greeting, of a later version too; `None` if it is none.
+    /// Decodes the message, ignoring fields from later versions; `None` if it is invalid.
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader(bytes);
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_greeting_comes_back_and_an_impossible_one_does_not() {
+    fn a_greeting_round_trips_and_an_invalid_one_is_rejected() {
         let greeting = Greeting {
             node: NodeId([7; 16]),
             run: 9,

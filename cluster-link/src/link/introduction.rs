@@ -1,14 +1,14 @@
-//! What two nodes tell each other before they know that they belong to the same cluster.
+//! The handshake message that nodes exchange before they know whether they share a cluster.
 
 use crate::NodeId;
 use crate::membership::Reader;
 
-/// Who is at an end of a connection, sealed with the key alone: clusters of different names can have the same.
+/// A node's identity, encrypted with the key alone, which clusters of different names may share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
     /// The node.
     pub node: NodeId,
-    /// Whether it has left its cluster and goes on alone.
+    /// Whether the node has left its cluster and runs standalone.
     pub has_left: bool,
     /// The cluster's name.
     pub cluster: Box<str>,
@@ -28,7 +28,7 @@ impl Introduction {
         }
     }
 
-    /// Reads an introduction, of a later version too; `None` if it is none.
+    /// Decodes the message, ignoring fields from later versions; `None` if it is invalid.
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader(bytes);
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_introduction_comes_back_as_it_was() {
+    fn an_introduction_round_trips() {
         let introduction = Introduction {
             node: NodeId([7; 16]),
             has_left: true,

@@ -1,15 +1,15 @@
-//! What shards of different nodes tell each other about the sessions of clients, and about retained messages.
+//! RPCs between shards of different nodes, for sessions and retained messages.
 //!
 //! ```text
-//! a client connects here      its arbiter          who has the session
+//! accepting node              coordinator          session owner
 //!   Claim                  ->
 //!                          <- Verdict
-//!   Fetch Head             ->                   -> the client there has to go
+//!   Fetch Head             ->                   -> disconnects the client
 //!                          <-                   <- Piece
-//!   Fetch ... Tail, Done   ->                   -> it is gone there
+//!   Fetch ... Tail, Done   ->                   -> deletes its copy
 //! ```
 //!
-//! Each may come twice, and none can be relied on to come: who asks asks again.
+//! Any RPC may be duplicated or lost, so requesters retry.
 
 mod evacuation;
 mod replicas;
@@ -27,15 +27,14 @@ pub use self::search::{Search, Sought, Witness, Witnesses};
 
 macro_rules! letters {
     ($($(#[doc = $what:literal])+ $name:ident = $kind:literal,)+) => {
-        /// The content of a frame from a shard to a shard: one byte for its kind, then an archive as in
-        /// frames that steer a link.
+        /// A shard-to-shard RPC, encoded as a kind byte and a length-prefixed archive.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Letter {
             $($(#[doc = $what])+ $name($name),)+
         }
 
         impl Letter {
-            /// Appends the letter.
+            /// Appends the encoded RPC.
             pub fn write(&self, out: &mut Vec<u8>) {
                 match self {
                     $(Self::$name(letter) => {
@@ -45,7 +44,7 @@ macro_rules! letters {
                 }
             }
 
-            /// Reads a letter; `None` if it is of a later version's kind.
+            /// Decodes an RPC; `None` for a kind from a later version.
             ///
             /// # Errors
             ///
@@ -62,71 +61,71 @@ macro_rules! letters {
 }
 
 letters! {
-    /// To the arbiter of a client id.
+    /// Claims a client ID at its coordinator.
     Claim = 0,
-    /// The answer.
+    /// The reply to the preceding request.
     Verdict = 1,
-    /// To the arbiter: a session has ended.
+    /// Notifies the coordinator that a session has ended.
     Release = 2,
-    /// To the arbiter, after the nodes have changed.
+    /// Reports sessions to the coordinator after a membership change.
     Report = 3,
-    /// To who has the session of a client: another node has an older one.
+    /// Notifies a session's owner that another node has an older session.
     Older = 4,
-    /// To a node that may have a session.
+    /// Requests part of a session from a node that may have it.
     Fetch = 5,
-    /// The answer.
+    /// The reply to the preceding request.
     Piece = 6,
-    /// To be answered at once.
+    /// A flush barrier, answered immediately.
     Fence = 7,
-    /// The answer.
+    /// The reply to the preceding request.
     Fenced = 8,
-    /// What the sender knows of retained messages.
+    /// Digests of the sender's retained messages.
     Sums = 9,
-    /// The answer.
+    /// The reply to the preceding request.
     Differing = 10,
-    /// The sender has missed retained messages.
+    /// Requests retained messages that the sender has missed.
     Missing = 11,
     /// Retained messages.
     Replicas = 12,
-    /// To the arbiter of a client id, from a node that gives its sessions away.
+    /// Offers a session of an evacuating node to its coordinator.
     Offer = 13,
-    /// How many sessions are there?
+    /// Requests the session count.
     Count = 14,
-    /// The answer.
+    /// The reply to the preceding request.
     Counted = 15,
-    /// Delayed messages, from a node that gives them away.
+    /// Delayed messages from an evacuating node.
     Delays = 16,
-    /// The answer.
+    /// The reply to the preceding request.
     Delayed = 17,
     /// The sender has not caught up, and wants the retained messages of a filter.
     Lookup = 18,
-    /// The answer.
+    /// The reply to the preceding request.
     Matches = 19,
-    /// To every shard: clients repeat QoS 2 messages.
+    /// Asks every shard for evidence of QoS 2 messages that clients have retransmitted.
     Search = 20,
-    /// The answer.
+    /// The reply to the preceding request.
     Witnesses = 21,
-    /// To who has a session, before its rest is asked for; and before the answer to a fence.
+    /// Lists nodes with stale routes. Precedes the request for a session's tail, and the reply to a barrier.
     Unaware = 22,
 }
 
-/// A client connects to the sender.
+/// A claim to the ID of a client that is connecting to the sender.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The hash of its id.
     pub client: u64,
-    /// The claim must be later than this one, which the arbiter may not know.
+    /// An epoch that the new one must exceed, and that the coordinator may not know.
     pub above: u64,
-    /// Not 0: there is a claim already, this one. Is it still the last? If not, the verdict's epoch is 0.
+    /// If not 0, the epoch of an existing claim to confirm. The reply has epoch 0 if that claim is superseded.
     pub confirms: u64,
 }
 
-/// The sender of a claim holds the client id from here on.
+/// The reply to a claim, which makes the claimant the owner of the client ID.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
     /// The hash of the client id.
     pub client: u64,
-    /// The claim's place in the order.
+    /// The epoch assigned to the claim.
     pub epoch: u64,
     /// Nodes that have a session of the client, or may have one; first the one that had it last.
     pub holders: Vec<[u8; 16]>,
@@ -137,21 +136,21 @@ pub struct Verdict {
 pub struct Release {
     /// The hash of the client id.
     pub client: u64,
-    /// The claim it was held by, perhaps with [`Release::IN_VAIN`].
+    /// The epoch of its claim, optionally with [`Release::IN_VAIN`].
     pub epoch: u64,
 }
 
 impl Release {
-    /// Added to a claim that has come to nothing: another session counts as the last one. Earlier versions skip it.
+    /// Flag that annuls a claim, so that any other session outranks it. Earlier versions ignore such a release.
     pub const IN_VAIN: u64 = 1 << 63;
 }
 
 /// Sessions that the sender has.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Hashes of client ids, and the claims they are held by.
+    /// Client ID hashes with the epochs of their claims.
     pub held: Vec<(u64, u64)>,
-    /// With the last report: the nodes that the sender had in mind, as one number.
+    /// In the final report, a digest of the sender's member set.
     pub voters: Option<u64>,
 }
 
@@ -164,14 +163,14 @@ pub struct Older {
     pub node: [u8; 16],
 }
 
-/// A part of a session is wanted.
+/// A request for part of a session.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Fetch {
     /// The client id.
     pub client: Box<str>,
-    /// The claim of who asks.
+    /// The epoch of the requester's claim.
     pub epoch: u64,
-    /// Whether who asks has a later session of the client, and wants only what waits.
+    /// Whether the requester has a newer session of the client, and needs only the pending messages.
     pub is_late: bool,
     /// Which part.
     pub part: Part,
@@ -180,84 +179,84 @@ pub struct Fetch {
 /// A part of a session.
 #[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// All of it has arrived, and is no longer needed. Not answered.
+    /// Confirms the transfer, so the source can delete its copy. Has no reply.
     Done,
     /// Packet ids in use towards the client.
     Flights,
-    /// What it is; its client has to go.
+    /// The session record. Requesting it disconnects the client.
     Head {
         /// The session is to be thrown away.
         is_clean: bool,
     },
-    /// What waits for the client.
+    /// The queued messages.
     Queue {
-        /// Priority and number of the last entry that is known.
+        /// Cursor: the priority and number of the last entry received.
         after: Option<(u8, u64)>,
     },
     /// QoS 2 messages of the client whose PUBREL is awaited.
     Receipts,
-    /// What has come since the head was asked for. All other nodes know by now that the client is elsewhere, but for the [`Unaware`].
+    /// Messages queued since the head was requested. By now all nodes but the [`Unaware`] route to the new owner.
     Tail {
-        /// The first number given since.
+        /// The first message number assigned since then.
         from: u64,
-        /// As for the queue.
+        /// Cursor: the priority and number of the last entry received.
         after: Option<(u8, u64)>,
     },
 }
 
-/// A part of a session.
+/// The reply to a [`Fetch`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     /// The hash of the client id.
     pub client: u64,
-    /// As in the question.
+    /// Copied from the request.
     pub epoch: u64,
-    /// As in the question.
+    /// Copied from the request.
     pub is_late: bool,
-    /// As in the question.
+    /// Copied from the request.
     pub part: Part,
     /// The answer.
     pub found: Found,
 }
 
-/// What there is of a session.
+/// The result of a [`Fetch`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// Something has to be done first: ask again.
+    /// The source is not ready; retry.
     Busy,
-    /// The session there is held by a claim that is not older: this one.
+    /// The source holds the session under this epoch, which is not older than the requester's.
     Later(u64),
     /// There is no session.
     Nothing,
     /// Records as they are stored.
     Records {
-        /// Keys and values. Those that the receiver does not know it passes over.
+        /// Keys and values. The receiver skips unknown keys.
         records: Vec<(Vec<u8>, Vec<u8>)>,
-        /// Where to go on, if there is more. With the head: 0, and the first number that is given from now on.
+        /// The cursor, if more records follow. For the head: 0 and the next message number to be assigned.
         after: Option<(u8, u64)>,
     },
-    /// The client is connecting there, later than to who asks.
+    /// The client has begun a more recent connection to the source.
     Superseded,
 }
 
-/// Nodes that may not know what the sender's sessions want. They go on sending that to where these were before.
+/// Nodes that may lack the interest of the sender's sessions, and still route to their previous node.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Unaware {
     /// Their ids.
     pub nodes: Vec<[u8; 16]>,
 }
 
-/// To be answered at once: what the receiver sent before has come then, and what the sender sent before is known.
+/// A flush barrier, answered immediately. The reply proves that earlier frames in both directions have arrived.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Fence {
-    /// Given back.
+    /// Request ID, echoed in the reply.
     pub number: u64,
 }
 
 /// The answer to a [`Fence`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Fenced {
-    /// That of the question.
+    /// Copied from the request.
     pub number: u64,
 }
 
@@ -279,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_evacuation_tells_comes_back() {
+    fn evacuation_rpcs_round_trip() {
         let delay = Delay {
             delay_ms: 1,
             topic: "t".into(),
@@ -308,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_come_back_and_damaged_ones_are_refused() {
+    fn rpcs_round_trip_and_corrupt_ones_are_rejected() {
         let tail = Part::Tail {
             from: 3,
             after: Some((1, 2)),

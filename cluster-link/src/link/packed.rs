@@ -13,7 +13,7 @@ use super::limits::PACKED_BYTES_MAX;
 /// Bytes of frames below which compressing them is not worth its time.
 const BYTES_MIN: usize = 512;
 
-/// Compresses the frames in `bytes` behind `begin`, if that saves at least an eighth. `buffer` is kept for its memory.
+/// Compresses the frames in `bytes[begin..]` if that saves at least an eighth. `buffer` is scratch space.
 pub(super) fn pack(bytes: &mut Vec<u8>, begin: usize, buffer: &mut Vec<u8>) {
     let frames = &bytes[begin..];
     if !(BYTES_MIN..=PACKED_BYTES_MAX).contains(&frames.len()) {
@@ -39,7 +39,7 @@ pub(super) fn pack(bytes: &mut Vec<u8>, begin: usize, buffer: &mut Vec<u8>) {
     bytes.extend(&buffer[..packed]);
 }
 
-/// The frames that a frame with this body was made of. They stand in `buffer`.
+/// Decompresses a frame body into `buffer` and returns the original frames.
 pub(super) fn unpack<'a>(body: &[u8], buffer: &'a mut Vec<u8>) -> Result<&'a [u8], LinkError> {
     let (length, packed) = body.split_first_chunk().ok_or(LinkError::Malformed)?;
     let length = usize::try_from(u32::from_le_bytes(*length));
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_repeats_itself_is_packed_and_comes_out_as_it_was() {
+    fn repetitive_data_is_compressed_and_round_trips() {
         let frames = b"fleet/device-4711/engine/temperature".repeat(40);
         let (mut bytes, mut buffer) = ([b"before", &frames[..]].concat(), Vec::new());
         pack(&mut bytes, 6, &mut buffer);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_not_be_smaller_stays_as_it_is() {
+    fn incompressible_data_is_unchanged() {
         let noise = (0_u64..500).flat_map(|number| Seed(number).hash(b"").to_le_bytes());
         for mut bytes in [noise.collect(), vec![7; BYTES_MIN - 1]] {
             let before: Vec<u8> = bytes.clone();

@@ -6,32 +6,31 @@ use super::frame::{self, CONTENT, PACKED, ProgressV1, WelcomeV1};
 use super::{Hello, LinkError, packed};
 use crate::NodeId;
 
-/// Frames from one shard of another node, in one of its runs.
+/// Receives the frames from one shard of one incarnation of a remote node.
 ///
-/// Keep it while its sender may come back: it knows what has come. A sender in another run needs a
-/// new one, and so do all after a restart of this node. Then frames that this node had and was not
-/// done with come again.
+/// Keep it while the sender may reconnect, because it holds the resume position. A restart of either node needs a new
+/// receiver. After a restart of this node, unacknowledged frames are delivered again.
 #[derive(Debug)]
 pub struct Receiver {
     node: NodeId,
     run: u64,
     /// The number of the next frame.
     next: u64,
-    /// Frames up to this one are done with.
+    /// All frames up to this one are fully processed.
     settled: u64,
-    /// What was last told.
-    told: Option<(u64, u64)>,
+    /// The acknowledgement and window last sent.
+    last_progress: Option<(u64, u64)>,
     window: u64,
-    /// Frames that are done with out of order: whether each after `settled` is.
+    /// Completion flag of each frame after `settled`, since frames complete out of order.
     done: VecDeque<bool>,
     input: Vec<u8>,
-    /// Memory for frames that come compressed.
-    unpacking: Vec<u8>,
+    /// Decompression buffer.
+    decompression_buffer: Vec<u8>,
 }
 
 impl Receiver {
-    /// The receiving end for whoever says `hello`. The sender keeps at most `window` bytes under way
-    /// and in work here; one larger frame goes alone. 0 stops it.
+    /// Creates the receiver for the sender of `hello`, which may have `window` bytes unacknowledged, or one larger
+    /// frame. A window of 0 pauses it.
     #[must_use]
     pub const fn new(hello: &Hello, window: u64) -> Self {
         Self {
@@ -39,33 +38,33 @@ impl Receiver {
             run: hello.run,
             next: hello.first,
             settled: hello.first - 1,
-            told: None,
+            last_progress: None,
             window,
             done: VecDeque::new(),
             input: Vec::new(),
-            unpacking: Vec::new(),
+            decompression_buffer: Vec::new(),
         }
     }
 
-    /// Whether `hello` comes from the run of the sender that this end is for.
+    /// Whether `hello` comes from the node and incarnation that this receiver serves.
     #[must_use]
     pub fn is_for(&self, hello: &Hello) -> bool {
         (self.node, self.run) == (hello.node, hello.run)
     }
 
-    /// There is a new connection that began with `hello`: appends the answer.
+    /// Accepts a new connection that began with `hello`, and appends the reply.
     ///
     /// # Errors
     ///
-    /// [`LinkError::Version`], and [`LinkError::Disorder`] if the sender let go of frames that have not
-    /// come. Close the connection.
+    /// [`LinkError::Version`], or [`LinkError::Disorder`] if the sender has discarded frames that never arrived. Close
+    /// the connection.
     pub fn connect(&mut self, hello: &Hello, out: &mut Vec<u8>) -> Result<(), LinkError> {
         let version = hello.version()?;
         if hello.first > self.next {
             return Err(LinkError::Disorder { next: hello.first });
         }
         self.input.clear();
-        self.told = None;
+        self.last_progress = None;
         let welcome = WelcomeV1 {
             next: self.next,
             version,
@@ -75,19 +74,19 @@ impl Receiver {
         Ok(())
     }
 
-    /// Takes bytes that followed the hello, and calls `take` for each frame with its number. Call
-    /// [`Self::settle`] when a frame is done with, and [`Self::write`] at the end of the turn.
+    /// Processes bytes after the hello, calling `take` with each frame's number and payload. Call [`Self::settle`] when
+    /// a frame is fully processed, and [`Self::write`] at the end of the turn.
     ///
     /// # Errors
     ///
-    /// [`LinkError`]; close the connection. Frames that were taken stay taken.
+    /// [`LinkError`]; close the connection. Frames already passed to `take` count as received.
     pub fn handle_bytes(
         &mut self,
         bytes: &[u8],
         mut take: impl FnMut(u64, &[u8]),
     ) -> Result<(), LinkError> {
         if self.input.is_empty() {
-            // Frames mostly come whole.
+            // Frames usually arrive complete, and need no copy.
             let taken = self.take_frames(bytes, false, &mut take)?;
             self.input.extend(&bytes[taken..]);
             return Ok(());
@@ -100,7 +99,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// Takes the frames that are whole; how many bytes they had. `packed`: they came as one frame.
+    /// Processes all complete frames and returns the bytes consumed. `packed` is true inside a compressed frame.
     fn take_frames(
         &mut self,
         bytes: &[u8],
@@ -115,7 +114,7 @@ impl Receiver {
                 continue;
             }
             if kind != CONTENT {
-                // Of a later version.
+                // Skip frame kinds from later versions.
                 continue;
             }
             let (number, content) = body.split_first_chunk().ok_or(LinkError::Malformed)?;
@@ -135,45 +134,44 @@ impl Receiver {
         body: &[u8],
         take: &mut impl FnMut(u64, &[u8]),
     ) -> Result<(), LinkError> {
-        let mut buffer = core::mem::take(&mut self.unpacking);
+        let mut buffer = core::mem::take(&mut self.decompression_buffer);
         let frames = packed::unpack(body, &mut buffer)?;
         let taken = self.take_frames(frames, true, take)?;
         let are_whole = taken == frames.len();
-        self.unpacking = buffer;
+        self.decompression_buffer = buffer;
         are_whole.then_some(()).ok_or(LinkError::Malformed)
     }
 
-    /// This node is done with a frame: it is delivered, or durable where that is asked for. The order
-    /// does not matter.
+    /// Marks a frame as delivered, or durable where required. Frames may complete in any order.
     ///
     /// # Panics
     ///
-    /// If the frame has not come.
+    /// If the frame has not been received.
     pub fn settle(&mut self, number: u64) {
-        assert!(number < self.next, "frame {number} has not come");
-        let Some(place) = number.checked_sub(self.settled + 1) else {
+        assert!(number < self.next, "frame {number} was not received");
+        let Some(index) = number.checked_sub(self.settled + 1) else {
             return;
         };
-        let place = usize::try_from(place).expect("they are in memory");
-        self.done[place] = true;
+        let index = usize::try_from(index).expect("the index of a pending frame fits usize");
+        self.done[index] = true;
         while self.done.front() == Some(&true) {
             self.done.pop_front();
             self.settled += 1;
         }
     }
 
-    /// Changes how much the sender may have under way.
+    /// Sets the flow control window, in bytes.
     pub const fn set_window(&mut self, window: u64) {
         self.window = window;
     }
 
-    /// Appends how far this end is, if that is news.
+    /// Appends the acknowledgement and window, if either has changed.
     pub fn write(&mut self, out: &mut Vec<u8>) {
         let now = (self.settled, self.window);
-        if self.told == Some(now) {
+        if self.last_progress == Some(now) {
             return;
         }
-        self.told = Some(now);
+        self.last_progress = Some(now);
         let progress = ProgressV1 {
             settled: self.settled,
             window: self.window,

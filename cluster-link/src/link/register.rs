@@ -1,14 +1,14 @@
-//! What all nodes are to know alike, users, bans and rules: texts under keys, of which the one written last holds.
+//! Replication protocol for the last-writer-wins maps of users, bans and ACL rules.
 //!
-//! Each node has a feed for each kind, in which every key stands once: where it changed last. Others read it, each
-//! over a connection of its own, from where they stopped. What they learn goes into their own feeds, so that it reaches
-//! everybody, also those whom the writer never meets. Over the same connections it gets around which nodes won't come back.
+//! Each node has a change log (feed) per map, which lists each key once, at its latest change. Every peer follows it
+//! over its own connection, resuming from its last position. Peers add received changes to their own logs, so a change
+//! also reaches nodes that never connect to its writer. The same connections propagate node removals.
 //!
 //! ```text
-//! who reads                         who is read
-//!                                <- Feeds: which there are
-//!   Places: where to go on       ->
-//!                                <- Changes, Removed, Clearance and CaughtUp, and more whenever there are some
+//! reader                            source
+//!                                <- Feeds: available logs
+//!   Places: resume positions     ->
+//!                                <- Changes, Removed, Clearance and CaughtUp, then further updates
 //! ```
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -17,83 +17,83 @@ use super::LinkError;
 use super::content::owned;
 use super::frame;
 
-/// A word on such a connection.
+/// A message of the map replication protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegisterWord {
-    /// What can be read.
+    /// The available change logs.
     Feeds(Feeds),
-    /// Where the reader goes on.
+    /// The reader's resume positions.
     Places(Places),
-    /// What has changed.
+    /// A batch of change log entries.
     Changes(Changes),
-    /// A node won't come back.
+    /// A node was permanently removed.
     Removed(Removed),
-    /// What others have said about rights is to be asked again.
+    /// Invalidates cached authorization decisions.
     Clearance(Clearance),
     /// The reader has all that the sender had, and the sender is not waiting for the cluster's settings itself. Sent once.
     CaughtUp,
 }
 
-/// The sender's feeds, one for each kind, in the order in which the kinds came into use.
+/// The sender's change logs, one per map, in the order in which the maps were introduced.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Feeds {
-    /// Drawn when a feed was begun: another one has to be read from its start.
+    /// The random ID of each log. A log with a new ID must be read from its start.
     pub feeds: Vec<[u8; 16]>,
 }
 
 /// The answer to [`Feeds`], for as many kinds as both know.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Places {
-    /// The last place of each feed that the reader has seen; 0: none.
+    /// The last position read in each log; 0: none.
     pub places: Vec<u64>,
-    /// The reader's own feeds: what the sender has from there is known to it.
+    /// The IDs of the reader's own logs, whose entries need not be sent back.
     pub own: Vec<[u8; 16]>,
 }
 
-/// A part of a feed.
+/// A batch of change log entries.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Changes {
-    /// Which of [`Feeds::feeds`].
+    /// Index into [`Feeds::feeds`].
     pub kind: u8,
-    /// The place that the reader has seen then.
+    /// The reader's position after this batch.
     pub place: u64,
-    /// In the order in which they came into the feed.
+    /// The changes, in log order.
     pub changes: Vec<Change>,
 }
 
-/// Everybody is to forget what servers and databases have said about rights. Who knows of a later one has done so.
+/// Invalidates cached decisions of authorization backends on all nodes. A later invalidation subsumes it.
 #[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Clearance {
-    /// When an operator wanted that: milliseconds since 1970, later than all before.
+    /// Unix time of the operator's request in milliseconds, strictly increasing.
     pub time: u64,
 }
 
-/// What stands under a key.
+/// A write to one key.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The key.
     pub key: Vec<u8>,
-    /// `None`: nothing any more.
+    /// The value, or `None` for a deletion.
     pub text: Option<Vec<u8>>,
-    /// When it was written: the time of its stamp.
+    /// The last-writer-wins timestamp.
     pub time: u64,
-    /// The mark of its stamp.
+    /// The tie-breaker for equal timestamps.
     pub mark: u64,
 }
 
-/// Operators say that a node that is down won't come back: nothing is kept for it any more.
+/// An operator's permanent removal of a node that is down. Nothing more is buffered for it.
 #[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removed {
     /// The node's id.
     pub node: [u8; 16],
-    /// Its last run. In a later one it is a new member.
+    /// Its last incarnation. A later one joins as a new member.
     pub run: u64,
-    /// When they said so, in milliseconds since 1970-01-01 00:00 UTC.
+    /// Unix time of the removal in milliseconds.
     pub at: u64,
 }
 
 impl RegisterWord {
-    /// Appends the word.
+    /// Appends the encoded message.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Feeds(word) => frame::write(0, word, out),
@@ -105,8 +105,8 @@ impl RegisterWord {
         }
     }
 
-    /// The first word of some bytes, or `None` if it is of a later version's kind, and how many it takes; `None` if they
-    /// are not all there.
+    /// Decodes the first message and returns it with its length. The outer `None` means incomplete input, the inner one
+    /// a kind from a later version.
     ///
     /// # Errors
     ///
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_come_back_whole_or_not_at_all() {
+    fn messages_decode_only_when_complete() {
         let change = Change {
             key: b"alice".to_vec(),
             text: None,

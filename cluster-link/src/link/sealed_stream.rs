@@ -1,12 +1,12 @@
-//! The bytes of a connection, sealed: only nodes with the cluster's key can read and write them.
+//! Authenticated encryption of a connection between nodes that hold the cluster key.
 //!
 //! ```text
 //! length 4 | sealed bytes | tag 16
 //! ```
 //!
-//! Both ends draw a pair of keys for each connection and tell each other the public half. What follows from both
-//! pairs, mixed with the cluster's key, gives a key for each direction. So a record fits one connection, direction
-//! and place only, and what was recorded can't be read later by somebody who gets hold of the cluster's key.
+//! Both ends generate an ephemeral key pair per connection and exchange the public keys. One key per direction is
+//! derived from the shared secret and the cluster key. A record is thus valid for only one connection, direction and
+//! position, and a leaked cluster key does not expose recorded traffic (forward secrecy).
 
 use core::fmt;
 
@@ -18,20 +18,20 @@ use wire_message::append;
 use super::limits::RECORD_BYTES_MAX;
 use crate::membership::ClusterKey;
 
-/// Bytes that say how long the rest of a record is.
+/// Size of a record's length prefix.
 const HEAD: usize = 4;
 
-/// Bytes that prove who sealed a record.
+/// Size of the authentication tag.
 const TAG: usize = 16;
 
-/// What the two ends of a connection have in common, besides the cluster's key.
+/// The inputs to key derivation, besides the cluster key.
 #[derive(Clone, Copy)]
 pub struct Exchange<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
-    /// What each end told the other in clear, 32 bytes each: first the one that connected.
+    /// The two public keys, the initiator's first.
     pub offers: [&'a [u8; 32]; 2],
-    /// What follows from both offers, and nobody else can know.
+    /// The shared secret from the key exchange.
     pub secret: &'a [u8],
 }
 
@@ -44,7 +44,7 @@ pub enum End {
     Connected,
 }
 
-/// What came was not sealed by the other end, or not for this place. The connection is over.
+/// A record failed authentication or is out of sequence. The connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the received data is not from a node of this cluster")]
 pub struct Unsealed;
@@ -62,22 +62,22 @@ struct Direction {
 }
 
 impl SealedStream {
-    /// An end of a connection on which nothing was sealed yet.
+    /// Derives the keys for one end of a new connection.
     ///
     /// # Panics
     ///
-    /// Never: the keys are as long as their cipher wants them.
+    /// Never: the derived keys have the cipher's key length.
     #[must_use]
     pub fn new(key: &ClusterKey, exchange: &Exchange<'_>, end: End) -> Self {
         let [first, second] = exchange.offers;
         let parts: [&[u8]; 4] = [b"skein link ", exchange.cluster.as_bytes(), first, second];
         let salt = key.root().expand(&parts, HKDF_SHA256);
-        let salt = Salt::from(salt.expect("32 bytes are within what HKDF gives"));
+        let salt = Salt::from(salt.expect("HKDF can derive 32 bytes"));
         let root = salt.extract(exchange.secret);
         let direction = |label: &[u8]| {
             let label = [label];
             let key = root.expand(&label, &AES_256_GCM);
-            let key = UnboundKey::from(key.expect("32 bytes are within what HKDF gives"));
+            let key = UnboundKey::from(key.expect("HKDF can derive 32 bytes"));
             Direction {
                 key: LessSafeKey::new(key),
                 next: 0,
@@ -102,7 +102,7 @@ impl SealedStream {
         }
     }
 
-    /// Seals what `write` appends to `out`, where it stands if that is at most [`RECORD_BYTES_MAX`].
+    /// Encrypts the bytes that `write` appends to `out`, in place if they fit [`RECORD_BYTES_MAX`].
     ///
     /// # Panics
     ///
@@ -129,41 +129,41 @@ impl SealedStream {
         out.extend(tag.as_ref());
     }
 
-    /// Takes bytes that came, and appends what was sealed in them to `plain`.
+    /// Decrypts received bytes and appends the plaintext to `plain`.
     ///
     /// # Errors
     ///
-    /// [`Unsealed`]; close the connection. What was appended before is right.
+    /// [`Unsealed`]; close the connection. Plaintext already appended is authentic.
     pub fn open(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), Unsealed> {
         self.open_in_place(&mut bytes.to_vec(), |opened| append(plain, opened))
     }
 
-    /// Takes bytes that came, opens them where they stand, and calls `take` with what was sealed in them, in order.
+    /// Decrypts received bytes in place and calls `take` with each record's plaintext, in order.
     ///
     /// # Errors
     ///
-    /// [`Unsealed`]; close the connection. What was taken before is right.
+    /// [`Unsealed`]; close the connection. Plaintext already passed to `take` is authentic.
     pub fn open_in_place(
         &mut self,
         bytes: &mut [u8],
         mut take: impl FnMut(&[u8]),
     ) -> Result<(), Unsealed> {
         let mut rest = bytes;
-        // Only what is cut is copied.
+        // Only records split across reads are copied.
         while !self.input.is_empty() && !rest.is_empty() {
             let missing = record_bytes(&self.input)? - self.input.len();
-            let (part, behind) = rest.split_at_mut(missing.min(rest.len()));
+            let (part, tail) = rest.split_at_mut(missing.min(rest.len()));
             append(&mut self.input, part);
-            rest = behind;
+            rest = tail;
             if self.input.len() == record_bytes(&self.input)? {
                 take(self.opening.open(&mut self.input)?);
                 self.input.clear();
             }
         }
         while record_bytes(rest)? <= rest.len() {
-            let (record, behind) = rest.split_at_mut(record_bytes(rest)?);
+            let (record, tail) = rest.split_at_mut(record_bytes(rest)?);
             take(self.opening.open(record)?);
-            rest = behind;
+            rest = tail;
         }
         append(&mut self.input, rest);
         Ok(())
@@ -171,7 +171,7 @@ impl SealedStream {
 }
 
 impl Direction {
-    /// What was sealed in a whole record.
+    /// Decrypts a complete record in place.
     fn open<'a>(&mut self, record: &'a mut [u8]) -> Result<&'a [u8], Unsealed> {
         let (head, sealed) = record.split_first_chunk_mut::<HEAD>().ok_or(Unsealed)?;
         let opened = self
@@ -187,7 +187,7 @@ impl fmt::Debug for SealedStream {
     }
 }
 
-/// Bytes of the record that begins so, as far as that is known: those of its head before it has come.
+/// The size of the record that starts with `begin`, or of the header while that is incomplete.
 fn record_bytes(begin: &[u8]) -> Result<usize, Unsealed> {
     let Some((head, _)) = begin.split_first_chunk::<HEAD>() else {
         return Ok(HEAD);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_in_place_is_sealed_however_much_it_is() {
+    fn in_place_encryption_handles_any_length() {
         let (mut one, mut other) = ends([1, 1], [b"s", b"s"]);
         let (mut sealed, mut plain, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
         for bytes in [0, 1, 5, RECORD_BYTES_MAX, RECORD_BYTES_MAX + 1, 7] {
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lacks_the_key_or_the_secret_reads_nothing() {
+    fn decryption_needs_both_key_and_secret() {
         for (keys, secrets) in [([1, 2], [&b"s"[..], b"s"]), ([1, 1], [b"s", b"t"])] {
             let (mut one, mut other) = ends(keys, secrets);
             let (mut sealed, mut plain) = (Vec::new(), Vec::new());
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_are_changed_repeated_or_turned_back_are_refused() {
+    fn modified_replayed_and_reflected_records_are_rejected() {
         let (mut one, mut other) = ends([1, 1], [b"s", b"s"]);
         let (mut sealed, mut plain) = (Vec::new(), Vec::new());
         one.seal(b"hello", &mut sealed);

@@ -12,17 +12,17 @@ use crate::NodeId;
 
 /// There is no room for the frame; nothing has changed.
 ///
-/// What follows is the driver's policy: drop what may be lost, and hold back those who send the rest.
+/// The driver decides what follows: it drops messages that may be lost, and applies backpressure for the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("no room for the frame")]
 pub struct Full;
 
-/// What a connection has come to.
+/// The connection state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Connection {
     None,
-    /// The hello is on its way.
-    Greeting,
+    /// Waiting for the reply to the hello.
+    Handshaking,
     Open {
         version: u16,
     },
@@ -30,18 +30,17 @@ enum Connection {
 
 /// Frames from one shard to one node, in order.
 ///
-/// They are kept until the receiver is done with them, within a bound; so a node that is slow or gone
-/// holds back what is bound for it, and nothing else.
+/// Frames stay in a bounded buffer until acknowledged, so a slow or unreachable node blocks only its own traffic.
 #[derive(Debug)]
 pub struct Sender {
     node: NodeId,
     run: u64,
     shard: u8,
     shards: u16,
-    /// Whole frames, as they travel. The first one has the number `first`.
+    /// Encoded frames, starting at sequence number `first`.
     frames: VecDeque<Vec<u8>>,
     first: u64,
-    /// How many of them have been written to this connection or were there before.
+    /// Number of buffered frames written to this connection or received on an earlier one.
     sent: usize,
     /// The last frame that has been written to any connection.
     written: u64,
@@ -51,12 +50,12 @@ pub struct Sender {
     window: u64,
     connection: Connection,
     input: Vec<u8>,
-    /// Memory to compress frames in; `None`: they are sent as they are.
-    packing: Option<Vec<u8>>,
+    /// Compression buffer; `None` if compression is off.
+    compression_buffer: Option<Vec<u8>>,
 }
 
 impl Sender {
-    /// The sending end for one shard of this node, in this run. It keeps at most `bytes_max`.
+    /// Creates the sender for one shard in incarnation `run`, with a buffer limit of `bytes_max`.
     #[must_use]
     pub const fn new(node: NodeId, run: u64, shard: u8, shards: u16, bytes_max: usize) -> Self {
         Self {
@@ -74,29 +73,29 @@ impl Sender {
             window: 0,
             connection: Connection::None,
             input: Vec::new(),
-            packing: None,
+            compression_buffer: None,
         }
     }
 
-    /// Has frames compressed on their way, where the receiver understands that and it makes them smaller.
+    /// Enables compression, where the receiver supports it and it saves space.
     pub fn compress(&mut self) {
-        self.packing.get_or_insert_default();
+        self.compression_buffer.get_or_insert_default();
     }
 
-    /// Adds a frame, whether there is a connection or not. Its number: the first is 1.
+    /// Queues a frame, even while disconnected, and returns its sequence number, counted from 1.
     ///
     /// # Errors
     ///
-    /// [`Full`], unless nothing else is kept.
+    /// [`Full`] if it does not fit. An empty buffer accepts any frame of legal size.
     pub fn push(&mut self, content: &[u8]) -> Result<u64, Full> {
         self.push_with(content.len(), |out| out.extend(content))
     }
 
-    /// The same with what `write` appends: `expected` bytes, as far as that is known.
+    /// Queues the payload that `write` appends. `expected` is a size hint.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// See [`Self::push`].
     pub fn push_with(
         &mut self,
         expected: usize,
@@ -108,15 +107,15 @@ impl Sender {
         self.push_frame(frame)
     }
 
-    /// The same with content that stands behind [`FRAME_ROOM`] bytes, which become the head of its frame: it is not copied.
+    /// Queues a payload without copying it. It follows [`FRAME_ROOM`] bytes of headroom for the header.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// See [`Self::push`].
     ///
     /// # Panics
     ///
-    /// If there is no such room.
+    /// If the headroom is missing.
     pub fn push_frame(&mut self, mut frame: Vec<u8>) -> Result<u64, Full> {
         let number = self.first + self.frames.len() as u64;
         let length = frame.len();
@@ -133,10 +132,10 @@ impl Sender {
         Ok(number)
     }
 
-    /// There is a new connection: appends its first bytes. The one before is over.
+    /// Starts a new connection in place of any previous one, and appends the hello.
     pub fn connect(&mut self, out: &mut Vec<u8>) {
         self.disconnect();
-        self.connection = Connection::Greeting;
+        self.connection = Connection::Handshaking;
         let hello = Hello {
             node: self.node,
             run: self.run,
@@ -148,7 +147,7 @@ impl Sender {
         hello.write(out);
     }
 
-    /// The connection is gone.
+    /// Resets the connection state. Buffered frames remain.
     pub fn disconnect(&mut self) {
         self.connection = Connection::None;
         self.input.clear();
@@ -186,7 +185,7 @@ impl Sender {
             self.sent += 1;
         }
         self.written = self.written.max(self.settled() + self.sent as u64);
-        if let Some(buffer) = &mut self.packing
+        if let Some(buffer) = &mut self.compression_buffer
             && let Connection::Open { version } = self.connection
             && version >= VERSION_PACKED
         {
@@ -194,60 +193,60 @@ impl Sender {
         }
     }
 
-    /// Bytes that are to be written to this connection; 0 if the receiver takes none now.
+    /// Bytes not yet written to this connection; 0 while it is closed or the window is full.
     #[must_use]
     pub fn due_bytes(&self) -> usize {
         let due = self.next_due().map(|_| self.bytes - self.bytes_sent);
         due.unwrap_or(0)
     }
 
-    /// The next frame, if the receiver takes it now.
+    /// The next frame, if the window allows it.
     fn next_due(&self) -> Option<&[u8]> {
         let Connection::Open { .. } = self.connection else {
             return None;
         };
         let frame = self.frames.get(self.sent)?;
-        let under_way = (self.bytes_sent + frame.len()) as u64;
+        let in_flight = (self.bytes_sent + frame.len()) as u64;
         // A frame larger than the window goes alone.
-        let has_window = under_way <= self.window || self.sent == 0 && self.window > 0;
+        let has_window = in_flight <= self.window || self.sent == 0 && self.window > 0;
         has_window.then_some(frame)
     }
 
-    /// The receiver is done with the frames up to this number; 0: with none.
+    /// The highest cumulatively acknowledged sequence number; 0: none.
     #[must_use]
     pub const fn settled(&self) -> u64 {
         self.first - 1
     }
 
-    /// The receiver may have the frames up to this number, and has none of the others.
+    /// The highest sequence number ever written. The receiver cannot have any later frame.
     #[must_use]
     pub const fn written(&self) -> u64 {
         self.written
     }
 
-    /// What the frames hold that are kept, in their order.
+    /// The payloads of the buffered frames, in order.
     pub fn contents(&self) -> impl Iterator<Item = &[u8]> {
         self.frames.iter().map(|frame| &frame[FRAME_ROOM..])
     }
 
-    /// What one of them holds, by its place.
+    /// The payload at an index into the buffer.
     #[must_use]
-    pub fn content(&self, place: usize) -> Option<&[u8]> {
-        self.frames.get(place).map(|frame| &frame[FRAME_ROOM..])
+    pub fn content(&self, index: usize) -> Option<&[u8]> {
+        self.frames.get(index).map(|frame| &frame[FRAME_ROOM..])
     }
 
-    /// The same, to be changed but for its length. What has been written to this connection stays as it was.
-    pub fn content_mut(&mut self, place: usize) -> Option<&mut [u8]> {
-        let frame = self.frames.get_mut(place);
+    /// Mutable access to one payload. Changes do not affect bytes already written to this connection.
+    pub fn content_mut(&mut self, index: usize) -> Option<&mut [u8]> {
+        let frame = self.frames.get_mut(index);
         frame.map(|frame| &mut frame[FRAME_ROOM..])
     }
 
-    /// The same, to be changed but for their length. What has been written to this connection stays as it was.
+    /// Mutable access to all payloads. Changes do not affect bytes already written to this connection.
     pub fn contents_mut(&mut self) -> impl Iterator<Item = &mut [u8]> {
         self.frames.iter_mut().map(|frame| &mut frame[FRAME_ROOM..])
     }
 
-    /// Bytes of frames that are kept.
+    /// Bytes of buffered frames.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
@@ -258,13 +257,13 @@ impl Sender {
     pub const fn version(&self) -> Option<u16> {
         match self.connection {
             Connection::Open { version } => Some(version),
-            Connection::None | Connection::Greeting => None,
+            Connection::None | Connection::Handshaking => None,
         }
     }
 
     fn handle_frame(&mut self, kind: u8, body: &[u8]) -> Result<(), LinkError> {
         match (kind, self.connection) {
-            (frame::WELCOME, Connection::Greeting) => {
+            (frame::WELCOME, Connection::Handshaking) => {
                 let welcome = frame::read::<ArchivedWelcomeV1>(body)?;
                 let (next, version) = (welcome.next.to_native(), welcome.version.to_native());
                 if !(VERSION_MIN..=VERSION_MAX).contains(&version) {
@@ -275,8 +274,8 @@ impl Sender {
                     .and_then(|ahead| usize::try_from(ahead).ok());
                 let ahead = ahead.filter(|ahead| *ahead <= self.frames.len());
                 self.sent = ahead.ok_or(LinkError::Disorder { next })?;
-                let there = self.frames.iter().take(self.sent);
-                self.bytes_sent = there.map(Vec::len).sum();
+                let received = self.frames.iter().take(self.sent);
+                self.bytes_sent = received.map(Vec::len).sum();
                 self.connection = Connection::Open { version };
                 Ok(())
             }
@@ -286,12 +285,12 @@ impl Sender {
                 self.settle(progress.settled.to_native())
             }
             (frame::WELCOME | frame::PROGRESS, _) => Err(LinkError::Malformed),
-            // Of a later version.
+            // Skip frame kinds from later versions.
             _ => Ok(()),
         }
     }
 
-    /// Lets go of frames up to `number`.
+    /// Frees the acknowledged frames up to `number`.
     fn settle(&mut self, number: u64) -> Result<(), LinkError> {
         if number >= self.first + self.sent as u64 {
             return Err(LinkError::Disorder { next: number });

@@ -1,61 +1,66 @@
-//! Which datagrams of which run of a node are taken.
+//! Rejection of replayed datagrams and superseded incarnations.
 
 use std::collections::BTreeMap;
 
 use super::replay::ReplayWindow;
-use super::seal::{Place, Salt};
+use super::seal::{DatagramId, Salt};
 use crate::NodeId;
 
-/// What to do with a datagram that was sealed with a key in force.
+/// The admission decision for an authentic datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// It is new, and from the latest run of its sender.
+    /// New, and from the sender's latest incarnation.
     Fresh,
-    /// Its sender's latest run is this one.
+    /// The sender is superseded by this incarnation.
     Outdated(u64),
-    /// It came before, or too late to tell.
+    /// A duplicate, or older than the replay window.
     Replayed,
 }
 
-/// The latest run of each node.
+/// The latest incarnation of each node.
 #[derive(Debug)]
-pub(crate) struct Runs(BTreeMap<NodeId, Run>);
+pub(crate) struct Incarnations(BTreeMap<NodeId, Incarnation>);
 
 #[derive(Debug)]
-struct Run {
+struct Incarnation {
     number: u64,
     salt: Salt,
     window: ReplayWindow,
 }
 
-impl Runs {
-    /// Knows one node: this one.
+impl Incarnations {
+    /// Creates a table that holds only the local node.
     pub(crate) fn new(node: NodeId, number: u64, salt: Salt) -> Self {
-        Self(BTreeMap::from([(node, Run::new(number, salt))]))
+        Self(BTreeMap::from([(node, Incarnation::new(number, salt))]))
     }
 
-    pub(crate) fn admit(&mut self, node: NodeId, number: u64, place: Place) -> Admission {
-        let fresh = || Run::new(number, place.salt);
+    pub(crate) fn admit(
+        &mut self,
+        node: NodeId,
+        number: u64,
+        datagram_id: DatagramId,
+    ) -> Admission {
+        let fresh = || Incarnation::new(number, datagram_id.salt);
         let latest = self.0.entry(node).or_insert_with(fresh);
         if number > latest.number {
             *latest = fresh();
         }
-        if number < latest.number || place.salt != latest.salt {
+        if number < latest.number || datagram_id.salt != latest.salt {
             Admission::Outdated(latest.number)
-        } else if latest.window.accept(place.number) {
+        } else if latest.window.accept(datagram_id.number) {
             Admission::Fresh
         } else {
             Admission::Replayed
         }
     }
 
-    /// Forgets all nodes but some.
+    /// Retains the nodes that `keep` accepts.
     pub(crate) fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
         self.0.retain(|node, _| keep(*node));
     }
 }
 
-impl Run {
+impl Incarnation {
     fn new(number: u64, salt: Salt) -> Self {
         Self {
             number,
@@ -70,15 +75,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_latest_run_is_heard_and_nothing_twice() {
+    fn old_incarnations_and_replays_are_rejected() {
         let (own, other) = (NodeId([1; 16]), NodeId([2; 16]));
-        let mut runs = Runs::new(own, 5, [5; 16]);
+        let mut incarnations = Incarnations::new(own, 5, [5; 16]);
         let mut admit = |node, run: u8, number| {
-            let place = Place {
+            let datagram_id = DatagramId {
                 salt: [run; 16],
                 number,
             };
-            runs.admit(node, run.into(), place)
+            incarnations.admit(node, run.into(), datagram_id)
         };
         assert_eq!(admit(other, 3, 0), Admission::Fresh);
         assert_eq!(admit(other, 3, 0), Admission::Replayed);

@@ -1,4 +1,4 @@
-//! The gossip's messages as bytes.
+//! Encoding of gossip messages.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) enum CodecError {
 
 /// Writes and reads for one node.
 pub(crate) struct Codec {
-    /// The node as it last spoke. Its profile stands for that of identities that travel without one.
+    /// The local identity as last sent. Its profile is the placeholder for identities encoded without one.
     own: Identity,
     is_leaving: bool,
     scratch: Vec<u8>,
@@ -36,7 +36,7 @@ impl Codec {
         }
     }
 
-    /// Has `write` fill an empty buffer, and copies it if it fits whole.
+    /// Runs `write` on a scratch buffer, and copies the result only if all of it fits.
     fn put(
         &mut self,
         mut to: impl BufMut,
@@ -52,7 +52,7 @@ impl Codec {
     }
 }
 
-/// Has `read` take from the front of `from`.
+/// Runs `read` on `from` and advances past the consumed bytes.
 fn take<T>(
     mut from: impl Buf,
     read: impl FnOnce(&mut Reader<'_>) -> Option<T>,
@@ -86,19 +86,18 @@ impl foca::Codec<Identity> for Codec {
     }
 
     fn decode_header(&mut self, from: impl Buf) -> Result<Header<Identity>, CodecError> {
-        let nobody = &self.own.profile;
+        let fallback_profile = &self.own.profile;
         let mut header = take(from, |reader| {
             Some(Header {
                 src: Identity::read(reader)?,
                 src_incarnation: u16::from_be_bytes(reader.array()?),
-                dst: Identity::read_bare(reader, |_| Some(Arc::clone(nobody)))?,
+                dst: Identity::read_bare(reader, |_| Some(Arc::clone(fallback_profile)))?,
                 message: read_message(reader)?,
             })
         })?;
         let dst = &header.dst;
         let is_former = dst.node == self.own.node && dst.run == self.own.run;
-        // The sender knows an address only, or has not heard yet that the node renewed itself: an
-        // answer tells it.
+        // The sender knows only an address, or an identity from before a renewal. The reply updates it.
         if dst.node == NodeId::UNKNOWN || is_former && header.message != Message::TurnUndead {
             header.dst = self.own.clone();
         }
@@ -111,8 +110,8 @@ impl foca::Codec<Identity> for Codec {
         to: impl BufMut,
     ) -> Result<(), CodecError> {
         let state = match member.state() {
-            // The library declares a node's former self dead when it renews itself. Others would take
-            // the node for dead until they hear of the new one.
+            // On a renewal, foca declares the previous identity down. Other nodes would consider this one down until
+            // they learn the new identity.
             State::Down if member.id().node == self.own.node && !self.is_leaving => State::Alive,
             state @ (State::Alive | State::Suspect | State::Down) => state,
         };
@@ -170,7 +169,7 @@ fn write_message(message: &Message<Identity>, out: &mut Vec<u8>) {
     out.push(tag);
     out.extend(number);
     if let Some(identity) = third {
-        // With its address: who is asked to speak to it may not know it.
+        // Include the address, which the recipient may not know.
         identity.write(out);
     }
 }
@@ -212,7 +211,7 @@ mod tests {
     use crate::membership::Profile;
 
     #[test]
-    fn every_message_comes_back_as_it_was() {
+    fn every_message_round_trips() {
         let profile = Arc::new(Profile::new("a", "127.0.0.1:1".parse().expect("valid")));
         let identity = |node| Identity {
             node: NodeId([node; 16]),

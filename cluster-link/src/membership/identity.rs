@@ -1,4 +1,4 @@
-//! Who a member is to the gossip: which node, and which run of it.
+//! A member's identity in the gossip protocol.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use super::profile::Profile;
 use super::reader::Reader;
 use crate::NodeId;
 
-/// A node in one of its runs, and what it says of itself.
+/// A node's ID, incarnation (`run`) and profile.
 ///
-/// The later run, and in it the later renewal, is right about the node. A node renews itself to come
-/// back after others took it for dead.
+/// The later incarnation wins a conflict, then the later renewal. A node renews its identity to rejoin after it was
+/// declared down.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub(crate) node: NodeId,
@@ -18,7 +18,7 @@ pub(crate) struct Identity {
     pub(crate) profile: Arc<Profile>,
 }
 
-/// The run of a node that was removed for good: later than any real one.
+/// The incarnation that marks a permanently removed node. It outranks every real one.
 pub(crate) const REMOVED: u64 = u64::MAX;
 
 impl Identity {

@@ -1,43 +1,43 @@
-//! What bounds the gossip, and its times.
+//! Limits and timing of the gossip protocol.
 
 use core::time::Duration;
 
-/// Bytes of a datagram, its seal included: fits the smallest packet that IPv6 lets through whole.
+/// Maximum datagram size, including encryption overhead. It fits the minimum IPv6 MTU.
 ///
-/// Full: what there is to tell goes on with the next datagram.
+/// Full: remaining updates go in the next datagram.
 pub const DATAGRAM_BYTES_MAX: usize = 1232;
 
-/// Bytes of a node's profile as it travels.
+/// Maximum size of an encoded profile.
 ///
 /// Full: the profile is refused when it is set.
 pub const PROFILE_BYTES_MAX: usize = 255;
 
-/// Removed nodes that one datagram tells of.
+/// Removed nodes listed per datagram.
 ///
 /// Full: the next ones go with a later datagram.
 pub const REMOVED_PER_DATAGRAM_MAX: usize = 64;
 
-/// How many times as long as usual a node that hears badly waits before it blames others.
+/// Maximum factor by which a node with poor connectivity extends its failure detection timeouts.
 ///
-/// Full: it waits no longer, so that a death is noticed after a bounded time.
+/// Full: timeouts stop growing, so failures are detected in bounded time.
 pub const PATIENCE_MAX: u32 = 4;
 
-/// How often a node asks one other whether it lives.
+/// Interval between probes, each of one other node.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long it waits for the answer before it has others ask.
+/// Timeout of a direct probe, after which indirect probes are sent.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// How long a suspected node has to object, in clusters of up to ten.
+/// Time for a node to refute a suspicion, in clusters of up to ten.
 pub const SUSPICION: Duration = Duration::from_secs(4);
 
-/// How often news are passed on, while there are any.
+/// Interval between gossip rounds while updates are pending.
 pub const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How often a node looks for those that it has lost or never reached.
+/// Interval between attempts to contact lost nodes and unreached seeds.
 pub const REUNION_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Timers that fire later than this by themselves mean that the process stood still.
+/// A timer that fires this late indicates a process stall.
 pub const STALL_MIN: Duration = Duration::from_millis(500);
 
 const _: () = assert!(PROBE_TIMEOUT.as_millis() * 2 < PROBE_INTERVAL.as_millis());

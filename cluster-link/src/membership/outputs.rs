@@ -1,4 +1,4 @@
-//! What a driver must do for the gossip.
+//! Outputs of the membership state machine.
 
 use core::net::SocketAddr;
 use core::ops::Range;
@@ -12,34 +12,34 @@ use crate::NodeId;
 pub struct Member {
     /// Which node.
     pub node: NodeId,
-    /// Its run: a higher number than before means that the process is another one.
+    /// Its incarnation, which increases with every restart.
     pub run: u64,
-    /// What it says of itself.
+    /// The node's advertised metadata.
     pub profile: Arc<Profile>,
 }
 
-/// Something that changed in the cluster.
+/// A membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A node that is up has another run, address, name, weight or other tags.
+    /// A live node's incarnation, address, name, weight or tags changed.
     Changed(Member),
     /// The node left or died.
     Down(NodeId),
     /// This node was removed from the cluster for good. It takes no further part.
     Removed,
-    /// Another process is this node in a later run. This one takes no further part.
+    /// Another process runs a later incarnation of this node, so this one stops gossiping.
     ///
-    /// Either two machines have the same data folder, or the number of the run went back; then start
-    /// again with a higher one than `run`.
+    /// Either two machines have the same data directory, or the incarnation number went backwards. In the latter case,
+    /// restart with a number above `run`.
     Superseded {
-        /// The later run.
+        /// The later incarnation.
         run: u64,
     },
     /// A node joined or came back.
     Up(Member),
 }
 
-/// Datagrams to send and events to tell, in a buffer that is used again and again.
+/// A reusable buffer of datagrams to send and events to report.
 #[derive(Debug, Default)]
 pub struct Outputs {
     /// What changed, in order.
@@ -62,7 +62,7 @@ impl Outputs {
         self.bytes.clear();
     }
 
-    /// What was appended to the bytes since there were `start` is a datagram.
+    /// Registers the bytes from `start` onward as one datagram.
     pub(crate) fn finish(&mut self, to: SocketAddr, start: usize) {
         self.datagrams.push((to, start..self.bytes.len()));
     }

@@ -1,4 +1,4 @@
-//! What a node says of itself.
+//! Node metadata spread by gossip.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -7,18 +7,18 @@ use thiserror::Error;
 use super::limits::PROFILE_BYTES_MAX;
 use super::reader::Reader;
 
-/// What a node tells all others about itself. Any of it may change while the node runs.
+/// The metadata that a node advertises. Any field may change at run time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     /// Where other nodes reach it.
     pub address: SocketAddr,
-    /// What people call it; two nodes may have the same name.
+    /// Display name, not necessarily unique.
     pub name: Box<str>,
-    /// Its share of what is spread over the nodes, relative to the others'. 0: it takes none.
+    /// Its relative share of distributed work; 0: none.
     pub weight: u16,
-    /// Free words, such as `zone=north`.
+    /// Free-form labels, such as `zone=north`.
     pub tags: Box<[Box<str>]>,
-    /// What a newer version says besides: passed on as it came.
+    /// Fields from newer versions, forwarded unchanged.
     pub(crate) unknown: Box<[u8]>,
 }
 
@@ -31,7 +31,7 @@ pub struct ProfileTooLong {
 }
 
 impl Profile {
-    /// The weight of a node that takes as many as most others.
+    /// The default weight.
     pub const WEIGHT: u16 = 100;
 
     /// A profile with the usual weight and without tags.
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_comes_back_as_it_was_and_fields_of_newer_versions_with_it() {
+    fn a_profile_round_trips_with_unknown_fields() {
         let mut newer = profile();
         newer.unknown = [1, 2, 3].into();
         for profile in [profile(), newer] {

@@ -1,6 +1,6 @@
 //! Reads bytes that a peer sent, front to back.
 
-/// What is left to read. Every read fails when too little is left.
+/// A cursor over unread bytes. Reads past the end return `None`.
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reader<'a> {

@@ -1,19 +1,19 @@
-//! Which numbered datagrams of a sender have come.
+//! Replay detection for datagrams.
 
 const WORDS: usize = 16;
 
-/// Remembers the last thousand or so numbers, in 136 bytes.
+/// A sliding window over about a thousand sequence numbers, in 136 bytes.
 ///
-/// A sender numbers what it sends to all nodes alike, so one node sees some of the numbers only.
+/// A sender uses one sequence for all destinations, so each receiver sees gaps.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplayWindow {
-    /// The word of the highest number that came.
+    /// Word index of the highest number received.
     top: u64,
     seen: [u64; WORDS],
 }
 
 impl ReplayWindow {
-    /// Notes `number`; false if it has come before, or is so old that nobody can tell.
+    /// Records `number`; false if it is a duplicate or older than the window.
     pub(crate) fn accept(&mut self, number: u64) -> bool {
         let word = number / 64;
         if word + (WORDS as u64) <= self.top {
@@ -22,18 +22,18 @@ impl ReplayWindow {
         if word > self.top {
             let passed = (word - self.top).min(WORDS as u64);
             for skipped in word - passed + 1..=word {
-                self.seen[place(skipped)] = 0;
+                self.seen[word_index(skipped)] = 0;
             }
             self.top = word;
         }
-        let (seen, bit) = (&mut self.seen[place(word)], 1 << (number % 64));
+        let (seen, bit) = (&mut self.seen[word_index(word)], 1 << (number % 64));
         let fresh = *seen & bit == 0;
         *seen |= bit;
         fresh
     }
 }
 
-fn place(word: u64) -> usize {
+fn word_index(word: u64) -> usize {
     usize::try_from(word % WORDS as u64).expect("less than the number of words")
 }
 
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// No number is taken twice, and none within the last 960 is refused the first time.
+        /// No number is accepted twice, and every new one within the last 960 is accepted.
         #[test]
         fn each_number_is_taken_once(steps in prop::collection::vec((0..3_000_u64, 0..1_500_u64), 1..400)) {
             let (mut window, mut taken, mut highest) = (ReplayWindow::default(), BTreeSet::new(), 0);

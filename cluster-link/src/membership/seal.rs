@@ -1,12 +1,11 @@
-//! Datagrams that only nodes with the cluster's key can make and read.
+//! Authenticated encryption of gossip datagrams.
 //!
 //! ```text
 //! version 1 | salt of the sender's run 16 | number 8 | sealed content | tag 16
 //! ```
 //!
-//! Each run of a node has a key of its own, derived from the cluster's key, the cluster's name and
-//! the salt, and numbers its datagrams. So no key and nonce are used twice, as long as no two runs
-//! draw the same 128 bits.
+//! Each incarnation derives its own key from the cluster key, the cluster name and its salt, and uses sequence numbers
+//! as nonces. No key and nonce pair repeats unless two incarnations generate the same 128-bit salt.
 
 use core::fmt;
 
@@ -21,7 +20,7 @@ const HEAD: usize = 25;
 /// Bytes that a datagram has besides its content.
 pub(crate) const OVERHEAD: usize = HEAD + 16;
 
-/// The secret that makes a machine a node of the cluster.
+/// The shared secret that authenticates cluster members.
 #[derive(Clone)]
 pub struct ClusterKey(Prk);
 
@@ -32,7 +31,7 @@ impl ClusterKey {
         Self(Prk::new_less_safe(HKDF_SHA256, secret))
     }
 
-    /// What other keys are derived from.
+    /// The root key for key derivation.
     pub(crate) const fn root(&self) -> &Prk {
         &self.0
     }
@@ -44,17 +43,17 @@ impl fmt::Debug for ClusterKey {
     }
 }
 
-/// The keys in force. To change the key without a gap, first have all nodes accept the new one,
-/// then have all send with it, then have all forget the old one.
+/// The active keys. To rotate without downtime, complete each step on all nodes: accept the new key, send with it, then
+/// remove the old key.
 #[derive(Clone, Debug)]
 pub struct Keyring {
-    /// Seals what this node sends; what others seal with it is read.
+    /// The key for outgoing traffic, also accepted for incoming traffic.
     pub sending: ClusterKey,
-    /// What others seal with this one is read, too.
+    /// An additional key accepted for incoming traffic.
     pub accepted: Option<ClusterKey>,
 }
 
-/// Seals and opens for one run of a node.
+/// Encrypts and decrypts datagrams for one incarnation.
 #[derive(Debug)]
 pub(crate) struct Sealer {
     pub(crate) keys: Keyring,
@@ -63,12 +62,12 @@ pub(crate) struct Sealer {
     next: u64,
 }
 
-/// Tells the runs of all nodes apart.
+/// A random value unique to one incarnation of one node.
 pub(crate) type Salt = [u8; 16];
 
-/// Where an opened datagram stands among those of its sender's run.
+/// The sender's salt and sequence number of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct DatagramId {
     pub(crate) salt: Salt,
     pub(crate) number: u64,
 }
@@ -104,7 +103,7 @@ impl Sealer {
     }
 
     /// Opens a datagram into `content`; `None` if it was not sealed with a key in force.
-    pub(crate) fn open(&self, datagram: &[u8], content: &mut Vec<u8>) -> Option<Place> {
+    pub(crate) fn open(&self, datagram: &[u8], content: &mut Vec<u8>) -> Option<DatagramId> {
         let (head, sealed) = datagram.split_at_checked(HEAD)?;
         let mut reader = Reader(head);
         if reader.byte()? != VERSION {
@@ -113,7 +112,7 @@ impl Sealer {
         let (salt, number) = (reader.array()?, u64::from_be_bytes(reader.array()?));
         let keys = [Some(&self.keys.sending), self.keys.accepted.as_ref()];
         keys.into_iter().flatten().find_map(|key| {
-            // A failed attempt leaves rubbish behind.
+            // A failed decryption overwrites the buffer.
             content.clear();
             content.extend(sealed);
             let opened =
@@ -121,15 +120,15 @@ impl Sealer {
                     .open_in_place(nonce(number), Aad::from(head), content);
             let length = opened.ok()?.len();
             content.truncate(length);
-            Some(Place { salt, number })
+            Some(DatagramId { salt, number })
         })
     }
 
-    /// The key of a run. Deriving it takes about a microsecond, which gossip can spend.
+    /// Derives an incarnation's key. This takes about a microsecond, so gossip needs no cache.
     fn key(&self, key: &ClusterKey, salt: &Salt) -> LessSafeKey {
         let parts: [&[u8]; 3] = [b"skein gossip ", self.cluster.as_bytes(), salt];
         let derived = key.0.expand(&parts, &CHACHA20_POLY1305);
-        let derived = derived.expect("32 bytes are within what HKDF gives");
+        let derived = derived.expect("HKDF can derive 32 bytes");
         LessSafeKey::new(UnboundKey::from(derived))
     }
 }
@@ -159,16 +158,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sealed_is_opened_and_nothing_else_is() {
+    fn only_authentic_datagrams_are_decrypted() {
         let other = Sealer::new(keyring(1, None), "c", [8; 16]);
         let mut content = Vec::new();
         let datagram = sealed(keyring(1, None), "c");
         assert_eq!(datagram.len(), 5 + OVERHEAD);
-        let place = Place {
+        let datagram_id = DatagramId {
             salt: [7; 16],
             number: 0,
         };
-        assert_eq!(other.open(&datagram, &mut content), Some(place));
+        assert_eq!(other.open(&datagram, &mut content), Some(datagram_id));
         assert_eq!(content, b"hello");
         for at in 0..datagram.len() {
             let mut changed = datagram.clone();
@@ -180,12 +179,12 @@ mod tests {
                 "cut at {at}"
             );
         }
-        let stranger = sealed(keyring(1, None), "d");
-        assert_eq!(other.open(&stranger, &mut content), None, "another cluster");
+        let foreign = sealed(keyring(1, None), "d");
+        assert_eq!(other.open(&foreign, &mut content), None, "another cluster");
     }
 
     #[test]
-    fn a_key_changes_without_a_gap() {
+    fn keys_rotate_without_downtime() {
         // Each step is safe while some nodes are still at the step before.
         let steps = [(1, None), (1, Some(2)), (2, Some(1)), (2, None)];
         for pair in steps.windows(2) {

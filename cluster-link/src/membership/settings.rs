@@ -1,4 +1,4 @@
-//! What a node is started with, and the gossip's times.
+//! Startup settings and gossip timing.
 
 use core::net::SocketAddr;
 use core::num::{NonZeroU8, NonZeroUsize};
@@ -12,25 +12,25 @@ use super::limits::{
 use super::{Keyring, Profile, seal};
 use crate::NodeId;
 
-/// What a node is started with.
+/// A node's membership settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The cluster's name. Clusters of different names ignore each other, also with the same key.
     pub cluster: Box<str>,
     /// This node's id.
     pub node: NodeId,
-    /// The number of this start: higher than at every earlier one of this node. The time of day in
-    /// milliseconds will do, or one more than a stored number, whichever is higher.
+    /// The incarnation, which must increase with every start. Use the greater of the wall time in milliseconds and a
+    /// stored number plus one.
     pub run: u64,
-    /// Random bytes, new at each start: the seals depend on their being so.
+    /// Random bytes. The encryption is secure only if they are fresh at each start.
     pub salt: [u8; 16],
     /// The cluster's keys.
     pub keys: Keyring,
-    /// What this node says of itself.
+    /// The node's advertised metadata.
     pub profile: Profile,
     /// Where to look for other nodes. This one's own address may be among them.
     pub seeds: Vec<SocketAddr>,
-    /// What [`super::Membership::removed`] told in an earlier run.
+    /// The persisted result of [`super::Membership::removed`].
     pub removed: Vec<NodeId>,
 }
 
@@ -44,8 +44,8 @@ const fn periodic(frequency: Duration, members: usize) -> PeriodicParams {
 
 /// The gossip's settings in a cluster of `size` nodes.
 ///
-/// News reach all nodes after a number of steps that grows with the logarithm of their number. So
-/// that is how often each is passed on, and how long a suspected node has to hear of it.
+/// An update reaches all nodes in a logarithmic number of rounds, so the retransmission count and the suspicion timeout
+/// scale with the logarithm of `size`.
 pub(super) fn gossip(size: usize) -> Config {
     let digits = (size - 1).max(1).ilog10() + 1;
     let times = u8::try_from(8 * digits).expect("a number has at most 20 digits");
@@ -60,7 +60,7 @@ pub(super) fn gossip(size: usize) -> Config {
             .expect("not zero"),
         notify_down_members: true,
         periodic_announce: Some(periodic(Duration::from_secs(10), 1)),
-        // `Membership::reunite` does more.
+        // `Membership::rejoin_round` covers this, and the seeds too.
         periodic_announce_to_down_members: None,
         periodic_gossip: Some(periodic(GOSSIP_INTERVAL, 3)),
     }

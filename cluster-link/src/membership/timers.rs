@@ -1,4 +1,4 @@
-//! What is due when, and how patient this node is with others.
+//! Gossip timers that adapt to the local node's health.
 
 use std::collections::BTreeMap;
 
@@ -9,28 +9,27 @@ use wire_message::Instant;
 use super::identity::Identity;
 use super::limits::{PATIENCE_MAX, STALL_MIN};
 
-/// Something to do later.
+/// A scheduled action.
 #[derive(Clone, Debug)]
 pub(crate) enum Timer {
     /// Look for nodes that are lost or were never reached.
-    Reunion,
-    /// The gossip's own.
+    RejoinRound,
+    /// A timer of the SWIM protocol.
     Swim(foca::Timer<Identity>),
 }
 
 /// Timers in the order in which they are due.
 ///
-/// A node whose own probes fail often hears badly, more likely than that many others died: it gives
-/// everybody more time. And when the process itself stood still, its timers wait by as much, instead
-/// of all being due at once while answers are still in the socket.
+/// Frequent probe failures more likely mean a local fault than many dead peers, so they extend the timeouts. After a
+/// process stall, all timers shift by its length, so that they do not fire while replies still wait in the socket.
 #[derive(Debug)]
 pub(crate) struct Timers {
     queue: BTreeMap<(Instant, u64), Timer>,
     next: u64,
-    /// How long the process has stood still in all. Times in the queue do not count it.
+    /// Total stall time, which the deadlines in the queue exclude.
     stalled: Duration,
-    /// From 1, as usual, to [`PATIENCE_MAX`].
-    patience: u32,
+    /// Timeout multiplier, from 1 when healthy to [`PATIENCE_MAX`].
+    multiplier: u32,
 }
 
 impl Timers {
@@ -39,7 +38,7 @@ impl Timers {
             queue: BTreeMap::new(),
             next: 0,
             stalled: Duration::ZERO,
-            patience: 1,
+            multiplier: 1,
         }
     }
 
@@ -49,8 +48,8 @@ impl Timers {
                 foca::Timer::ChangeSuspectToDown { .. }
                 | foca::Timer::ProbeRandomMember(_)
                 | foca::Timer::SendIndirectProbe { .. },
-            ) => after * self.patience,
-            Timer::Reunion
+            ) => after * self.multiplier,
+            Timer::RejoinRound
             | Timer::Swim(
                 foca::Timer::PeriodicAnnounce(_)
                 | foca::Timer::PeriodicAnnounceDown(_)
@@ -74,7 +73,7 @@ impl Timers {
         let late = now.since(due);
         if late >= STALL_MIN {
             self.stalled += late;
-            self.heard_badly();
+            self.extend_timeouts();
         }
         self.queue.pop_first().map(|(_, timer)| timer)
     }
@@ -82,19 +81,19 @@ impl Timers {
     /// Forgets the gossip's timers.
     pub(crate) fn clear_swim(&mut self) {
         self.queue
-            .retain(|_, timer| matches!(timer, Timer::Reunion));
+            .retain(|_, timer| matches!(timer, Timer::RejoinRound));
     }
 
     pub(crate) fn clear(&mut self) {
         self.queue.clear();
     }
 
-    pub(crate) fn heard_badly(&mut self) {
-        self.patience = (self.patience + 1).min(PATIENCE_MAX);
+    pub(crate) fn extend_timeouts(&mut self) {
+        self.multiplier = (self.multiplier + 1).min(PATIENCE_MAX);
     }
 
-    pub(crate) fn heard_well(&mut self) {
-        self.patience = (self.patience - 1).max(1);
+    pub(crate) fn shorten_timeouts(&mut self) {
+        self.multiplier = (self.multiplier - 1).max(1);
     }
 }
 
@@ -109,28 +108,28 @@ mod tests {
         let mut timers = Timers::new();
         let at = |seconds| Instant::from_secs(seconds);
         for seconds in 1..=3 {
-            timers.add(Timer::Reunion, SECOND * seconds, at(10));
+            timers.add(Timer::RejoinRound, SECOND * seconds, at(10));
         }
         assert!(timers.pop(at(10)).is_none());
         assert!(timers.pop(at(11)).is_some());
         assert!(timers.pop(at(100)).is_some(), "due at 12");
         assert!(timers.pop(at(100)).is_none());
         assert_eq!(timers.next_due(), Some(at(101)));
-        timers.add(Timer::Reunion, SECOND / 2, at(100));
+        timers.add(Timer::RejoinRound, SECOND / 2, at(100));
         assert_eq!(timers.next_due(), Some(at(100) + SECOND / 2));
     }
 
     #[test]
-    fn who_hears_badly_gives_others_more_time() {
+    fn poor_local_health_extends_timeouts() {
         let mut timers = Timers::new();
-        (0..9).for_each(|_| timers.heard_badly());
+        (0..9).for_each(|_| timers.extend_timeouts());
         let probe = || Timer::Swim(foca::Timer::ProbeRandomMember(0));
         timers.add(probe(), SECOND, Instant::ZERO);
         assert_eq!(
             timers.next_due(),
             Some(Instant::from_secs(PATIENCE_MAX.into()))
         );
-        (0..9).for_each(|_| timers.heard_well());
+        (0..9).for_each(|_| timers.shorten_timeouts());
         timers.add(probe(), SECOND, Instant::ZERO);
         assert_eq!(timers.next_due(), Some(Instant::from_secs(1)));
     }

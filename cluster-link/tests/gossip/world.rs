@@ -1,4 +1,4 @@
-//! Nodes and a bad network in virtual time, all from one seed.
+//! A seeded simulation of nodes on an unreliable network, in virtual time.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -16,26 +16,26 @@ use wire_message::Instant;
 /// Bytes that UDP and IPv4 add to a datagram.
 const HEADERS: usize = 28;
 
-/// What the network does.
+/// Network fault settings.
 pub(crate) struct Network {
     /// Datagrams lost, of a thousand.
     pub(crate) lost_per_mille: u32,
-    /// Datagrams that come twice, the second time much later, of a thousand.
+    /// Datagrams per thousand that are replayed much later.
     pub(crate) replayed_per_mille: u32,
-    /// The longest way.
+    /// Maximum latency.
     pub(crate) delay: Duration,
     /// Whether a datagram from one node to another gets through.
     pub(crate) lets_through: fn(usize, usize) -> bool,
 }
 
-/// When it arrives, its number, from where, to where, and its bytes.
+/// Arrival time, sequence number, source, destination and bytes.
 type Datagram = (Instant, usize, SocketAddr, SocketAddr, Vec<u8>);
 
 pub(crate) struct World {
     pub(crate) now: Instant,
     pub(crate) network: Network,
     pub(crate) nodes: BTreeMap<usize, Membership>,
-    /// What nodes were told, except of their own end.
+    /// Events reported by nodes, except their own termination.
     pub(crate) events: Vec<(Instant, usize, Event)>,
     /// Bytes sent by all nodes, headers included.
     pub(crate) sent: usize,
@@ -76,7 +76,7 @@ impl World {
         }
     }
 
-    /// Starts a node, or starts it again in the place of its last run. The first three are seeds.
+    /// Starts or restarts a node. The first three are seeds.
     pub(crate) fn start(&mut self, node: usize) {
         self.start_at(node, address(node));
     }
@@ -106,7 +106,7 @@ impl World {
         let mut world = Self::new(seed);
         (0..size).for_each(|node| world.start(node));
         world.run_until(Duration::from_mins(2), Self::is_complete);
-        // News of the beginning are not what the tests look at.
+        // Let the startup gossip finish, and discard its events.
         world.run(Duration::from_secs(30));
         world.events.clear();
         world.sent = 0;
@@ -127,7 +127,7 @@ impl World {
             .any(|member| member.node == id(other))
     }
 
-    /// Has `act` do something with a node, and carries out what follows.
+    /// Runs `act` on a node and processes its outputs.
     pub(crate) fn with(
         &mut self,
         node: usize,
@@ -182,8 +182,7 @@ impl World {
         self.run_until(time, |_| false);
     }
 
-    /// Lets time pass until `is_done`, which is asked every 100 ms, or `limit` is over. The time it
-    /// took; `None` if it was not done.
+    /// Advances time until `is_done`, polled every 100 ms. Returns the elapsed time, or `None` after `limit`.
     pub(crate) fn run_until(
         &mut self,
         limit: Duration,

@@ -1,4 +1,4 @@
-//! One of everything that nodes tell each other.
+//! One sample of each message between nodes.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use cluster_link::link::{
 };
 use wire_message::ShardId;
 
-/// Something that is written as one.
+/// An encodable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Sample {
     Freight(Freight<'static>),
@@ -34,7 +34,7 @@ impl Sample {
         out
     }
 
-    /// Reads the same kind of thing; `None` if it is none, or not known.
+    /// Decodes a message of the same type; `None` if it is invalid or unknown.
     pub(crate) fn read(&self, bytes: &[u8]) -> Option<Self> {
         match self {
             Self::Freight(_) => {
@@ -272,7 +272,7 @@ fn claims() -> Vec<(&'static str, Letter)> {
     ]
 }
 
-/// All parts are asked for, and all answers given.
+/// Covers every session part and every fetch result.
 fn sessions() -> Vec<(&'static str, Letter)> {
     let after = Some((5, 6));
     let fetch = |part| {

@@ -1,11 +1,11 @@
-//! Freight, written and read.
+//! Encoding tests for frame payloads.
 
 use super::*;
 use crate::interest::Delta;
 use crate::link::Fence;
 
 #[test]
-fn freight_comes_back_and_what_is_cut_is_refused() {
+fn payloads_round_trip_and_truncated_ones_are_rejected() {
     let freights = [
         Freight::Interest(ShardId(3), Content::Delta(Delta::default())),
         Freight::Letter(ShardId(3), Cow::Owned(Letter::Fence(Fence { number: 1 }))),
@@ -52,7 +52,7 @@ fn freight_comes_back_and_what_is_cut_is_refused() {
 }
 
 #[test]
-fn packets_become_a_frame_where_they_stand() {
+fn packets_are_framed_in_place() {
     let mut packets = PacketsFreight {
         publisher: 8,
         is_v5: true,
@@ -94,7 +94,7 @@ fn packets_are_written_as_earlier_versions_read_them() {
 }
 
 #[test]
-fn a_message_says_when_it_came_to_those_who_read_so_far() {
+fn the_receive_time_is_an_optional_trailer() {
     let message = MessageFreight {
         topic: b"a/b",
         properties: &[],

@@ -1,54 +1,54 @@
-//! Retained messages: what is new of them, and what one of two nodes has missed.
+//! RPCs for push replication and anti-entropy of retained messages.
 //!
 //! ```text
-//! may have missed something      may have it
+//! requester                      responder
 //!   Sums of all topics        ->
 //!                             <- Differing: which groups of slices
 //!   Sums of such a group      ->
 //!                             <- Differing: which slices
-//!   Missing: all it has there ->
-//!                             <- Replicas: what is later
+//!   Missing: its own entries  ->
+//!                             <- Replicas: newer entries
 //!
-//! has a subscriber meanwhile
+//! on a subscription during catch-up
 //!   Lookup of its filter      ->
 //!                             <- Matches
 //! ```
 //!
-//! A topic's *place* is its hash with the 16 bits in front that say who owns it: these are its slice, and the first
-//! eight of them the group of the slice.
+//! A topic's *position* is its hash with the 16 bits that select its owner moved to the front. These bits are its
+//! slice, and their first eight are the slice's group.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// What the sender knows of topics that the receiver owns too, in sums.
+/// Digests of the topics that both sender and receiver own.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Sums {
-    /// Given back with the answer.
+    /// Request ID, echoed in the reply.
     pub number: u64,
     /// By slice of this group; `None`: by group.
     pub group: Option<u8>,
-    /// Slices or groups with their sums; others have no topics.
+    /// The digest of each slice or group that is not empty.
     pub sums: Vec<(u8, u64)>,
 }
 
 /// The answer to [`Sums`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Differing {
-    /// That of the question.
+    /// Copied from the request.
     pub number: u64,
-    /// Slices or groups whose sums are not the same.
+    /// Slices or groups whose digests differ.
     pub parts: Vec<u8>,
 }
 
-/// Asks for what is later in some slices than what the sender knows.
+/// Requests the entries of some slices that are newer than the sender's.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Missing {
-    /// Given back with the answer.
+    /// Request ID, echoed in the reply.
     pub number: u64,
     /// The slices, in order.
     pub slices: Vec<u16>,
-    /// Only places behind this one are asked for.
+    /// Cursor: only positions after this one are requested.
     pub after: Option<u64>,
-    /// What the sender knows there: places in order, each with time and mark of its stamp.
+    /// The sender's entries in order, as position, timestamp and tie-breaker.
     pub known: Vec<(u64, u64, u64)>,
     /// Whether the sender has room for messages on topics that it does not know.
     pub takes_messages: bool,
@@ -56,21 +56,21 @@ pub struct Missing {
     pub takes_removals: bool,
 }
 
-/// What is known of topics. Told without being asked by who has it from a client.
+/// Retained entries, sent as a reply or pushed by the node that received them from a client.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Replicas {
-    /// That of the question; 0: there was none.
+    /// The request ID, or 0 for a push.
     pub number: u64,
-    /// In the order of their places.
+    /// The entries, ordered by position.
     pub replicas: Vec<Replica>,
-    /// The place up to which the question is answered; `None`: it is answered whole.
+    /// The last position covered; `None` if the reply is complete.
     pub after: Option<u64>,
 }
 
 /// Asks for the retained messages that match a filter, on topics that the sender owns too.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Lookup {
-    /// Given back with the answer.
+    /// Request ID, echoed in the reply.
     pub number: u64,
     /// The filter.
     pub filter: Box<str>,
@@ -81,9 +81,9 @@ pub struct Lookup {
 /// The answer to [`Lookup`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Matches {
-    /// That of the question.
+    /// Copied from the request.
     pub number: u64,
-    /// In the order of their topics. May be none though more follow.
+    /// The entries, ordered by topic. May be empty even if more follow.
     pub replicas: Vec<Replica>,
     /// From where to ask again; `None`: there are no more.
     pub next: Option<Box<str>>,
@@ -91,23 +91,23 @@ pub struct Matches {
     pub is_whole: bool,
 }
 
-/// What is known of a topic.
+/// A topic's retained message or tombstone.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
     /// The topic.
     pub topic: Box<str>,
     /// Encoded properties.
     pub properties: Vec<u8>,
-    /// The application's bytes; none: there is no message any more.
+    /// The application payload; empty for a tombstone.
     pub payload: Vec<u8>,
-    /// Who published it.
+    /// The publisher's ID.
     pub publisher: u64,
     /// Quality of service, 0 to 2.
     pub qos: u8,
-    /// Milliseconds for which it is worth keeping; `None`: for ever.
+    /// Milliseconds until expiry; `None`: never.
     pub life_ms: Option<u64>,
-    /// When it was written: the time of its stamp.
+    /// The last-writer-wins timestamp.
     pub time: u64,
-    /// The mark of its stamp.
+    /// The tie-breaker for equal timestamps.
     pub mark: u64,
 }

@@ -1,4 +1,4 @@
-//! What the gossip's state machine reaches: the seal, the timers, the driver's buffer.
+//! The runtime that foca calls: encryption, timers and the output buffer.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -21,7 +21,7 @@ pub(crate) enum Kind {
     Swim = 0,
     /// Nodes that were removed for good.
     Removed = 1,
-    /// The receiver's run is not the latest one of its node.
+    /// The receiver's incarnation is superseded.
     Superseded = 2,
 }
 
@@ -37,16 +37,16 @@ impl Kind {
 }
 
 #[derive(Debug)]
-pub(crate) struct Surroundings {
+pub(crate) struct GossipContext {
     pub(crate) sealer: Sealer,
     pub(crate) timers: Timers,
-    /// The nodes that the driver takes to be up.
+    /// The nodes reported to the driver as up.
     pub(crate) up: BTreeSet<NodeId>,
     /// Whether the last probe failed: known before the next one begins.
     probe_failed: bool,
 }
 
-impl Surroundings {
+impl GossipContext {
     pub(crate) const fn new(sealer: Sealer) -> Self {
         Self {
             sealer,
@@ -71,39 +71,43 @@ impl Surroundings {
         out.finish(to, start);
     }
 
-    pub(crate) const fn at<'a>(&'a mut self, now: Instant, out: &'a mut Outputs) -> Moment<'a> {
-        Moment {
-            around: self,
+    pub(crate) const fn at<'a>(
+        &'a mut self,
+        now: Instant,
+        out: &'a mut Outputs,
+    ) -> SwimRuntime<'a> {
+        SwimRuntime {
+            gossip_io: self,
             now,
             out,
         }
     }
 }
 
-/// The surroundings while one input is handled.
-pub(crate) struct Moment<'a> {
-    around: &'a mut Surroundings,
+/// The foca runtime for the duration of one input.
+pub(crate) struct SwimRuntime<'a> {
+    gossip_io: &'a mut GossipContext,
     now: Instant,
     out: &'a mut Outputs,
 }
 
-impl Runtime<Identity> for Moment<'_> {
+impl Runtime<Identity> for SwimRuntime<'_> {
     fn notify(&mut self, notification: Notification<'_, Identity>) {
         match notification {
             Notification::MemberDown(id) => {
-                if self.around.up.remove(&id.node) {
+                if self.gossip_io.up.remove(&id.node) {
                     self.out.events.push(Event::Down(id.node));
                 }
             }
             Notification::MemberUp(id) => {
-                if self.around.up.insert(id.node) {
+                if self.gossip_io.up.insert(id.node) {
                     self.out.events.push(Event::Up(member(id)));
                 }
             }
-            // Of a node that goes down or comes up with it, the next notification tells.
+            // If the node also goes down or comes up, a separate notification follows.
             Notification::Rename(old, new) => {
                 let differs = old.run != new.run || old.profile != new.profile;
-                if differs && new.run != REMOVED && self.around.up.contains(&new.node) {
+                if differs && new.run != REMOVED && self.gossip_io.up.contains(&new.node) {
                     self.out.events.push(Event::Changed(member(new)));
                 }
             }
@@ -115,7 +119,7 @@ impl Runtime<Identity> for Moment<'_> {
     }
 
     fn send_to(&mut self, to: Identity, data: &[u8]) {
-        self.around
+        self.gossip_io
             .send(to.profile.address, Kind::Swim, self.out, |bytes| {
                 bytes.extend(data);
             });
@@ -126,14 +130,14 @@ impl Runtime<Identity> for Moment<'_> {
             // A removed node stays removed.
             foca::Timer::RemoveDown(id) if id.run == REMOVED => return,
             foca::Timer::ChangeSuspectToDown { .. } => {
-                self.around.probe_failed = true;
+                self.gossip_io.probe_failed = true;
             }
             // Each probe ends when the next one begins.
             foca::Timer::ProbeRandomMember(_) => {
-                if core::mem::take(&mut self.around.probe_failed) {
-                    self.around.timers.heard_badly();
+                if core::mem::take(&mut self.gossip_io.probe_failed) {
+                    self.gossip_io.timers.extend_timeouts();
                 } else {
-                    self.around.timers.heard_well();
+                    self.gossip_io.timers.shorten_timeouts();
                 }
             }
             foca::Timer::PeriodicAnnounce(_)
@@ -142,7 +146,9 @@ impl Runtime<Identity> for Moment<'_> {
             | foca::Timer::RemoveDown(_)
             | foca::Timer::SendIndirectProbe { .. } => {}
         }
-        self.around.timers.add(Timer::Swim(timer), after, self.now);
+        self.gossip_io
+            .timers
+            .add(Timer::Swim(timer), after, self.now);
     }
 }
 

@@ -1,11 +1,11 @@
-//! Which peers want one filter: for people who ask, not for routes.
+//! Lookup of peers by filter, for admin queries rather than routing.
 
 use super::RemoteInterest;
 use crate::PeerSet;
 use crate::interest::Wish;
 
 impl RemoteInterest {
-    /// The peers that want this very filter, as far as it is known what they want.
+    /// The peers known to subscribe to exactly this filter.
     #[must_use]
     pub fn wanting(&self, wish: &Wish) -> PeerSet {
         let mut peers = PeerSet::EMPTY;
