@@ -1,4 +1,4 @@
-//! Points in time that take four bytes.
+//! Four-byte timestamps.
 
 use core::time::Duration;
 
@@ -7,7 +7,7 @@ use wire_message::Instant;
 /// A tick is 2^24 ns, 17 ms.
 const TICK_BITS: u32 = 24;
 
-/// A past point in time to 17 ms, good for the two years after it.
+/// A past timestamp with 17 ms resolution, valid for two years.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Coarse(u32);
 
@@ -17,7 +17,7 @@ impl Coarse {
         Self(low_u32(now.as_nanos() >> TICK_BITS))
     }
 
-    /// Time since then, never too much: the part of a tick that is not known is left out.
+    /// A lower bound on the elapsed time, which omits the unknown fraction of a tick.
     pub(crate) const fn elapsed(self, now: Instant) -> Duration {
         let ticks = Self::at(now).0.wrapping_sub(self.0).saturating_sub(1);
         Duration::from_nanos((ticks as u64) << TICK_BITS)
@@ -65,8 +65,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// The announced end is the first tick at which the span counts as elapsed, and that is
-        /// neither early nor more than two ticks late.
+        /// The deadline is the first tick at which the span has elapsed: never early, and at most two ticks late.
         #[test]
         fn the_end_of_a_span_is_where_it_has_elapsed(
             start in 0..u64::MAX / 4, span in 0..1_u64 << 50, look in 0..1_u64 << 50,

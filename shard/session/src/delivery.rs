@@ -6,19 +6,18 @@ use wire_message::{Message, Qos};
 
 const NO_GROUP: u32 = u32::MAX;
 
-/// Bits of [`Delivery::record`] that are not the number.
+/// Flag bits of [`Delivery::record`].
 const SHARED: u64 = 1 << 63;
 const FLIGHT: u64 = 1 << 62;
 const NUMBER: u64 = FLIGHT - 1;
 
-/// A message for one session, with what is particular to this delivery: 32 bytes.
+/// A message with the delivery options of one session, in 32 bytes.
 ///
-/// Queued and unacknowledged messages are of this form. One subscription identifier, the usual
-/// number, needs no memory of its own.
+/// Used for queued and in-flight messages. The first subscription identifier is stored inline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
     message: Arc<Message>,
-    more: Option<Box<More>>,
+    more: Option<Box<Extras>>,
     /// The record's number and its two flags; 0: there is none.
     record: u64,
     group: u32,
@@ -26,25 +25,25 @@ pub struct Delivery {
     packed: u32,
 }
 
-/// What few deliveries have.
+/// Rarely used fields, boxed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct More {
+struct Extras {
     /// Identifiers after the first.
     ids: Vec<u32>,
-    /// That of the record.
+    /// The priority of the store record.
     priority: u8,
 }
 
-/// Where a delivery is stored, within its session.
+/// The location of a delivery in its session's stored state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The message's number, from 1, below 2^62.
     pub number: u64,
     /// The priority under which it was queued.
     pub priority: u8,
-    /// Whether its message stands apart because other sessions have it too.
+    /// Whether the message body is stored separately, shared with other sessions.
     pub is_shared: bool,
-    /// Whether its packet id has a record of its own.
+    /// Whether its packet ID has an in-flight record.
     pub has_flight: bool,
 }
 
@@ -62,7 +61,7 @@ impl Delivery {
         }
     }
 
-    /// With the identifiers of the subscriptions that matched, each 1 to 268,435,455.
+    /// Sets the identifiers of the matching subscriptions, each 1 to 268,435,455.
     #[must_use]
     pub fn with_subscription_ids(mut self, ids: &[u32]) -> Self {
         let (first, more) = ids
@@ -75,7 +74,7 @@ impl Delivery {
         self
     }
 
-    /// With where it is stored.
+    /// Sets the store record.
     #[must_use]
     pub fn with_record(mut self, record: Record) -> Self {
         debug_assert!(record.number & !NUMBER == 0, "numbers are below 2^62");
@@ -88,13 +87,12 @@ impl Delivery {
         self
     }
 
-    /// Its packet id has a record of its own from here on.
+    /// Notes that the packet ID has an in-flight record.
     pub const fn set_flight(&mut self) {
         self.record |= FLIGHT;
     }
 
-    /// With the shared subscription's group that the message came through: the number that the
-    /// topic index gave the group, below `u32::MAX`.
+    /// Sets the shared subscription group, by its number in the topic index, which is below `u32::MAX`.
     #[must_use]
     pub const fn with_group(mut self, group: u32) -> Self {
         self.group = group;
@@ -133,13 +131,13 @@ impl Delivery {
             .chain(more.iter().copied())
     }
 
-    /// The group it came through, if it came through one.
+    /// The shared subscription group, if any.
     #[must_use]
     pub fn group(&self) -> Option<u32> {
         (self.group != NO_GROUP).then_some(self.group)
     }
 
-    /// Where it is stored, if it is.
+    /// The store record, if the delivery is persisted.
     #[must_use]
     pub fn record(&self) -> Option<Record> {
         let number = self.record & NUMBER;
@@ -151,12 +149,12 @@ impl Delivery {
         })
     }
 
-    /// The group is gone: nobody else is to get this.
+    /// Detaches the delivery from its group, so that it is not redispatched.
     pub(crate) const fn forget_group(&mut self) {
         self.group = NO_GROUP;
     }
 
-    /// The message itself.
+    /// Consumes the delivery and returns its message.
     #[must_use]
     pub fn into_message(self) -> Arc<Message> {
         self.message
@@ -169,7 +167,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// A message to tell from others by its payload.
+    /// A message identified by the number in its payload.
     pub(crate) fn message(topic: &str, number: u32, expiry: Expiry) -> Arc<Message> {
         let message = MessageRef {
             topic: TopicRef::new(topic).expect("a valid topic"),
@@ -220,7 +218,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn gives_back_what_it_was_made_of() {
+    fn accessors_return_the_original_values() {
         let message = message("a", 1, Expiry::NEVER);
         for qos in [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce] {
             for retain in [false, true] {

@@ -1,4 +1,4 @@
-//! Messages from a client that it does not yet know to be ours.
+//! Tracking of unacknowledged QoS 1 and 2 messages from a client.
 
 #[cfg(test)]
 mod tests;
@@ -14,24 +14,22 @@ use crate::coarse::Coarse;
 /// What to do with a PUBLISH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// It is the repetition of a message that was taken over: send PUBREC again, route nothing.
+    /// A retransmission of an accepted message: send PUBREC again, but do not route it.
     Duplicate,
     /// It is new: route it, then acknowledge it.
     New,
-    /// As many QoS 2 messages await PUBREL as may: answer with PUBREC 0x97.
+    /// The limit of QoS 2 messages awaiting PUBREL is reached: reply with PUBREC 0x97.
     TooManyAwaited,
     /// The client exceeds our Receive Maximum: disconnect it with this reason, 0x93.
     Violation(ReasonCode),
 }
 
-/// How many messages a client may have on their way to us.
+/// Limits on in-flight messages from a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InboundLimits {
-    /// Unacknowledged messages on one connection, as told in CONNACK: our Receive Maximum. 3.x
-    /// knows no such thing: `u16::MAX`.
+    /// The broker's Receive Maximum from CONNACK: unacknowledged messages per connection. `u16::MAX` for MQTT 3.x.
     pub receive_max: u16,
-    /// QoS 2 messages whose PUBREL is awaited, in the whole session. For 3.x only the packet ids
-    /// bound them: `u32::MAX`.
+    /// QoS 2 messages awaiting PUBREL per session. `u32::MAX` for MQTT 3.x, where only packet IDs limit them.
     pub awaited_max: u32,
     /// How long a PUBREL is awaited.
     pub await_timeout: Duration,
@@ -39,9 +37,8 @@ pub struct InboundLimits {
 
 /// The receiving side of one session: 16 bytes while nothing is awaited.
 ///
-/// Remembers, also while the client is away, the packet ids of QoS 2 messages from PUBLISH to
-/// PUBREL, so that a repetition is recognised; and counts, for the present connection, what the
-/// client has not been told to be ours.
+/// Keeps QoS 2 packet IDs from PUBLISH to PUBREL, across reconnects, to detect duplicates. Also counts the
+/// unacknowledged messages of the current connection.
 #[derive(Debug, Default)]
 pub struct Inbound {
     /// The box keeps the usual case, nothing awaited, small.
@@ -61,7 +58,7 @@ struct Awaited {
 }
 
 impl Inbound {
-    /// Nothing awaited.
+    /// Creates an empty state.
     #[must_use]
     pub const fn new() -> Self {
         Self {
@@ -82,7 +79,7 @@ impl Inbound {
         self.open
     }
 
-    /// The client is on a new connection: its quota is full again, and what is awaited is so from `now` on.
+    /// Resets the client's send quota and restarts the PUBREL timeouts for a new connection.
     ///
     /// # Specification
     ///
@@ -101,7 +98,7 @@ impl Inbound {
         }
     }
 
-    /// A PUBLISH of quality of service 1 came. [`Inbound::acknowledged`] must follow.
+    /// Handles a QoS 1 PUBLISH. [`Inbound::acknowledged`] must follow.
     #[must_use]
     pub fn publish_qos1(&mut self, limits: &InboundLimits) -> Arrival {
         if !self.allows_qos1(limits) {
@@ -111,27 +108,25 @@ impl Inbound {
         Arrival::New
     }
 
-    /// PUBACK is put off, and the client goes on counting its message. [`Inbound::acknowledged`] must follow when it is
-    /// sent.
+    /// Counts a message whose PUBACK is deferred against the quota. Call [`Inbound::acknowledged`] when that is sent.
     pub const fn put_off(&mut self) {
         self.open = self.open.saturating_add(1);
     }
 
-    /// PUBACK is being sent, or would be if the connection that the message came by were still the
-    /// session's: then the new one's quota gains one, which harms nobody.
+    /// Returns one unit of quota when a PUBACK is sent. If the message arrived on an earlier connection, the current
+    /// one gains the unit, which is harmless.
     pub const fn acknowledged(&mut self) {
         self.open = self.open.saturating_sub(1);
     }
 
-    /// A PUBLISH of quality of service 1 came that is acknowledged at once: whether it is within
-    /// our Receive Maximum. Nothing must follow.
+    /// Whether a QoS 1 PUBLISH fits the Receive Maximum. One that is acknowledged immediately needs no other call.
     #[must_use]
     pub const fn allows_qos1(&self, limits: &InboundLimits) -> bool {
         self.open < limits.receive_max
     }
 
-    /// A PUBLISH of quality of service 2 came; its DUP flag does not matter. Asked again, it says
-    /// the same again, unless that is [`Arrival::New`].
+    /// Handles a QoS 2 PUBLISH, regardless of its DUP flag. A repeated call returns the same result, except after
+    /// [`Arrival::New`].
     ///
     /// # Specification
     ///
@@ -165,8 +160,7 @@ impl Inbound {
         Arrival::New
     }
 
-    /// The message of a PUBLISH of quality of service 2 was not taken over: PUBREC of 0x80 or more
-    /// is being sent, and the packet id is free.
+    /// Frees the packet ID of a QoS 2 message that is rejected with a PUBREC of 0x80 or above.
     ///
     /// # Specification
     ///
@@ -177,8 +171,8 @@ impl Inbound {
         }
     }
 
-    /// PUBREL came: the reason code for PUBCOMP, 0x92 if nothing is awaited under this id. A 3.x
-    /// PUBCOMP carries none and is sent all the same.
+    /// Handles PUBREL and returns the reason code for PUBCOMP: 0x92 for an unknown ID. In MQTT 3.x, PUBCOMP has no
+    /// reason code and is sent either way.
     ///
     /// # Specification
     ///
@@ -194,8 +188,8 @@ impl Inbound {
         }
     }
 
-    /// Gives up what was awaited for too long; how many. A PUBREL that comes after all gets 0x92. Not for a client that is
-    /// away, for it would have its messages taken over twice.
+    /// Drops packet IDs whose PUBREL has timed out, and returns their count. A late PUBREL gets 0x92. Do not call this
+    /// for a disconnected client, whose retransmissions would then be routed twice.
     pub fn expire(&mut self, limits: &InboundLimits, now: Instant) -> usize {
         let Some(AwaitedIds(awaited)) = self.awaited.as_deref_mut() else {
             return 0;
@@ -206,22 +200,21 @@ impl Inbound {
             open += u16::from(!keep && one.open);
             keep
         });
-        let given_up = before - awaited.len();
+        let expired = before - awaited.len();
         self.open = self.open.saturating_sub(open);
         self.free_if_empty();
-        given_up
+        expired
     }
 
-    /// The time by which [`Inbound::expire`] gives up what comes at `now`: nothing that is awaited
-    /// stays longer.
+    /// The expiry time of a message that arrives at `now`, which bounds that of all current ones.
     #[must_use]
     pub fn latest_expiry(limits: &InboundLimits, now: Instant) -> Instant {
         Coarse::at(now).after(limits.await_timeout, now)
     }
 
-    /// When [`Inbound::expire`] has something to do next; `None` if nothing is awaited.
+    /// The next deadline for [`Inbound::expire`]; `None` if nothing awaits PUBREL.
     ///
-    /// Looks at everything that is awaited: for arming a timer, not for every packet.
+    /// Takes linear time, so use it to arm a timer, not per packet.
     #[must_use]
     pub fn next_expiry(&self, limits: &InboundLimits, now: Instant) -> Option<Instant> {
         let awaited = self.awaited.iter().flat_map(|awaited| awaited.0.values());
@@ -230,7 +223,7 @@ impl Inbound {
             .min()
     }
 
-    /// Puts back a message of an earlier run whose PUBREL is awaited.
+    /// Restores a persisted packet ID that awaits PUBREL.
     pub fn restore(&mut self, id: PacketId, since: Instant) {
         let awaited = Awaited {
             since: Coarse::at(since),

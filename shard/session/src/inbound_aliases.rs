@@ -1,4 +1,4 @@
-//! Topic aliases that a client gave.
+//! Topic aliases set by the client.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use wire_mqtt::ReasonCode;
 
 use crate::limits::ALIAS_BYTES_MAX;
 
-/// The topics behind a connection's aliases; eight bytes while there is none.
+/// A connection's alias-to-topic map, eight bytes while empty.
 ///
 /// # Specification
 ///
@@ -17,26 +17,25 @@ pub struct InboundAliases(Option<Box<Aliases>>);
 
 #[derive(Debug, Default)]
 struct Aliases {
-    /// By alias. A map: a client that uses the highest alias only does not make us pay for all.
+    /// A map rather than a vector, so that one high alias does not allocate slots for all lower ones.
     topics: BTreeMap<u16, TopicName>,
     bytes: usize,
 }
 
 impl InboundAliases {
-    /// No alias.
+    /// Creates an empty alias table.
     #[must_use]
     pub const fn new() -> Self {
         Self(None)
     }
 
-    /// A PUBLISH with topic and alias: the alias stands for the topic from here on.
+    /// Maps `alias` to `topic`, for a PUBLISH that has both.
     ///
     /// # Errors
     ///
-    /// Nothing has changed and the connection is to be closed:
-    /// [`ReasonCode::TopicAliasInvalid`] if the alias is zero or above `maximum`, which we told
-    /// the client (3.3.2.3.4); [`ReasonCode::QuotaExceeded`] if all aliases together would take
-    /// more than [`ALIAS_BYTES_MAX`].
+    /// [`ReasonCode::TopicAliasInvalid`] if the alias is zero or above the advertised `maximum` (3.3.2.3.4);
+    /// [`ReasonCode::QuotaExceeded`] if the aliases would exceed [`ALIAS_BYTES_MAX`]. The map is unchanged; close the
+    /// connection.
     ///
     /// # Specification
     ///
@@ -58,7 +57,7 @@ impl InboundAliases {
         Ok(())
     }
 
-    /// A PUBLISH with alias and without topic: the topic.
+    /// Resolves the alias of a PUBLISH without a topic.
     ///
     /// # Errors
     ///
@@ -84,7 +83,7 @@ const fn check(alias: u16, maximum: u16) -> Result<(), ReasonCode> {
     }
 }
 
-/// Bytes that an alias is charged for: its topic and its place in the map.
+/// Bytes charged for an alias: its topic and its map entry.
 fn cost(topic: TopicRef<'_>) -> usize {
     topic.as_str().len() + 2 * size_of::<TopicName>()
 }

@@ -1,4 +1,4 @@
-//! How long a client may be silent.
+//! Keep-alive timeout tracking.
 
 use core::time::Duration;
 
@@ -6,10 +6,9 @@ use wire_message::Instant;
 
 use crate::coarse::Coarse;
 
-/// The keep-alive of one connection: eight bytes, one store for each packet received.
+/// A connection's keep-alive state: eight bytes, and one memory write per received packet.
 ///
-/// Nothing is armed when a packet comes. When the connection's timer fires, [`KeepAlive::due`] says
-/// whether it was right or when to look again.
+/// Packets do not rearm a timer. When the connection's timer fires, [`KeepAlive::due`] gives the actual deadline.
 ///
 /// # Specification
 ///
@@ -17,7 +16,7 @@ use crate::coarse::Coarse;
 #[derive(Clone, Copy, Debug)]
 pub struct KeepAlive {
     last: Coarse,
-    /// Silence allowed, milliseconds; 0: any. The top bit is [`IN_PACKET`].
+    /// Idle timeout in milliseconds; 0: none. The top bit is [`IN_PACKET`].
     allowed_ms: u32,
 }
 
@@ -25,8 +24,8 @@ pub struct KeepAlive {
 const IN_PACKET: u32 = 1 << 31;
 
 impl KeepAlive {
-    /// Starts to count at `now`. `interval_s` is the client's, or the server's in its place; 0
-    /// turns the mechanism off. `multiplier_percent` is 150 by the standard.
+    /// Starts the timeout at `now`. `interval_s` is the negotiated keep alive, and 0 disables it. The standard's
+    /// `multiplier_percent` is 150.
     #[must_use]
     pub fn new(interval_s: u16, multiplier_percent: u32, now: Instant) -> Self {
         let allowed_ms = u64::from(interval_s) * u64::from(multiplier_percent) * 10;
@@ -37,26 +36,26 @@ impl KeepAlive {
         }
     }
 
-    /// The interval it was made of, with the same multiplier; 0: the mechanism is off.
+    /// Recovers the interval, given the multiplier passed to [`Self::new`]; 0: disabled.
     #[must_use]
     pub fn interval_s(&self, multiplier_percent: u32) -> u16 {
         let interval_s = self.allowed_ms() / (u64::from(multiplier_percent) * 10).max(1);
         u16::try_from(interval_s).unwrap_or(u16::MAX)
     }
 
-    /// A whole packet came.
+    /// Records a complete packet.
     pub const fn packet_received(&mut self, now: Instant) {
         self.last = Coarse::at(now);
         self.allowed_ms &= !IN_PACKET;
     }
 
-    /// Part of a packet came. A client cannot ping inside a packet, so this counts as activity.
+    /// Records a partial packet. A client cannot ping inside a packet, so this counts as activity.
     pub const fn part_received(&mut self, now: Instant) {
         self.last = Coarse::at(now);
         self.allowed_ms |= IN_PACKET;
     }
 
-    /// Bytes came that a transport cannot decode yet; they may or may not belong to a packet.
+    /// Records bytes that the transport cannot decode yet, which may or may not belong to a packet.
     pub const fn bytes_received(&mut self, now: Instant) {
         self.last = Coarse::at(now);
     }
@@ -71,10 +70,10 @@ impl KeepAlive {
         u64::from(self.allowed_ms & !IN_PACKET)
     }
 
-    /// When the silence becomes too long unless a packet comes; `None` if it never does.
+    /// The deadline for the next packet; `None` if keep alive is disabled.
     ///
-    /// At `now` or before means that it is: the connection is to be closed, with 0x8D if it is
-    /// 5.0. Never early, and at most 0.3 s late.
+    /// If it is at or before `now`, close the connection, with 0x8D in MQTT 5.0. It is never early, and at most 0.3 s
+    /// late.
     #[must_use]
     pub fn due(&self, now: Instant) -> Option<Instant> {
         // [v5 3.1.2-22], [v311 3.1.2-24].
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_multiplier_is_the_operators() {
+    fn the_multiplier_is_configurable() {
         let due = KeepAlive::new(10, 300, at(0)).due(at(0)).expect("armed");
         assert!(due >= at(30_000) && due <= at(30_300), "{due:?}");
     }

@@ -1,15 +1,12 @@
-//! One MQTT client, split by protocol phase: small, pure pieces that the engine composes.
+//! The protocol state of one MQTT client, as small pure types that the engine composes.
 //!
-//! Each type holds the state of one matter and decides one matter: what is in flight
-//! ([`Outbound`], [`Inbound`]), what waits ([`Queue`]), how long things last ([`KeepAlive`],
-//! [`SessionExpiry`], [`Will`]), how topics are abbreviated ([`InboundAliases`],
-//! [`OutboundAliases`]), how much may come ([`Limiter`]), what is subscribed to
-//! ([`Subscriptions`]); and [`negotiate()`] decides on what terms a connection stands. None routes,
-//! encodes, reads a clock or knows of another client.
+//! Each type has one concern: in-flight messages ([`Outbound`], [`Inbound`]), queued messages ([`Queue`]), timeouts
+//! ([`KeepAlive`], [`SessionExpiry`], [`Will`]), topic aliases ([`InboundAliases`], [`OutboundAliases`]), rate limits
+//! ([`Limiter`]) or [`Subscriptions`]. [`negotiate()`] derives the connection parameters. None routes, encodes, reads a
+//! clock or knows of another client.
 //!
-//! There are very many clients and most of them are idle, so an idle one's state is small: memory
-//! is taken when a matter arises and given back when it is settled. Settings are passed by
-//! reference at each call and never copied into a session.
+//! Most clients are idle, so each type allocates only while it holds something. Settings are passed by reference to
+//! each call and never copied into a session.
 
 mod coarse;
 mod delivery;

@@ -1,4 +1,4 @@
-//! How much a client may send: token buckets.
+//! Token bucket rate limiters.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
@@ -8,16 +8,16 @@ use wire_message::Instant;
 /// A sustained rate with a burst on top.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
-    /// Units (messages or bytes) that come in `per`, at least 1.
+    /// Units (messages or bytes) allowed in each period, at least 1.
     pub units: u64,
-    /// The time in which they come.
+    /// The period.
     pub per: Duration,
-    /// Units that may come at once after a pause, at least 1.
+    /// Bucket capacity in units, at least 1.
     pub burst: u64,
 }
 
 impl Rate {
-    /// So many units in each second.
+    /// A rate with a period of one second.
     #[must_use]
     pub const fn per_second(units: u64, burst: u64) -> Self {
         Self {
@@ -31,16 +31,16 @@ impl Rate {
 /// The answer of [`Limiter::charge`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Charge {
-    /// It passes and is paid for.
+    /// Allowed, and the tokens were consumed.
     Passed,
-    /// It does not pass, and nothing was charged; try again at this time.
+    /// Denied without consuming tokens; retry at this time.
     Wait(Instant),
 }
 
 /// A token bucket in eight bytes: only the time at which it will be full again.
 ///
-/// What is larger than the whole bucket passes when the bucket is full, and is paid off before
-/// anything else passes: the sustained rate holds whatever the sizes.
+/// A request above the capacity passes when the bucket is full, and its deficit delays later requests. The sustained
+/// rate thus holds for any request size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limiter {
     full_at: Instant,
@@ -55,12 +55,12 @@ impl Limiter {
         }
     }
 
-    /// Takes `units` out of the bucket, if they are there.
+    /// Consumes `units` tokens if they are available.
     pub fn charge(&mut self, units: u64, rate: Rate, now: Instant) -> Charge {
         let missing = self.full_at.max(now);
         let capacity = nanos(rate.burst, rate);
         let needed = nanos(units.min(rate.burst), rate);
-        // The bucket holds what it fills in between `full_at - capacity` and now.
+        // The available tokens are those accrued from `full_at - capacity` until now.
         let passes_at = Instant::from_nanos(
             self.full_at
                 .as_nanos()
@@ -76,7 +76,7 @@ impl Limiter {
     }
 }
 
-/// One bucket for several threads, that none of them waits for.
+/// A lock-free token bucket shared between threads.
 #[derive(Debug, Default)]
 pub struct SharedLimiter(AtomicU64);
 
@@ -102,7 +102,7 @@ impl SharedLimiter {
 }
 
 impl SharedLimiter {
-    /// Whether nothing is missing from the bucket, as if it had never been used.
+    /// Whether the bucket is full.
     #[must_use]
     pub fn is_full(&self, now: Instant) -> bool {
         self.0.load(Ordering::Relaxed) <= now.as_nanos()
@@ -117,14 +117,14 @@ impl SharedLimiter {
         limiter.charge(units, rate, now) == Charge::Passed
     }
 
-    /// Makes it as if it had never been used.
+    /// Resets the bucket to full.
     pub fn refill(&self) {
         self.0.store(0, Ordering::Relaxed);
     }
 
-    /// Takes `units` out of the bucket whether they are there or not, and says when what they are for may pass; `None`: now.
+    /// Consumes `units` tokens, on credit if necessary, and returns when the request may proceed; `None`: immediately.
     ///
-    /// So who waits has his place in the row, and is not woken for each that passes before him.
+    /// Waiters thus proceed in reservation order, and each is woken only once.
     pub fn reserve(&self, units: u64, rate: Rate, now: Instant) -> Option<Instant> {
         let (order, now) = (Ordering::Relaxed, now.as_nanos());
         let cost = nanos(units, rate);
@@ -137,7 +137,7 @@ impl SharedLimiter {
     }
 }
 
-/// The time in which `rate` brings `units`, rounded up so that it is never exceeded.
+/// Nanoseconds needed to accrue `units`, rounded up so that the rate is never exceeded.
 fn nanos(units: u64, rate: Rate) -> u64 {
     let nanos = (u128::from(units) * rate.per.as_nanos()).div_ceil(u128::from(rate.units.max(1)));
     u64::try_from(nanos).unwrap_or(u64::MAX)
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_reserved_passes_in_his_turn() {
+    fn reservations_pass_in_order() {
         let rate = Rate::per_second(10, 2);
         let limiter = SharedLimiter::default();
         let passes: Vec<_> = (0..5)
@@ -222,8 +222,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is asked for, in any span no more passes than the burst, the rate times the
-        /// span, and one packet's overdraft.
+        /// In any interval, at most the burst, the accrued tokens and one packet's overdraft pass.
         #[test]
         fn the_rate_holds(
             per_second in 1..2_000_u64, burst in 1..500_u64,

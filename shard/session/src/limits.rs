@@ -1,14 +1,14 @@
-//! Bounds that no setting changes, and what happens at each.
+//! Fixed session limits.
 
-/// Bytes of all topics behind one client's aliases. Full: the client is disconnected with 0x97.
+/// Total bytes of one client's aliased topics. Full: the client is disconnected with 0x97.
 pub const ALIAS_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes by which a queue that refuses publishers may exceed its bounds, for messages that were acknowledged before their
-/// publishers knew. Full: the new message is dropped.
+/// Bytes by which a queue that refuses publishers may exceed its limits, for messages acknowledged before the refusal
+/// took effect. Full: the new message is dropped.
 pub const OVERSHOOT_BYTES_MAX: u64 = 64 << 20;
 
-/// Bytes of messages that a client was sent and has not acknowledged, and that are kept for it. The last one may exceed this.
-/// Full: further ones wait in its queue.
+/// Bytes of unacknowledged messages kept for retransmission to one client. The last message may exceed this. Full:
+/// further ones wait in the queue.
 pub const WINDOW_BYTES_MAX: usize = 16 << 20;
 
 /// Deliveries at the front of a queue among which the oldest of QoS 0 is looked for. Full: one pass over the queue drops a 64th

@@ -1,4 +1,4 @@
-//! Everything that CONNECT decides.
+//! Negotiation of connection parameters from CONNECT.
 
 #[cfg(test)]
 mod tests;
@@ -10,45 +10,45 @@ use wire_mqtt::{ConnackProperties, Connect, ReasonCode, Version, Will};
 
 use crate::SessionExpiry;
 
-/// Longest client id that every 3.1 server takes, bytes.
+/// Longest client ID that every MQTT 3.1 server must accept, in bytes.
 const V31_CLIENT_ID_BYTES: usize = 23;
 
-/// What the broker allows clients, each advertised in CONNACK where 5.0 has a field for it.
+/// The broker's limits and capabilities, advertised in CONNACK where MQTT 5.0 has a property for them.
 #[derive(Clone, Debug)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "independent switches of the operator"
 )]
 pub struct ConnectLimits {
-    /// Bytes of a client id. More: 0x85.
+    /// Maximum client ID length in bytes. A longer one is refused with 0x85.
     pub client_id_bytes_max: u16,
     /// Whether a 3.1 client's id may have more than 23 bytes, which that standard forbids.
     pub long_v31_client_ids: bool,
-    /// Keep alive in place of the client's, seconds; 5.0 only, since 3.x clients can't be told.
+    /// Server Keep Alive in seconds, which overrides the client's. MQTT 5.0 only, since 3.x cannot announce it.
     pub server_keep_alive_s: Option<u16>,
     /// Session expiry of 3.x clients without clean session, seconds.
     pub session_expiry_default_s: u32,
     /// Cap on the session expiry of 5.0 clients, seconds; [`u32::MAX`]: none.
     pub session_expiry_max_s: u32,
-    /// Unacknowledged messages towards a client, whatever larger window it allows; at least 1.
+    /// Cap on unacknowledged messages to a client, regardless of its Receive Maximum; at least 1.
     pub inflight_max: u16,
     /// Unacknowledged messages from a client; at least 1.
     pub receive_max: u16,
-    /// Bytes of a packet from a client; at least 4, which is an acknowledgement.
+    /// Maximum inbound packet size in bytes; at least 4, the size of an acknowledgement.
     pub packet_bytes_max: u32,
     /// Highest topic alias a client may use; 0: none.
     pub topic_alias_max: u16,
     /// Highest topic alias towards a client that allows it; 0: none.
     pub topic_alias_out_max: u16,
-    /// Highest quality of service. A will above: 0x9B.
+    /// Maximum QoS. A will with a higher one is refused with 0x9B.
     pub qos_max: Qos,
-    /// Whether retained messages exist. If not, a retained will: 0x9A.
+    /// Whether retained messages are supported. If not, a retained will is refused with 0x9A.
     pub retain_available: bool,
-    /// Whether wildcard subscriptions exist.
+    /// Whether wildcard subscriptions are supported.
     pub wildcard_available: bool,
-    /// Whether `$share` subscriptions exist.
+    /// Whether shared subscriptions are supported.
     pub shared_available: bool,
-    /// Told to clients that ask for Response Information.
+    /// The Response Information for clients that request it.
     pub response_information: Option<Box<str>>,
 }
 
@@ -74,7 +74,7 @@ impl Default for ConnectLimits {
     }
 }
 
-/// The terms of a connection, agreed by CONNECT and CONNACK.
+/// The connection parameters agreed by CONNECT and CONNACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Negotiated<'a> {
     /// The protocol version.
@@ -87,11 +87,11 @@ pub struct Negotiated<'a> {
     pub keep_alive_s: u16,
     /// How long the session outlives the connection.
     pub session_expiry: SessionExpiry,
-    /// Unacknowledged messages towards the client at the most.
+    /// Maximum unacknowledged messages to the client.
     pub window: u16,
-    /// Unacknowledged messages from the client at the most; 3.x knows no such thing: `u16::MAX`.
+    /// Maximum unacknowledged messages from the client; `u16::MAX` for MQTT 3.x.
     pub receive_max: u16,
-    /// Bytes of a packet towards the client at the most; [`u32::MAX`]: any.
+    /// Maximum outbound packet size in bytes; [`u32::MAX`]: unlimited.
     pub packet_bytes_max: u32,
     /// Highest topic alias that the client may use; 0: none.
     pub alias_in_max: u16,
@@ -103,9 +103,9 @@ pub struct Negotiated<'a> {
     pub response_information: bool,
 }
 
-/// Decides on a CONNECT that was decoded.
+/// Validates a decoded CONNECT and derives the connection parameters.
 ///
-/// Authentication and authorization are not its business, nor is whether there is a session.
+/// The caller handles authentication, authorization and session lookup.
 ///
 /// # Errors
 ///
@@ -158,10 +158,10 @@ pub fn negotiate<'a>(
 }
 
 impl Negotiated<'_> {
-    /// The properties of the CONNACK that accepts: what differs from what the standard presumes.
+    /// The properties of a successful CONNACK, omitting those that equal the standard's defaults.
     ///
-    /// `asked_expiry_s` is that of CONNECT. The caller adds an assigned client id, which only it
-    /// can choose; before 5.0 nothing of this is sent.
+    /// `asked_expiry_s` is the interval requested in CONNECT. The caller adds any assigned client ID. MQTT 3.x sends no
+    /// properties.
     ///
     /// # Specification
     ///
@@ -205,7 +205,7 @@ fn client_id<'a>(
     let allowed = match connect.version {
         Version::V31 if id.len() > V31_CLIENT_ID_BYTES => limits.long_v31_client_ids,
         Version::V31 => !id.is_empty(),
-        // [v311 3.1.3-7], [v311 3.1.3-8]: a session that lasts needs a name to come back to.
+        // [v311 3.1.3-7], [v311 3.1.3-8]: a persistent session needs a client ID to be resumed.
         Version::V311 => !id.is_empty() || connect.clean_start,
         Version::V5 => true,
     };

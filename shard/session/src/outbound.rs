@@ -22,16 +22,16 @@ use crate::Delivery;
 use crate::coarse::Coarse;
 use crate::limits::WINDOW_BYTES_MAX;
 
-/// What an acknowledgement did.
+/// The outcome of an acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Acknowledged {
-    /// The exchange is over, the packet id is free, the window has room. Gives the delivery back
-    /// if the message had not been given up to the receiver before (PUBACK, refusing PUBREC).
+    /// The exchange is complete, freeing its packet ID and window slot. Has the delivery if it was still kept, as at
+    /// PUBACK or a failed PUBREC.
     Done(Option<Delivery>),
     /// Answer with PUBREL (0x00).
     SendPubrel,
-    /// Nothing of that kind is in flight under that packet id. If another kind is, that is a
-    /// protocol error. Otherwise a successful PUBREC gets PUBREL 0x92, and the rest is ignored.
+    /// The packet ID does not await this acknowledgement. If it awaits another, that is a protocol error. Otherwise a
+    /// successful PUBREC gets PUBREL 0x92, and the rest is ignored.
     Unknown,
 }
 
@@ -44,13 +44,12 @@ pub enum Resend<'a> {
     Pubrel(PacketId),
 }
 
-/// The window towards one client: 16 bytes while nothing is in flight.
+/// The in-flight window of one client, 16 bytes while empty.
 ///
-/// Deliveries of quality of service 1 and 2 stay here, in the order in which they were first
-/// sent, from PUBLISH to PUBACK or PUBCOMP. Packet ids go round from 1 to 65,535, or in a
-/// [`Lane`], and pass over those in use. After a reconnect everything here is sent again, in order and within the new
-/// window, before anything new is. Where no reconnect can follow, because the session ends with its
-/// connection, messages need not be kept: see [`Outbound::push_unkept`].
+/// Holds QoS 1 and 2 deliveries in send order, from PUBLISH to PUBACK or PUBCOMP. Packet IDs cycle through 1 to 65,535,
+/// or a [`Lane`], skipping those in use. After a reconnect, all entries are retransmitted in order and within the new
+/// window, before any new message. A session that ends with its connection need not keep the messages: see
+/// [`Outbound::push_unkept`].
 ///
 /// ```text
 /// push ---> Publish QoS 1 ---PUBACK-----------------------------> gone
@@ -67,8 +66,8 @@ pub struct Outbound {
 }
 
 impl Outbound {
-    /// Nothing in flight; `window` is the least of the client's Receive Maximum and the
-    /// configured maximum, at least 1.
+    /// Creates an empty window. `window` is the lesser of the client's Receive Maximum and the configured one, at least
+    /// 1.
     #[must_use]
     pub const fn new(window: u16) -> Self {
         Self {
@@ -80,13 +79,13 @@ impl Outbound {
         }
     }
 
-    /// The packet ids that it keeps to.
+    /// The packet ID range, if restricted.
     #[must_use]
     pub const fn lane(&self) -> Option<Lane> {
         self.lane
     }
 
-    /// Nothing in flight, in the place of this one: packet ids go on.
+    /// An empty window that continues this one's packet ID sequence.
     #[must_use]
     pub const fn emptied(&self) -> Self {
         Self {
@@ -98,23 +97,21 @@ impl Outbound {
         }
     }
 
-    /// Has new deliveries use the packet ids of a lane, from `next` on, which is one of them. The window is not larger than
-    /// the lane from here on.
+    /// Restricts new packet IDs to the range `lane`, starting at `next` within it, and caps the window to fit.
     pub fn keep_to(&mut self, lane: Lane, next: PacketId) {
         (self.lane, self.next) = (Some(lane), next);
         self.window = self.window.min(Lane::WINDOW_MAX);
     }
 
-    /// Puts back a delivery that is in flight and to be sent again, or, without one, a packet id
-    /// whose message the client has taken over. In the order of sending; [`Outbound::resume`] must
-    /// follow.
+    /// Restores an in-flight delivery or, for `None`, a packet ID that awaits PUBCOMP. Call it in send order, then call
+    /// [`Outbound::resume`].
     pub fn restore(&mut self, id: PacketId, delivery: Option<Delivery>, now: Instant) {
         let stage = delivery.map_or(Stage::RELEASED, Stage::Kept);
         let flight = self.flight.get_or_insert_default();
         flight.restore(id, stage, Coarse::at(now));
     }
 
-    /// The delivery under `id`, if the client has not taken its message over.
+    /// The kept delivery with this ID, if it awaits PUBACK or PUBREC.
     #[must_use]
     pub fn delivery(&self, id: PacketId) -> Option<&Delivery> {
         self.flight.as_ref()?.stage(id)?.delivery()
@@ -128,25 +125,25 @@ impl Outbound {
             .is_some_and(|it| it.stage(id).is_some())
     }
 
-    /// Whether the client has taken the message under `id` over, and its PUBCOMP is awaited.
+    /// Whether `id` has received PUBREC and awaits PUBCOMP.
     #[must_use]
     pub fn is_released(&self, id: PacketId) -> bool {
         let stage = self.flight.as_ref().and_then(|flight| flight.stage(id));
         stage.is_some_and(|stage| stage.awaited() == Awaited::Pubcomp)
     }
 
-    /// Whether messages in flight are kept, to be sent again: the case until [`Outbound::set_keeps`].
+    /// Whether in-flight messages are kept for retransmission; true unless changed by [`Outbound::set_keeps`].
     #[must_use]
     pub const fn keeps(&self) -> bool {
         self.keeps
     }
 
-    /// Says whether anything may have to be sent again from here on.
+    /// Sets whether further messages may need retransmission.
     pub const fn set_keeps(&mut self, keeps: bool) {
         self.keeps = keeps;
     }
 
-    /// Has packet ids go on after `id`.
+    /// Continues the packet ID sequence after `id`.
     pub fn go_on_after(&mut self, id: PacketId) {
         self.next = self.after(id);
     }
@@ -183,10 +180,9 @@ impl Outbound {
         })
     }
 
-    /// Takes a delivery of quality of service 1 or 2 that is being sent now; its packet id.
+    /// Adds a QoS 1 or 2 delivery that is being sent, and returns its packet ID.
     ///
-    /// `None` gives nothing away and means a mistake of the caller's: no room, or quality of
-    /// service 0.
+    /// `None` allocates no ID and indicates a caller error: a full window, or QoS 0.
     ///
     /// # Specification
     ///
@@ -198,8 +194,7 @@ impl Outbound {
         self.put(Stage::Kept(delivery), now)
     }
 
-    /// The same for a message that will never be sent again, whatever happens: its client gets it on
-    /// this connection or not at all.
+    /// Like [`Self::push`], but keeps only metadata, for a message that will never be retransmitted.
     pub fn push_unkept(&mut self, sight: Sight, now: Instant) -> Option<PacketId> {
         if sight.qos == Qos::AtMostOnce {
             return None;
@@ -222,7 +217,7 @@ impl Outbound {
         self.lane.map_or(next, |lane| lane.after(id))
     }
 
-    /// PUBACK came, with whatever reason code.
+    /// Handles PUBACK with any reason code.
     ///
     /// # Specification
     ///
@@ -231,7 +226,7 @@ impl Outbound {
         self.finish(id, |stage| stage.awaited() == Awaited::Puback)
     }
 
-    /// PUBREC came; `refused` if its reason code is 0x80 or more.
+    /// Handles PUBREC; `refused` means a reason code of 0x80 or above.
     ///
     /// # Specification
     ///
@@ -253,7 +248,7 @@ impl Outbound {
         Acknowledged::SendPubrel
     }
 
-    /// PUBCOMP came, with whatever reason code.
+    /// Handles PUBCOMP with any reason code.
     ///
     /// # Specification
     ///
@@ -262,8 +257,8 @@ impl Outbound {
         self.finish(id, |stage| stage.awaited() == Awaited::Pubcomp)
     }
 
-    /// A client came back to the session: everything in flight is to be sent again, within the
-    /// new `window`; see [`Outbound::next_resend`].
+    /// Schedules all entries for retransmission after a reconnect, within the new `window`; see
+    /// [`Outbound::next_resend`].
     pub fn resume(&mut self, window: u16) {
         self.window = self.lane.map_or(window, |_| window.min(Lane::WINDOW_MAX));
         if let Some(flight) = &mut self.flight {
@@ -271,7 +266,7 @@ impl Outbound {
         }
     }
 
-    /// Whether something waits to be sent again.
+    /// Whether retransmissions are pending.
     #[must_use]
     pub fn has_resends(&self) -> bool {
         self.flight
@@ -293,14 +288,14 @@ impl Outbound {
         self.flight.as_mut()?.next_resend(window, Coarse::at(now))
     }
 
-    /// The message that [`Outbound::next_resend`] would give, if it is one.
+    /// The delivery that [`Outbound::next_resend`] would return, if that is a PUBLISH.
     #[must_use]
     pub fn peek_resend(&self) -> Option<&Delivery> {
         self.flight.as_ref()?.peek_resend(self.window.into())
     }
 
-    /// For 3.x clients whose broker is told to repeat on a live connection: everything sent
-    /// `interval` ago or earlier, in order. Each counts as sent at `now` from here on.
+    /// Retransmits, in order, all packets sent at least `interval` ago, and resets their send time. For MQTT 3.x
+    /// clients, if retry on a live connection is configured.
     ///
     /// A 5.0 client never gets a packet twice on one connection, \[v5 4.4.0-1\]. What is not kept is
     /// not repeated.
@@ -316,7 +311,7 @@ impl Outbound {
         }
     }
 
-    /// When [`Outbound::retry`] has something to do next; `None` if nothing is in flight.
+    /// The next deadline for [`Outbound::retry`]; `None` if there is nothing to retransmit.
     #[must_use]
     pub fn next_retry(&self, interval: Duration, now: Instant) -> Option<Instant> {
         let open = self
@@ -327,10 +322,9 @@ impl Outbound {
         open.map(|(_, entry)| entry.sent.after(interval, now)).min()
     }
 
-    /// The deliveries in flight that came through a group and may go to another member, in order,
-    /// because this client went away: those of quality of service 1. They are no longer in flight.
+    /// Removes the QoS 1 deliveries of shared subscriptions, in order, for redispatch after this client disconnects.
     ///
-    /// Quality of service 2 stays: it is completed with this client or with nobody.
+    /// QoS 2 deliveries stay, because only this client may complete them.
     ///
     /// # Specification
     ///
@@ -342,7 +336,7 @@ impl Outbound {
             .collect()
     }
 
-    /// The same deliveries, which stay in flight: [`Outbound::puback`] takes one away.
+    /// The QoS 1 deliveries of shared subscriptions, without removing them. [`Outbound::puback`] removes one.
     pub fn group_deliveries(&self) -> impl Iterator<Item = (PacketId, &Delivery)> {
         let sent = self.in_flight();
         let sent = sent.filter_map(|(id, delivery)| Some((id, delivery?)));
@@ -351,7 +345,7 @@ impl Outbound {
         })
     }
 
-    /// Forgets that deliveries came through `group`, because the client left it.
+    /// Detaches deliveries from a group that the client has left.
     pub fn forget_group(&mut self, group: u32) {
         for (_, entry) in self.flight.iter_mut().flat_map(|flight| flight.iter_mut()) {
             if let Stage::Kept(delivery) = &mut entry.stage
@@ -362,11 +356,10 @@ impl Outbound {
         }
     }
 
-    /// Takes a message back that waits to be sent again and that the client may not have any more. At quality of service
-    /// 1 the exchange is over. At 2 the client may have taken the message over before, so PUBREL ends it when its turn
-    /// comes.
+    /// Withdraws a message awaiting retransmission that the client may no longer receive. At QoS 1 this ends the
+    /// exchange. At QoS 2 the client may already hold the packet ID, so PUBREL is sent in its place.
     ///
-    /// `None` changes nothing: there is no such message, or it was sent on the present connection.
+    /// Returns `None`, with no change, if the message is absent or was sent on the current connection.
     pub fn withdraw(&mut self, id: PacketId) -> Option<Delivery> {
         let entry = self.flight.as_mut()?.waiting_mut(id)?;
         if entry.stage.delivery()?.qos() == Qos::ExactlyOnce {

@@ -1,4 +1,4 @@
-//! Topic aliases that the broker gives to a client.
+//! Topic aliases assigned by the broker.
 
 #[cfg(test)]
 mod tests;
@@ -7,7 +7,7 @@ use core::num::NonZeroU16;
 
 use wire_message::{Seed, Table, TopicName, TopicRef};
 
-/// Hashes of topics that had no alias lately. One that comes again gets the next alias.
+/// Number of hashes kept of recent topics without an alias. A topic that recurs gets one.
 const SEEN: usize = 16;
 
 /// How to name a topic in a PUBLISH to a client.
@@ -15,15 +15,14 @@ const SEEN: usize = 16;
 pub struct AliasUse {
     /// The alias.
     pub alias: NonZeroU16,
-    /// The topic must be sent along: the alias stands for it from this packet on.
+    /// Whether this packet defines the alias, and so must include the topic.
     pub first_time: bool,
 }
 
 /// The aliases in use towards one client; eight bytes while there is none.
 ///
-/// A topic gets an alias while there are free ones. Later, a topic that is published repeatedly
-/// takes the alias of the one not used for longest; a topic that comes once takes none, so that a
-/// stream of single topics does not push the frequent ones out.
+/// While aliases are free, every topic gets one. After that, only a recurring topic evicts the least recently used
+/// alias, so that one-off topics do not displace frequent ones.
 ///
 /// # Specification
 ///
@@ -33,11 +32,11 @@ pub struct OutboundAliases(Option<Box<Aliases>>);
 
 #[derive(Debug)]
 struct Aliases {
-    /// Places in `slots`, by topic.
+    /// Indices into `slots`, by topic.
     table: Table<u16>,
-    /// Alias n is in place n - 1.
+    /// Alias n is at index n - 1.
     slots: Vec<Slot>,
-    /// Most and least recently used place.
+    /// The ends of the LRU list.
     newest: u16,
     oldest: u16,
     seen: [u32; SEEN],
@@ -51,7 +50,7 @@ struct Slot {
 }
 
 impl OutboundAliases {
-    /// No alias.
+    /// Creates an empty alias table.
     #[must_use]
     pub const fn new() -> Self {
         Self(None)
@@ -76,9 +75,9 @@ impl OutboundAliases {
         Some(slot.topic.as_ref())
     }
 
-    /// The alias for `topic` in a PUBLISH that is sent for certain: the client learns a new alias
-    /// from it. `None`: send the topic alone. `maximum` is the least of the client's Topic Alias
-    /// Maximum and the broker's, the same at each call.
+    /// Returns the alias for `topic`, or `None` to send only the topic. The PUBLISH must then be sent, because it may
+    /// define the alias. `maximum` is the lesser of the client's and the broker's Topic Alias Maximum, and must not
+    /// change.
     ///
     /// # Specification
     ///
@@ -90,8 +89,8 @@ impl OutboundAliases {
         let hash = seed.hash(topic.as_str().as_bytes());
         let aliases = self.0.get_or_insert_with(|| Box::new(Aliases::new()));
         let first_time = match aliases.find(topic, hash) {
-            Some(place) => {
-                aliases.touch(place);
+            Some(position) => {
+                aliases.touch(position);
                 false
             }
             None if aliases.slots.len() < usize::from(maximum) => {
@@ -121,67 +120,71 @@ impl Aliases {
     }
 
     fn find(&self, topic: TopicRef<'_>, hash: u64) -> Option<u16> {
-        let same = |place: &u16| self.slots[usize::from(*place)].topic.as_ref() == topic;
+        let same = |position: &u16| self.slots[usize::from(*position)].topic.as_ref() == topic;
         self.table.find(hash, same).copied()
     }
 
     fn add(&mut self, topic: TopicRef<'_>, hash: u64, seed: Seed) {
-        let place = u16::try_from(self.slots.len()).expect("fewer places than the maximum");
+        let position =
+            u16::try_from(self.slots.len()).expect("the slot count is below the alias maximum");
         self.slots.push(Slot {
             topic: topic.to_owned(),
-            newer: place,
-            older: place,
+            newer: position,
+            older: position,
         });
-        if place > 0 {
-            self.link_newest(place);
+        if position > 0 {
+            self.link_newest(position);
         }
-        self.index(place, hash, seed);
+        self.index(position, hash, seed);
     }
 
     fn replace_oldest(&mut self, topic: TopicRef<'_>, hash: u64, seed: Seed) {
-        let place = self.oldest;
-        self.touch(place);
-        let gone = core::mem::replace(&mut self.slots[usize::from(place)].topic, topic.to_owned());
+        let position = self.oldest;
+        self.touch(position);
+        let evicted = core::mem::replace(
+            &mut self.slots[usize::from(position)].topic,
+            topic.to_owned(),
+        );
         let entry = self
             .table
-            .find_entry(hash_of(gone.as_ref(), seed), |other| *other == place);
-        entry.expect("every place is in the table").remove();
-        self.index(place, hash, seed);
+            .find_entry(hash_of(evicted.as_ref(), seed), |other| *other == position);
+        entry.expect("every slot is indexed").remove();
+        self.index(position, hash, seed);
     }
 
-    fn index(&mut self, place: u16, hash: u64, seed: Seed) {
+    fn index(&mut self, position: u16, hash: u64, seed: Seed) {
         let slots = &self.slots;
-        let rehash = |place: &u16| hash_of(slots[usize::from(*place)].topic.as_ref(), seed);
-        self.table.insert_unique(hash, place, rehash);
+        let rehash = |position: &u16| hash_of(slots[usize::from(*position)].topic.as_ref(), seed);
+        self.table.insert_unique(hash, position, rehash);
     }
 
-    /// Makes `place` the most recently used.
-    fn touch(&mut self, place: u16) {
-        if self.newest == place {
+    /// Marks a slot as the most recently used.
+    fn touch(&mut self, position: u16) {
+        if self.newest == position {
             return;
         }
-        let Slot { newer, older, .. } = self.slots[usize::from(place)];
-        if self.oldest == place {
+        let Slot { newer, older, .. } = self.slots[usize::from(position)];
+        if self.oldest == position {
             self.oldest = newer;
         } else {
             self.slots[usize::from(older)].newer = newer;
         }
         self.slots[usize::from(newer)].older = older;
-        self.link_newest(place);
+        self.link_newest(position);
     }
 
-    fn link_newest(&mut self, place: u16) {
-        self.slots[usize::from(self.newest)].newer = place;
-        self.slots[usize::from(place)].older = self.newest;
-        self.newest = place;
+    fn link_newest(&mut self, position: u16) {
+        self.slots[usize::from(self.newest)].newer = position;
+        self.slots[usize::from(position)].older = self.newest;
+        self.newest = position;
     }
 
-    /// Whether the topic with this hash came lately, and that it did now.
+    /// Records a topic hash, and returns whether it was seen recently.
     fn was_seen(&mut self, hash: u64) -> bool {
-        // The top bits choose the place, other bits tell topics apart; zero is an empty place.
-        let place = (hash >> 60) as usize % SEEN;
+        // The top bits select the slot and others form the tag. Zero marks an empty slot.
+        let position = (hash >> 60) as usize % SEEN;
         let mark = u32::try_from(hash >> 16 & 0xffff_ffff).expect("32 bits") | 1;
-        core::mem::replace(&mut self.seen[place], mark) == mark
+        core::mem::replace(&mut self.seen[position], mark) == mark
     }
 }
 

@@ -13,30 +13,30 @@ use wire_message::{Instant, Qos};
 use crate::Delivery;
 use crate::limits::OVERSHOOT_BYTES_MAX;
 
-/// What became of a delivery given to [`Queue::push`].
+/// The outcome of [`Queue::push`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pushed {
-    /// It is dropped, and was told as such.
+    /// The delivery was dropped and passed to the callback.
     Dropped,
-    /// It waits.
+    /// The delivery was queued.
     Queued,
-    /// The queue is full and its policy is [`Overflow::Refuse`] or [`Overflow::Backpressure`]: dropped, and told as
-    /// such; the client, if connected, is to be disconnected with 0x97.
+    /// The queue is full under [`Overflow::Refuse`] or [`Overflow::Backpressure`]. The delivery was dropped and passed
+    /// to the callback; disconnect a connected client with 0x97.
     Refused,
 }
 
 /// Why a delivery left a queue, or did not enter it, without being sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// Its message's time is over.
+    /// The message expired.
     Expired,
     /// The queue is full.
     Full,
-    /// Quality of service 0 is not kept for an absent client.
+    /// QoS 0 messages are not queued for a disconnected client.
     Qos0,
 }
 
-/// The deliveries that wait, in order; eight bytes while there is none.
+/// A session's message queue, eight bytes while empty.
 ///
 /// First in, first out within a priority; higher priorities first. Bounded in messages and bytes
 /// by [`QueueLimits`], which the caller passes, so that a change of settings applies to all
@@ -46,10 +46,10 @@ pub struct Queue(Option<Box<Waiting>>);
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// Everything without a priority of its own.
+    /// Deliveries with the default priority.
     ordinary: VecDeque<Delivery>,
-    /// The others by descending priority; a line without deliveries is taken out.
-    special: Vec<Line>,
+    /// The non-empty queues of other priorities, highest first.
+    special: Vec<PriorityLevel>,
     len: u32,
     bytes: u64,
     /// The part of `len` and of `bytes` that has QoS 0.
@@ -58,7 +58,7 @@ struct Waiting {
 }
 
 #[derive(Debug)]
-struct Line {
+struct PriorityLevel {
     priority: u8,
     deliveries: VecDeque<Delivery>,
 }
@@ -76,7 +76,7 @@ impl Queue {
         self.0.as_ref().map_or(0, |waiting| waiting.len as usize)
     }
 
-    /// Whether nothing waits.
+    /// Whether the queue is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_none()
@@ -98,10 +98,9 @@ impl Queue {
         })
     }
 
-    /// Adds a delivery. `online` says whether the client is there, and so whether quality of
-    /// service 0 is kept whatever the policy.
+    /// Adds a delivery. If the client is `online`, QoS 0 is queued regardless of [`QueueLimits::store_qos0`].
     ///
-    /// `dropped` gets every delivery that is dropped for it, the new one included.
+    /// `dropped` receives every delivery that is dropped as a result, possibly the new one.
     pub fn push(
         &mut self,
         delivery: Delivery,
@@ -152,14 +151,14 @@ impl Queue {
         Pushed::Queued
     }
 
-    /// The delivery that [`Queue::pop`] would give out if its message's time were not over.
+    /// The first delivery, even if it has expired.
     #[must_use]
     pub fn peek(&self, limits: &QueueLimits) -> Option<&Delivery> {
         let waiting = self.0.as_ref()?;
-        waiting.lines(limits).find_map(VecDeque::front)
+        waiting.levels(limits).find_map(VecDeque::front)
     }
 
-    /// Takes the next delivery out; `dropped` gets those whose time is over.
+    /// Removes the next delivery, passing expired ones to `dropped`.
     ///
     /// # Specification
     ///
@@ -172,30 +171,28 @@ impl Queue {
     ) -> Option<Delivery> {
         self.expire(limits, now, &mut dropped);
         let delivery = self.0.as_mut()?.pop(limits)?;
-        self.forget(&delivery);
+        self.subtract(&delivery);
         Some(delivery)
     }
 
-    /// Drops what [`Queue::pop`] would pass over because its time is over, so that
-    /// [`Queue::peek`] shows what would be given out.
+    /// Drops expired deliveries at the front, so that [`Queue::peek`] agrees with [`Queue::pop`].
     pub fn expire(
         &mut self,
         limits: &QueueLimits,
         now: Instant,
         mut dropped: impl FnMut(Delivery, DropReason),
     ) {
-        let is_over = |delivery: &Delivery| delivery.message().expiry().is_past(now);
-        while self.peek(limits).is_some_and(is_over) {
+        let is_expired = |delivery: &Delivery| delivery.message().expiry().is_past(now);
+        while self.peek(limits).is_some_and(is_expired) {
             let Some(delivery) = self.0.as_mut().and_then(|waiting| waiting.pop(limits)) else {
                 return;
             };
-            self.forget(&delivery);
+            self.subtract(&delivery);
             dropped(delivery, DropReason::Expired);
         }
     }
 
-    /// Takes out, in order, all deliveries that `matches` picks: those of a shared subscription
-    /// when its member goes, to give them to another member.
+    /// Removes all matching deliveries in order, for example to redispatch those of a shared subscription.
     pub fn take_all(
         &mut self,
         limits: &QueueLimits,
@@ -205,29 +202,29 @@ impl Queue {
         let Some(waiting) = self.0.as_mut() else {
             return taken;
         };
-        for line in waiting.lines_mut(limits) {
-            for delivery in core::mem::take(line) {
+        for level in waiting.levels_mut(limits) {
+            for delivery in core::mem::take(level) {
                 if matches(&delivery) {
                     taken.push(delivery);
                 } else {
-                    line.push_back(delivery);
+                    level.push_back(delivery);
                 }
             }
         }
-        waiting.special.retain(|line| !line.deliveries.is_empty());
+        waiting.special.retain(|level| !level.deliveries.is_empty());
         for delivery in &taken {
-            self.forget(delivery);
+            self.subtract(delivery);
         }
         taken
     }
 
-    /// Forgets that deliveries came through `group`, because the client left it.
+    /// Detaches deliveries from a group that the client has left.
     pub fn forget_group(&mut self, group: u32, limits: &QueueLimits) {
-        let lines = self
+        let levels = self
             .0
             .iter_mut()
-            .flat_map(|waiting| waiting.lines_mut(limits));
-        for delivery in lines
+            .flat_map(|waiting| waiting.levels_mut(limits));
+        for delivery in levels
             .flatten()
             .filter(|delivery| delivery.group() == Some(group))
         {
@@ -235,7 +232,7 @@ impl Queue {
         }
     }
 
-    /// Puts back, at the end of its line, a delivery that was queued before, whatever the bounds.
+    /// Appends a previously admitted delivery at its priority, without checking the limits.
     pub fn put_back(&mut self, delivery: Delivery, priority: u8, limits: &QueueLimits) {
         let waiting = self.0.get_or_insert_default();
         waiting.len += 1;
@@ -244,18 +241,18 @@ impl Queue {
             waiting.qos0_len += 1;
             waiting.qos0_bytes += cost(&delivery);
         }
-        waiting.line(priority, limits).push_back(delivery);
+        waiting.level(priority, limits).push_back(delivery);
     }
 
     /// All deliveries in the order in which they would be sent.
     pub fn iter(&self, limits: &QueueLimits) -> impl Iterator<Item = &Delivery> {
         let waiting = self.0.iter();
-        waiting.flat_map(|waiting| waiting.lines(limits).flatten())
+        waiting.flat_map(|waiting| waiting.levels(limits).flatten())
     }
 
-    /// Takes a delivery that has left its line out of the sums.
-    fn forget(&mut self, delivery: &Delivery) {
-        let waiting = self.0.as_mut().expect("a delivery was taken out of it");
+    /// Subtracts a removed delivery from the totals.
+    fn subtract(&mut self, delivery: &Delivery) {
+        let waiting = self.0.as_mut().expect("the queue held this delivery");
         waiting.len -= 1;
         waiting.bytes -= cost(delivery);
         if delivery.qos() == Qos::AtMostOnce {
@@ -269,21 +266,21 @@ impl Queue {
 }
 
 impl Waiting {
-    fn line(&mut self, priority: u8, limits: &QueueLimits) -> &mut VecDeque<Delivery> {
+    fn level(&mut self, priority: u8, limits: &QueueLimits) -> &mut VecDeque<Delivery> {
         if priority == limits.priorities.ordinary() {
             return &mut self.ordinary;
         }
         let position = self
             .special
-            .partition_point(|line| line.priority > priority);
+            .partition_point(|level| level.priority > priority);
         if self
             .special
             .get(position)
-            .is_none_or(|line| line.priority != priority)
+            .is_none_or(|level| level.priority != priority)
         {
             self.special.insert(
                 position,
-                Line {
+                PriorityLevel {
                     priority,
                     deliveries: VecDeque::new(),
                 },
@@ -292,28 +289,28 @@ impl Waiting {
         &mut self.special[position].deliveries
     }
 
-    /// Lines above the ordinary one come first in `special`.
+    /// Number of leading queues in `special` that outrank the default priority.
     fn above(&self, limits: &QueueLimits) -> usize {
         let ordinary = limits.priorities.ordinary();
         self.special
-            .partition_point(|line| line.priority > ordinary)
+            .partition_point(|level| level.priority > ordinary)
     }
 
-    fn lines(&self, limits: &QueueLimits) -> impl Iterator<Item = &VecDeque<Delivery>> {
+    fn levels(&self, limits: &QueueLimits) -> impl Iterator<Item = &VecDeque<Delivery>> {
         let (above, below) = self.special.split_at(self.above(limits));
-        let above = above.iter().map(|line| &line.deliveries);
-        let below = below.iter().map(|line| &line.deliveries);
+        let above = above.iter().map(|level| &level.deliveries);
+        let below = below.iter().map(|level| &level.deliveries);
         above.chain([&self.ordinary]).chain(below)
     }
 
-    fn lines_mut(
+    fn levels_mut(
         &mut self,
         limits: &QueueLimits,
     ) -> impl DoubleEndedIterator<Item = &mut VecDeque<Delivery>> {
         let above = self.above(limits);
         let (above, below) = self.special.split_at_mut(above);
-        let above = above.iter_mut().map(|line| &mut line.deliveries);
-        let below = below.iter_mut().map(|line| &mut line.deliveries);
+        let above = above.iter_mut().map(|level| &mut level.deliveries);
+        let below = below.iter_mut().map(|level| &mut level.deliveries);
         above.chain([&mut self.ordinary]).chain(below)
     }
 
@@ -329,9 +326,9 @@ impl Waiting {
     }
 
     fn pop_special(&mut self, position: usize) -> Option<Delivery> {
-        let line = &mut self.special[position].deliveries;
-        let delivery = line.pop_front();
-        if line.is_empty() {
+        let level = &mut self.special[position].deliveries;
+        let delivery = level.pop_front();
+        if level.is_empty() {
             self.special.remove(position);
         }
         delivery

@@ -26,14 +26,13 @@ impl SessionExpiry {
         Self(interval_s)
     }
 
-    /// What a 5.0 CONNECT asks for (absent: 0), but not more than `cap_s`.
+    /// The interval requested in an MQTT 5.0 CONNECT (0 if absent), capped at `cap_s`.
     #[must_use]
     pub fn v5(interval_s: Option<u32>, cap_s: u32) -> Self {
         Self(interval_s.unwrap_or(0).min(cap_s))
     }
 
-    /// What a 3.x CONNECT means: clean sessions end with their connection, others after the
-    /// configured time.
+    /// The interval for MQTT 3.x: 0 for a clean session, otherwise the configured default.
     #[must_use]
     pub const fn v3(clean_session: bool, default_s: u32) -> Self {
         // [v311 3.1.2-6].
@@ -56,12 +55,11 @@ impl SessionExpiry {
         self.0 > 0
     }
 
-    /// Takes over the interval that a DISCONNECT carries; absent changes nothing.
+    /// Applies the interval in a DISCONNECT, if present.
     ///
     /// # Errors
     ///
-    /// [`ReasonCode::ProtocolError`] if the session was to end with its connection and now is not;
-    /// nothing has changed.
+    /// [`ReasonCode::ProtocolError`] if a zero interval would become non-zero. The interval is then unchanged.
     ///
     /// # Specification
     ///
@@ -70,7 +68,7 @@ impl SessionExpiry {
         let Some(interval_s) = interval_s else {
             return Ok(());
         };
-        // Where no session is kept, a client that asked for one has done nothing wrong.
+        // Cap first: if the broker keeps no sessions, a client that requested one is not at fault.
         let interval_s = interval_s.min(cap_s);
         if self.0 == 0 && interval_s != 0 {
             return Err(ReasonCode::ProtocolError);
@@ -130,7 +128,7 @@ mod tests {
         );
     }
 
-    /// Section 3.14.2.2.2, which has no number.
+    /// Section 3.14.2.2.2, which has no numbered statement.
     #[test]
     fn disconnect_does_not_revive_a_session_that_ends_with_its_connection() {
         let mut expiry = SessionExpiry::WITH_CONNECTION;

@@ -1,13 +1,12 @@
-//! What a session has subscribed to.
+//! A session's subscription list.
 
-/// Numbers that need no memory of their own.
+/// Number of IDs stored inline.
 const INLINE: usize = 3;
 
-/// The list of a session's subscriptions, 16 bytes; up to three need no memory of their own.
+/// A session's subscription IDs in 16 bytes, with up to three stored inline.
 ///
-/// A subscription is the number that the shard's topic index gave it. Options and identifiers live
-/// in the index; this list is only for going from a session to its filters: when it ends, when its
-/// client comes or goes, and for counting.
+/// The shard's topic index assigns the IDs and holds the options and subscription identifiers. This list maps a session
+/// to its filters on connect, disconnect and session end, and counts them.
 #[derive(Debug)]
 pub struct Subscriptions(List);
 
@@ -28,7 +27,7 @@ enum List {
 struct Many(Vec<u32>, u32);
 
 impl Subscriptions {
-    /// No subscription.
+    /// Creates an empty list.
     #[must_use]
     pub const fn new() -> Self {
         Self(List::Few {
@@ -38,7 +37,7 @@ impl Subscriptions {
         })
     }
 
-    /// The numbers, ascending.
+    /// The IDs in ascending order.
     #[must_use]
     pub fn as_slice(&self) -> &[u32] {
         match &self.0 {
@@ -53,19 +52,19 @@ impl Subscriptions {
         self.as_slice().len()
     }
 
-    /// Whether there is none.
+    /// Whether the list is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether `id` is among them.
+    /// Whether the list contains `id`.
     #[must_use]
     pub fn contains(&self, id: u32) -> bool {
         self.as_slice().binary_search(&id).is_ok()
     }
 
-    /// How many of them have been counted as wildcard subscriptions.
+    /// The count maintained by [`Self::count_wildcard`].
     #[must_use]
     pub fn wildcards(&self) -> u32 {
         match &self.0 {
@@ -74,7 +73,8 @@ impl Subscriptions {
         }
     }
 
-    /// Counts a wildcard subscription that was added (1) or is about to be removed (-1). A number does not show its kind.
+    /// Counts a wildcard subscription that was added (1) or is about to be removed (-1). An ID alone does not show its
+    /// kind.
     pub fn count_wildcard(&mut self, change: i8) {
         match &mut self.0 {
             List::Few { wildcards, .. } => *wildcards = wildcards.saturating_add_signed(change),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     proptest! {
-        /// The list is a sorted set, with and without memory of its own.
+        /// The list is a sorted set, both inline and on the heap.
         #[test]
         fn behaves_like_a_sorted_set(
             steps in prop::collection::vec((any::<bool>(), 0..12_u32), 0..80),

@@ -1,4 +1,4 @@
-//! What a client leaves to be published when it is gone.
+//! Will messages.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
@@ -20,10 +20,9 @@ pub struct Will {
 }
 
 impl Will {
-    /// The will as CONNECT gives it: `message` with topic, payload, properties, quality of
-    /// service and RETAIN; its Message Expiry Interval; its Will Delay Interval (3.x: 0).
+    /// Creates a will from the message, Message Expiry Interval and Will Delay Interval (0 in MQTT 3.x) of CONNECT.
     ///
-    /// Times in `message` are not used: they are those of the publication.
+    /// The times in `message` are replaced at publication.
     #[must_use]
     pub fn new(message: &MessageRef<'_>, expiry_s: Option<u32>, delay_s: u32) -> Self {
         Self {

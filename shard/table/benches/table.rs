@@ -1,4 +1,4 @@
-//! What an entry of a slab and of the wheel costs, in time and in resident memory.
+//! Time and resident memory per entry of the slab and the timing wheel.
 //!
 //! `cargo bench -p shard-table`.
 #![allow(clippy::disallowed_methods, reason = "measures time and memory")]
@@ -34,7 +34,7 @@ fn slab() {
         "slab memory: {each:.1} B an entry of {} B",
         size_of::<Record>()
     );
-    // A stride that visits every entry and no neighbour soon.
+    // A stride that visits every entry without cache locality.
     let order: Vec<_> = (0..keys.len())
         .map(|n| keys[n * 700_001 % keys.len()])
         .collect();

@@ -9,18 +9,17 @@ use core::num::NonZeroU32;
 /// Bits of a key's index: a slab holds at most 2^28 entries.
 const INDEX_BITS: u32 = 28;
 
-/// Entries of one slab at the most. Full: [`crate::Slab::insert`] panics.
+/// Maximum entries per slab. Full: [`crate::Slab::insert`] panics.
 pub(crate) const ENTRIES_MAX: u32 = 1 << INDEX_BITS;
 
 /// Set in every key, so that none is zero and `Option<Key>` is as small as a key.
 const MARK: NonZeroU32 = NonZeroU32::new(1 << 31).expect("not zero");
 
-/// A name for an entry of a slab; `K` only keeps keys of different slabs apart.
+/// A generational key of a slab entry. The marker `K` distinguishes keys of different slabs.
 ///
-/// Eight bytes, by value. Once its entry is gone a key finds nothing, also when the slot has a new
-/// entry (for 2^32 entries in the same slot).
+/// It takes eight bytes. A stale key finds nothing, even after its slot is reused, until the generation wraps at 2^32.
 pub struct Key<K> {
-    /// With [`MARK`].
+    /// The slot index, with [`MARK`] set.
     index: NonZeroU32,
     generation: u32,
     kind: PhantomData<fn() -> K>,
@@ -41,7 +40,7 @@ impl<K> Key<K> {
         self.index.get() & !MARK.get()
     }
 
-    /// How often the slot had been given back when this key was made.
+    /// The slot's generation when this key was created, which advances with each removal.
     #[must_use]
     pub const fn generation(self) -> u32 {
         self.generation
@@ -53,7 +52,7 @@ impl<K> Key<K> {
         ((self.generation as u64) << INDEX_BITS) | self.index() as u64
     }
 
-    /// The key from what [`Key::to_bits`] gave; the top four bits are ignored.
+    /// The inverse of [`Key::to_bits`]. The top four bits are ignored.
     #[must_use]
     pub fn from_bits(bits: u64) -> Self {
         Self::new(
@@ -71,7 +70,7 @@ const fn low_u32(bits: u64) -> u32 {
     bits as u32
 }
 
-// Derived, these would ask the same of `K`, which is only a mark.
+// Deriving these traits would add bounds on the marker `K`.
 impl<K> Clone for Key<K> {
     fn clone(&self) -> Self {
         *self
@@ -95,7 +94,7 @@ impl<K> PartialOrd for Key<K> {
 }
 
 impl<K> Ord for Key<K> {
-    /// By slot, then by age.
+    /// Orders by slot, then by generation.
     fn cmp(&self, other: &Self) -> Ordering {
         (self.index, self.generation).cmp(&(other.index, other.generation))
     }

@@ -1,9 +1,8 @@
-//! Where a shard keeps what it has many of: slabs with generations, one timing wheel, and tables that forget.
+//! Containers for a shard: generational slabs, a timing wheel and a bounded cache.
 //!
-//! A [`Slab`] names its entries by 32-bit indices with a generation, so a key that outlived its
-//! entry finds nothing instead of a stranger. It grows page by page: no entry is ever copied. The
-//! [`Wheel`] holds one small entry per appointment and has no cancel: the owner stores what is
-//! true, and looks again when the entry fires.
+//! A [`Slab`] key is a 32-bit index and a generation, so a stale key never finds another entry. A slab grows by pages,
+//! without copying entries. The [`Wheel`] holds one small entry per timer and has no cancellation: the owner stores the
+//! actual deadline and checks it when the timer fires.
 //!
 //! Neither reads a clock. Start with [`Slab::insert`] and [`Wheel::poll`].
 

@@ -1,21 +1,21 @@
-//! What was used lately, of more than can be kept.
+//! A bounded cache with approximate LRU eviction.
 
 use core::hash::Hash;
 use std::collections::VecDeque;
 
 use wire_message::{Map, Seed};
 
-/// Entries that are spared, one after the other, because they were used. Full: the next one goes all the same.
-const SPARED_MAX: usize = 8;
+/// Used entries that get a second chance during one eviction. Full: the next one is evicted regardless.
+const SECOND_CHANCES_MAX: usize = 8;
 
-/// A table that forgets to make room: the oldest entry that nobody has asked for since it was last its turn.
+/// A cache with second-chance eviction, which removes the oldest entry not used since it was last considered.
 ///
-/// No operation depends on how much it holds, but for the growth of its memory.
+/// Operations take constant time, apart from reallocation.
 #[derive(Debug)]
 pub struct Recent<K, V> {
     entries: Map<K, Entry<V>>,
-    /// Every key once, the next to go in front.
-    turns: VecDeque<K>,
+    /// Each key once, with the next eviction candidate in front.
+    eviction_order: VecDeque<K>,
     entries_max: usize,
 }
 
@@ -26,57 +26,57 @@ struct Entry<V> {
 }
 
 impl<K: Copy + Eq + Hash, V> Recent<K, V> {
-    /// A table that holds `entries_max` at the most, and one at the least.
+    /// Creates a cache with a capacity of `entries_max`, but at least one.
     #[must_use]
     pub fn new(entries_max: usize, seed: Seed) -> Self {
         Self {
             entries: Map::with_hasher(seed),
-            turns: VecDeque::new(),
+            eviction_order: VecDeque::new(),
             entries_max: entries_max.max(1),
         }
     }
 
-    /// What is known of `key`; it counts as used.
+    /// Looks up `key` and marks it as used.
     pub fn find(&mut self, key: K) -> Option<&mut V> {
         let entry = self.entries.get_mut(&key)?;
         entry.is_used = true;
         Some(&mut entry.value)
     }
 
-    /// Everything that is known, in no order; nothing of it counts as used.
+    /// All values in arbitrary order, without marking them as used.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.entries.values_mut().map(|entry| &mut entry.value)
     }
 
-    /// Forgets everything.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.entries.clear();
-        self.turns.clear();
+        self.eviction_order.clear();
     }
 
-    /// Remembers `value`, in place of what was known of `key`.
+    /// Inserts or replaces the value of `key`, evicting an entry if necessary.
     pub fn insert(&mut self, key: K, value: V) {
         if let Some(known) = self.find(key) {
             *known = value;
             return;
         }
         if self.entries.len() >= self.entries_max {
-            self.make_room();
+            self.evict();
         }
-        self.turns.push_back(key);
+        self.eviction_order.push_back(key);
         let is_used = false;
         self.entries.insert(key, Entry { value, is_used });
     }
 
-    fn make_room(&mut self) {
-        for turn in 0..=SPARED_MAX {
-            let Some(key) = self.turns.pop_front() else {
+    fn evict(&mut self) {
+        for attempt in 0..=SECOND_CHANCES_MAX {
+            let Some(key) = self.eviction_order.pop_front() else {
                 return;
             };
             match self.entries.get_mut(&key) {
-                Some(entry) if entry.is_used && turn < SPARED_MAX => {
+                Some(entry) if entry.is_used && attempt < SECOND_CHANCES_MAX => {
                     entry.is_used = false;
-                    self.turns.push_back(key);
+                    self.eviction_order.push_back(key);
                 }
                 Some(_) | None => {
                     self.entries.remove(&key);
@@ -86,13 +86,13 @@ impl<K: Copy + Eq + Hash, V> Recent<K, V> {
         }
     }
 
-    /// How many there are.
+    /// Number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is none.
+    /// Whether the cache is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_used_stays_and_the_rest_makes_room() {
+    fn unused_entries_are_evicted_first() {
         let mut recent = Recent::new(100, Seed(1));
         for number in 0..1000_u32 {
             recent.insert(number, number);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn one_goes_even_if_all_are_used() {
+    fn an_entry_is_evicted_even_if_all_are_used() {
         let mut recent = Recent::new(50, Seed(1));
         for number in 0..200_u32 {
             recent.insert(number, ());
@@ -127,7 +127,7 @@ mod tests {
                 recent.find(other);
             }
             assert_eq!(recent.len(), 50.min(number as usize + 1));
-            assert_eq!(recent.turns.len(), recent.len());
+            assert_eq!(recent.eviction_order.len(), recent.len());
         }
     }
 }

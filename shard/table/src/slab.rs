@@ -13,10 +13,9 @@ use crate::key::ENTRIES_MAX;
 
 /// Entries of type `T` under keys of type [`Key<K>`].
 ///
-/// Pages of 256 entries: growing allocates a page and copies no entry. The lowest free slot is
-/// taken first, so that high pages empty out; an empty page goes back to the allocator, except one
-/// that is kept so that a table breathing at a page's edge does not allocate each time. An entry
-/// costs eight bytes on top of `Option<T>`, plus a quarter of a byte for its page.
+/// The slab grows by pages of 256 entries and never copies one. The lowest free slot is used first, so that high pages
+/// drain. Empty pages are freed, except one spare that avoids repeated allocation at a page boundary. An entry costs
+/// eight bytes on top of `Option<T>`, plus a quarter of a byte for its page.
 #[derive(Debug)]
 pub struct Slab<T, K = T> {
     pages: Vec<Page<T>>,
@@ -24,7 +23,7 @@ pub struct Slab<T, K = T> {
     room: Vec<u64>,
     /// No word of `room` before this one has a bit set.
     room_from: usize,
-    /// Numbers of pages that were given back.
+    /// Indices of deallocated pages.
     holes: Vec<u32>,
     /// Pages that have memory and no entry: at most one.
     empty_pages: u32,
@@ -63,12 +62,12 @@ impl<T, K> Slab<T, K> {
     ///
     /// # Panics
     ///
-    /// If there are 2^28 entries already; memory ends long before.
+    /// If there are already 2^28 entries; memory runs out long before.
     pub fn insert(&mut self, value: T) -> Key<K> {
         self.insert_with(|_| value)
     }
 
-    /// Adds the entry that `make` builds, told its own key.
+    /// Adds the entry that `make` builds from its key.
     ///
     /// # Panics
     ///
@@ -89,19 +88,19 @@ impl<T, K> Slab<T, K> {
         key
     }
 
-    /// The entry, if the key's entry is still there.
+    /// Returns the entry, unless the key is stale.
     #[must_use]
     #[inline]
     pub fn get(&self, key: Key<K>) -> Option<&T> {
-        let (number, slot) = place(key);
+        let (number, slot) = locate(key);
         self.pages.get(number)?.get(slot, key.generation())
     }
 
-    /// The entry, to change it, if the key's entry is still there.
+    /// Returns the entry mutably, unless the key is stale.
     #[must_use]
     #[inline]
     pub fn get_mut(&mut self, key: Key<K>) -> Option<&mut T> {
-        let (number, slot) = place(key);
+        let (number, slot) = locate(key);
         self.pages.get_mut(number)?.get_mut(slot, key.generation())
     }
 
@@ -111,9 +110,9 @@ impl<T, K> Slab<T, K> {
         self.get(key).is_some()
     }
 
-    /// Takes the entry out; its key and all copies of it find nothing from now on.
+    /// Removes the entry, which invalidates its key.
     pub fn remove(&mut self, key: Key<K>) -> Option<T> {
-        let (number, slot) = place(key);
+        let (number, slot) = locate(key);
         let page = self.pages.get_mut(number)?;
         let value = page.take(slot, key.generation())?;
         self.len -= 1;
@@ -134,7 +133,7 @@ impl<T, K> Slab<T, K> {
         })
     }
 
-    /// The entries in ascending order of their index, to change them.
+    /// Iterates mutably over the entries in index order.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (Key<K>, &mut T)> {
         self.pages
             .iter_mut()
@@ -146,8 +145,8 @@ impl<T, K> Slab<T, K> {
             })
     }
 
-    /// The entry at `index` now, whichever it is, and its key: for owners who keep only indices of
-    /// entries that they know to be there.
+    /// The current entry at `index` and its key, without a generation check. For owners that store only indices of live
+    /// entries.
     #[must_use]
     pub fn at(&self, index: u32) -> Option<(Key<K>, &T)> {
         let (number, slot) = split(index);
@@ -155,7 +154,7 @@ impl<T, K> Slab<T, K> {
         Some((Key::new(index, generation), value))
     }
 
-    /// The same, to change it.
+    /// The mutable form of [`Self::at`].
     #[must_use]
     pub fn at_mut(&mut self, index: u32) -> Option<(Key<K>, &mut T)> {
         let (number, slot) = split(index);
@@ -163,7 +162,7 @@ impl<T, K> Slab<T, K> {
         Some((Key::new(index, generation), value))
     }
 
-    /// The first key whose index is `index` or more: for walks spread over many turns.
+    /// The first key at or after `index`, for incremental scans.
     ///
     /// Skips a page without entries in one step.
     #[must_use]
@@ -211,7 +210,7 @@ impl<T, K> Slab<T, K> {
             self.empty_pages = 1;
             return;
         }
-        self.pages[number].give_back();
+        self.pages[number].deallocate();
         self.room[number / 64] &= !(1 << (number % 64));
         self.holes.push(index_of(number, 0) >> PAGE_BITS);
     }
@@ -223,7 +222,7 @@ impl<T, K> Default for Slab<T, K> {
     }
 }
 
-fn place<K>(key: Key<K>) -> (usize, usize) {
+fn locate<K>(key: Key<K>) -> (usize, usize) {
     split(key.index())
 }
 

@@ -7,7 +7,7 @@ mod tests;
 use level::{Level, SLOT_BITS, SLOTS};
 use wire_message::Instant;
 
-/// A tick is 2^23 ns, 8.4 ms: near the 10 ms wanted, and a shift instead of a division.
+/// A tick is 2^23 ns (8.4 ms): close to 10 ms, and computed with a shift instead of a division.
 const TICK_BITS: u32 = 23;
 
 /// Five levels of 256 slots reach 2^40 ticks: 292 years of the process's clock.
@@ -15,7 +15,7 @@ const LEVELS: usize = 5;
 
 const TICK_MAX: u64 = (1 << (SLOT_BITS * 5)) - 1;
 
-/// An appointment, 16 bytes.
+/// A timer, 16 bytes.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     tick: u64,
@@ -24,56 +24,55 @@ struct Entry {
 
 const _: () = assert!(size_of::<Entry>() == 16);
 
-/// Appointments of one shard: a token comes back when its time has come.
+/// The timers of one shard, each of which returns a token when it fires.
 ///
-/// A tick is 8.4 ms (2^23 ns): a token never comes early, and at most one tick late if it is asked
-/// for in time. Scheduling, and each token that comes back, cost O(1) amortised: a token is moved
-/// at most once for each of the four upper levels (2.1 s, 9.2 min, 39 h, 1.1 years a slot).
-/// Tokens come in order of their tick; those of one tick in any, though repeatable, order.
+/// A tick is 8.4 ms (2^23 ns). A timer never fires early, and at most one tick late if polled on time. Scheduling and
+/// firing take amortized O(1): a timer cascades at most once for each of the four upper levels, whose slots span 2.1 s,
+/// 9.2 min, 39 h and 1.1 years. Timers fire in tick order; within a tick the order is unspecified but deterministic.
 ///
-/// There is no cancel. An owner keeps the true time and, when an entry comes early for it,
-/// schedules the rest; a keep-alive therefore costs nothing per packet.
+/// Timers cannot be cancelled. The owner stores the actual deadline and reschedules a timer that fires before it, so a
+/// keep-alive costs nothing per packet.
 ///
 /// An entry takes 16 bytes, 17 with its share of the block that holds it.
 #[derive(Debug)]
 pub struct Wheel {
     levels: [Level; LEVELS],
-    /// Everything before this tick has been given out.
+    /// All timers before this tick have fired.
     current: u64,
-    /// The upper level whose current slot is being spread over the lower ones; 0 if none is.
-    spreading: usize,
+    /// The upper level whose current slot is cascading to lower levels; 0: none.
+    cascading: usize,
     len: usize,
     spare: Vec<Vec<Entry>>,
 }
 
 impl Wheel {
-    /// A wheel without appointments that has come to `now`.
+    /// Creates an empty wheel at time `now`.
     #[must_use]
     pub fn new(now: Instant) -> Self {
         Self {
             levels: core::array::from_fn(|_| Level::new()),
             current: (now.as_nanos() >> TICK_BITS).min(TICK_MAX),
-            spreading: 0,
+            cascading: 0,
             len: 0,
             spare: Vec::new(),
         }
     }
 
-    /// Number of appointments.
+    /// Number of timers.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is no appointment.
+    /// Whether no timer is scheduled.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Asks for `token` to come back at `at`, or at once if that is past.
+    /// Schedules `token` to fire at `at`, or immediately if that is in the past.
     ///
-    /// Times later than 292 years after the clock's start count as that.
+    /// Deadlines are clamped to 292 years after the clock's start.
     pub fn schedule(&mut self, at: Instant, token: u64) {
         let tick = at
             .as_nanos()
@@ -83,11 +82,10 @@ impl Wheel {
         self.len += 1;
     }
 
-    /// The next token that is due at `now`, or `None` if none is or `budget` has come to zero.
+    /// The next token due at `now`; `None` if there is none or `budget` is exhausted.
     ///
-    /// A token costs 1 of the budget; so does each entry that moves to a lower level on the way,
-    /// so that a turn's work is bounded however many entries stand together. What is left over is
-    /// due at once: [`Wheel::next_due`] says so. The caller may schedule between two calls.
+    /// Each fired or cascaded timer costs one unit of budget, which bounds the work per turn. If work remains,
+    /// [`Wheel::next_due`] reports it as due. The caller may schedule timers between calls.
     pub fn poll(&mut self, now: Instant, budget: &mut usize) -> Option<u64> {
         let now = now.as_nanos() >> TICK_BITS;
         while *budget > 0 {
@@ -99,15 +97,15 @@ impl Wheel {
                 self.len -= 1;
                 return Some(entry.token);
             }
-            if self.spreading > 0 {
+            if self.cascading > 0 {
                 *budget -= 1;
-                self.spread_one();
+                self.cascade_one();
                 continue;
             }
             match self.next_slot() {
                 Some((level, tick)) if tick <= now => {
                     self.current = tick;
-                    self.spreading = level;
+                    self.cascading = level;
                 }
                 Some(_) | None => {
                     // No slot starts in between, so nothing has to move.
@@ -119,13 +117,12 @@ impl Wheel {
         None
     }
 
-    /// When to call [`Wheel::poll`] next; `None` if there is no appointment.
+    /// When to call [`Wheel::poll`] next; `None` if the wheel is empty.
     ///
-    /// Never later than the next token is due. It may be earlier, when entries must move to a lower
-    /// level first: once for every 2.1 s in which nothing is due, at most.
+    /// Never later than the next deadline. It is earlier if timers must cascade first, at most once per idle 2.1 s.
     #[must_use]
     pub fn next_due(&self) -> Option<Instant> {
-        let tick = if self.spreading > 0 || !self.levels[0].is_slot_empty(slot_of(self.current, 0))
+        let tick = if self.cascading > 0 || !self.levels[0].is_slot_empty(slot_of(self.current, 0))
         {
             self.current
         } else {
@@ -134,17 +131,17 @@ impl Wheel {
         Some(Instant::from_nanos(tick << TICK_BITS))
     }
 
-    /// Moves one entry of the slot being spread to the level where it belongs now.
-    fn spread_one(&mut self) {
-        let level = self.spreading;
+    /// Moves one timer of the cascading slot to a lower level.
+    fn cascade_one(&mut self) {
+        let level = self.cascading;
         let slot = slot_of(self.current, level);
         match self.levels[level].pop(slot, &mut self.spare) {
             Some(entry) => self.place(entry),
-            None => self.spreading = 0,
+            None => self.cascading = 0,
         }
     }
 
-    /// Puts an entry on the lowest level that can tell it from the current tick.
+    /// Inserts an entry at the level of the highest byte in which its tick differs from the current one.
     fn place(&mut self, entry: Entry) {
         let differing = (entry.tick ^ self.current) | 1;
         let level = (differing.ilog2() / SLOT_BITS) as usize;

@@ -1,4 +1,4 @@
-//! What comes in: the statements one by one, and random sequences against a model.
+//! Specification and model tests of `Inbound`.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +84,7 @@ fn v5_4_3_2_5_after_puback_the_packet_id_means_a_new_message() {
     }
 }
 
-/// Section 3.3.4, which has no number for the receiver.
+/// Section 3.3.4, which has no numbered statement for the receiver.
 #[test]
 fn more_than_the_receive_maximum_is_a_violation() {
     let violation = Arrival::Violation(ReasonCode::ReceiveMaximumExceeded);
@@ -95,7 +95,7 @@ fn more_than_the_receive_maximum_is_a_violation() {
     }
     assert_eq!(inbound.publish_qos1(&LIMITS), violation);
     assert_eq!(inbound.publish_qos2(id(6), &LIMITS, T0), violation);
-    // A repetition on the same connection is in the quota already.
+    // A duplicate on the same connection uses no further quota.
     assert_eq!(inbound.publish_qos2(id(5), &LIMITS, T0), Arrival::Duplicate);
     assert_eq!(inbound.pubrel(id(5)), ReasonCode::Success);
     assert_eq!(inbound.publish_qos2(id(6), &LIMITS, T0), Arrival::New);
@@ -103,7 +103,7 @@ fn more_than_the_receive_maximum_is_a_violation() {
     assert_eq!(inbound.publish_qos1(&LIMITS), Arrival::New);
 }
 
-/// Section 4.9: the quota starts anew, and counts repetitions.
+/// Section 4.9: the quota is reset, and retransmissions count against it.
 #[test]
 fn a_new_connection_has_the_whole_receive_maximum() {
     let mut inbound = Inbound::new();
@@ -123,7 +123,7 @@ fn a_new_connection_has_the_whole_receive_maximum() {
     }
     let violation = Arrival::Violation(ReasonCode::ReceiveMaximumExceeded);
     assert_eq!(inbound.publish_qos2(id(6), &LIMITS, T0), violation);
-    // Also the end of an exchange begun on the old connection gives one back.
+    // Completing an exchange from the previous connection also returns quota.
     assert_eq!(inbound.pubrel(id(7)), ReasonCode::Success);
     assert_eq!(inbound.publish_qos2(id(6), &LIMITS, T0), Arrival::Duplicate);
     assert_eq!(inbound.publish_qos2(id(8), &LIMITS, T0), violation);
@@ -141,7 +141,7 @@ fn an_acknowledgement_left_over_from_an_old_connection_does_no_harm() {
 }
 
 #[test]
-fn what_is_awaited_is_bounded() {
+fn messages_awaiting_pubrel_are_limited() {
     let limits = InboundLimits {
         awaited_max: 2,
         ..LIMITS
@@ -204,10 +204,10 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Whatever the client repeats, on whatever connection: a QoS 2 message is taken over once
-    /// between two PUBCOMPs, and no more are open than we allow.
+    /// Across retransmissions and reconnects, a QoS 2 message is accepted once between two PUBCOMPs, and the quota
+    /// holds.
     #[test]
-    fn a_qos_2_message_is_taken_over_once(
+    fn a_qos_2_message_is_accepted_once(
         steps in prop::collection::vec(step(), 0..200),
         receive_max in 1..8_u16, awaited_max in 1..8_u32,
     ) {
@@ -215,7 +215,7 @@ proptest! {
         let mut inbound = Inbound::new();
         // By packet id: when it came, and whether on this connection.
         let mut awaited: BTreeMap<u16, (u64, bool)> = BTreeMap::new();
-        // What a client counts that goes by section 4.9.
+        // The used quota, as a client counts it under section 4.9.
         let mut open = 0_u16;
         let (mut qos1, mut now_s) = (0_u16, 0);
         for step in steps {

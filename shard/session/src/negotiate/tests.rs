@@ -1,11 +1,11 @@
-//! The matrix of CONNECT.
+//! Table-driven tests of CONNECT negotiation.
 
 use wire_message::TopicRef;
 use wire_mqtt::WillProperties;
 
 use super::*;
 
-/// The client's id, or that one is assigned, or why neither.
+/// The client ID, `None` if one is assigned, or the reason for refusal.
 type Decided<'a> = Result<Option<&'a str>, ReasonCode>;
 
 const VERSIONS: [Version; 3] = [Version::V31, Version::V311, Version::V5];
@@ -158,7 +158,7 @@ fn v5_3_2_2_13_a_retained_will_without_retained_messages_is_refused() {
 
 #[test]
 fn v5_3_2_2_21_the_server_keep_alive_replaces_the_clients_and_is_told() {
-    // Version, the client's, the server's, in force, told.
+    // Version, then keep alive: client, server, effective, advertised.
     for (version, client, server, in_force, told) in [
         (Version::V5, 60, None, 60, None),
         (Version::V5, 0, None, 0, None),
@@ -196,7 +196,7 @@ fn v5_3_2_2_22_without_a_server_keep_alive_the_clients_is_in_force() {
 
 #[test]
 fn session_expiry_in_every_version() {
-    // Version, clean start, asked, cap, in force, told.
+    // Version, clean start, then expiry: requested, cap, effective, advertised.
     const NEVER: u32 = u32::MAX;
     for (version, clean_start, asked, cap, in_force, told) in [
         (Version::V31, true, None, NEVER, 0, None),
@@ -293,7 +293,7 @@ fn v5_3_1_2_24_the_clients_maximum_packet_size_is_kept() {
 
 #[test]
 fn topic_aliases_in_both_directions() {
-    // Version, client allows, we allow towards it, in force; we allow from it, in force.
+    // Version; outbound maximum: client, broker, effective; inbound maximum: broker, effective.
     for (version, client, out, out_in_force, ours, in_force) in [
         (Version::V5, None, 64, 0, 10, 10),
         (Version::V5, Some(0), 64, 0, 0, 0),

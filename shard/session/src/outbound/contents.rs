@@ -1,4 +1,4 @@
-//! What is in flight, for those who only look.
+//! Read-only views of the in-flight window.
 
 use core::time::Duration;
 
@@ -9,20 +9,21 @@ use super::{Outbound, Untaken};
 use crate::Delivery;
 
 impl Outbound {
-    /// The messages that the client has not taken over, in order: lost if the session ends now.
+    /// The messages awaiting PUBACK or PUBREC, in order. They are lost if the session ends now.
     pub fn untaken(&self) -> impl Iterator<Item = Untaken<'_>> {
         let flight = self.flight.iter().flat_map(|flight| flight.iter());
         flight.filter_map(|(_, entry)| entry.stage.untaken())
     }
 
-    /// The first of them, and how long ago it was sent, to 34 ms and never too long; `None`: not yet on this connection.
+    /// The oldest unacknowledged message and the time since it was sent, rounded down by up to 34 ms. The time is
+    /// `None` if it was not sent on this connection.
     #[must_use]
     pub fn oldest_untaken(&self, now: Instant) -> Option<(Untaken<'_>, Option<Duration>)> {
         let mut flight = self.flight.iter().flat_map(|flight| flight.iter());
         flight.find_map(|(_, entry)| entry.untaken(now))
     }
 
-    /// The same of the one under `id`.
+    /// Like [`Self::oldest_untaken`], for the message with this ID.
     #[must_use]
     pub fn untaken_under(
         &self,
@@ -32,7 +33,7 @@ impl Outbound {
         self.flight.as_ref()?.entry(id)?.untaken(now)
     }
 
-    /// Those of them that are kept.
+    /// The unacknowledged deliveries that are kept for retransmission.
     pub fn deliveries(&self) -> impl Iterator<Item = &Delivery> {
         self.untaken().filter_map(|untaken| match untaken {
             Untaken::Kept(delivery) => Some(delivery),
@@ -40,8 +41,7 @@ impl Outbound {
         })
     }
 
-    /// All packet ids whose packets would be sent again, oldest first, with what was sent; `None`:
-    /// PUBREL was.
+    /// The retransmittable packet IDs, oldest first, each with its delivery, or `None` for PUBREL.
     pub fn in_flight(&self) -> impl Iterator<Item = (PacketId, Option<&Delivery>)> {
         let flight = self.flight.iter().flat_map(|flight| flight.iter());
         let kept = flight.filter(|(id, entry)| entry.stage.resend(*id).is_some());

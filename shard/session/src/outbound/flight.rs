@@ -11,14 +11,14 @@ use super::{Resend, Untaken};
 use crate::Delivery;
 use crate::coarse::Coarse;
 
-/// Packet ids there are.
+/// Number of valid packet IDs.
 const IDS: usize = u16::MAX as usize;
 
-/// Free places in the ring that are tolerated beside as many as there are entries.
+/// Free slots allowed in the ring beyond one per entry.
 const FREE_MAX: usize = 16;
 
-/// Places that a ring begins with.
-const START: usize = 16;
+/// Initial ring capacity.
+const INITIAL_CAPACITY: usize = 16;
 
 pub(super) const FIRST: PacketId = PacketId::new(1).expect("one is not zero");
 
@@ -28,31 +28,30 @@ pub(super) struct Entry {
     pub(super) sent: Coarse,
     /// Sent on the present connection, and so part of its window.
     pub(super) open: bool,
-    /// Neither sent nor to be sent before its stream takes it: see [`super::Outbound::put_aside`].
+    /// Unsent and blocked on its stream: see [`super::Outbound::put_aside`].
     aside: bool,
 }
 
 const _: () = assert!(size_of::<Option<Entry>>() == 40);
 
 impl Entry {
-    /// What the client has not taken over, if it has not, and for how long it has had it on this connection.
+    /// The message, if unacknowledged, and the time since it was sent on this connection.
     pub(super) fn untaken(&self, now: Instant) -> Option<(Untaken<'_>, Option<Duration>)> {
         let sent = self.open.then(|| self.sent.elapsed(now));
         self.stage.untaken().map(|message| (message, sent))
     }
 }
 
-/// Entries live in a ring whose places are consecutive packet ids, so that an id is found without
-/// a search. An entry that stays while many pass it by would make the ring long: it moves to the
-/// stragglers.
+/// A ring of entries indexed by consecutive packet IDs, for lookup without a search. Long-lived entries move to
+/// `stragglers` to keep the ring short.
 #[derive(Debug, Default)]
 pub(super) struct Flight {
     pub(super) ring: VecDeque<Option<Entry>>,
-    /// The packet id of the ring's first place.
+    /// The packet ID of the ring's first slot.
     first: Option<PacketId>,
     /// Entries in the ring.
     in_ring: usize,
-    /// Older than everything in the ring, each with its rank in age.
+    /// Entries older than all in the ring, each with its rank in send order.
     stragglers: BTreeMap<PacketId, (u64, Entry)>,
     next_rank: u64,
     /// Entries with `open` set.
@@ -61,7 +60,7 @@ pub(super) struct Flight {
     open_bytes: usize,
     /// Entries with neither `open` nor `aside` set.
     waiting: usize,
-    /// What is still to be sent again, in order, and what was acknowledged before its turn came.
+    /// The retransmission queue. It may list IDs that were acknowledged in the meantime.
     resends: VecDeque<PacketId>,
 }
 
@@ -83,22 +82,22 @@ impl Flight {
         self.waiting
     }
 
-    /// Adds what is being sent under the first free id from `next` on. There must be one.
+    /// Adds an entry under the first free ID at or after `next`. A free ID must exist.
     pub(super) fn push(&mut self, next: PacketId, stage: Stage, sent: Coarse) -> PacketId {
         debug_assert!(
             self.len() < IDS,
             "the window is smaller than the number of ids"
         );
-        if !self.ring.is_empty() && !self.is_behind(next) {
-            // It is the first id of a lane again.
+        if !self.ring.is_empty() && !self.follows_ring(next) {
+            // The packet ID range has wrapped around.
             while !self.ring.is_empty() {
                 self.move_front_to_stragglers();
             }
         }
         if self.ring.is_empty() {
             self.first = Some(next);
-            // Whoever has one message in flight soon has several.
-            self.ring.reserve(START);
+            // More messages usually follow the first.
+            self.ring.reserve(INITIAL_CAPACITY);
         }
         let mut id = next;
         loop {
@@ -108,7 +107,7 @@ impl Flight {
             if !self.stragglers.contains_key(&id) {
                 break;
             }
-            // Places are consecutive: the id's place stays free.
+            // Slots are consecutive, so a skipped ID leaves an empty one.
             self.ring.push_back(None);
             id = following(id);
         }
@@ -121,15 +120,14 @@ impl Flight {
         }));
         self.in_ring += 1;
         self.open += 1;
-        // Free places come only where an older entry has the id.
+        // A push creates empty slots only by skipping stragglers.
         if !self.stragglers.is_empty() {
-            self.tidy();
+            self.compact();
         }
         id
     }
 
-    /// Puts back what an earlier run or connection had in flight; each call is for what was sent
-    /// after all before. To be sent again.
+    /// Restores an entry for retransmission. Calls must follow the original send order.
     pub(super) fn restore(&mut self, id: PacketId, stage: Stage, sent: Coarse) {
         let entry = Entry {
             stage,
@@ -147,8 +145,8 @@ impl Flight {
     }
 
     pub(super) fn entry(&self, id: PacketId) -> Option<&Entry> {
-        match self.place(id) {
-            Some(place) if self.ring[place].is_some() => self.ring[place].as_ref(),
+        match self.ring_index(id) {
+            Some(ring_index) if self.ring[ring_index].is_some() => self.ring[ring_index].as_ref(),
             Some(_) | None => self.stragglers.get(&id).map(|(_, entry)| entry),
         }
     }
@@ -158,7 +156,7 @@ impl Flight {
         self.entry_mut(id).filter(|entry| !entry.open)
     }
 
-    /// Takes an entry out of the window that was not sent after all; whether there is one that can be sent later.
+    /// Marks an unsent delivery as blocked; false if the window has no such kept delivery.
     pub(super) fn put_aside(&mut self, id: PacketId) -> bool {
         let entry = self.entry_mut(id);
         let Some(entry) = entry.filter(|entry| entry.open && entry.stage.delivery().is_some())
@@ -172,7 +170,7 @@ impl Flight {
         true
     }
 
-    /// Has an entry sent that was put aside, after those that wait already; whether there is one.
+    /// Appends a blocked entry to the retransmission queue; false if it was not blocked.
     pub(super) fn recall(&mut self, id: PacketId) -> bool {
         let entry = self.entry_mut(id);
         let Some(entry) = entry.filter(|entry| entry.aside) else {
@@ -184,7 +182,7 @@ impl Flight {
         true
     }
 
-    /// PUBREC came: the message is the receiver's.
+    /// Drops the message after PUBREC, which transfers its ownership to the receiver.
     pub(super) fn release(&mut self, id: PacketId, sent: Coarse) {
         let Some(entry) = self.entry_mut(id) else {
             return;
@@ -209,8 +207,8 @@ impl Flight {
         id: PacketId,
         fits: impl FnOnce(&Stage) -> bool,
     ) -> Option<Entry> {
-        let place = self.place(id);
-        let in_ring = place.and_then(|place| self.ring.get_mut(place));
+        let ring_index = self.ring_index(id);
+        let in_ring = ring_index.and_then(|ring_index| self.ring.get_mut(ring_index));
         let entry = if let Some(entry @ Some(_)) = in_ring {
             let entry = entry.take_if(|entry| fits(&entry.stage))?;
             self.in_ring -= 1;
@@ -228,11 +226,11 @@ impl Flight {
         } else {
             self.waiting -= usize::from(!entry.aside);
         }
-        self.tidy();
+        self.compact();
         Some(entry)
     }
 
-    /// Everything is to be sent again on a new connection.
+    /// Schedules all entries for retransmission on a new connection.
     pub(super) fn resume(&mut self) {
         debug_assert!(
             self.iter()
@@ -304,21 +302,21 @@ impl Flight {
     }
 
     fn entry_mut(&mut self, id: PacketId) -> Option<&mut Entry> {
-        match self.place(id) {
-            Some(place) if self.ring[place].is_some() => self.ring[place].as_mut(),
+        match self.ring_index(id) {
+            Some(ring_index) if self.ring[ring_index].is_some() => self.ring[ring_index].as_mut(),
             Some(_) | None => self.stragglers.get_mut(&id).map(|(_, entry)| entry),
         }
     }
 
-    /// The place of `id` in the ring, if the ring reaches so far.
-    fn place(&self, id: PacketId) -> Option<usize> {
+    /// The ring index of `id`, if it is in range.
+    fn ring_index(&self, id: PacketId) -> Option<usize> {
         let first = usize::from(self.first?.value());
-        let place = (usize::from(id.value()) + IDS - first) % IDS;
-        (place < self.ring.len()).then_some(place)
+        let ring_index = (usize::from(id.value()) + IDS - first) % IDS;
+        (ring_index < self.ring.len()).then_some(ring_index)
     }
 
-    /// Drops free places at the front, and keeps the ring from growing far beyond its entries.
-    fn tidy(&mut self) {
+    /// Drops leading empty slots, and keeps the ring's size proportional to its entries.
+    fn compact(&mut self) {
         loop {
             match self.ring.front() {
                 Some(None) => self.drop_front(),
@@ -334,13 +332,13 @@ impl Flight {
         }
     }
 
-    /// Whether the id is that of the place behind the ring.
-    fn is_behind(&self, id: PacketId) -> bool {
+    /// Whether `id` directly follows the ring's last slot.
+    fn follows_ring(&self, id: PacketId) -> bool {
         let first = self.first.map_or(1, |first| usize::from(first.value()));
         (first - 1 + self.ring.len()) % IDS + 1 == usize::from(id.value())
     }
 
-    /// Takes out the first place; what is there goes to the stragglers.
+    /// Removes the first slot and moves its entry, if any, to `stragglers`.
     fn move_front_to_stragglers(&mut self) {
         let entry = self.ring.front_mut().and_then(Option::take);
         if let (Some(id), Some(entry)) = (self.first, entry) {
@@ -357,7 +355,7 @@ impl Flight {
     }
 }
 
-/// The packet id after `id`, round from 65,535 to 1.
+/// The packet ID after `id`, wrapping from 65,535 to 1.
 pub(super) fn following(id: PacketId) -> PacketId {
     id.value()
         .checked_add(1)

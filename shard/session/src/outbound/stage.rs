@@ -1,4 +1,4 @@
-//! How far a message has come, and what is remembered of it.
+//! The states of an in-flight delivery.
 
 use wire_message::{Instant, Qos};
 use wire_mqtt::PacketId;
@@ -6,7 +6,7 @@ use wire_mqtt::PacketId;
 use super::Resend;
 use crate::Delivery;
 
-/// What is remembered of a message that is in flight and not kept.
+/// Metadata of an in-flight message that is not kept for retransmission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sight {
     /// Hash of its topic.
@@ -19,16 +19,16 @@ pub struct Sight {
     pub qos: Qos,
 }
 
-/// A message that its client has not taken over.
+/// A message that awaits PUBACK or PUBREC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Untaken<'a> {
-    /// It would be sent again.
+    /// The delivery is kept for retransmission.
     Kept(&'a Delivery),
-    /// It would not.
+    /// Only metadata is kept.
     Seen(Sight),
 }
 
-/// How far a delivery has come.
+/// The state of an in-flight delivery.
 #[derive(Debug)]
 pub(super) enum Stage {
     /// PUBLISH was sent, and the message is kept to be sent again.
@@ -59,7 +59,7 @@ impl Stage {
         }
     }
 
-    /// What the client has not taken over, if it has not.
+    /// The message, if it awaits PUBACK or PUBREC.
     pub(super) const fn untaken(&self) -> Option<Untaken<'_>> {
         match self {
             Self::Kept(delivery) => Some(Untaken::Kept(delivery)),
@@ -88,7 +88,7 @@ impl Stage {
         self.delivery().map_or(0, |it| it.message().cost_bytes())
     }
 
-    /// What to send again; `None` if that is not kept.
+    /// The packet to retransmit; `None` if the message is not kept.
     pub(super) const fn resend(&self, id: PacketId) -> Option<Resend<'_>> {
         match self {
             Self::Kept(delivery) => Some(Resend::Publish(id, delivery)),

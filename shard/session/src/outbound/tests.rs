@@ -1,4 +1,4 @@
-//! The window: the standard's statements one by one, and random sequences against a model.
+//! Specification and model tests of `Outbound`.
 
 mod bytes;
 mod model;
@@ -33,7 +33,7 @@ fn qos2(value: u32) -> Delivery {
     delivery(Qos::ExactlyOnce, value)
 }
 
-/// What is resent until nothing more may be: packet id, and number or none for PUBREL.
+/// Drains the retransmissions, as packet ID and message number (`None` for PUBREL).
 fn resent(outbound: &mut Outbound) -> Vec<(u16, Option<u32>)> {
     let mut resent = Vec::new();
     while let Some(resend) = outbound.next_resend(T0) {
@@ -126,7 +126,7 @@ fn v5_4_3_3_1_a_new_qos_2_message_takes_a_free_packet_id() {
 }
 
 #[test]
-fn a_qos_0_message_has_no_place_here() {
+fn a_qos_0_message_is_not_tracked() {
     assert_eq!(
         Outbound::new(10).push(delivery(Qos::AtMostOnce, 1), T0),
         None
@@ -444,9 +444,9 @@ fn sight(qos: Qos) -> Sight {
 }
 
 proptest! {
-    /// What is not kept has the same packet ids and gets the same answers as what is.
+    /// Packet IDs and acknowledgement outcomes do not depend on whether messages are kept.
     #[test]
-    fn a_client_notices_nothing_of_what_is_kept(
+    fn keeping_messages_does_not_affect_the_protocol(
         steps in prop::collection::vec((0..5_u8, 1..12_u16), 0..200), window in 1..10_u16,
     ) {
         let (mut keeping, mut other) = (Outbound::new(window), Outbound::new(window));
@@ -477,7 +477,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_not_kept_is_not_repeated() {
+fn unkept_messages_are_not_retransmitted() {
     let mut outbound = Outbound::new(10);
     outbound.push_unkept(sight(Qos::AtLeastOnce), T0);
     let (interval, later) = (Duration::from_secs(1), Instant::from_secs(5));
@@ -487,7 +487,7 @@ fn what_is_not_kept_is_not_repeated() {
 }
 
 #[test]
-fn what_is_put_aside_leaves_the_window_until_it_is_recalled() {
+fn a_blocked_delivery_frees_its_window_slot_until_unblocked() {
     let mut outbound = Outbound::new(2);
     let ids = [1, 2].map(|value| outbound.push(qos1(value), T0).expect("room"));
     assert!(outbound.put_aside(ids[0]) && outbound.put_aside(ids[1]));
@@ -501,7 +501,7 @@ fn what_is_put_aside_leaves_the_window_until_it_is_recalled() {
     assert_eq!(resent(&mut outbound), [], "the window is full");
     outbound.puback(third);
     assert_eq!(resent(&mut outbound), [(2, Some(2))]);
-    // A client that comes back gets all again.
+    // A reconnect retransmits blocked deliveries too.
     outbound.put_aside(ids[1]);
     outbound.resume(2);
     assert_eq!(resent(&mut outbound), [(1, Some(1)), (2, Some(2))]);

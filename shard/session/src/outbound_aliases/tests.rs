@@ -1,4 +1,4 @@
-//! Aliases towards a client: the statements, and random use against the client's own table.
+//! Specification tests of outbound aliases, and property tests against a client's alias table.
 
 use std::collections::BTreeMap;
 
@@ -79,8 +79,8 @@ fn the_largest_maximum_can_be_used_up() {
 }
 
 proptest! {
-    /// A client that only keeps the table it was told always reads the topic that was meant,
-    /// \[v5 3.1.2-26\]: and never sees an alias of zero or above its maximum.
+    /// The client resolves every alias to the intended topic, and sees none that is zero or above its maximum, \[v5
+    /// 3.1.2-26\].
     #[test]
     fn v5_3_1_2_26_the_client_always_knows_which_topic_is_meant(
         topics in prop::collection::vec(0..30_u8, 0..400), maximum in 1..12_u16,
@@ -107,7 +107,7 @@ proptest! {
         prop_assert_eq!(aliases.len(), client.len());
     }
 
-    /// With everything coming twice, the alias taken is that of the topic not used for longest.
+    /// When every topic is sent twice, the least recently used alias is evicted.
     #[test]
     fn the_victim_is_the_least_recently_used(
         topics in prop::collection::vec(0..9_u8, 0..200), maximum in 1..6_u16,

@@ -1,4 +1,4 @@
-//! Which deliveries make room for a new one.
+//! Eviction from a full queue.
 
 use std::collections::VecDeque;
 
@@ -9,8 +9,8 @@ use crate::Delivery;
 use crate::limits::QOS0_SEARCH_MAX;
 
 impl Queue {
-    /// Takes out at least one delivery for a new one of this priority and QoS, by the rules of
-    /// [`DropOldest`](super::Overflow::DropOldest); false if none may go.
+    /// Evicts at least one delivery for a new one of this priority and QoS, by the rules of
+    /// [`DropOldest`](super::Overflow::DropOldest); false if none is eligible.
     pub fn evict(
         &mut self,
         (priority, qos): (u8, Qos),
@@ -34,21 +34,21 @@ impl Queue {
             return Vec::new();
         };
         let batch = (waiting.len as usize).div_ceil(64);
-        // A pass that would free little is not made for the sake of another QoS 0 message.
-        let may_pass = must || waiting.qos0_len as usize >= batch;
-        let is_low = |line: &&mut VecDeque<Delivery>| {
-            let first = line.front();
+        // Another QoS 0 message does not justify a full scan that would free little.
+        let may_scan = must || waiting.qos0_len as usize >= batch;
+        let is_low = |level: &&mut VecDeque<Delivery>| {
+            let first = level.front();
             first.is_some_and(|first| limits.priorities.of(first.message().topic()) <= highest)
         };
-        let lines = waiting.lines_mut(limits).rev().filter(is_low);
-        let mut found = lines.map(|line| take_from(line, if may_pass { batch } else { 0 }));
+        let levels = waiting.levels_mut(limits).rev().filter(is_low);
+        let mut found = levels.map(|level| take_from(level, if may_scan { batch } else { 0 }));
         let victims = found
             .find(|victims| !victims.is_empty())
             .unwrap_or_default();
         drop(found);
-        waiting.special.retain(|line| !line.deliveries.is_empty());
+        waiting.special.retain(|level| !level.deliveries.is_empty());
         for victim in &victims {
-            self.forget(victim);
+            self.subtract(victim);
         }
         victims
     }
@@ -56,28 +56,28 @@ impl Queue {
     /// The oldest delivery of the lowest priority, unless that is above `priority`.
     fn take_oldest(&mut self, priority: u8, limits: &QueueLimits) -> Option<Delivery> {
         let waiting = self.0.as_mut()?;
-        let lowest = waiting.special.last().filter(|line| {
-            waiting.ordinary.is_empty() || line.priority < limits.priorities.ordinary()
+        let lowest = waiting.special.last().filter(|level| {
+            waiting.ordinary.is_empty() || level.priority < limits.priorities.ordinary()
         });
-        let victim = match lowest.map(|line| line.priority) {
+        let victim = match lowest.map(|level| level.priority) {
             Some(lowest) if lowest <= priority => waiting.pop_special(waiting.special.len() - 1),
             None if limits.priorities.ordinary() <= priority => waiting.ordinary.pop_front(),
             Some(_) | None => None,
         }?;
-        self.forget(&victim);
+        self.subtract(&victim);
         Some(victim)
     }
 }
 
-/// The oldest QoS 0 delivery of a line if it is near the front, otherwise the oldest `batch` of them.
-fn take_from(line: &mut VecDeque<Delivery>, batch: usize) -> Vec<Delivery> {
+/// Removes the oldest QoS 0 delivery if it is near the front, otherwise the oldest `batch` of them.
+fn take_from(level: &mut VecDeque<Delivery>, batch: usize) -> Vec<Delivery> {
     let is_qos0 = |delivery: &Delivery| delivery.qos() == Qos::AtMostOnce;
-    if let Some(position) = line.iter().take(QOS0_SEARCH_MAX).position(is_qos0) {
-        return line.remove(position).into_iter().collect();
+    if let Some(position) = level.iter().take(QOS0_SEARCH_MAX).position(is_qos0) {
+        return level.remove(position).into_iter().collect();
     }
     let mut victims = Vec::new();
-    if batch > 0 && line.len() > QOS0_SEARCH_MAX {
-        line.retain(|delivery| {
+    if batch > 0 && level.len() > QOS0_SEARCH_MAX {
+        level.retain(|delivery| {
             let goes = victims.len() < batch && is_qos0(delivery);
             if goes {
                 victims.push(delivery.clone());

@@ -1,4 +1,4 @@
-//! The bounds of queues, and what happens at them.
+//! Queue limits and overflow policies.
 
 use core::time::Duration;
 
@@ -21,7 +21,7 @@ pub enum Overflow {
     DropOldest,
     /// The new message is dropped and the client, if connected, is disconnected with 0x97.
     Refuse,
-    /// Publishers are refused with 0x97. What was acknowledged before they knew is queued beyond the bounds, up to
+    /// Publishers are refused with 0x97. Messages acknowledged before that takes effect may exceed the limits by up to
     /// [`OVERSHOOT_BYTES_MAX`].
     RefusePublisher,
 }
@@ -37,21 +37,21 @@ impl Overflow {
 /// The bounds of every session's queue. Bytes are counted as [`wire_message::Message::cost_bytes`].
 #[derive(Clone, Debug)]
 pub struct QueueLimits {
-    /// Messages at the most.
+    /// Maximum number of messages.
     pub messages_max: u32,
-    /// Bytes at the most, in memory and on the disk together.
+    /// Maximum bytes in memory and on disk together.
     pub bytes_max: u64,
-    /// Bytes at the most that are in memory only.
+    /// Maximum bytes held only in memory.
     pub memory_bytes_max: u64,
-    /// Bytes of a stored session's queue in memory, beyond which it continues on the disk only.
+    /// Bytes of a stored session's queue in memory, beyond which it spills to disk.
     pub spill_bytes: u64,
     /// What happens when a bound is reached.
     pub overflow: Overflow,
     /// For how long a session may hold its publishers back at a time under [`Overflow::Backpressure`].
     pub slow_consumer_timeout: Duration,
-    /// Whether quality of service 0 waits too while the client is away.
+    /// Whether QoS 0 messages are queued for a disconnected client.
     pub store_qos0: bool,
-    /// Which topics go first.
+    /// Topic priorities.
     pub priorities: Priorities,
 }
 
@@ -91,8 +91,8 @@ pub struct Priorities {
 }
 
 impl Priorities {
-    /// Topics with a priority of their own, 1 to 255, higher first; of a topic named twice the
-    /// first counts. All others have `ordinary`: 0 is lowest, 255 highest.
+    /// Assigns priorities from 1 to 255 to `topics`; the first of duplicate entries wins. Other topics get `ordinary`,
+    /// from 0 to 255. Higher priorities are sent first.
     #[must_use]
     pub fn new(mut topics: Vec<(TopicName, u8)>, ordinary: u8) -> Self {
         topics.sort_by(|(a, _), (b, _)| a.cmp(b));
@@ -100,20 +100,20 @@ impl Priorities {
         Self { topics, ordinary }
     }
 
-    /// The priority of topics that have none of their own.
+    /// The default priority.
     #[must_use]
     pub const fn ordinary(&self) -> u8 {
         self.ordinary
     }
 
-    /// The lowest that a topic can have.
+    /// The lowest priority of any topic.
     #[must_use]
     pub fn lowest(&self) -> u8 {
         let own = self.topics.iter().map(|(_, priority)| *priority);
         own.fold(self.ordinary, u8::min)
     }
 
-    /// Whether all topics have the same.
+    /// Whether no topic has its own priority.
     #[must_use]
     pub fn are_uniform(&self) -> bool {
         self.topics.is_empty()

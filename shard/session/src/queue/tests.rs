@@ -1,4 +1,4 @@
-//! The queue: each rule, and random sequences against a plain list.
+//! Unit and model tests of `Queue`.
 
 use proptest::prelude::*;
 use wire_message::{Expiry, TopicName};
@@ -31,7 +31,7 @@ fn priorities(topics: &[(&str, u8)], ordinary: u8) -> Priorities {
     Priorities::new(named.collect(), ordinary)
 }
 
-/// Pushes and returns what became of it and the numbers of what was dropped.
+/// Pushes a delivery, and returns the outcome and the numbers of the dropped messages.
 fn push(queue: &mut Queue, delivery: Delivery, limits: &QueueLimits) -> (Pushed, Vec<u32>) {
     let mut dropped = Vec::new();
     let pushed = queue.push(delivery, true, limits, |victim, reason| {
@@ -60,7 +60,7 @@ fn eight_bytes_while_nothing_waits() {
 }
 
 #[test]
-fn the_oldest_gives_way() {
+fn the_oldest_message_is_evicted() {
     let limits = limits(2, Overflow::DropOldest);
     let mut queue = Queue::new();
     assert_eq!(
@@ -79,7 +79,7 @@ fn the_oldest_gives_way() {
 }
 
 #[test]
-fn the_newest_gives_way() {
+fn the_newest_message_is_dropped() {
     let limits = limits(2, Overflow::DropNewest);
     let mut queue = Queue::new();
     for value in 1..=2 {
@@ -122,7 +122,7 @@ fn bytes_are_bounded_too_and_one_large_message_may_cost_many_small_ones() {
         (Pushed::Queued, vec![1, 2])
     );
     assert_eq!(queue.len(), 2);
-    // What can never fit drops nothing else.
+    // A message that can never fit evicts nothing.
     let huge = "a".repeat(usize::try_from(3 * cost).expect("small"));
     assert_eq!(
         push(&mut queue, delivery(&huge, 5), &limits),
@@ -256,7 +256,7 @@ fn v5_3_3_2_5_what_expired_while_it_waited_is_dropped() {
 }
 
 #[test]
-fn what_is_seen_after_expiring_is_what_comes_next() {
+fn peek_agrees_with_pop_after_expire() {
     let limits = QueueLimits::default();
     let mut queue = Queue::new();
     for (value, expiry_s) in [(1, Some(2)), (2, Some(1)), (3, None)] {
@@ -277,7 +277,7 @@ fn what_is_seen_after_expiring_is_what_comes_next() {
 }
 
 #[test]
-fn higher_priorities_go_first_and_a_line_keeps_its_order() {
+fn order_is_by_priority_then_fifo() {
     for (ordinary, order) in [(0, [2, 5, 3, 1, 4]), (255, [1, 4, 2, 5, 3])] {
         let limits = QueueLimits {
             priorities: priorities(&[("high", 9), ("low", 1), ("high", 1)], ordinary),
@@ -364,7 +364,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 const TOPICS: [(&str, u8); 4] = [("ordinary", 3), ("low", 1), ("high", 7), ("same", 3)];
 
-/// Everything that waits, in order of arrival.
+/// The queued messages in arrival order.
 #[derive(Debug, Default)]
 struct Model(Vec<(u8, u32, Instant)>);
 
@@ -403,7 +403,7 @@ impl Model {
 }
 
 proptest! {
-    /// A queue is the list of what arrived: bounds, order, victims, expiry and sums are the same.
+    /// The queue agrees with a list on limits, order, eviction, expiry and totals.
     #[test]
     fn behaves_like_a_list_in_order_of_arrival(
         steps in prop::collection::vec(step(), 0..150),

@@ -1,6 +1,6 @@
 //! A page of a slab.
 
-/// Entries of a page, as a power of two.
+/// Base-2 logarithm of the slots per page.
 pub(super) const PAGE_BITS: u32 = 8;
 
 const SLOTS: usize = 1 << PAGE_BITS;
@@ -11,7 +11,7 @@ struct Slot<T> {
     value: Option<T>,
 }
 
-/// 256 slots; 64 bytes without them, so that a look-up touches one line of the directory.
+/// A page of 256 slots. Its header fits 64 bytes, so a lookup touches one cache line of the page directory.
 #[derive(Debug)]
 pub(super) struct Page<T> {
     /// Reserved whole and filled from the front, so untouched memory stays untouched.
@@ -19,7 +19,7 @@ pub(super) struct Page<T> {
     /// One bit for each slot in use.
     used: [u64; SLOTS / 64],
     len: u16,
-    /// Generation of slots that have not been touched since the page got its memory.
+    /// The initial generation of slots not used since the page was allocated.
     floor: u32,
 }
 
@@ -47,10 +47,10 @@ impl<T> Page<T> {
         self.slots.reserve_exact(SLOTS);
     }
 
-    /// Frees the memory; keys made before stay unknown.
-    pub(super) fn give_back(&mut self) {
-        debug_assert!(self.is_empty(), "only an empty page is given back");
-        // Generations wrap, so the greatest is not the newest: pass over the widest span in use.
+    /// Frees the page's memory. Stale keys remain invalid.
+    pub(super) fn deallocate(&mut self) {
+        debug_assert!(self.is_empty(), "only an empty page is deallocated");
+        // Generations wrap, so advance by the greatest distance from `floor`, not to the greatest value.
         let newest = self
             .slots
             .iter()
@@ -75,7 +75,7 @@ impl<T> Page<T> {
             .iter()
             .enumerate()
             .find(|(_, bits)| **bits != u64::MAX)
-            .expect("the slab asks pages that have room");
+            .expect("the page has a free slot");
         let slot = word * 64 + bits.trailing_ones() as usize;
         if slot == self.slots.len() {
             self.slots.push(Slot {
@@ -110,13 +110,13 @@ impl<T> Page<T> {
         }
     }
 
-    /// The slot's value, whatever its generation, and that.
+    /// The slot's generation and value, if it is occupied.
     pub(super) fn at(&self, slot: usize) -> Option<(u32, &T)> {
         let slot = self.slots.get(slot)?;
         Some((slot.generation, slot.value.as_ref()?))
     }
 
-    /// The same, to change it.
+    /// The mutable form of [`Self::at`].
     pub(super) fn at_mut(&mut self, slot: usize) -> Option<(u32, &mut T)> {
         let slot = self.slots.get_mut(slot)?;
         Some((slot.generation, slot.value.as_mut()?))

@@ -2,7 +2,7 @@
 
 use super::Entry;
 
-/// Slots of a level, as a power of two.
+/// Base-2 logarithm of the slots per level.
 pub(super) const SLOT_BITS: u32 = 8;
 
 pub(super) const SLOTS: usize = 1 << SLOT_BITS;
@@ -44,15 +44,15 @@ impl Level {
     pub(super) fn pop(&mut self, slot: usize, spare: &mut Vec<Vec<Entry>>) -> Option<Entry> {
         let blocks = &mut self.slots[slot];
         let block = blocks.last_mut()?;
-        let entry = block.pop().expect("a block without entries is taken away");
+        let entry = block.pop().expect("empty blocks are removed");
         if block.is_empty() {
-            let block = blocks.pop().expect("it was the last one");
+            let block = blocks.pop().expect("the slot has a last block");
             if spare.len() < SPARE_BLOCKS_MAX {
                 spare.push(block);
             }
             if blocks.is_empty() {
                 self.used[slot / 64] &= !(1 << (slot % 64));
-                // A slot that once held many keeps its list of blocks only while that is short.
+                // Release the capacity of a block list that has grown large.
                 blocks.shrink_to(4);
             }
         }

@@ -16,7 +16,7 @@ fn drain(wheel: &mut Wheel, now: Instant) -> Vec<u64> {
 }
 
 #[test]
-fn what_is_past_is_due_at_once() {
+fn a_past_deadline_is_due_immediately() {
     let now = Instant::from_secs(100);
     let mut wheel = Wheel::new(now);
     wheel.schedule(Instant::from_secs(1), 7);
@@ -71,14 +71,14 @@ fn a_block_of_memory_is_used_again() {
     assert!(wheel.spare.len() <= 5, "{}", wheel.spare.len());
 }
 
-/// A time span: near, or as far as a few years, with all magnitudes alike.
+/// A duration of up to a few years, distributed evenly over orders of magnitude.
 fn span() -> impl Strategy<Value = u64> {
     (0..57_u32, any::<u64>()).prop_map(|(bits, random)| random & ((1 << bits) - 1))
 }
 
 proptest! {
-    /// Every token comes once, not early, in order of ticks, and as soon as it is asked for after
-    /// its tick, whatever the budget; and `next_due` never oversleeps.
+    /// With any budget, each timer fires once, in tick order, never early and as soon as polled; `next_due` is never
+    /// late.
     #[test]
     fn fires_like_a_sorted_map(
         steps in prop::collection::vec((prop::collection::vec(span(), 0..8), span()), 1..60),

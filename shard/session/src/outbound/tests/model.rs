@@ -1,4 +1,4 @@
-//! The window against the simplest thing that could be right: a list in order of sending.
+//! Model test of the window against a list in send order.
 
 use proptest::prelude::*;
 
@@ -11,7 +11,7 @@ enum Step {
     Puback(usize),
     Pubrec(usize, bool),
     Pubcomp(usize),
-    /// An acknowledgement for whatever id.
+    /// An acknowledgement for an arbitrary ID.
     Stray(u16),
     Reconnect(u16),
     Resend,
@@ -21,7 +21,7 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => any::<bool>().prop_map(Step::Push),
-        // Rounds of ids make old entries stragglers.
+        // Long bursts turn old entries into stragglers.
         1 => (1..400_u16).prop_map(Step::PushMany),
         4 => any::<usize>().prop_map(Step::Puback),
         3 => (any::<usize>(), any::<bool>()).prop_map(|(pick, refused)| Step::Pubrec(pick, refused)),
@@ -235,8 +235,8 @@ impl Model {
 }
 
 proptest! {
-    /// Whatever the client does, and however often it comes back: no packet id is in use twice,
-    /// the window is never exceeded, the order is that of the first sending, nothing is lost.
+    /// Under any acknowledgements and reconnects, packet IDs stay unique, the window and send order hold, and nothing
+    /// is lost.
     #[test]
     fn behaves_like_a_list_in_order_of_sending(
         steps in prop::collection::vec(step(), 0..120), window in 1..20_u16, start in 1..=u16::MAX,
@@ -251,7 +251,7 @@ proptest! {
             prop_assert_eq!(outbound.is_empty(), model.sent.is_empty());
             let undelivered = model.sent.iter().filter(|sent| sent.phase != Phase::Pubrel);
             prop_assert!(outbound.deliveries().map(number).eq(undelivered.map(|sent| sent.number)));
-            // A PUBREL passes at any time, so only what a push added must fit.
+            // PUBREL is exempt from the window, so only PUBLISH packets must fit.
             let publishes = model.sent.iter().filter(|s| s.open && s.phase != Phase::Pubrel);
             prop_assert!(publishes.count() <= model.window);
         }
