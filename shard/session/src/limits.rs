@@ -7,8 +7,8 @@ pub const ALIAS_BYTES_MAX: usize = 1 << 20;
 /// took effect. Full: the new message is dropped.
 pub const OVERSHOOT_BYTES_MAX: u64 = 64 << 20;
 
-/// Bytes of unacknowledged messages kept for retransmission to one client. The last message may exceed this. Full:
-/// further ones wait in the queue.
+/// Bytes of unacknowledged messages kept for retransmission to one client. The last message may exceed this.
+/// Full: further ones wait in the queue.
 pub const WINDOW_BYTES_MAX: usize = 16 << 20;
 
 /// Deliveries at the front of a queue among which the oldest of QoS 0 is looked for. Full: one pass over the queue drops a 64th

@@ -79,8 +79,8 @@ fn the_largest_maximum_can_be_used_up() {
 }
 
 proptest! {
-    /// The client resolves every alias to the intended topic, and sees none that is zero or above its maximum, \[v5
-    /// 3.1.2-26\].
+    /// The client resolves every alias to the intended topic, and sees none that is zero or above its maximum,
+    /// \[v5 3.1.2-26\].
     #[test]
     fn v5_3_1_2_26_the_client_always_knows_which_topic_is_meant(
         topics in prop::collection::vec(0..30_u8, 0..400), maximum in 1..12_u16,
