@@ -1,0 +1,98 @@
+//! The failure detector that runs on the leader of the consensus group.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_link::NodeId;
+use wire_message::Instant;
+
+use crate::map::{Command, PartitionMap, Registration};
+
+/// What every node sends the controller, several times per failover timeout.
+#[derive(Clone, Debug)]
+pub struct Heartbeat {
+    /// The sender.
+    pub registration: Registration,
+    /// Its store takes no more writes.
+    pub store_failed: bool,
+    /// The nodes that it has not reached for the failover timeout.
+    pub unreachable: BTreeSet<NodeId>,
+}
+
+impl Heartbeat {
+    const fn node(&self) -> NodeId {
+        self.registration.member.node
+    }
+
+    fn is_cut_off_from(&self, other: &Self) -> bool {
+        self.unreachable.contains(&other.node()) || other.unreachable.contains(&self.node())
+    }
+}
+
+/// Turns heartbeats into commands. A wrong decision costs availability, never data.
+#[derive(Debug)]
+pub struct Controller {
+    failover_timeout: Duration,
+    started: Instant,
+    /// The latest of each node, for one failover timeout.
+    heartbeats: BTreeMap<NodeId, (Instant, Heartbeat)>,
+}
+
+impl Controller {
+    /// Starts a controller, which gives every node one timeout to report.
+    #[must_use]
+    pub const fn new(failover_timeout: Duration, now: Instant) -> Self {
+        Self {
+            failover_timeout,
+            started: now,
+            heartbeats: BTreeMap::new(),
+        }
+    }
+
+    /// Records a heartbeat, unless a later incarnation has reported.
+    pub fn handle_heartbeat(&mut self, heartbeat: Heartbeat, now: Instant) {
+        let member = heartbeat.registration.member;
+        let known = self.heartbeats.get(&member.node);
+        if known.is_none_or(|(_, it)| it.registration.member.incarnation <= member.incarnation) {
+            self.heartbeats.insert(member.node, (now, heartbeat));
+        }
+    }
+
+    /// Adds the commands that bring `map` in line with the heartbeats. To be called once per heartbeat interval.
+    pub fn reconcile(&mut self, map: &PartitionMap, now: Instant, out: &mut Vec<Command>) {
+        self.heartbeats
+            .retain(|_, (received, _)| now.since(*received) < self.failover_timeout);
+        let healthy = self.healthy(map);
+        let has_waited = now.since(self.started) >= self.failover_timeout;
+        for member in map.live_nodes().map(|node| node.member) {
+            let can_judge = has_waited || self.heartbeats.contains_key(&member.node);
+            if can_judge && !healthy.iter().any(|it| it.node() == member.node) {
+                out.push(Command::MarkFailed(member));
+            }
+        }
+        for heartbeat in healthy {
+            if map.live_node(heartbeat.node()) != Some(&heartbeat.registration) {
+                out.push(Command::Register(heartbeat.registration.clone()));
+            }
+        }
+    }
+
+    /// Nodes with a working store that all reach each other. Of the two ends of a broken link, the one with fewer broken
+    /// links stays, or else the one that is live already, so that the choice does not flap.
+    fn healthy(&self, map: &PartitionMap) -> Vec<&Heartbeat> {
+        let reported = self.heartbeats.values().map(|(_, heartbeat)| heartbeat);
+        let working = reported.filter(|heartbeat| !heartbeat.store_failed);
+        let mut candidates: Vec<_> = working.clone().collect();
+        candidates.sort_by_cached_key(|candidate| {
+            let broken = working.clone().filter(|it| it.is_cut_off_from(candidate));
+            (broken.count(), !map.is_live(candidate.registration.member))
+        });
+        let mut healthy: Vec<&Heartbeat> = Vec::new();
+        for candidate in candidates {
+            if !healthy.iter().any(|it| it.is_cut_off_from(candidate)) {
+                healthy.push(candidate);
+            }
+        }
+        healthy
+    }
+}

@@ -1,0 +1,21 @@
+//! Primary-backup replication of fixed partitions, with in-sync replicas (ISR) as in Kafka.
+//!
+//! A consensus group holds the [`PartitionMap`] and applies [`Command`]s to it. The group's leader runs the [`Controller`],
+//! which detects failed nodes. Each copy of a partition is a [`Replica`], which follows the map and holds no elections.
+
+mod controller;
+mod limits;
+mod log;
+mod map;
+mod protocol;
+mod replica;
+
+pub use controller::{Controller, Heartbeat};
+pub use limits::{PARTITIONS_MAX, UNCOMMITTED_ENTRIES_MAX};
+pub use log::{Entry, Log, LogId};
+pub use map::{
+    Command, Incarnation, Leader, MapError, Member, Partition, PartitionId, PartitionMap,
+    Registration, Version,
+};
+pub use protocol::{AppendHeader, Input, Message, Output, WriteId};
+pub use replica::{AppendError, Replica};

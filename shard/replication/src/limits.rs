@@ -1,0 +1,21 @@
+//! Bounds of the map and of a replica.
+
+use core::time::Duration;
+
+/// Partitions of a map. Full: the map is not created.
+pub const PARTITIONS_MAX: u16 = 4096;
+
+/// Entries that a leader has appended and not committed. Full: further appends are refused.
+pub const UNCOMMITTED_ENTRIES_MAX: u64 = 1024;
+
+/// Entries sent to a follower and not yet synced by it. Full: the rest waits in the leader's log.
+pub(crate) const IN_FLIGHT_ENTRIES_MAX: u64 = 256;
+
+/// Entries in one message. Full: the rest goes into the next.
+pub(crate) const BATCH_ENTRIES_MAX: u64 = 64;
+
+/// Copies that a commit needs once the partition has had that many in sync.
+pub(crate) const IN_SYNC_MIN: usize = 2;
+
+/// How often a leader with unfinished work probes silent followers and repeats its proposal.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);

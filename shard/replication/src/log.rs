@@ -1,0 +1,124 @@
+//! What a replica knows about its log. The entries themselves are in the store.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::map::Version;
+use crate::protocol::{Output, WriteId};
+
+/// A log entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The epoch of the leader that appended it.
+    pub epoch: Version,
+    /// Opaque to replication. Empty in the first entry of each epoch.
+    pub data: Bytes,
+}
+
+/// Identifies an entry. Two logs that share one are equal up to it. The default precedes the first entry of every log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogId {
+    /// The entry's epoch.
+    pub epoch: Version,
+    /// Its position, from one.
+    pub index: u64,
+}
+
+/// The epochs of a log's entries, and how far it is synced and committed. The default is an empty log.
+#[derive(Debug, Default)]
+pub struct Log {
+    /// The first entry of each epoch.
+    epochs: Vec<LogId>,
+    last: u64,
+    synced: u64,
+    committed: u64,
+    /// Unsynced writes, each with the last of its entries that has not been truncated since.
+    writes: VecDeque<(WriteId, u64)>,
+    next_write: WriteId,
+}
+
+impl Log {
+    /// Describes a stored log, given the epoch of each entry and the index of the last applied one. All of it must be synced.
+    ///
+    /// # Panics
+    ///
+    /// If more entries are applied than stored.
+    #[must_use]
+    pub fn recover(epochs: impl IntoIterator<Item = Version>, applied: u64) -> Self {
+        let mut log = Self::default();
+        epochs.into_iter().for_each(|epoch| log.push(epoch));
+        assert!(applied <= log.last, "applied entries are in the log");
+        log.synced = log.last;
+        log.committed = applied;
+        log
+    }
+
+    pub(crate) const fn last(&self) -> u64 {
+        self.last
+    }
+
+    pub(crate) const fn synced(&self) -> u64 {
+        self.synced
+    }
+
+    pub(crate) const fn committed(&self) -> u64 {
+        self.committed
+    }
+
+    /// The ID of the entry at `index`, which must not be beyond the last.
+    pub(crate) fn id(&self, index: u64) -> LogId {
+        let start = self.epochs.iter().rfind(|start| start.index <= index);
+        let epoch = start.map(|start| start.epoch).unwrap_or_default();
+        LogId { epoch, index }
+    }
+
+    pub(crate) fn contains(&self, id: LogId) -> bool {
+        id.index <= self.last && self.id(id.index) == id
+    }
+
+    /// Replaces everything after the index `after` with `entries`.
+    pub(crate) fn write(&mut self, after: u64, entries: Vec<Entry>, out: &mut Vec<Output>) {
+        assert!(after >= self.committed, "committed entries never change");
+        if after < self.last {
+            self.truncate(after);
+        }
+        for entry in &entries {
+            self.push(entry.epoch);
+        }
+        let id = self.next_write;
+        self.next_write.0 += 1;
+        self.writes.push_back((id, self.last));
+        out.push(Output::Write { id, after, entries });
+    }
+
+    pub(crate) fn mark_synced(&mut self, through: WriteId) {
+        while let Some((_, last)) = self.writes.pop_front_if(|(id, _)| *id <= through) {
+            self.synced = last;
+        }
+    }
+
+    pub(crate) fn commit(&mut self, through: u64, out: &mut Vec<Output>) {
+        if through > self.committed {
+            out.push(Output::Apply(self.committed + 1..through + 1));
+            self.committed = through;
+        }
+    }
+
+    fn push(&mut self, epoch: Version) {
+        self.last += 1;
+        if self.epochs.last().is_none_or(|start| start.epoch != epoch) {
+            let index = self.last;
+            self.epochs.push(LogId { epoch, index });
+        }
+    }
+
+    fn truncate(&mut self, after: u64) {
+        self.epochs.retain(|start| start.index <= after);
+        self.last = after;
+        self.synced = self.synced.min(after);
+        for (_, last) in &mut self.writes {
+            *last = after.min(*last);
+        }
+    }
+}

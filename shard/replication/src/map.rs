@@ -1,0 +1,194 @@
+//! The partition map: the replicas, in-sync replicas and leader of every partition.
+
+mod command;
+mod partition;
+mod placement;
+
+use std::collections::BTreeMap;
+
+use cluster_link::NodeId;
+
+pub use self::command::{Command, Incarnation, MapError, Member, Registration};
+pub use self::partition::{Leader, Partition, PartitionId, Version};
+use crate::limits::PARTITIONS_MAX;
+
+/// The state machine of the consensus group: equal commands in equal order give equal maps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionMap {
+    version: Version,
+    replication_factor: usize,
+    nodes: BTreeMap<NodeId, Node>,
+    partitions: Vec<Partition>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Node {
+    registration: Registration,
+    failed: bool,
+}
+
+impl PartitionMap {
+    /// Creates a map of empty partitions, spread over `founders`.
+    ///
+    /// # Errors
+    ///
+    /// If the number of partitions is out of range, or no replica can be placed.
+    pub fn new(
+        partitions: u16,
+        replication_factor: usize,
+        founders: impl IntoIterator<Item = Registration>,
+    ) -> Result<Self, MapError> {
+        if !(1..=PARTITIONS_MAX).contains(&partitions) {
+            return Err(MapError::PartitionCount(partitions));
+        }
+        let mut map = Self {
+            version: Version(1),
+            replication_factor,
+            nodes: BTreeMap::new(),
+            partitions: vec![Partition::default(); partitions.into()],
+        };
+        for founder in founders {
+            map.register(founder)?;
+        }
+        map.place_replicas();
+        for partition in &mut map.partitions {
+            if partition.replicas.is_empty() {
+                return Err(MapError::NoReplicas);
+            }
+            partition.set_isr(partition.replicas.clone());
+        }
+        map.elect_leaders();
+        Ok(map)
+    }
+
+    /// Grows by one with each accepted command.
+    #[must_use]
+    pub const fn version(&self) -> Version {
+        self.version
+    }
+
+    /// The partition of a client ID. The hash decides where stored data is, so it never changes.
+    #[must_use]
+    #[expect(clippy::cast_possible_truncation, reason = "below PARTITIONS_MAX")]
+    pub fn partition_of(&self, client_id: &str) -> PartitionId {
+        // A CRC is linear, so similar IDs would share its low bits. Fibonacci hashing mixes them.
+        let hash = crc32c::crc32c(client_id.as_bytes()).wrapping_mul(0x9e37_79b9);
+        PartitionId(((u64::from(hash) * self.partitions.len() as u64) >> 32) as u16)
+    }
+
+    /// One partition, if the map has that many.
+    #[must_use]
+    pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
+        self.partitions.get(usize::from(id.0))
+    }
+
+    /// All partitions, in order.
+    pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Partition)> {
+        (0..).map(PartitionId).zip(&self.partitions)
+    }
+
+    /// The registration of a node, unless it is unknown or marked as failed.
+    #[must_use]
+    pub fn live_node(&self, id: NodeId) -> Option<&Registration> {
+        let node = self.nodes.get(&id)?;
+        (!node.failed).then_some(&node.registration)
+    }
+
+    /// The nodes that are not marked as failed.
+    pub fn live_nodes(&self) -> impl Iterator<Item = &Registration> {
+        self.nodes.keys().filter_map(|id| self.live_node(*id))
+    }
+
+    /// Whether this is the current incarnation of a node that is not marked as failed.
+    #[must_use]
+    pub fn is_live(&self, member: Member) -> bool {
+        self.live_node(member.node)
+            .is_some_and(|node| node.member == member)
+    }
+
+    /// Applies a committed command, then places missing replicas and elects missing leaders.
+    ///
+    /// # Errors
+    ///
+    /// If the command is stale or invalid. The map is then unchanged.
+    pub fn apply(&mut self, command: Command) -> Result<(), MapError> {
+        match command {
+            Command::Register(registration) => self.register(registration),
+            Command::MarkFailed(member) => self.mark_failed(member),
+            Command::Remove(node) => self.remove(node),
+            Command::ChangeIsr {
+                partition,
+                revision,
+                isr,
+            } => self
+                .partitions
+                .get_mut(usize::from(partition.0))
+                .ok_or(MapError::UnknownPartition(partition))?
+                .change_isr(revision, isr),
+        }?;
+        self.version.0 += 1;
+        self.place_replicas();
+        self.elect_leaders();
+        Ok(())
+    }
+
+    fn register(&mut self, registration: Registration) -> Result<(), MapError> {
+        let member = registration.member;
+        let previous = self.nodes.get(&member.node);
+        let previous = previous.map(|node| node.registration.member.incarnation);
+        if previous > Some(member.incarnation) || self.live_node(member.node) == Some(&registration)
+        {
+            return Err(MapError::Stale);
+        }
+        let restarted = previous != Some(member.incarnation);
+        self.update_partitions_of(member.node, |partition| {
+            if restarted {
+                partition.demote(member.node);
+                if registration.lost_data {
+                    partition.isr.remove(&member.node);
+                }
+            }
+        });
+        let node = Node {
+            registration,
+            failed: false,
+        };
+        self.nodes.insert(member.node, node);
+        Ok(())
+    }
+
+    fn mark_failed(&mut self, member: Member) -> Result<(), MapError> {
+        if !self.is_live(member) {
+            return Err(MapError::Stale);
+        }
+        self.nodes
+            .entry(member.node)
+            .and_modify(|node| node.failed = true);
+        self.update_partitions_of(member.node, |partition| partition.demote(member.node));
+        Ok(())
+    }
+
+    fn remove(&mut self, node: NodeId) -> Result<(), MapError> {
+        let only_copy = self.partitions().find(|(_, it)| it.isr.iter().eq([&node]));
+        if let Some((id, _)) = only_copy {
+            return Err(MapError::LastCopy(id));
+        }
+        self.nodes.remove(&node).ok_or(MapError::Stale)?;
+        self.update_partitions_of(node, |partition| {
+            partition.demote(node);
+            partition.isr.remove(&node);
+            partition.replicas.remove(&node);
+        });
+        Ok(())
+    }
+
+    /// Also raises the revisions, which voids every ISR proposal that was made with the node's earlier state.
+    fn update_partitions_of(&mut self, node: NodeId, update: impl Fn(&mut Partition)) {
+        for partition in &mut self.partitions {
+            if partition.replicas.contains(&node) {
+                update(partition);
+                partition.revision += 1;
+            }
+        }
+    }
+}

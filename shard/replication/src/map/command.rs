@@ -1,0 +1,78 @@
+//! Commands that change the map, and why one is rejected.
+
+use std::collections::BTreeSet;
+
+use cluster_link::NodeId;
+
+use super::PartitionId;
+use crate::limits::PARTITIONS_MAX;
+
+/// One run of a node's process. Each start has a higher number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Incarnation(pub u64);
+
+/// A node in one of its incarnations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Member {
+    /// Stored with the node's data, so a node with an empty disk has a new one.
+    pub node: NodeId,
+    /// The run of its process.
+    pub incarnation: Incarnation,
+}
+
+/// What a node declares about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Registration {
+    /// The node.
+    pub member: Member,
+    /// Replicas of a partition go to different racks where possible.
+    pub rack: String,
+    /// Its relative share of replicas and leaders. With zero it gets no new replicas.
+    pub weight: u16,
+    /// The store was repaired or restored, so it may lack synced entries. The node must declare this at every start until a
+    /// map has named one of those incarnations.
+    pub lost_data: bool,
+}
+
+/// An entry of the consensus log. A repeated or late one never endangers committed entries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// From the controller: a node has joined, restarted or become reachable again.
+    Register(Registration),
+    /// From the controller: a node has failed.
+    MarkFailed(Member),
+    /// From an operator: a node is gone for good. Its replicas are placed elsewhere.
+    Remove(NodeId),
+    /// From a partition's leader: a compare-and-set of the in-sync replicas.
+    ChangeIsr {
+        /// The partition.
+        partition: PartitionId,
+        /// The revision that it must still have.
+        revision: u64,
+        /// The new in-sync replicas.
+        isr: BTreeSet<NodeId>,
+    },
+}
+
+/// Why a map was not created or changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MapError {
+    /// The number of partitions is out of range.
+    #[error("a cluster has 1 to {PARTITIONS_MAX} partitions, not {0}")]
+    PartitionCount(u16),
+    /// No replica can be placed.
+    #[error("the replication factor and the weight of one node must be above zero")]
+    NoReplicas,
+    /// The command names a partition that the map does not have.
+    #[error("there is no partition {}", .0.0)]
+    UnknownPartition(PartitionId),
+    /// The command was applied already, or a later one has superseded it.
+    #[error("the map has changed since the command was made")]
+    Stale,
+    /// The proposed in-sync replicas would break an invariant.
+    #[error("in-sync replicas must be replicas, include the leader and reach the minimum number")]
+    InvalidIsr,
+    /// Removing the node would lose committed entries.
+    #[error("the node has the only in-sync copy of partition {}", .0.0)]
+    LastCopy(PartitionId),
+}

@@ -1,0 +1,72 @@
+//! One partition's entry in the map.
+
+use std::collections::BTreeSet;
+
+use cluster_link::NodeId;
+
+use super::{MapError, Member};
+use crate::limits::IN_SYNC_MIN;
+
+/// The number of a partition, from zero.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartitionId(pub u16);
+
+/// A version of the map.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version(pub u64);
+
+/// The leader of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leader {
+    /// A restart ends the leadership, since it loses entries that were sent and not synced.
+    pub member: Member,
+    /// The leader epoch: the version of the map that appointed it.
+    pub epoch: Version,
+}
+
+/// Where a partition is stored, and which copy leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Partition {
+    /// The nodes that hold a copy, or are building one.
+    pub replicas: BTreeSet<NodeId>,
+    /// The in-sync replicas. Each has every committed entry on disk.
+    pub isr: BTreeSet<NodeId>,
+    /// Nothing is committed with fewer in-sync replicas. It never falls.
+    pub min_isr: usize,
+    /// `None` while no in-sync replica is live.
+    pub leader: Option<Leader>,
+    /// Grows when the in-sync replicas change, or the state of a replica's node does.
+    pub revision: u64,
+}
+
+impl Partition {
+    pub(super) fn set_isr(&mut self, isr: BTreeSet<NodeId>) {
+        self.min_isr = self.min_isr.max(isr.len().min(IN_SYNC_MIN));
+        self.isr = isr;
+        self.revision += 1;
+    }
+
+    pub(super) fn change_isr(
+        &mut self,
+        revision: u64,
+        isr: BTreeSet<NodeId>,
+    ) -> Result<(), MapError> {
+        if revision != self.revision {
+            return Err(MapError::Stale);
+        }
+        let has_leader = self.leader.is_some_and(|it| isr.contains(&it.member.node));
+        if !has_leader || isr.len() < self.min_isr || !isr.is_subset(&self.replicas) {
+            return Err(MapError::InvalidIsr);
+        }
+        self.set_isr(isr);
+        Ok(())
+    }
+
+    /// Takes the leadership from a node, and its place in the ISR unless that would leave too few.
+    pub(super) fn demote(&mut self, node: NodeId) {
+        self.leader.take_if(|leader| leader.member.node == node);
+        if self.isr.len() > self.min_isr {
+            self.isr.remove(&node);
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Chooses nodes for missing replicas and leaders. It never moves existing ones.
+
+use std::collections::BTreeMap;
+
+use cluster_link::NodeId;
+
+use super::{Leader, PartitionMap, Registration};
+
+impl PartitionMap {
+    /// Adds replicas up to the replication factor: in the partition's least used rack, on the least loaded node.
+    pub(super) fn place_replicas(&mut self) {
+        let replicas = self.partitions.iter().flat_map(|it| &it.replicas);
+        let mut load = Load::count(replicas.copied());
+        for index in 0..self.partitions.len() {
+            while let Some(node) = self.next_replica(index, &load) {
+                load.add(node);
+                self.partitions[index].replicas.insert(node);
+            }
+        }
+    }
+
+    fn next_replica(&self, index: usize, load: &Load) -> Option<NodeId> {
+        let replicas = &self.partitions[index].replicas;
+        if replicas.len() >= self.replication_factor {
+            return None;
+        }
+        let in_rack = |rack: &str| {
+            let racks = replicas.iter().map(|id| &self.nodes[id].registration.rack);
+            racks.filter(|other| *other == rack).count()
+        };
+        self.live_nodes()
+            .filter(|node| node.weight > 0 && !replicas.contains(&node.member.node))
+            .min_by_key(|node| (in_rack(&node.rack), load.rank(node)))
+            .map(|node| node.member.node)
+    }
+
+    /// Gives each partition without a leader its least loaded live in-sync replica.
+    pub(super) fn elect_leaders(&mut self) {
+        let leaders = self.partitions.iter().filter_map(|it| it.leader);
+        let mut load = Load::count(leaders.map(|leader| leader.member.node));
+        for index in 0..self.partitions.len() {
+            let partition = &self.partitions[index];
+            let candidates = partition.isr.iter().filter_map(|id| self.live_node(*id));
+            if partition.leader.is_none()
+                && let Some(node) = candidates.min_by_key(|node| load.rank(node))
+            {
+                load.add(node.member.node);
+                self.partitions[index].leader = Some(Leader {
+                    member: node.member,
+                    epoch: self.version,
+                });
+            }
+        }
+    }
+}
+
+/// Replicas or leaders per node.
+#[derive(Default)]
+struct Load(BTreeMap<NodeId, u64>);
+
+impl Load {
+    fn count(nodes: impl Iterator<Item = NodeId>) -> Self {
+        let mut load = Self::default();
+        nodes.for_each(|node| load.add(node));
+        load
+    }
+
+    fn add(&mut self, node: NodeId) {
+        *self.0.entry(node).or_default() += 1;
+    }
+
+    /// The node's load per weight if it took one more, in fixed point.
+    fn rank(&self, node: &Registration) -> u64 {
+        let count = self.0.get(&node.member.node).unwrap_or(&0) + 1;
+        (count << 32)
+            .checked_div(node.weight.into())
+            .unwrap_or(u64::MAX)
+    }
+}

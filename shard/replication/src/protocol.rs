@@ -1,0 +1,83 @@
+//! A replica's inputs and outputs, and the messages between replicas.
+
+use core::ops::Range;
+
+use crate::log::{Entry, LogId};
+use crate::map::{Command, Member, PartitionMap, Version};
+
+/// Numbers the writes of one replica in their order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WriteId(pub u64);
+
+/// What a leader sends before its entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AppendHeader {
+    /// The leader's epoch.
+    pub epoch: Version,
+    /// The entry that the sent ones follow.
+    pub previous: LogId,
+    /// The leader's commit index.
+    pub committed: u64,
+}
+
+/// A message between two replicas of a partition. It may be lost, repeated or reordered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message {
+    /// Entries from the leader. Without any, it is a probe for the follower's position.
+    Append(AppendHeader, Vec<Entry>),
+    /// The follower's position.
+    Ack {
+        /// The epoch that it follows.
+        epoch: Version,
+        /// Its log equals the leader's up to this index.
+        matched: u64,
+        /// The part of that which is on disk.
+        synced: u64,
+        /// Its commit index.
+        committed: u64,
+    },
+    /// The follower lacks the previous entry of an append.
+    Reject {
+        /// The epoch that it follows.
+        epoch: Version,
+        /// The index to probe next.
+        hint: u64,
+    },
+}
+
+/// An event for a replica.
+#[derive(Debug)]
+pub enum Input<'a> {
+    /// A committed map. Versions may be skipped, and an older one is ignored.
+    Map(&'a PartitionMap),
+    /// A message, with its authenticated sender.
+    Message(Member, Message),
+    /// This write and all before it are on disk.
+    Synced(WriteId),
+}
+
+/// An action for the driver. Those that touch the store must take effect in their order, also across a crash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Atomically replace the end of the log, sync, and report [`Input::Synced`].
+    Write {
+        /// To be reported.
+        id: WriteId,
+        /// The index of the last entry that stays.
+        after: u64,
+        /// The entries that follow it.
+        entries: Vec<Entry>,
+    },
+    /// Read the entries with these indexes, synced or not, and send them as a [`Message::Append`].
+    Replicate(Member, AppendHeader, Range<u64>),
+    /// Send a message.
+    Send(Member, Message),
+    /// Apply the committed entries with these indexes, atomically with the applied index.
+    Apply(Range<u64>),
+    /// Propose a command to the consensus group. The replica repeats it until a map has the outcome.
+    Propose(Command),
+    /// This replica leads in the given epoch, and has applied its whole log. It now takes appends.
+    Leading(Version),
+    /// Ends [`Self::Leading`]. Appends that were not applied before may or may not be committed by a later leader.
+    Deposed,
+}

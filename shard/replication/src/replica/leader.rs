@@ -1,0 +1,178 @@
+//! A leader: replicates its log, commits entries and proposes changes of the ISR.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use cluster_link::NodeId;
+use wire_message::Instant;
+
+use super::progress::Progress;
+use super::{AppendError, Settings};
+use crate::limits::{RETRY_INTERVAL, UNCOMMITTED_ENTRIES_MAX};
+use crate::log::{Entry, Log};
+use crate::map::{Command, Member, Partition, PartitionMap, Version};
+use crate::protocol::{AppendHeader, Message, Output};
+
+/// The state of a leader during one epoch.
+#[derive(Debug)]
+pub(super) struct Leadership {
+    settings: Settings,
+    epoch: Version,
+    /// The index of this epoch's first entry.
+    epoch_start: u64,
+    partition: Partition,
+    /// The other replicas that are live.
+    followers: BTreeMap<NodeId, Progress>,
+    /// The ISR proposed for the partition's revision. It may be in force already, so commits wait for its members too.
+    proposal: Option<BTreeSet<NodeId>>,
+    retry_at: Option<Instant>,
+}
+
+impl Leadership {
+    /// Appends the epoch's first entry, whose commit also commits everything that earlier leaders left.
+    pub(super) fn start(
+        settings: Settings,
+        epoch: Version,
+        log: &mut Log,
+        out: &mut Vec<Output>,
+    ) -> Self {
+        let data = Bytes::new();
+        log.write(log.last(), vec![Entry { epoch, data }], out);
+        Self {
+            settings,
+            epoch,
+            epoch_start: log.last(),
+            partition: Partition::default(),
+            followers: BTreeMap::new(),
+            proposal: None,
+            retry_at: None,
+        }
+    }
+
+    pub(super) const fn is_established(&self, log: &Log) -> bool {
+        log.committed() >= self.epoch_start
+    }
+
+    pub(super) const fn next_timeout(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    pub(super) fn append(
+        &self,
+        data: Bytes,
+        log: &mut Log,
+        out: &mut Vec<Output>,
+    ) -> Result<(), AppendError> {
+        if !self.is_established(log) {
+            return Err(AppendError::NotLeader);
+        }
+        if log.last() - log.committed() >= UNCOMMITTED_ENTRIES_MAX {
+            return Err(AppendError::Full);
+        }
+        let epoch = self.epoch;
+        log.write(log.last(), vec![Entry { epoch, data }], out);
+        Ok(())
+    }
+
+    pub(super) fn handle_map(&mut self, map: &PartitionMap, partition: &Partition, log: &Log) {
+        if partition.revision != self.partition.revision {
+            self.proposal = None;
+        }
+        self.partition.clone_from(partition);
+        self.followers
+            .retain(|id, it| partition.replicas.contains(id) && map.is_live(it.member));
+        let live = partition
+            .replicas
+            .iter()
+            .filter_map(|id| map.live_node(*id));
+        for member in live.map(|node| node.member) {
+            if member != self.settings.member {
+                let follower = self.followers.entry(member.node);
+                follower.or_insert_with(|| Progress::new(member, log));
+            }
+        }
+    }
+
+    pub(super) fn handle_message(&mut self, from: Member, message: &Message, log: &Log) {
+        let follower = self.followers.get_mut(&from.node);
+        let Some(follower) = follower.filter(|it| it.member == from) else {
+            return;
+        };
+        match *message {
+            Message::Ack {
+                epoch,
+                matched,
+                synced,
+                committed,
+            } if epoch == self.epoch && synced <= matched && matched <= log.last() => {
+                follower.handle_ack(matched, synced, committed);
+            }
+            Message::Reject { epoch, hint } if epoch == self.epoch => follower.handle_reject(hint),
+            Message::Append(..) | Message::Ack { .. } | Message::Reject { .. } => {}
+        }
+    }
+
+    /// Does whatever has become possible or due. Called after every event.
+    pub(super) fn advance(&mut self, log: &mut Log, now: Instant, out: &mut Vec<Output>) {
+        self.commit(log, out);
+        let is_retry = self.retry_at.take_if(|at| *at <= now).is_some();
+        for follower in self.followers.values_mut() {
+            follower.track_lag(log, now);
+            if is_retry {
+                follower.retry(log);
+            }
+            while let Some(indexes) = follower.next_batch(log) {
+                let header = AppendHeader {
+                    epoch: self.epoch,
+                    previous: log.id(indexes.start - 1),
+                    committed: log.committed(),
+                };
+                out.push(Output::Replicate(follower.member, header, indexes));
+            }
+        }
+        if self.proposal.is_none() || is_retry {
+            self.proposal = self.proposal.take().or_else(|| self.better_isr(log, now));
+            out.extend(self.proposal.clone().map(|isr| {
+                Output::Propose(Command::ChangeIsr {
+                    partition: self.settings.partition,
+                    revision: self.partition.revision,
+                    isr,
+                })
+            }));
+        }
+        if self.proposal.is_some() || self.followers.values().any(|it| !it.is_current(log)) {
+            self.retry_at.get_or_insert(now + RETRY_INTERVAL);
+        }
+    }
+
+    /// Commits what every replica has synced that a map could make the next leader.
+    fn commit(&self, log: &mut Log, out: &mut Vec<Output>) {
+        let proposed = self.proposal.iter().flatten();
+        let synced = (self.partition.isr.iter().chain(proposed))
+            .filter(|id| **id != self.settings.member.node)
+            .map(|id| self.followers.get(id).map_or(0, Progress::synced))
+            .fold(log.synced(), u64::min);
+        if synced >= self.epoch_start && self.partition.isr.len() >= self.partition.min_isr {
+            let was_established = self.is_established(log);
+            log.commit(synced, out);
+            if !was_established {
+                out.push(Output::Leading(self.epoch));
+            }
+        }
+    }
+
+    /// The replicas that keep up, if they are enough and differ from the ISR.
+    fn better_isr(&self, log: &Log, now: Instant) -> Option<BTreeSet<NodeId>> {
+        let isr = &self.partition.isr;
+        // A new leader's commit index may be behind its predecessor's. The start of its epoch never is.
+        let needed = log.committed().max(self.epoch_start);
+        let in_sync = (self.followers.iter())
+            .filter(|(_, it)| it.lag(now) < self.settings.lag_timeout)
+            .filter(|(id, it)| isr.contains(id) || it.synced() >= needed)
+            .map(|(id, _)| *id)
+            .chain([self.settings.member.node]);
+        let count = in_sync.clone().count();
+        let differs = count != isr.len() || in_sync.clone().any(|id| !isr.contains(&id));
+        (differs && count >= self.partition.min_isr).then(|| in_sync.collect())
+    }
+}

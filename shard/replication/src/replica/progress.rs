@@ -1,0 +1,109 @@
+//! A leader's view of one follower: its position, its lag, and what to send next.
+
+use core::mem;
+use core::ops::Range;
+use core::time::Duration;
+
+use wire_message::Instant;
+
+use crate::limits::{BATCH_ENTRIES_MAX, IN_FLIGHT_ENTRIES_MAX};
+use crate::log::Log;
+use crate::map::Member;
+
+#[derive(Debug)]
+pub(super) struct Progress {
+    pub(super) member: Member,
+    state: State,
+    /// The last index sent, or the one being probed.
+    sent: u64,
+    synced: u64,
+    committed: u64,
+    /// Whether `synced` has grown since the last retry.
+    has_advanced: bool,
+    /// An index that the follower has yet to sync, and when it was the leader's last.
+    awaited: Option<(u64, Instant)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum State {
+    ProbeDue,
+    /// No entries are sent until the follower confirms that it has the one at `sent`.
+    Probing,
+    Streaming,
+}
+
+impl Progress {
+    pub(super) const fn new(member: Member, log: &Log) -> Self {
+        Self {
+            member,
+            state: State::ProbeDue,
+            sent: log.last(),
+            synced: 0,
+            committed: 0,
+            has_advanced: false,
+            awaited: None,
+        }
+    }
+
+    pub(super) const fn synced(&self) -> u64 {
+        self.synced
+    }
+
+    /// Whether the follower has all entries and knows the commit index.
+    pub(super) const fn is_current(&self, log: &Log) -> bool {
+        self.synced == log.last() && self.committed >= log.committed()
+    }
+
+    pub(super) fn lag(&self, now: Instant) -> Duration {
+        self.awaited
+            .map_or(Duration::ZERO, |(_, since)| now.since(since))
+    }
+
+    pub(super) fn track_lag(&mut self, log: &Log, now: Instant) {
+        if self.awaited.is_none_or(|(index, _)| index <= self.synced) {
+            self.awaited = (self.synced < log.last()).then_some((log.last(), now));
+        }
+    }
+
+    pub(super) fn handle_ack(&mut self, matched: u64, synced: u64, committed: u64) {
+        self.has_advanced |= synced > self.synced;
+        self.synced = self.synced.max(synced);
+        self.committed = self.committed.max(committed);
+        if matched >= self.sent {
+            self.sent = matched;
+            self.state = State::Streaming;
+        }
+    }
+
+    pub(super) fn handle_reject(&mut self, hint: u64) {
+        let hint = hint.max(self.synced);
+        if hint < self.sent {
+            self.sent = hint;
+            self.state = State::ProbeDue;
+        }
+    }
+
+    /// Schedules a probe if the follower is behind and has made no progress since the last call.
+    pub(super) fn retry(&mut self, log: &Log) {
+        if !mem::take(&mut self.has_advanced) && !self.is_current(log) {
+            self.state = State::ProbeDue;
+        }
+    }
+
+    /// The indexes to send next; an empty range for a probe.
+    pub(super) fn next_batch(&mut self, log: &Log) -> Option<Range<u64>> {
+        let first = self.sent + 1;
+        match self.state {
+            State::ProbeDue => {
+                self.state = State::Probing;
+                Some(first..first)
+            }
+            State::Probing => None,
+            State::Streaming => {
+                let window_end = log.last().min(self.synced + IN_FLIGHT_ENTRIES_MAX);
+                self.sent = window_end.clamp(self.sent, self.sent + BATCH_ENTRIES_MAX);
+                (self.sent >= first).then_some(first..self.sent + 1)
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Nodes and maps for the tests.
+
+use core::time::Duration;
+
+use cluster_link::NodeId;
+use shard_replication::{Incarnation, Member, PartitionMap, Registration};
+
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(500);
+
+pub(crate) const fn id(number: u8) -> NodeId {
+    NodeId([number; 16])
+}
+
+pub(crate) const fn member(number: u8) -> Member {
+    Member {
+        node: id(number),
+        incarnation: Incarnation(1),
+    }
+}
+
+pub(crate) fn registration(number: u8) -> Registration {
+    Registration {
+        member: member(number),
+        rack: String::new(),
+        weight: 1,
+        lost_data: false,
+    }
+}
+
+/// The node's second incarnation.
+pub(crate) fn restarted(number: u8, lost_data: bool) -> Registration {
+    let mut node = registration(number);
+    node.member.incarnation.0 += 1;
+    node.lost_data = lost_data;
+    node
+}
+
+/// A map with three replicas, on the nodes from 1 to `nodes`. Node 1 leads the first partition.
+pub(crate) fn new_map(partitions: u16, nodes: u8) -> PartitionMap {
+    PartitionMap::new(partitions, 3, (1..=nodes).map(registration)).expect("the sizes are valid")
+}
