@@ -31,7 +31,7 @@ use crate::routes::messages::{delayed, publish, retained, topics};
 use crate::routes::monitoring::topic_metrics::{self, TopicCounter};
 use crate::routes::monitoring::traces::{self, Traces};
 use crate::routes::monitoring::{alarms, audit, metrics, monitor, watch};
-use crate::routes::node::configs::{self, section};
+use crate::routes::node::configs::{self, certificates, schema, section};
 use crate::routes::node::{archives, listeners, maintenance};
 
 /// The path of the HTML reference.
@@ -186,6 +186,10 @@ fn integration() -> OpenApiRouter<BrokerHandle> {
 fn node_management() -> OpenApiRouter<BrokerHandle> {
     configs::history::routes()
         .routes(routes!(configs::list_config, configs::change_config))
+        .routes(routes!(configs::list_pending_config))
+        .routes(routes!(schema::list_config_keys))
+        .routes(routes!(certificates::list_certificates))
+        .routes(routes!(certificates::inspect_certificates))
         .routes(routes!(section::show_section, section::change_section))
         .routes(routes!(listeners::list_listeners))
         .routes(routes!(

@@ -1,5 +1,7 @@
 //! A backend: its worker threads, request queue, response cache and circuit breaker.
 
+mod health;
+
 use core::fmt;
 use core::num::NonZeroUsize;
 use core::time::Duration;
@@ -22,6 +24,7 @@ use crate::jwks::Jwks;
 use crate::metrics::Counters;
 use crate::service::Service;
 
+pub use self::health::BackendHealth;
 pub use crate::metrics::BackendMetrics;
 
 /// Capacity of the request queue. Full: further requests complete without an answer.
@@ -96,6 +99,7 @@ struct Shared {
     /// The last key set, if the backend is a JWKS endpoint.
     keys: Mutex<Jwks>,
     breaker: Mutex<Breaker>,
+    health: Mutex<BackendHealth>,
     /// Held by the thread that runs a health check.
     health_check_lock: Mutex<()>,
     /// When an unusable response was last logged.
@@ -125,6 +129,7 @@ impl Backend {
             keys: Mutex::default(),
             cache: Mutex::new(Recent::new(settings.cache_max, seed)),
             breaker: Mutex::default(),
+            health: Mutex::default(),
             cache_generation: AtomicU64::default(),
             health_check_lock: Mutex::default(),
             opened: Instant::now(),
@@ -249,20 +254,6 @@ impl Shared {
         }
     }
 
-    /// Probes the server, so that an outage is detected before a client runs into it.
-    fn check_health(&self, client: &mut BackendClient) {
-        // One check at a time, so that a hanging server ties up only one thread.
-        let Ok(_guard) = self.health_check_lock.try_lock() else {
-            return;
-        };
-        // Leave the first attempt after a back-off to a client's request, which is the better test.
-        if !self.breaker().rests(self.now()) {
-            let failure = client.check(self.settings.timeout).err();
-            let failure = failure.filter(|failure| !failure.is_request_error());
-            self.update_breaker(failure.as_ref(), Breaker::note_check);
-        }
-    }
-
     /// Completes a request without sending it. A JWKS request gets the last known keys.
     fn skip(&self, job: BackendRequest, key: [u8; 32]) {
         self.counters.record_skipped();
@@ -281,10 +272,12 @@ impl Shared {
         match answer {
             Ok(answer) => {
                 self.record_outcome(None);
+                locked(&self.health).request_error = None;
                 Some(answer)
             }
             Err(failure) if failure.is_request_error() => {
                 self.record_outcome(None);
+                locked(&self.health).request_error = Some(health::message(&failure));
                 self.warn_unusable(&failure);
                 Some(Answer::Unusable)
             }
@@ -311,6 +304,7 @@ impl Shared {
             let mut breaker = self.breaker();
             let before = breaker.is_open();
             update(&mut breaker, failure.is_none(), self.now());
+            locked(&self.health).record(failure, breaker.is_open());
             (before, breaker.is_open())
         };
         let backend = &*self.settings.name;

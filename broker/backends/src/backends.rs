@@ -38,6 +38,12 @@ impl Backends {
         self.0.get(backend.0).map(Backend::name)
     }
 
+    /// The backend with this name.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Option<&Backend> {
+        self.0.iter().find(|backend| backend.name() == name)
+    }
+
     /// The name and metrics of each backend.
     pub fn metrics(&self) -> impl Iterator<Item = (&str, BackendMetrics)> {
         let backends = self.0.iter();

@@ -30,7 +30,9 @@ mod service;
 mod stream;
 mod trust;
 
-pub use backend::{Backend, BackendMetrics, BackendRequest, BackendSettings, Callback, Permit};
+pub use backend::{
+    Backend, BackendHealth, BackendMetrics, BackendRequest, BackendSettings, Callback, Permit,
+};
 pub use backends::Backends;
 pub use http::agent;
 pub use service::{

@@ -37,3 +37,47 @@ pub(crate) struct Declaration {
     pub(crate) range: Option<&'static str>,
     pub(crate) applies: Applies,
 }
+
+/// Whether a change of this key takes effect without a restart.
+#[must_use]
+pub fn is_reloadable(path: &str) -> bool {
+    let sections = [
+        "listeners.",
+        "gateway.",
+        "api.keys.",
+        "dashboard.token_",
+        "dashboard.unsuccessful_login_",
+        "dashboard.users.",
+        "opentelemetry.metrics.",
+        "prometheus.",
+        "statsd.",
+        "authentication[",
+        "authorization.",
+        "banned.",
+        "slow_subs.",
+        "mqtt.client_attrs_init[",
+        "cluster.seeds",
+        "cluster.tls.",
+        "rule_engine.rules.",
+        "rule_engine.ignore_sys_message",
+        "schema_registry.",
+        "connectors.",
+        "actions.",
+        "sources.",
+        "plugins.",
+        "exhook.",
+    ];
+    let keys = [
+        "api.key_file",
+        "log.level",
+        "authentication",
+        "authentication_settings.allow_anonymous",
+        "mqtt.client_attrs_init",
+        "node.weight",
+        "opentelemetry.cacertfile",
+        "opentelemetry.endpoint",
+        "opentelemetry.headers",
+        "opentelemetry.trace_topics",
+    ];
+    sections.iter().any(|section| path.starts_with(section)) || keys.contains(&path)
+}

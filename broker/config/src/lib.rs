@@ -49,7 +49,7 @@ pub use effective::Effective;
 pub use files::{takes_file, takes_pem};
 pub use finding::{Finding, LoadError};
 pub use json::json_of;
-pub use key::{Applies, Key};
+pub use key::{Applies, Key, is_reloadable};
 pub use limits::KEYS_MAX;
 pub use origin::Origin;
 pub use read::{open_regular, read_regular_text, read_text, text_of};

@@ -44,7 +44,7 @@ pub(crate) fn is_quotable(name: &str, text: &str) -> bool {
 }
 
 /// Whether the text at a field must not be shown.
-fn is_secret(name: &str, text: &str) -> bool {
+pub(crate) fn is_secret(name: &str, text: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let authority = text
         .split_once("://")

@@ -4,6 +4,7 @@ mod authenticate;
 mod authorize;
 mod chain;
 mod denials;
+mod dry_run;
 mod dynamic;
 mod hooks;
 mod providers;
@@ -15,6 +16,7 @@ pub(crate) use self::authorize::{AuthzJob, ExternalAuthorizer};
 pub use self::chain::AccessChain;
 pub use self::denials::DenialEvent;
 pub(crate) use self::denials::{Denials, deciding_rule};
+pub use self::dry_run::LoginOutcome;
 pub use self::dynamic::{
     Ban, BanError, BanStore, DynamicAccess, JoinGate, OnExisting, RuleStore, RulesChange,
     RulesDifference, RulesError, Secret, UserChange, UserStore,

@@ -140,6 +140,7 @@ impl Control {
             log_levels: settings.log_levels,
             reload: settings.reload,
             config: RwLock::new(Arc::new([])),
+            pending_config: RwLock::default(),
             configuration: Configuration::new(data_dir),
             cluster: OnceLock::new(),
         }));
@@ -189,6 +190,15 @@ impl Control {
     /// Records the effective configuration values.
     pub fn set_config(&self, values: Vec<Effective>) {
         *write_locked(&self.shared.config) = values.into();
+    }
+
+    /// Records the `keys` that change at the next start, which will load `values`.
+    pub fn set_pending_config(&self, keys: &[String], values: &[Effective]) {
+        let with_value = |key: &String| {
+            let value = values.iter().find(|value| value.path == *key);
+            (key.clone(), value.cloned())
+        };
+        *write_locked(&self.shared.pending_config) = keys.iter().map(with_value).collect();
     }
 
     /// Replaces the tasks that push metrics and spans, and aborts the previous ones.

@@ -31,9 +31,9 @@ mod tasks;
 
 pub use access::{
     AccessChain, AccessHooks, AuthSettings, AuthStats, Ban, BanError, BanStore, Decision,
-    DenialEvent, DynamicAccess, HookOutcome, JoinGate, OnExisting, Provider, ProviderStats,
-    Providers, Rates, RuleStore, RulesChange, RulesDifference, RulesError, Secret, Tenants,
-    UserChange, UserStore,
+    DenialEvent, DynamicAccess, HookOutcome, JoinGate, LoginOutcome, OnExisting, Provider,
+    ProviderStats, Providers, Rates, RuleStore, RulesChange, RulesDifference, RulesError, Secret,
+    Tenants, UserChange, UserStore,
 };
 pub use admin::{
     Authenticated, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange, Guard,
@@ -57,6 +57,7 @@ pub use http::CorsPolicy;
 pub use monitoring::{Alarm, AlarmLimits, MonitoringSettings, metrics, status, sys_topics};
 pub use process::ProcessMetrics;
 pub use rng::random_bytes;
+pub use shard_tls::CertificateSummary;
 pub use shards::{
     LoopMetrics, Mailboxes, Node, ShardMetrics, Snapshot, TraceEvents, TraceSender,
     default_memory_budget,

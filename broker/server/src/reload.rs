@@ -278,6 +278,7 @@ impl Reload {
             changed.map_err(|problem| anyhow!("`log.level`: {problem}"))?;
             self.log_level = log_level;
         }
+        control.set_pending_config(&report.waiting, &values);
         control.set_config(changes::in_force(&self.started, values));
         Ok(report)
     }

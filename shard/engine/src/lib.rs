@@ -37,16 +37,16 @@ pub use engine::{
     Engine, MemberInfo, MemberSet, Origin, OutboundLink, Placed, Restored, StreamInfo,
 };
 pub use interface::{
-    AclTrace, AclTrigger, Address, AdminQuery, AdminReply, AdminSubscription, AuthState,
-    AuthenticationStep, BacklogPage, BacklogQuery, BlockNotice, Cause, ClientFilter, ClientView,
-    ConnectionView, ControlInput, ControlOutput, Credentials, DedupTag, DelayedId, DelayedView,
-    Denial, DeniedAction, DenyReason, Diagnostic, Evacuation, GroupPick, Handover, Input,
-    InterestOptions, InterestUpdate, Interested, ListCursor, ListPage, MemoryPressure, MessageView,
-    MessagesOf, Next, NotRetained, Output, Outputs, OwnedPrincipal, PageRequest, PeerIncarnation,
-    Picks, Publish, PublishBatch, PublishRequest, QuestionId, Received, RequestId, RetainedChunk,
-    RetainedPage, RetainedQuery, RetainedView, Retaining, RingMessage, RingReply, RpcEnvelope,
-    SlowState, SlowView, SpoolRef, SpooledFrame, SubscriptionFilter, SubscriptionView, TopicCounts,
-    TraceEvent, TraceTarget,
+    AccessView, AclTrace, AclTrigger, Address, AdminQuery, AdminReply, AdminSubscription,
+    AuthState, AuthenticationStep, BacklogPage, BacklogQuery, BlockNotice, Cause, ClientFilter,
+    ClientView, ConnectionView, ControlInput, ControlOutput, Credentials, DedupTag, DelayedId,
+    DelayedView, Denial, DeniedAction, DenyReason, Diagnostic, Evacuation, GroupPick, Handover,
+    Input, InterestOptions, InterestUpdate, Interested, ListCursor, ListPage, MemoryPressure,
+    MessageView, MessagesOf, Next, NotRetained, Output, Outputs, OwnedPrincipal, PageRequest,
+    PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, QuestionId, Received, RequestId,
+    RetainedChunk, RetainedPage, RetainedQuery, RetainedView, Retaining, RingMessage, RingReply,
+    RpcEnvelope, SlowState, SlowView, SpoolRef, SpooledFrame, SubscriptionFilter, SubscriptionView,
+    TopicCounts, TraceEvent, TraceTarget,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies, Traffic};

@@ -45,6 +45,7 @@ mod settings;
 mod signatures;
 mod sm;
 mod suites;
+mod summary;
 mod tickets;
 mod traffic;
 mod version1;
@@ -65,3 +66,4 @@ pub use settings::{
 };
 pub use signatures::{signature_schemes, verify_tls12_signature, verify_tls13_signature};
 pub use sm::sm_provider;
+pub use summary::CertificateSummary;

@@ -38,6 +38,7 @@ pub(super) fn fan_out(method: &Method, path: &str, query: &Query) -> FanOut {
         | ["mqtt", "delayed", "messages", "{node}", _] => FanOut::NamedInPath,
         _ if is_get => query_fan_out(&segments, query),
         ["actions", _, "dead_letters", ..] => FanOut::Everywhere(Merge::Metrics),
+        ["authorization", "preview"] => FanOut::Gather(Merge::Metrics),
         ["trace", ..] => FanOut::Everywhere(Merge::Traces),
         ["clients", "kickout", "bulk"]
         | ["alarms" | "slow_subscriptions"]

@@ -5,7 +5,7 @@ use broker_control::BrokerHandle;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
 use utoipa_axum::routes;
 
-use crate::routes::access::{authenticators, bans, sources, tester};
+use crate::routes::access::{authenticators, bans, candidate, preview, sources, tester};
 use crate::routes::accounts::login::LOGIN_BYTES_MAX;
 use crate::routes::accounts::{api_keys, setup, users};
 use crate::routes::clients;
@@ -65,7 +65,11 @@ fn security() -> OpenApiRouter<BrokerHandle> {
             settings::show_authorization_settings,
             settings::change_authorization_settings
         ))
-        .routes(routes!(tester::check_acl))
+        .routes(routes!(tester::check_acl, tester::check_live_acl))
+        .routes(routes!(tester::check_login))
+        .routes(routes!(candidate::probe_authenticator))
+        .routes(routes!(candidate::probe_acl_source))
+        .routes(routes!(preview::preview_access))
 }
 
 fn monitoring() -> OpenApiRouter<BrokerHandle> {

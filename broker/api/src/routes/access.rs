@@ -3,6 +3,8 @@
 pub(crate) mod acl;
 pub(crate) mod authenticators;
 pub(crate) mod bans;
+pub(crate) mod candidate;
+pub(crate) mod preview;
 pub(crate) mod providers;
 pub(crate) mod shape;
 pub(crate) mod sources;
@@ -92,7 +94,7 @@ impl List {
         let _editing = live.edit().await;
         let mut entries = self.entries(live);
         let result = edit(&mut entries)?;
-        let all: Value = entries.all.into_iter().map(|(_, entry)| entry).collect();
+        let all = entries.into_value();
         let values = BTreeMap::from([(self.key().to_owned(), Some(all.to_string()))]);
         configs::set(context, values).await?;
         Ok(result)
@@ -115,6 +117,10 @@ impl Entries {
         };
         let all = entries.iter().map(identified).collect();
         Self { list, all }
+    }
+
+    fn into_value(self) -> Value {
+        self.all.into_iter().map(|(_, entry)| entry).collect()
     }
 
     fn position(&self, id: &str) -> Result<usize, Problem> {

@@ -4,12 +4,13 @@ use core::fmt;
 use std::collections::BTreeMap;
 
 use super::literal;
-use crate::Key;
 use crate::check::segment;
 use crate::field::{Field, key};
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
 use crate::reading::Reading;
+use crate::secrets::is_secret;
+use crate::{Finding, Key, REDACTED};
 
 /// Texts by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,9 +46,19 @@ impl Field for Pairs {
                 reading.refuse(&node, KIND);
                 return Self::default();
             };
-            let pairs = Self(pairs);
-            reading.accept_text(pairs.to_string(), &node.origin);
-            pairs
+            let (path, mut shown) = (reading.path(), pairs.clone());
+            let is_headers = path.ends_with(".http.headers");
+            for (name, text) in &mut shown {
+                if is_headers && is_secret(name, text) {
+                    if text.as_str() == REDACTED {
+                        let problem = format!("`{path}`: `{REDACTED}` stands for a hidden secret; give the secret itself");
+                        reading.findings.push(Finding::new(&node.origin, problem));
+                    }
+                    REDACTED.clone_into(text);
+                }
+            }
+            reading.accept_text(Self(shown).to_string(), &node.origin);
+            Self(pairs)
         })
     }
 }

@@ -5,6 +5,7 @@ mod archives;
 mod cluster;
 mod hooks;
 mod monitoring;
+mod preview;
 mod rules;
 
 use core::convert::Infallible;
@@ -38,6 +39,7 @@ use crate::cluster::{
 use crate::monitoring::Alarm;
 use crate::monitoring::metrics::Family;
 use crate::shards::{Node, Snapshot, TraceEvents};
+use crate::sync::read_locked;
 
 /// Wraps the protected routes in authentication, and adds its own routes. `/status` stays public; there it only marks
 /// requests as [`Authenticated`].
@@ -95,6 +97,12 @@ impl BrokerHandle {
     #[must_use]
     pub fn config(&self) -> Arc<[Effective]> {
         self.0.config()
+    }
+
+    /// The keys that change at the next start, each with its new value unless it is removed.
+    #[must_use]
+    pub fn pending_config(&self) -> Vec<(String, Option<Effective>)> {
+        read_locked(&self.0.pending_config).clone()
     }
 
     /// Changes configuration values atomically, and describes the result.

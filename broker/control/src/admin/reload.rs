@@ -6,6 +6,8 @@ use broker_config::is_account_key;
 use broker_consensus::{Revision, Values};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::access::AccessChain;
+
 /// A request to the owner of the configuration.
 #[derive(Debug)]
 pub struct ReloadRequest {
@@ -22,6 +24,8 @@ pub enum ConfigAction {
     Apply(SharedConfig),
     /// Change the node's own values.
     Change(ConfigChange),
+    /// Send back the access chain that a change would lead to, without applying it.
+    LoadAccess(ConfigChange, oneshot::Sender<AccessChain>),
     /// Validate a change to the cluster's values, and send back the resulting values.
     Plan(SharedConfig, oneshot::Sender<Values>),
     /// Reload the configuration.

@@ -69,6 +69,8 @@ pub(crate) struct Components {
     pub(crate) reload: mpsc::Sender<ReloadRequest>,
     /// The effective configuration values.
     pub(crate) config: RwLock<Arc<[Effective]>>,
+    /// The keys that change at the next start, each with its new value unless it is removed.
+    pub(crate) pending_config: RwLock<Vec<(String, Option<Effective>)>>,
     pub(crate) configuration: Configuration,
     /// Unset on a standalone broker.
     pub(crate) cluster: OnceLock<Cluster>,

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::{Arc, RwLock};
 
-use broker_access::{HashForm, Policy, PolicyTransition};
+use broker_access::{HashForm, Policy, PolicyTransition, Purpose};
 use broker_backends::{Backend, BackendMetrics, Backends};
 use shard_engine::{Access, AdminQuery};
 use tokio::sync::{Mutex, watch};
@@ -102,9 +102,12 @@ impl LiveAccess {
         Ok(())
     }
 
-    /// Whether the built-in database is an ACL source.
+    /// Whether the built-in database is an ACL source. A disabled one counts, so that its rules can be prepared.
     pub(crate) async fn uses_dynamic_rules(&self) -> bool {
-        self.active.lock().await.chain.policy.asks_dynamic_acl()
+        let active = self.active.lock().await;
+        let mut sources = active.chain.providers.of(Purpose::Authorization);
+        active.chain.policy.asks_dynamic_acl()
+            || sources.any(|source| &*source.kind == "built_in_database")
     }
 
     /// The password hash format of built-in users; `None` if no authenticator uses them.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{anyhow, bail};
-use broker_config::{Changes, Effective, LoadError, Origin, is_part};
+use broker_config::{Changes, Effective, LoadError, Origin, is_part, is_reloadable};
 use broker_control::ConfigChange;
 
 /// Keys that are named in a sentence. More: their number is.
@@ -52,59 +52,16 @@ pub(super) fn hold(wanted: &ConfigChange, values: &[Effective]) -> anyhow::Resul
 
 /// What holds of values that were just read: those that wait for the next start are as they were at the last.
 pub(super) fn in_force(started: &[Effective], read: Vec<Effective>) -> Vec<Effective> {
-    let waits = |value: &&Effective| !is_followed(&value.path);
+    let waits = |value: &&Effective| !is_reloadable(&value.path);
     let mut values: Vec<_> = started.iter().filter(waits).cloned().collect();
-    values.extend(read.into_iter().filter(|value| is_followed(&value.path)));
+    values.extend(read.into_iter().filter(|value| is_reloadable(&value.path)));
     values
-}
-
-/// Whether a key takes effect when it is read again.
-fn is_followed(path: &str) -> bool {
-    let sections = [
-        "listeners.",
-        "gateway.",
-        "api.keys.",
-        "dashboard.token_",
-        "dashboard.unsuccessful_login_",
-        "dashboard.users.",
-        "opentelemetry.metrics.",
-        "prometheus.",
-        "statsd.",
-        "authentication[",
-        "authorization.",
-        "banned.",
-        "slow_subs.",
-        "mqtt.client_attrs_init[",
-        "cluster.seeds",
-        "cluster.tls.",
-        "rule_engine.rules.",
-        "rule_engine.ignore_sys_message",
-        "schema_registry.",
-        "connectors.",
-        "actions.",
-        "sources.",
-        "plugins.",
-        "exhook.",
-    ];
-    let keys = [
-        "api.key_file",
-        "log.level",
-        "authentication",
-        "authentication_settings.allow_anonymous",
-        "mqtt.client_attrs_init",
-        "node.weight",
-        "opentelemetry.cacertfile",
-        "opentelemetry.endpoint",
-        "opentelemetry.headers",
-        "opentelemetry.trace_topics",
-    ];
-    sections.iter().any(|section| path.starts_with(section)) || keys.contains(&path)
 }
 
 /// Keys that have other values now than at the start, and wait for the next one.
 pub(super) fn waiting(before: &[Effective], after: &[Effective]) -> Vec<String> {
     let mut keys = differing(before, after);
-    keys.retain(|key| !is_followed(key));
+    keys.retain(|key| !is_reloadable(key));
     keys
 }
 

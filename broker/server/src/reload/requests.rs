@@ -24,6 +24,13 @@ impl Reload {
             ConfigAction::Change(change) if change.is_dry_run => {
                 return text(self.try_out(&change).await);
             }
+            ConfigAction::LoadAccess(change, loaded) => {
+                let chain = self.candidate_access(&change).await;
+                return text(chain.map(|chain| {
+                    _ = loaded.send(chain);
+                    Report::default()
+                }));
+            }
             ConfigAction::Plan(config, planned) => {
                 let plan = self.plan(&config).await;
                 return text(plan.map(|(report, values)| {

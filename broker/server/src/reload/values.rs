@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
 use broker_config::{CHANGES_FILE, Changes, LoadError, Loaded, Scope, Written};
-use broker_control::{ConfigChange, Control, NodeHistory, changes_of, write_private};
+use broker_control::{AccessChain, ConfigChange, Control, NodeHistory, changes_of, write_private};
 use tracing::warn;
 
 use super::accounts::{differ_only_in_accounts, with_accounts};
@@ -49,6 +49,20 @@ impl Reload {
         let former = changes::former(self.former_changes()?.as_deref())?;
         let (layers, _) = self.own_changed(former.clone(), wanted)?;
         self.try_changes(&former, layers.merged(), wanted).await
+    }
+
+    /// Builds the access chain that a change would lead to, without putting it in force.
+    pub(super) async fn candidate_access(
+        &self,
+        wanted: &ConfigChange,
+    ) -> anyhow::Result<AccessChain> {
+        let former = changes::former(self.former_changes()?.as_deref())?;
+        let (layers, _) = self.own_changed(former, wanted)?;
+        let loaded = broker_config::load_written(&self.written, &layers.merged(), environment());
+        let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
+        changes::hold(wanted, &loaded.values)?;
+        let (config, _) = self.compared(loaded.config, &loaded.values)?;
+        Ok(self.read_access(&config, Named::Stay).await?.access_chain)
     }
 
     /// The layers after a change of the node's own values, and the history before it.

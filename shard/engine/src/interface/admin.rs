@@ -9,9 +9,11 @@ use cluster_link::PeerSet;
 use wire_message::{Qos, TopicFilter, TopicName};
 use wire_mqtt::ReasonCode;
 
+use super::control::OwnedPrincipal;
 use super::diagnostics::Diagnostic;
 use super::ring::RetainedQuery;
 use super::trace::TopicCounts;
+use crate::access::AclRequest;
 use crate::settings::SlowSettings;
 
 pub use self::clients::{
@@ -25,6 +27,8 @@ pub use self::messages::{
 /// An operator's query or command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminQuery {
+    /// Connected clients as the ACL sees them: all, or the one with this ID. Answered with [`AdminReply::Access`].
+    Access(PageRequest<Option<Box<str>>>),
     /// A delayed message is to be forgotten. Answered with [`AdminReply::Done`].
     Cancel(DelayedId),
     /// Sessions, with and without a client. Answered with [`AdminReply::Clients`].
@@ -82,6 +86,8 @@ pub enum AdminQuery {
 /// The answer to an [`AdminQuery`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminReply {
+    /// The next clients. One with many subscriptions continues in the first row of the next page.
+    Access(ListPage<AccessView>),
     /// How many messages were taken, from the first on, and the full buffer that refused the next.
     BufferFull(usize, Box<str>),
     /// Those that fit.
@@ -117,6 +123,24 @@ pub enum AdminReply {
     /// One for each that was asked about.
     Wants(Vec<bool>),
 }
+
+/// A connected client as the ACL sees it.
+#[derive(Clone, Debug)]
+pub struct AccessView {
+    /// Its identity.
+    pub principal: OwnedPrincipal,
+    /// Its subscriptions, except automatic ones, which need no authorization.
+    pub subscriptions: Vec<AclRequest>,
+}
+
+/// Grants can't be compared, so the client ID stands for the identity.
+impl PartialEq for AccessView {
+    fn eq(&self, other: &Self) -> bool {
+        self.principal.client == other.principal.client && self.subscriptions == other.subscriptions
+    }
+}
+
+impl Eq for AccessView {}
 
 /// A place in a shard's lists. What is there all the time while a list is read from its first place to its end
 /// is in it once.

@@ -122,7 +122,7 @@ fn read(scope: RuleScope, own: OwnRules) -> Result<RuleList, Problem> {
     Ok(list)
 }
 
-/// Applies a change. Fails if no ACL source uses the built-in database.
+/// Applies a change. Fails if no ACL source, enabled or not, uses the built-in database.
 async fn change(broker: &BrokerHandle, change: RulesChange) -> Result<StatusCode, Problem> {
     rules(broker).await?;
     let changed = broker.change_rules(change).await?;

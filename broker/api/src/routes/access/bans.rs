@@ -12,6 +12,7 @@ use crate::request::{
     AuditNames, Audited, Body, ErrorCode, PageMeta, PageSpec, Parameters, PathParams, Problem,
     page_of, time,
 };
+use crate::routes::context::Context;
 
 /// Size limit of a bulk request, enough for the maximum number of bans.
 pub(crate) const LIST_BYTES_MAX: usize = 8 << 20;
@@ -232,12 +233,15 @@ pub(crate) async fn unban_all(broker: BrokerHandle, uri: Uri) -> Result<StatusCo
 /// Add a ban, and disconnect the clients that match it
 #[utoipa::path(post, path = "/banned", tag = "Bans", request_body = BanView, responses((status = 200, body = BanView)))]
 pub(crate) async fn ban(
-    broker: BrokerHandle,
-    Body(request): Body<BanView>,
+    context: Context,
+    Body(mut request): Body<BanView>,
 ) -> Result<Json<BanView>, Problem> {
+    if request.author.is_empty() {
+        request.author = context.caller.name.to_string();
+    }
     let now = time::now();
     let ban = request.read(now)?;
-    broker.ban(vec![ban.clone()], now).await?;
+    context.broker.ban(vec![ban.clone()], now).await?;
     Ok(Json(ban.into()))
 }
 

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use broker_access::Purpose;
-use broker_backends::BackendMetrics;
+use broker_backends::{Backend, BackendMetrics};
+use broker_config::{REDACTED, scrubbed};
 use broker_control::{BrokerHandle, Provider};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::List;
+use crate::auth::Role;
 use crate::request::{PathParams, Problem};
 use crate::routes::context::Context;
 
@@ -61,7 +63,7 @@ pub(crate) struct SourcesView {
 enum Condition {
     /// It is responding
     Connected,
-    /// It has not responded recently, and is only probed occasionally
+    /// Its latest request or health check failed
     Disconnected,
     /// It is disabled in the configuration
     Stopped,
@@ -71,6 +73,9 @@ enum Condition {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AuthenticatorStatus {
     status: Condition,
+    /// Why it is disconnected; `******` for viewers
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status_reason: Option<String>,
     metrics: AuthenticatorMetrics,
     #[serde(skip_serializing_if = "Option::is_none")]
     resource_metrics: Option<ResourceMetrics>,
@@ -83,6 +88,14 @@ pub(crate) struct AuthenticatorStatus {
 struct NodeCondition {
     node: String,
     status: Condition,
+    /// Why it is disconnected; `******` for viewers
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status_reason: Option<String>,
+    /// Why its latest response was unusable; `******` for viewers
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_error: Option<String>,
+    /// False until the first request or health check has completed
+    checked: bool,
 }
 
 /// An authenticator's counts on one node
@@ -121,6 +134,9 @@ pub(crate) struct AuthenticatorMetrics {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SourceStatus {
     status: Condition,
+    /// Why it is disconnected; `******` for viewers
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status_reason: Option<String>,
     /// Missing for local ACL sources, whose lookups are not counted
     #[serde(skip_serializing_if = "Option::is_none")]
     metrics: Option<SourceMetrics>,
@@ -209,11 +225,29 @@ impl SourceView {
     }
 }
 
-const fn condition(provider: &Provider, backend: Option<&BackendMetrics>) -> Condition {
-    match backend {
-        _ if !provider.is_enabled => Condition::Stopped,
-        Some(stats) if !stats.is_up => Condition::Disconnected,
-        Some(_) | None => Condition::Connected,
+async fn node_condition(context: &Context, provider: &Provider) -> NodeCondition {
+    let access = context.broker.access_chain().await;
+    let health = access.backends.named(&provider.key).map(Backend::health);
+    let checked = health.as_ref().is_none_or(|health| health.is_checked);
+    let health = health.unwrap_or_default();
+    // A server's error can quote what was sent to it.
+    let shown = |error: &str| {
+        if context.caller.role == Role::Administrator {
+            scrubbed(error)
+        } else {
+            REDACTED.to_owned()
+        }
+    };
+    NodeCondition {
+        node: context.broker.node().name,
+        status: match health.outage {
+            _ if !provider.is_enabled => Condition::Stopped,
+            Some(_) => Condition::Disconnected,
+            None => Condition::Connected,
+        },
+        status_reason: health.outage.as_deref().map(shown),
+        last_error: health.request_error.as_deref().map(shown),
+        checked,
     }
 }
 
@@ -255,10 +289,10 @@ pub(crate) async fn show_authenticator(
 /// Show an authenticator's health, and its allow and deny counts
 #[utoipa::path(get, path = "/authentication/{id}/status", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = AuthenticatorStatus)))]
 pub(crate) async fn authenticator_status(
-    broker: BrokerHandle,
+    context: Context,
     PathParams(id): PathParams,
 ) -> Result<Json<AuthenticatorStatus>, Problem> {
-    let (provider, backend) = find(&broker, Purpose::Authentication, &id).await?;
+    let (provider, backend) = find(&context.broker, Purpose::Authentication, &id).await?;
     let (counts, rates) = (provider.stats(), provider.rates());
     let metrics = AuthenticatorMetrics {
         total: counts.allowed + counts.denied + counts.no_match,
@@ -269,16 +303,17 @@ pub(crate) async fn authenticator_status(
         rate_last5m: rates.last_five_minutes,
         rate_max: rates.highest,
     };
-    let (node, status) = (broker.node().name, condition(&provider, backend.as_ref()));
+    let condition = node_condition(&context, &provider).await;
     Ok(Json(AuthenticatorStatus {
-        status,
+        status: condition.status,
+        status_reason: condition.status_reason.clone(),
         metrics,
         resource_metrics: backend.map(Into::into),
         node_metrics: [NodeAuthenticatorMetrics {
-            node: node.clone(),
+            node: condition.node.clone(),
             metrics,
         }],
-        node_status: [NodeCondition { node, status }],
+        node_status: [condition],
     }))
 }
 
@@ -304,10 +339,10 @@ pub(crate) async fn show_source(
 /// Show an ACL source's health, and its allow and deny counts
 #[utoipa::path(get, path = "/authorization/sources/{id}/status", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = SourceStatus)))]
 pub(crate) async fn source_status(
-    broker: BrokerHandle,
+    context: Context,
     PathParams(id): PathParams,
 ) -> Result<Json<SourceStatus>, Problem> {
-    let (provider, backend) = find(&broker, Purpose::Authorization, &id).await?;
+    let (provider, backend) = find(&context.broker, Purpose::Authorization, &id).await?;
     let (counts, rates) = (provider.stats(), provider.rates());
     let metrics = SourceMetrics {
         total: counts.allowed + counts.denied + counts.no_match,
@@ -318,17 +353,18 @@ pub(crate) async fn source_status(
         rate_last5m: rates.last_five_minutes,
         rate_max: rates.highest,
     };
-    let (node, status) = (broker.node().name, condition(&provider, backend.as_ref()));
+    let condition = node_condition(&context, &provider).await;
     let metrics = backend.is_some().then_some(metrics);
     let of_node = |metrics| NodeSourceMetrics {
-        node: node.clone(),
+        node: condition.node.clone(),
         metrics,
     };
     Ok(Json(SourceStatus {
-        status,
+        status: condition.status,
+        status_reason: condition.status_reason.clone(),
         metrics,
         resource_metrics: backend.map(Into::into),
         node_metrics: metrics.map(of_node).into_iter().collect(),
-        node_status: [NodeCondition { node, status }],
+        node_status: [condition],
     }))
 }

@@ -1,7 +1,9 @@
 //! Reading the effective configuration with its origins, and changing it at run time.
 
+pub(crate) mod certificates;
 pub(crate) mod guard;
 pub(crate) mod history;
+pub(crate) mod schema;
 pub(crate) mod section;
 pub(crate) mod settings;
 
@@ -79,6 +81,16 @@ impl From<&Effective> for ConfigValue {
             },
         }
     }
+}
+
+/// A key whose value changes at the next start
+#[derive(Serialize, ToSchema)]
+pub(crate) struct PendingValue {
+    key: String,
+    /// The value in force; `null` if the key is new
+    current: Option<ConfigValue>,
+    /// The value after a restart; `null` if the key is removed
+    pending: Option<ConfigValue>,
 }
 
 /// Options of a configuration change.
@@ -226,6 +238,20 @@ fn visible_values(context: &Context) -> Vec<ConfigValue> {
 #[utoipa::path(get, path = "/configs", tag = "Configuration", responses((status = 200, body = [ConfigValue])))]
 pub(crate) async fn list_config(context: Context) -> Json<Vec<ConfigValue>> {
     Json(visible_values(&context))
+}
+
+/// List the values that wait for a restart
+#[utoipa::path(get, path = "/config/pending", tag = "Configuration", responses((status = 200, body = [PendingValue])))]
+pub(crate) async fn list_pending_config(context: Context) -> Json<Vec<PendingValue>> {
+    let config = context.broker.config();
+    let shown = |value: &Effective| ConfigValue::from(&visible(&context, value));
+    let rows = context.broker.pending_config().into_iter();
+    let rows = rows.map(|(key, pending)| PendingValue {
+        current: config.iter().find(|value| value.path == key).map(shown),
+        pending: pending.as_ref().map(shown),
+        key,
+    });
+    Json(rows.collect())
 }
 
 /// Change configuration values

@@ -186,6 +186,17 @@ impl RuleStore {
         Ok(RulesDifference::of(&before, &lists))
     }
 
+    /// The rules that a change would lead to.
+    ///
+    /// # Errors
+    ///
+    /// The [`RulesError`] that applying it would cause.
+    pub fn preview(&self, change: RulesChange) -> Result<DynamicAcl, RulesError> {
+        let before = self.dynamic_acl();
+        let lists = lists_after(&before, change)?.unwrap_or_default();
+        Ok(before.changed(lists)?)
+    }
+
     /// Merges another node's changes, skipping those that exceed a limit. Returns whether any was applied.
     pub(super) fn merge(&self, mut remote: RemoteChanges) -> io::Result<bool> {
         let map = self.map()?;

@@ -1,7 +1,7 @@
 //! Evaluating the ACL for a client that need not exist.
 
 use broker_access::DecisionReason;
-use shard_engine::{Access as _, AclRequest, AclRules as _, OwnedPrincipal, Permission};
+use shard_engine::{AclRequest, AclRules as _, OwnedPrincipal, Permission};
 
 use super::BrokerHandle;
 use crate::access::{BanError, deciding_rule, is_unmatched};
@@ -9,16 +9,17 @@ use crate::access::{BanError, deciding_rule, is_unmatched};
 impl BrokerHandle {
     /// Evaluates the ACL for a client's request, and names the deciding rule.
     ///
-    /// The result is [`Permission::Undecided`] if an external source would be queried. The user name counts as authenticated
-    /// whenever an authenticator is enabled.
+    /// The result is [`Permission::Undecided`] if an external source would be queried.
     pub async fn test_access(
         &self,
-        mut client: OwnedPrincipal,
+        client: &OwnedPrincipal,
         request: &AclRequest,
     ) -> (Permission, String) {
         let access = self.0.access.chain().await;
         let policy = &access.policy;
-        client.is_user = client.username.is_some() && policy.proves_names();
+        if client.grant.as_ref().is_some_and(|grant| grant.superuser) {
+            return (Permission::Allow, "it is a superuser".to_owned());
+        }
         let has_hooks = access.hooks.as_ref().is_some_and(|it| it.authorizes());
         if has_hooks && is_unmatched(policy, &client.who(), &request.intent()) {
             let reason = "no rule matches, so plugins and ExHook servers are asked";
@@ -33,7 +34,7 @@ impl BrokerHandle {
                 format!("no earlier rule matches, so `{name}` is asked")
             }
             DecisionReason::Dynamic(..) | DecisionReason::Own | DecisionReason::Rule(_) => {
-                deciding_rule(&access, &client, request)
+                deciding_rule(&access, client, request)
             }
         };
         (permission, reason)

@@ -3,6 +3,7 @@
 //! Each query does a bounded amount of work. Longer lists are paginated: the caller continues from [`ListPage::next`], and the
 //! shard serves its clients in between. It keeps no state for the caller.
 
+mod access;
 mod clients;
 mod delayed;
 mod messages;
@@ -74,6 +75,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> AdminReply {
         match inquiry {
+            AdminQuery::Access(request) => AdminReply::Access(self.list_access(&request)),
             AdminQuery::Cancel(id) => AdminReply::Done(self.cancel_delayed(id)),
             AdminQuery::Clients(wanted) => AdminReply::Clients(self.list_clients(&wanted)),
             AdminQuery::Delayed(behind) => AdminReply::Delayed(self.list_delayed(behind)),

@@ -198,7 +198,7 @@ impl OwnRules {
     }
 
     /// Like [`Self::read`], but moves the rules out.
-    pub(super) fn into_list(self) -> Result<RuleList, String> {
+    pub(crate) fn into_list(self) -> Result<RuleList, String> {
         let (scope, name) = self.scope()?;
         Ok((scope, name.into(), self.rules))
     }

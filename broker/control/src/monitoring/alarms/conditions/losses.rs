@@ -1,11 +1,17 @@
-//! Alarms that begin with the first occurrence: acknowledged messages were dropped, or memory is short.
+//! Alarms that begin with the first occurrence: acknowledged messages were dropped, many subscriptions were revoked, or memory is short.
 
 use shard_engine::Counters;
 
 use super::{Condition, Observation, State};
 use crate::shards::Snapshot;
 
-pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 2] {
+/// Revoking this many subscriptions between two checks raises an alarm.
+const MASS_REVOCATION: u64 = 100;
+
+/// The threshold that applies if at least half of all subscriptions are revoked.
+const MAJORITY_REVOCATION: u64 = 10;
+
+pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 3] {
     let (before, now) = (
         observation.before.map(Snapshot::counters),
         observation.now.counters(),
@@ -28,8 +34,16 @@ pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 2] {
     let refused = since(|counters| counters.memory_refused);
     let is_short = refused > 0 || observation.now.gauges().memory_pressure > 0;
     let short = format!("memory is near `node.max_memory`: {refused} requests were refused");
+    let revoked = since(|counters| counters.client_revoked);
+    let remaining = observation.now.gauges().subscriptions;
+    let is_mass = revoked >= remaining.clamp(MAJORITY_REVOCATION, MASS_REVOCATION);
+    let revocation = format!(
+        "the ACL revoked {revoked} subscriptions; once it allows them, their clients must subscribe again"
+    );
     [
         Condition::new("messages_dropped", state(dropped > 0), lost).with("messages", dropped),
         Condition::new("memory_limit", state(is_short), short).with("refused", refused),
+        Condition::new("subscriptions_revoked", state(is_mass), revocation)
+            .with("subscriptions", revoked),
     ]
 }

@@ -221,6 +221,7 @@ fn an_unresponsive_shard_is_reported_and_makes_shard_conditions_neutral() {
         "clients_congested",
         "messages_dropped",
         "memory_limit",
+        "subscriptions_revoked",
         "ring_full",
         "queue_full",
         "waiting_full",

@@ -1,0 +1,77 @@
+//! Health checks, and the latest errors of a backend.
+
+use broker_access::Breaker;
+
+use super::{Backend, Shared, locked};
+use crate::client::BackendClient;
+use crate::failure::Failure;
+
+/// Length at which a server's error message is truncated.
+const MESSAGE_BYTES_MAX: usize = 1024;
+
+/// The results of the latest contacts with a server.
+#[derive(Clone, Debug, Default)]
+pub struct BackendHealth {
+    /// Whether any request or health check has completed.
+    pub is_checked: bool,
+    /// Why the server is unavailable, if it is.
+    pub outage: Option<String>,
+    /// Why the latest response was unusable, if it was.
+    pub request_error: Option<String>,
+}
+
+impl BackendHealth {
+    pub(super) fn record(&mut self, failure: Option<&Failure>, is_breaker_open: bool) {
+        self.is_checked = true;
+        // A server can pass health checks while its requests fail.
+        if failure.is_some() || !is_breaker_open {
+            self.outage = failure.map(message);
+        }
+    }
+}
+
+impl Backend {
+    /// The results of the latest contacts with the server.
+    #[must_use]
+    pub fn health(&self) -> BackendHealth {
+        locked(&self.shared.health).clone()
+    }
+
+    /// Runs a health check on a new connection. Blocks for up to the request timeout.
+    ///
+    /// # Errors
+    ///
+    /// The error of the server or of the connection.
+    pub fn probe(&self) -> Result<(), String> {
+        let settings = &self.shared.settings;
+        let clients = BackendClient::pool(&settings.service, 1, settings.timeout);
+        for mut client in clients.map_err(|error| error.to_string())? {
+            client
+                .check(settings.timeout)
+                .map_err(|failure| message(&failure))?;
+        }
+        Ok(())
+    }
+}
+
+impl Shared {
+    /// Probes the server, so that an outage is detected before a client runs into it.
+    pub(super) fn check_health(&self, client: &mut BackendClient) {
+        // One check at a time, so that a hanging server ties up only one thread.
+        let Ok(_guard) = self.health_check_lock.try_lock() else {
+            return;
+        };
+        // Leave the first attempt after a back-off to a client's request, which is the better test.
+        if !self.breaker().rests(self.now()) {
+            let failure = client.check(self.settings.timeout).err();
+            let failure = failure.filter(|failure| !failure.is_request_error());
+            self.update_breaker(failure.as_ref(), Breaker::note_check);
+        }
+    }
+}
+
+pub(super) fn message(failure: &Failure) -> String {
+    let mut text = failure.to_string();
+    text.truncate(text.floor_char_boundary(MESSAGE_BYTES_MAX));
+    text
+}

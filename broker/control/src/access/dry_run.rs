@@ -1,0 +1,189 @@
+//! Authentication and authorization for an operator's test.
+//!
+//! Backends are queried, but hooks are not called. A test is not reported as a denial, and causes no login back-off.
+
+use core::cell::Cell;
+use core::time::Duration;
+use std::sync::Arc;
+use std::sync::mpsc::sync_channel;
+use std::time::Instant;
+
+use broker_access::{
+    Answer, AuthContext, AuthzStep, BackendId, Policy, Progress, Purpose, Request, Step,
+};
+use broker_backends::BackendRequest;
+use shard_engine::{AclRequest, AuthDecision, Credentials, OwnedPrincipal, Permission};
+use wire_mqtt::ReasonCode;
+
+use super::chain::{AccessChain, auth_request, unauthenticated};
+use super::denials::authentication_event;
+use crate::clock::wall_time;
+
+/// Time limit for all backend requests of one test.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The result of testing credentials.
+#[derive(Clone, Debug)]
+pub struct LoginOutcome {
+    /// Whether the client is accepted; `None` if a hook would decide.
+    pub is_allowed: Option<bool>,
+    /// A stable name for the reason.
+    pub code: &'static str,
+    /// The reason in words.
+    pub reason: String,
+    /// The ID of the deciding authenticator.
+    pub authenticator: Option<Box<str>>,
+    /// Whether the client is exempt from the ACL.
+    pub is_superuser: bool,
+}
+
+impl LoginOutcome {
+    fn new(is_allowed: Option<bool>, code: &'static str, reason: &str) -> Self {
+        Self {
+            is_allowed,
+            code,
+            reason: reason.to_owned(),
+            authenticator: None,
+            is_superuser: false,
+        }
+    }
+
+    fn denied(code: &'static str, reason: &str) -> Self {
+        Self::new(Some(false), code, reason)
+    }
+}
+
+impl AccessChain {
+    /// Tests credentials. Blocks on backends and password hashing.
+    #[must_use]
+    pub fn test_login(&self, credentials: &Credentials) -> LoginOutcome {
+        let access = self.dynamic.wrap(Arc::<Policy>::clone(&self.policy));
+        let anonymous = || LoginOutcome::new(Some(true), "anonymous", "it needs no authentication");
+        let principal = unauthenticated(credentials);
+        let outcome = match access.welcome(&principal, credentials.proof, wall_time()) {
+            AuthDecision::Accept => anonymous(),
+            AuthDecision::Refuse(ReasonCode::Banned) => {
+                LoginOutcome::denied("banned", "it is banned")
+            }
+            AuthDecision::Refuse(ReasonCode::NotAuthorized) => {
+                let reason = "anonymous clients are not allowed from its address";
+                LoginOutcome::denied("anonymous_refused", reason)
+            }
+            AuthDecision::Refuse(_) => {
+                LoginOutcome::denied("unavailable", "this node accepts no clients yet")
+            }
+            AuthDecision::Ask => match self.early_verdict(credentials) {
+                Some(Ok(())) => anonymous(),
+                Some(Err(_)) => LoginOutcome::denied("refused", "a `cinfo` check refuses it"),
+                None => self.test_authenticators(credentials),
+            },
+        };
+        let is_open = ["anonymous", "anonymous_refused", "unknown_client"].contains(&outcome.code);
+        if is_open && self.authenticating_hooks(credentials).is_some() {
+            return LoginOutcome::new(None, "hooks", "plugins and ExHook servers are asked");
+        }
+        outcome
+    }
+
+    fn test_authenticators(&self, credentials: &Credentials) -> LoginOutcome {
+        let attributes = self.attributes.claimed(&auth_request(credentials, None));
+        let auth = auth_request(credentials, Some(&attributes));
+        let is_unreadable = Cell::new(false);
+        let find_user = |name: &str| {
+            self.dynamic.users.find(name).unwrap_or_else(|_| {
+                is_unreadable.set(true);
+                None
+            })
+        };
+        let context = AuthContext {
+            dynamic: &find_user,
+            ..AuthContext::at(wall_time())
+        };
+        let (mut progress, deadline) = (Progress::default(), Instant::now() + TIMEOUT);
+        let verdict = loop {
+            match self.chain.go_on(&auth, &mut progress, &context) {
+                Step::Ask(backend, request) => {
+                    progress.hear(self.query(backend, request, deadline));
+                }
+                Step::Challenge(..) => break Err(ReasonCode::BadAuthenticationMethod),
+                Step::Done(verdict) => break verdict.map_err(|refusal| refusal.reason),
+            }
+        };
+        let key = self.chain.name_at(&progress);
+        let mut outcome = match verdict {
+            Ok(grant) => LoginOutcome {
+                is_superuser: grant.superuser,
+                ..LoginOutcome::new(Some(true), "accepted", "its credentials are accepted")
+            },
+            Err(_) if is_unreadable.get() => {
+                LoginOutcome::denied("unavailable", "the built-in user database is unreadable")
+            }
+            Err(reason) => {
+                let code = match key {
+                    _ if reason == ReasonCode::ServerUnavailable => "unavailable",
+                    Some(_) => "refused",
+                    None => "unknown_client",
+                };
+                let event = authentication_event(self, credentials, Some(&progress), reason);
+                LoginOutcome::denied(code, &event.why)
+            }
+        };
+        let mut providers = self.providers.of(Purpose::Authentication);
+        let provider = providers.find(|provider| Some(&*provider.key) == key);
+        outcome.authenticator = provider.map(|provider| provider.id.clone());
+        outcome
+    }
+
+    /// Evaluates all ACL sources, including external ones, and names the deciding one. Blocks on backends.
+    #[must_use]
+    pub fn test_sources(
+        &self,
+        client: &OwnedPrincipal,
+        request: &AclRequest,
+    ) -> (Permission, String) {
+        let (mut progress, deadline) = (Progress::default(), Instant::now() + TIMEOUT);
+        let mut has_failed = false;
+        let permission = loop {
+            match self.policy.go_on(client, request, &mut progress) {
+                AuthzStep::Ask(backend, query) => {
+                    let answer = self.query(backend, query, deadline);
+                    has_failed = matches!(answer, None | Some(Answer::Unusable));
+                    progress.hear(answer);
+                }
+                AuthzStep::Known(permission) => break permission,
+            }
+        };
+        let (_, backend) = self.policy.asked(&progress);
+        let reason = match backend.and_then(|backend| self.backends.name(backend)) {
+            Some(name) if has_failed => format!("`{name}` gives no usable response"),
+            Some(name) => format!("the decision of `{name}`"),
+            None if !self.policy.has_passed_all(&progress) => {
+                "a rule of a local source that follows the external ones".to_owned()
+            }
+            None if self.hooks.as_ref().is_some_and(|hooks| hooks.authorizes()) => {
+                let reason = "no rule matches, so plugins and ExHook servers are asked";
+                return (Permission::Undecided, reason.to_owned());
+            }
+            None => "no rule matches (`authorization.no_match`)".to_owned(),
+        };
+        (permission, reason)
+    }
+
+    fn query(&self, backend: BackendId, request: Request, deadline: Instant) -> Option<Answer> {
+        let (sender, receiver) = sync_channel(1);
+        let callback = Box::new(move |answer: Option<Answer>| {
+            // The test may have timed out.
+            _ = sender.try_send(answer);
+        });
+        self.backends.submit(
+            backend,
+            BackendRequest {
+                request,
+                deadline,
+                callback,
+            },
+        );
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        receiver.recv_timeout(remaining).ok().flatten()
+    }
+}
