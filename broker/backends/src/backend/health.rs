@@ -62,10 +62,10 @@ impl Shared {
             return;
         };
         // Leave the first attempt after a back-off to a client's request, which is the better test.
-        if !self.breaker().rests(self.now()) {
+        if !self.breaker().is_blocking(self.now()) {
             let failure = client.check(self.settings.timeout).err();
             let failure = failure.filter(|failure| !failure.is_request_error());
-            self.update_breaker(failure.as_ref(), Breaker::note_check);
+            self.update_breaker(failure.as_ref(), Breaker::record_health_check);
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
 use crate::reading::Reading;
 use crate::secrets::is_secret;
-use crate::{Finding, Key, REDACTED};
+use crate::{Key, REDACTED};
 
 /// Texts by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,10 +50,6 @@ impl Field for Pairs {
             let is_headers = path.ends_with(".http.headers");
             for (name, text) in &mut shown {
                 if is_headers && is_secret(name, text) {
-                    if text.as_str() == REDACTED {
-                        let problem = format!("`{path}`: `{REDACTED}` stands for a hidden secret; give the secret itself");
-                        reading.findings.push(Finding::new(&node.origin, problem));
-                    }
                     REDACTED.clone_into(text);
                 }
             }

@@ -101,9 +101,9 @@ impl AccessChain {
         };
         let (mut progress, deadline) = (Progress::default(), Instant::now() + TIMEOUT);
         let verdict = loop {
-            match self.chain.go_on(&auth, &mut progress, &context) {
+            match self.chain.advance(&auth, &mut progress, &context) {
                 Step::Ask(backend, request) => {
-                    progress.hear(self.query(backend, request, deadline));
+                    progress.set_answer(self.query(backend, request, deadline));
                 }
                 Step::Challenge(..) => break Err(ReasonCode::BadAuthenticationMethod),
                 Step::Done(verdict) => break verdict.map_err(|refusal| refusal.reason),
@@ -144,20 +144,20 @@ impl AccessChain {
         let (mut progress, deadline) = (Progress::default(), Instant::now() + TIMEOUT);
         let mut has_failed = false;
         let permission = loop {
-            match self.policy.go_on(client, request, &mut progress) {
+            match self.policy.advance(client, request, &mut progress) {
                 AuthzStep::Ask(backend, query) => {
                     let answer = self.query(backend, query, deadline);
                     has_failed = matches!(answer, None | Some(Answer::Unusable));
-                    progress.hear(answer);
+                    progress.set_answer(answer);
                 }
-                AuthzStep::Known(permission) => break permission,
+                AuthzStep::Done(permission) => break permission,
             }
         };
-        let (_, backend) = self.policy.asked(&progress);
+        let (_, backend) = self.policy.queried_backends(&progress);
         let reason = match backend.and_then(|backend| self.backends.name(backend)) {
             Some(name) if has_failed => format!("`{name}` gives no usable response"),
             Some(name) => format!("the decision of `{name}`"),
-            None if !self.policy.has_passed_all(&progress) => {
+            None if !self.policy.is_unmatched(&progress) => {
                 "a rule of a local source that follows the external ones".to_owned()
             }
             None if self.hooks.as_ref().is_some_and(|hooks| hooks.authorizes()) => {

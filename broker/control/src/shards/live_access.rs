@@ -106,7 +106,7 @@ impl LiveAccess {
     pub(crate) async fn uses_dynamic_rules(&self) -> bool {
         let active = self.active.lock().await;
         let mut sources = active.chain.providers.of(Purpose::Authorization);
-        active.chain.policy.asks_dynamic_acl()
+        active.chain.policy.uses_dynamic_acl()
             || sources.any(|source| &*source.kind == "built_in_database")
     }
 

@@ -94,8 +94,9 @@ struct NodeCondition {
     /// Why its latest response was unusable; `******` for viewers
     #[serde(skip_serializing_if = "Option::is_none")]
     last_error: Option<String>,
-    /// False until the first request or health check has completed
-    checked: bool,
+    /// False until the first request or health check has completed; missing without a server
+    #[serde(skip_serializing_if = "Option::is_none")]
+    checked: Option<bool>,
 }
 
 /// An authenticator's counts on one node
@@ -228,7 +229,7 @@ impl SourceView {
 async fn node_condition(context: &Context, provider: &Provider) -> NodeCondition {
     let access = context.broker.access_chain().await;
     let health = access.backends.named(&provider.key).map(Backend::health);
-    let checked = health.as_ref().is_none_or(|health| health.is_checked);
+    let checked = health.as_ref().map(|health| health.is_checked);
     let health = health.unwrap_or_default();
     // A server's error can quote what was sent to it.
     let shown = |error: &str| {

@@ -38,9 +38,18 @@ struct Leaf {
 }
 
 /// Refuses the new `value` of `key` if the caller lacks the privilege for a file or a stored secret in it.
+///
+/// It also refuses a masked header of a backend, which would overwrite the secret.
 pub(crate) fn check(context: &Context, key: &str, value: &Value) -> Result<(), Problem> {
     let (scopes, config) = (context.caller.scopes, context.broker.config());
     let key = Changes::key(key).unwrap_or_default();
+    let is_masked = |leaf: &Leaf| leaf.parent.ends_with(".http.headers") && leaf.text == REDACTED;
+    if let Some(leaf) = leaves(&key, value).into_iter().find(is_masked) {
+        return Err(Problem::bad_request(format!(
+            "`{}`: `{REDACTED}` stands for a hidden secret; give the secret itself",
+            leaf.path()
+        )));
+    }
     let refusal = if scopes.is_unrestricted() {
         None
     } else if scopes.contains(Scope::System) {
