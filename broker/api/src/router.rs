@@ -27,10 +27,10 @@ use crate::routes::access::{bans, providers};
 use crate::routes::accounts::{api_keys, login};
 use crate::routes::clients::{self, messages, slow, subscribe, subscriptions, why};
 use crate::routes::cluster::{evacuation, join, leave, nodes};
-use crate::routes::messages::{delayed, publish, retained, topics};
+use crate::routes::messages::{delayed, publish, retained, retained_tree, topics};
 use crate::routes::monitoring::topic_metrics::{self, TopicCounter};
 use crate::routes::monitoring::traces::{self, Traces};
-use crate::routes::monitoring::{alarms, audit, metrics, monitor, watch};
+use crate::routes::monitoring::{alarms, audit, drops, live_topics, metrics, monitor, watch};
 use crate::routes::node::configs::{self, section};
 use crate::routes::node::{archives, listeners, maintenance};
 
@@ -110,8 +110,7 @@ fn api_routes() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(subscribe::unsubscribe_bulk))
         .routes(routes!(messages::list_queued))
         .routes(routes!(messages::list_inflight))
-        .routes(routes!(why::why))
-        .routes(routes!(watch::watch))
+        .merge(diagnostics())
         .routes(routes!(subscriptions::list_subscriptions))
         .routes(routes!(topics::list_topics))
         .routes(routes!(topics::show_topic))
@@ -171,6 +170,15 @@ fn api_routes() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(error::error_codes))
 }
 
+/// Client diagnostics, drops and live streams.
+fn diagnostics() -> OpenApiRouter<BrokerHandle> {
+    OpenApiRouter::new()
+        .routes(routes!(why::why))
+        .routes(routes!(drops::list_drops))
+        .routes(routes!(watch::watch))
+        .routes(routes!(live_topics::watch_topics))
+}
+
 /// Rules, bridges, gateways and extensions.
 fn integration() -> OpenApiRouter<BrokerHandle> {
     crate::routes::integration::rule_engine::routes()
@@ -209,6 +217,7 @@ fn stored_data() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(retained::list_retained, retained::delete_matching))
         .routes(routes!(retained::show_retained, retained::delete_retained))
+        .routes(routes!(retained_tree::list_retained_levels))
         .routes(routes!(delayed::list_delayed))
         .routes(routes!(delayed::show_delayed, delayed::cancel_delayed))
         .routes(routes!(archives::make_archive))

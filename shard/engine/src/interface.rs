@@ -13,8 +13,9 @@ mod trace;
 
 pub use self::admin::{
     AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView, ConnectionView, DelayedId,
-    DelayedView, ListCursor, ListPage, MessageView, MessagesOf, PageRequest, PublishRequest,
-    RetainedPage, RetainedView, SlowState, SlowView, SubscriptionFilter, SubscriptionView,
+    DelayedView, ListCursor, ListPage, MessageView, MessagesOf, MessagesPage, PageRequest,
+    PublishRequest, RetainedPage, RetainedView, SlowState, SlowView, SubscriptionFilter,
+    SubscriptionView,
 };
 pub use self::batch::PublishBatch;
 pub(crate) use self::batch::{BatchBuffer, BatchOrigin, PublishBatchRef, QOS_BITS, usual_message};

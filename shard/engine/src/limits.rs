@@ -185,6 +185,9 @@ pub const TROUBLE_GROUPS: usize = 256;
 /// See [`TROUBLE_GROUPS`]. Full: the oldest makes place.
 pub const TROUBLES_PER_GROUP: usize = 8;
 
+/// Examples that are listed for each cause of drops. Full: older ones are omitted.
+pub const DROP_EXAMPLES_MAX: usize = 5;
+
 /// Bytes of a topic that are noted with a diagnostic. Full: the rest is cut off.
 pub const TROUBLE_TOPIC_BYTES_MAX: usize = 256;
 

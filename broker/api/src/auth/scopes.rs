@@ -59,6 +59,7 @@ const PREFIXES: &[(&str, Scope)] = &[
     ("/api/v5/connectors", Scope::DataIntegration),
     ("/api/v5/connectors_probe", Scope::DataIntegration),
     ("/api/v5/data", Scope::System),
+    ("/api/v5/drops", Scope::Monitoring),
     ("/api/v5/exhooks", Scope::System),
     ("/api/v5/gateways", Scope::Gateways),
     ("/api/v5/listeners", Scope::System),

@@ -379,7 +379,11 @@ impl Call {
     async fn combine(&self, first: Response, others: Vec<NodeResponse>, merge: Merge) -> Response {
         match NodeResponse::read(first).await {
             Ok(mut answer) => {
+                let is_incomplete = others.len() + 1 < self.targets.len();
                 merge.apply(&mut answer.json, others.into_iter().map(|other| other.json));
+                if is_incomplete {
+                    merge.mark_incomplete(&mut answer.json);
+                }
                 answer.into_response()
             }
             Err(reason) => Problem::unavailable(reason).into_response(),

@@ -4,9 +4,11 @@ use core::cmp::Reverse;
 
 use broker_integration::limits::ERRORS_MAX;
 use serde_json::{Value, json};
+use shard_engine::limits::DROP_EXAMPLES_MAX;
 
 /// Metrics that are merged by maximum instead of by sum. Retained messages, for example, are replicated to all nodes.
-const HIGHEST: [&str; 7] = [
+const HIGHEST: [&str; 8] = [
+    "covered",
     "interval",
     "retained.count",
     "retained.max",
@@ -31,6 +33,10 @@ pub(super) enum Merge {
     Status,
     /// The slowest subscribers across all nodes.
     Slowest,
+    /// The clients with the longest queues across all nodes.
+    Backlog,
+    /// Drop counts are summed by reason, and the newest examples are kept.
+    Drops,
     /// The newest errors across all nodes.
     Errors,
     /// The log sizes by node, for one trace or a list of them.
@@ -40,6 +46,16 @@ pub(super) enum Merge {
 }
 
 impl Merge {
+    /// Withdraws the claims of a merged response that need an answer from every node.
+    pub(super) fn mark_incomplete(self, merged: &mut Value) {
+        if self == Self::Why && merged["node"].is_null() {
+            let message = "Its state is unknown: a node that may have its session did not answer.";
+            merged["now"] = json!([message]);
+            merged["state"] =
+                json!([{"code": "session_unknown", "args": {}, "notes": [], "message": message}]);
+        }
+    }
+
     pub(super) fn apply(self, first: &mut Value, others: impl Iterator<Item = Value>) {
         for mut other in others {
             match self {
@@ -60,7 +76,14 @@ impl Merge {
                     }
                 }
                 Self::Status => by_identity(first, other, &["id", "type", "name", "topic"], status),
-                Self::Slowest => slowest(first, other),
+                Self::Slowest => {
+                    highest(first, other, "timespan");
+                    first["meta"]["count"] = first["data"].as_array().map(Vec::len).into();
+                }
+                Self::Backlog => highest(first, other, "mqueue_len"),
+                Self::Drops => {
+                    by_identity(&mut first["data"], other["data"].take(), &["reason"], drops);
+                }
                 Self::Errors => {
                     join(first, other);
                     sort(first, |error| Reverse(error["at"].as_u64()), ERRORS_MAX);
@@ -162,22 +185,33 @@ fn status(resource: &mut Value, other: Value) {
     }
 }
 
-fn slowest(page: &mut Value, mut other: Value) {
+fn drops(row: &mut Value, mut other: Value) {
+    join(&mut row["examples"], other["examples"].take());
+    sort(
+        &mut row["examples"],
+        |example| Reverse(example["last_at"].to_string()),
+        DROP_EXAMPLES_MAX,
+    );
+    add(row, other);
+}
+
+/// Fills a page with the rows of both that have the highest `field`.
+fn highest(page: &mut Value, mut other: Value, field: &str) {
     let limit = page["meta"]["limit"]
         .as_u64()
         .and_then(|limit| limit.try_into().ok());
     join(&mut page["data"], other["data"].take());
     sort(
         &mut page["data"],
-        |row| Reverse(row["timespan"].as_u64()),
+        |row| Reverse(row[field].as_u64()),
         limit.unwrap_or(usize::MAX),
     );
-    page["meta"]["count"] = page["data"].as_array().map(Vec::len).into();
 }
 
 fn why(why: &mut Value, mut other: Value) {
     if why["node"].is_null() && !other["node"].is_null() {
         (why["node"], why["now"]) = (other["node"].take(), other["now"].take());
+        why["state"] = other["state"].take();
     }
     join(&mut why["troubles"], other["troubles"].take());
     sort(

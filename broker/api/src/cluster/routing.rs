@@ -53,6 +53,7 @@ fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
     match segments {
         // Every node knows which nodes subscribe to a given topic.
         ["topics"] if query.get("topic").is_some() => FanOut::Local,
+        ["clients" | "clients_v2"] if query.get("sort").is_some() => FanOut::Gather(Merge::Backlog),
         ["clients" | "clients_v2" | "subscriptions" | "topics"]
         | ["actions", _, "dead_letters"]
         | ["mqtt", "delayed", "messages"] => FanOut::Pages { has_cursor: true },
@@ -61,11 +62,12 @@ fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
             FanOut::Gather(Merge::Metrics)
         }
         ["monitor"] => FanOut::Gather(Merge::History),
+        ["drops"] => FanOut::Gather(Merge::Drops),
         ["nodes"] => FanOut::Gather(Merge::Nodes),
         ["slow_subscriptions"] => FanOut::Gather(Merge::Slowest),
         ["trace"] => FanOut::Gather(Merge::Traces),
         ["trace", _, "download"] | ["actions", _, "dead_letters", "download"] => FanOut::Files,
-        ["watch"] => FanOut::Lines,
+        ["watch", ..] => FanOut::Lines,
         ["rules", _, "errors"] => FanOut::Gather(Merge::Errors),
         ["rules" | "actions" | "sources", _, "metrics"]
         | [

@@ -17,7 +17,7 @@ use crate::request::{ErrorCode, Problem, time};
 /// The longest that a stream continues after its caller is revoked.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The route whose response can stream for days.
+/// The prefix of the routes whose responses can stream for days.
 const WATCH: &str = "/api/v5/watch";
 
 /// Middleware that checks the caller again at the end of the request body, and during a `/watch` stream.
@@ -31,7 +31,7 @@ pub(crate) async fn enforce_revocation(
     let Some(caller) = request.extensions().get::<Caller>().cloned() else {
         return next.run(request).await;
     };
-    if request.uri().path() == WATCH {
+    if request.uri().path().starts_with(WATCH) {
         let response = next.run(request).await;
         return auth.until_revoked(caller, response);
     }

@@ -3,6 +3,7 @@
 pub(crate) mod messages;
 mod query;
 pub(crate) mod slow;
+mod stored;
 pub(crate) mod subscribe;
 pub(crate) mod subscriptions;
 pub(crate) mod why;
@@ -34,7 +35,7 @@ use crate::request::{
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Client {
     clientid: String,
-    /// User name; only while the client is connected
+    /// User name. Lists have it only for connected clients
     #[serde(skip_serializing_if = "Option::is_none")]
     username: Option<Box<str>>,
     node: String,
@@ -88,6 +89,9 @@ struct Connection {
     /// Seconds; 0: none
     #[schema(required = false)]
     keepalive: u16,
+    /// The in-flight limit in force: `inflight_max`, or the client's Receive Maximum if that is lower
+    #[schema(required = false)]
+    inflight_limit: u16,
     #[schema(required = false)]
     listener: Box<str>,
     /// MQTT bytes received from the client
@@ -154,6 +158,7 @@ impl Client {
             proto_ver: connection.version.level(),
             clean_start: connection.clean_start,
             keepalive: connection.keep_alive_s,
+            inflight_limit: connection.inflight_limit,
             listener: connection.listener,
             recv_oct: connection.received.bytes,
             recv_pkt: connection.received.packets(),
@@ -287,7 +292,10 @@ pub(crate) async fn show_client(
     broker: BrokerHandle,
     PathParams(client): PathParams,
 ) -> Result<Json<Client>, Problem> {
-    let view = find(&broker, &client).await?;
+    let mut view = find(&broker, &client).await?;
+    if view.is_stored && view.connection.is_err() {
+        view.username = stored::username(&broker, &client).await;
+    }
     Ok(Json(Client::new(&broker.node().name, view)))
 }
 

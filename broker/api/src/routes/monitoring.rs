@@ -2,6 +2,8 @@
 
 pub(crate) mod alarms;
 pub(crate) mod audit;
+pub(crate) mod drops;
+pub(crate) mod live_topics;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod topic_metrics;

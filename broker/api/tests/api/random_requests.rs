@@ -138,8 +138,8 @@ async fn random_requests_get_well_formed_responses() {
     let mut operations = Vec::new();
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
-            // This response streams until the client disconnects.
-            if path != "/watch" {
+            // These responses stream until the client disconnects.
+            if !path.starts_with("/watch") {
                 operations.push((method.to_uppercase(), path, operation));
             }
         }

@@ -1,7 +1,7 @@
 //! The subscribers of packet traces.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use shard_engine::{TraceEvent, TraceTarget};
 use tokio::sync::mpsc;
@@ -22,6 +22,8 @@ pub struct TraceEvents {
     channel: mpsc::Receiver<Arc<TraceEvent>>,
     /// The packet bytes in the channel.
     queued_bytes: Arc<AtomicUsize>,
+    /// Events dropped because the buffer was full.
+    dropped: Arc<AtomicU64>,
 }
 
 /// The sending end of a packet trace.
@@ -29,6 +31,7 @@ pub struct TraceEvents {
 pub struct TraceSender {
     channel: mpsc::Sender<Arc<TraceEvent>>,
     queued_bytes: Arc<AtomicUsize>,
+    dropped: Arc<AtomicU64>,
 }
 
 impl TraceEvents {
@@ -37,15 +40,18 @@ impl TraceEvents {
     pub fn channel() -> (TraceSender, Self) {
         let (sender, channel) = mpsc::channel(EVENTS_MAX);
         let queued_bytes = Arc::<AtomicUsize>::default();
+        let dropped = Arc::<AtomicU64>::default();
         let sender = TraceSender {
             channel: sender,
             queued_bytes: Arc::clone(&queued_bytes),
+            dropped: Arc::clone(&dropped),
         };
         (
             sender,
             Self {
                 channel,
                 queued_bytes,
+                dropped,
             },
         )
     }
@@ -56,6 +62,12 @@ impl TraceEvents {
         self.queued_bytes
             .fetch_sub(event.packets.len(), Ordering::Relaxed);
         Some(event)
+    }
+
+    /// The number of events dropped at the full buffer since the last call.
+    #[must_use]
+    pub fn take_dropped(&self) -> u64 {
+        self.dropped.swap(0, Ordering::Relaxed)
     }
 
     /// Whether the sender is dropped.
@@ -74,6 +86,7 @@ impl TraceSender {
         let is_sent =
             queued_bytes < EVENTS_BYTES_MAX && self.channel.try_send(Arc::clone(event)).is_ok();
         if !is_sent {
+            self.dropped.fetch_add(1 + event.missed, Ordering::Relaxed);
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
         is_sent
@@ -160,6 +173,7 @@ mod tests {
         });
         let try_send = || (0..5).filter(|_| sender.try_send(&event)).count();
         assert_eq!(try_send(), 2);
+        assert_eq!((events.take_dropped(), events.take_dropped()), (3, 0));
         assert!(events.recv().await.is_some());
         assert_eq!(try_send(), 1);
     }

@@ -42,8 +42,9 @@ def test_no_answer_is_an_error_of_ours_or_outside_the_description(broker):
     key = (broker.folder / "data" / "api.key").read_text().strip()
     command = [sys.executable, "-m", "schemathesis.cli", "run", f"http://{HOST}:{broker.api_port}/api/v5/openapi.json"]
     command += ["--auth", key, "--checks", ",".join(CHECKS), "--phases", "examples,coverage,fuzzing", "--max-time", str(SECONDS)]
-    # One answer goes on for as long as somebody reads: see test_api.py.
+    # Two answers go on for as long as somebody reads: see test_api.py.
     command += ["--exclude-path", "/watch", "--continue-on-failure", "--no-color", "--generation-database", "none", "--warnings", "off"]
+    command += ["--exclude-path", "/watch/topics"]
     # Some seeds draw many texts that can't stand in a path, and are drawn again.
     command += ["--suppress-health-check", "filter_too_much"]
     ran = subprocess.run(command, capture_output=True, text=True, cwd=broker.folder, timeout=SECONDS * 3 + 60)

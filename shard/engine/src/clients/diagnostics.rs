@@ -17,7 +17,9 @@ use super::pending::Wait;
 use super::{Clients, limit};
 use crate::interface::{Cause, Diagnostic};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::{TROUBLE_GROUPS, TROUBLE_TOPIC_BYTES_MAX, TROUBLES_PER_GROUP};
+use crate::limits::{
+    DROP_EXAMPLES_MAX, TROUBLE_GROUPS, TROUBLE_TOPIC_BYTES_MAX, TROUBLES_PER_GROUP,
+};
 use crate::settings::SlowSettings;
 
 pub(crate) use self::slow_subscribers::{topic_of, waited};
@@ -86,6 +88,20 @@ struct Entry {
     times: u64,
     first: Instant,
     last: Instant,
+}
+
+impl Entry {
+    fn view(&self, clock: WallClock) -> Diagnostic {
+        Diagnostic {
+            cause: self.cause,
+            reason: self.reason,
+            limit: self.limit,
+            topic: self.topic.clone(),
+            times: self.times,
+            first: clock.at(self.first),
+            last: clock.at(self.last),
+        }
+    }
 }
 
 /// The most recent problems of a shard's clients, in a small table that is allocated with the first one.
@@ -191,16 +207,7 @@ impl RecentDiagnostics {
         let entries = places.take(TROUBLES_PER_GROUP).flatten();
         let mut own: Vec<_> = entries.filter(|entry| entry.client == client).collect();
         own.sort_by_key(|entry| core::cmp::Reverse(entry.last));
-        let diagnostic = |entry: &Entry| Diagnostic {
-            cause: entry.cause,
-            reason: entry.reason,
-            limit: entry.limit,
-            topic: entry.topic.clone(),
-            times: entry.times,
-            first: clock.at(entry.first),
-            last: clock.at(entry.last),
-        };
-        own.into_iter().map(diagnostic).collect()
+        own.into_iter().map(|entry| entry.view(clock)).collect()
     }
 }
 
@@ -216,6 +223,23 @@ fn shortened(topic: &str) -> &str {
 }
 
 impl Clients {
+    /// The newest drops and denials of each cause. Entries hold only a hash of the client ID, which may not find a session.
+    pub(crate) fn recent_drops(&self, clock: WallClock) -> Vec<(Option<ClientId>, Diagnostic)> {
+        let mut drops = Vec::new();
+        let causes = Cause::ALL.iter();
+        for cause in causes.filter(|cause| matches!(cause.kind(), "denial" | "drop")) {
+            let entries = self.diagnostics.recent.places.iter().flatten();
+            let mut entries: Vec<_> = entries.filter(|entry| entry.cause == *cause).collect();
+            entries.sort_by_key(|entry| core::cmp::Reverse(entry.last));
+            for entry in entries.into_iter().take(DROP_EXAMPLES_MAX) {
+                let key = self.find_hashed(entry.client);
+                let session = key.and_then(|key| self.sessions.get(key));
+                drops.push((session.map(|it| it.client.clone()), entry.view(clock)));
+            }
+        }
+        drops
+    }
+
     /// Notes a problem of a session's client.
     #[cold]
     pub(crate) fn note(&mut self, key: SessionKey, cause: Cause, topic: Option<&str>) {

@@ -56,8 +56,9 @@ impl Engine {
                 verdict,
             } => self.handle_hook(connection, verdict, out),
             ControlInput::Inquire { question, inquiry } => {
-                let finding = self.admin_query(inquiry, now, out);
-                out.control(ControlOutput::Found { question, finding });
+                if let Some(finding) = self.admin_query(question, inquiry, now, out) {
+                    out.control(ControlOutput::Found { question, finding });
+                }
             }
             ControlInput::Kick { client, reason } => {
                 let session = self.clients.find(client.as_str());

@@ -6,7 +6,8 @@ mod messages;
 use core::time::Duration;
 
 use cluster_link::PeerSet;
-use wire_message::{Qos, TopicFilter, TopicName};
+use store_model::{Answer, Read, WallClock};
+use wire_message::{ClientId, Qos, TopicFilter, TopicName};
 use wire_mqtt::ReasonCode;
 
 use super::diagnostics::Diagnostic;
@@ -19,7 +20,7 @@ pub use self::clients::{
     SubscriptionFilter, SubscriptionView,
 };
 pub use self::messages::{
-    DelayedId, DelayedView, MessageView, MessagesOf, RetainedPage, RetainedView,
+    DelayedId, DelayedView, MessageView, MessagesOf, MessagesPage, RetainedPage, RetainedView,
 };
 
 /// An operator's query or command.
@@ -31,6 +32,8 @@ pub enum AdminQuery {
     Clients(PageRequest<ClientFilter>),
     /// Delayed messages behind this one. Answered with [`AdminReply::Delayed`].
     Delayed(DelayedId),
+    /// The most recent drops and denials of each cause. Answered with [`AdminReply::Drops`].
+    Drops,
     /// The client is to go, told 0x98, and its session to end, whether it is there or not. Answered with
     /// [`AdminReply::Done`].
     End(Box<str>),
@@ -56,6 +59,8 @@ pub enum AdminQuery {
     Messages(MessagesOf),
     /// Messages to publish in the broker's name. Answered with [`AdminReply::Published`].
     Publish(Vec<PublishRequest>),
+    /// A read from the store. Answered with [`AdminReply::Stored`] when it completes.
+    ReadStore(Read),
     /// Retained messages of the topics that the shard owns. Answered with [`AdminReply::Retained`].
     Retained(RetainedQuery),
     /// Clients that keep messages waiting for so long. Answered with [`AdminReply::Slow`].
@@ -90,18 +95,22 @@ pub enum AdminReply {
     Delayed(Vec<DelayedView>),
     /// Whether there was such a thing here.
     Done(bool),
+    /// The newest first, each with its client if the session is found.
+    Drops(Vec<(Option<ClientId>, Diagnostic)>),
     /// For each client that is connected here, its ID and a JSON result or an error message.
     Gateway(Vec<(Box<str>, Result<String, String>)>),
     /// All, in no order.
     KeptSlow(Vec<SlowView>),
     /// The next ones, [`INQUIRY_ROWS_MAX`] at the most; `None`: there is no such client here.
-    Messages(Option<Vec<MessageView>>),
+    Messages(Option<MessagesPage>),
     /// How many messages were taken, from the first on: the others found no room in the internal publishes.
     Published(usize),
     /// Those that match.
     Retained(RetainedPage),
     /// Those that fit.
     Slow(ListPage<SlowView>),
+    /// The store's answer, and the clock for its times. [`Answer::Unreadable`] also if the store is absent or busy.
+    Stored(Box<Answer>, WallClock),
     /// What the client would be told; `None`: it is not here.
     Subscribed(Option<ReasonCode>),
     /// Those that fit.

@@ -16,6 +16,8 @@ pub enum TraceTarget {
     Client(Box<str>),
     /// Nobody, but publishes to these topics are counted; see [`crate::AdminQuery::TopicCounts`].
     Counted(TopicFilter),
+    /// Like [`Self::Topic`], but only packets from clients, so that fan-out does not use up the rate limit.
+    Published(TopicFilter),
     /// Whoever wants something about which this rule decides: see [`crate::Access::rests_on`]. Only that is told.
     Rule(Box<str>),
     /// Whoever sends or gets what is published to one of these topics, in the broker's names. Only that is told.
@@ -29,7 +31,7 @@ impl TraceTarget {
         match self {
             Self::Address(watched) => *watched == address,
             Self::Client(watched) => **watched == *client,
-            Self::Counted(_) | Self::Rule(_) | Self::Topic(_) => false,
+            Self::Counted(_) | Self::Published(_) | Self::Rule(_) | Self::Topic(_) => false,
         }
     }
 
@@ -40,10 +42,13 @@ impl TraceTarget {
             return matches!(self, Self::Rule(rule) if *rule == acl_trace.rule);
         }
         match (self, &sight.topic) {
+            (Self::Published(filter), Some(topic)) => {
+                sight.is_from_client && filter.as_ref().matches(topic.as_ref())
+            }
             (Self::Topic(filter), Some(topic)) => filter.as_ref().matches(topic.as_ref()),
             (Self::Address(_) | Self::Client(_), None) => self.is(&sight.client, sight.peer.ip()),
             (Self::Counted(_) | Self::Rule(_), _)
-            | (Self::Topic(_), None)
+            | (Self::Published(_) | Self::Topic(_), None)
             | (Self::Address(_) | Self::Client(_), Some(_)) => false,
         }
     }

@@ -9,6 +9,7 @@ use store_model::{QueueChunk, Read, RequestId};
 use wire_message::ShardId;
 
 use super::bodies::Bodies;
+use crate::interface::QuestionId;
 use crate::key::{ExportKey, InboundLinkKey, InternalKey, SessionKey};
 use crate::limits::COUNTS_MAX;
 
@@ -37,6 +38,8 @@ enum Priority {
 /// What a read is for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reader {
+    /// The control plane, for an admin query.
+    Admin(QuestionId),
     /// Another node, for a session that goes there.
     Export(ExportKey),
     /// A shard, for what waits for an absent member of a shared subscription.

@@ -1,5 +1,6 @@
 //! The filters of the client list.
 
+use core::cmp::Reverse;
 use core::net::IpAddr;
 
 use axum::extract::{FromRequestParts, Query};
@@ -7,7 +8,7 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 use broker_control::BrokerHandle;
 use serde::Deserialize;
-use shard_engine::{AdminQuery, ClientFilter, ClientView};
+use shard_engine::{AdminQuery, ClientFilter, ClientView, ListCursor, PageRequest};
 use utoipa::{IntoParams, ToSchema};
 use wire_mqtt::Version;
 
@@ -65,6 +66,16 @@ pub(crate) struct ClientsQuery {
     gte_created_at: Option<String>,
     /// Only sessions that were created at or before this time
     lte_created_at: Option<String>,
+    /// `mqueue_len`: the `limit` clients with the longest queues, longest first, on a single page
+    #[param(inline)]
+    sort: Option<ClientOrder>,
+}
+
+/// The order of the list.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ClientOrder {
+    MqueueLen,
 }
 
 /// Whether a client is connected.
@@ -116,6 +127,15 @@ impl ClientsQuery {
     ) -> Result<(Vec<ClientView>, PageMeta), Problem> {
         let paging = PageSpec::new(self.cursor.as_deref(), self.page, self.limit)?;
         let filter = self.filter()?;
+        if self.sort.is_some() {
+            let is_repeated = self.clientid.len() > 1 || self.username.len() > 1;
+            if paging.page != Some(1) || self.fields.is_some() || is_repeated {
+                let message = "`sort` can't be combined with paging, `fields` or repeated filters";
+                return Err(Problem::bad_request(message));
+            }
+            let views = longest_queues(broker, filter, paging.limit).await?;
+            return Ok((views, paging.meta(None)));
+        }
         let has_username = |view: &ClientView| {
             let is_named = |name: &String| view.username.as_deref() == Some(name);
             self.username.is_empty() || self.username.iter().any(is_named)
@@ -182,8 +202,37 @@ impl ClientsQuery {
                 time::parse_parameter("gte_created_at", self.gte_created_at.as_deref())?,
                 time::parse_parameter("lte_created_at", self.lte_created_at.as_deref())?,
             ),
+            queued_min: 0,
         })
     }
+}
+
+/// The `limit` matching clients with the longest queues. Once there are that many, shards return only longer ones.
+async fn longest_queues(
+    broker: &BrokerHandle,
+    mut filter: ClientFilter,
+    limit: usize,
+) -> Result<Vec<ClientView>, Problem> {
+    let mut longest: Vec<ClientView> = Vec::new();
+    for shard in broker.shards() {
+        let mut next = Some(ListCursor::default());
+        while let Some(from) = next {
+            let query = AdminQuery::Clients(PageRequest {
+                from,
+                skip: 0,
+                rows_max: usize::MAX,
+                filter: filter.clone(),
+            });
+            let batch = broker.query_shard(shard, query).await.and_then(clients);
+            let batch = batch.ok_or_else(Problem::shard_timeout)?;
+            longest.extend(batch.rows);
+            longest.sort_by_key(|view| Reverse(view.queued));
+            longest.truncate(limit);
+            filter.queued_min = longest.get(limit - 1).map_or(0, |view| view.queued + 1);
+            next = batch.next;
+        }
+    }
+    Ok(longest)
 }
 
 fn version(level: u8) -> Result<Version, Problem> {

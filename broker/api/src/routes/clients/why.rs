@@ -5,10 +5,13 @@ mod state;
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{AdminQuery, AdminReply, ClientView, Diagnostic, SubscriptionFilter};
-use utoipa::{IntoParams, ToSchema};
+use shard_engine::{AdminQuery, AdminReply, Cause, ClientView, Diagnostic, SubscriptionFilter};
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
+use utoipa::{IntoParams, PartialSchema, ToSchema};
 use wire_message::{FilterTarget, TopicName, TopicRef};
 
+use self::state::ClientFact;
 use super::find;
 use super::subscriptions::subscriptions;
 use crate::request::{ErrorCode, PageSpec, Parameters, PathParams, Problem, gather, time};
@@ -31,6 +34,8 @@ pub(crate) struct Why {
     node: Option<String>,
     /// The client's current state, in sentences
     now: Vec<String>,
+    /// The same with codes and arguments
+    state: Vec<ClientFact>,
     /// Recent problems, the newest first
     troubles: Vec<DiagnosticView>,
 }
@@ -42,7 +47,10 @@ pub(crate) struct DiagnosticView {
     /// Its effect: `delay`, `denial`, `disconnect` or `drop`
     kind: &'static str,
     /// Machine-readable cause, such as `queue_full`
-    cause: &'static str,
+    cause: TroubleCause,
+    /// The limit that caused it, usually a configuration key
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit: Option<&'static str>,
     /// Human-readable description
     message: String,
     /// The affected topic or topic filter
@@ -55,6 +63,22 @@ pub(crate) struct DiagnosticView {
     times: u64,
     first_at: String,
     last_at: String,
+}
+
+/// The name of a [`Cause`], with a schema that lists all names.
+#[derive(Serialize)]
+struct TroubleCause(&'static str);
+
+impl ToSchema for TroubleCause {}
+
+impl PartialSchema for TroubleCause {
+    fn schema() -> RefOr<Schema> {
+        let names = Cause::ALL.iter().copied().map(Cause::name);
+        ObjectBuilder::new()
+            .schema_type(Type::String)
+            .enum_values(Some(names))
+            .into()
+    }
 }
 
 impl From<Diagnostic> for DiagnosticView {
@@ -70,7 +94,8 @@ impl From<Diagnostic> for DiagnosticView {
         };
         Self {
             kind: diagnostic.cause.kind(),
-            cause: diagnostic.cause.name(),
+            cause: TroubleCause(diagnostic.cause.name()),
+            limit: diagnostic.limit,
             message,
             topic: diagnostic.topic,
             reason_code: diagnostic.reason.map(wire_mqtt::ReasonCode::byte),
@@ -153,8 +178,10 @@ pub(crate) async fn why(
     if let Some(topic) = topic {
         diagnostics.retain(|diagnostic| concerns(diagnostic, topic));
     }
+    let facts = state::facts(view.as_ref(), &subscribed, topic);
     Ok(Json(Why {
-        now: state::sentences(view.as_ref(), &subscribed, topic),
+        now: facts.iter().map(|fact| fact.message.clone()).collect(),
+        state: facts,
         node: view.is_some().then(|| broker.node().name),
         clientid: client,
         troubles: diagnostics.into_iter().map(DiagnosticView::from).collect(),

@@ -155,7 +155,7 @@ async fn gather(
     Ok((data, None))
 }
 
-async fn read_batch(
+pub(super) async fn read_batch(
     broker: &BrokerHandle,
     shard: ShardId,
     filter: TopicFilter,

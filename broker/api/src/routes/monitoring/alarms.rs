@@ -6,6 +6,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use broker_control::{Alarm, BrokerHandle};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use store_model::UnixMillis;
 use utoipa::{IntoParams, ToSchema};
 
@@ -34,6 +35,9 @@ pub(crate) struct AlarmView {
     node: String,
     /// Such as `high_cpu_usage` or `node_down/b`
     name: Box<str>,
+    code: AlarmCode,
+    /// `details` as text, the `subject` that follows the code in `name`, and the `reason` of a failure
+    args: BTreeMap<String, String>,
     /// The most recent description
     message: String,
     /// The measured values
@@ -46,12 +50,86 @@ pub(crate) struct AlarmView {
     deactivate_at: String,
 }
 
+/// The kind of an alarm: its name without the subject, or `other` if this version does not know it
+#[derive(Clone, Copy, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum AlarmCode {
+    Action,
+    ActionBuffer,
+    BackendDown,
+    CertificateExpires,
+    ClientsCongested,
+    ConfigNotApplied,
+    ConfigNotShared,
+    Connector,
+    DeadLetters,
+    Exhook,
+    HighCpuUsage,
+    HighProcessMemoryUsage,
+    HighSystemMemoryUsage,
+    MemoryLimit,
+    MessagesDropped,
+    NodeDown,
+    Other,
+    Plugin,
+    QueueFull,
+    RingFull,
+    ShardOverloaded,
+    ShardSilent,
+    Source,
+    StoreDamaged,
+    StoreFailed,
+    StoreFull,
+    StoreNearlyFull,
+    StoreSlow,
+    SubscriptionsRevoked,
+    TooManyOpenFiles,
+    WaitingFull,
+}
+
+impl AlarmCode {
+    /// Whether the alarm's message ends in a colon and the text of an error.
+    const fn has_reason(self) -> bool {
+        matches!(
+            self,
+            Self::Action
+                | Self::ConfigNotApplied
+                | Self::Connector
+                | Self::Exhook
+                | Self::Plugin
+                | Self::Source
+        )
+    }
+}
+
+/// The code and arguments of an alarm. They are derived, so that stored alarms have them too.
+fn classify(alarm: &Alarm) -> (AlarmCode, BTreeMap<String, String>) {
+    let mut parts = alarm.name.splitn(2, ['/', ':']);
+    let kind = Value::from(parts.next().unwrap_or_default());
+    let code: AlarmCode = serde_json::from_value(kind).unwrap_or(AlarmCode::Other);
+    let mut args = BTreeMap::new();
+    for (name, value) in &alarm.details {
+        args.insert(name.to_string(), value.to_string());
+    }
+    if let Some(subject) = parts.next() {
+        args.insert("subject".to_owned(), subject.to_owned());
+    }
+    if code.has_reason() {
+        let (_, reason) = alarm.message.split_once(": ").unwrap_or_default();
+        args.insert("reason".to_owned(), reason.to_owned());
+    }
+    (code, args)
+}
+
 impl AlarmView {
     fn new(node: &str, alarm: Alarm, UnixMillis(now): UnixMillis) -> Self {
+        let (code, args) = classify(&alarm);
         let until = alarm.until.map(|until| time::text(UnixMillis(until)));
         Self {
             node: node.to_owned(),
             name: alarm.name,
+            code,
+            args,
             message: alarm.message,
             details: alarm.details,
             duration: alarm.until.unwrap_or(now).saturating_sub(alarm.since),

@@ -5,13 +5,17 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use broker_control::BrokerHandle;
+use broker_history::{Past, Stretch};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::request::{Parameters, PathParams, Problem};
+use crate::request::{Parameters, PathParams, Problem, time};
 
 /// The default time range, which is the whole history.
 const LATEST_S: u64 = 7 * 24 * 3600;
+
+/// The time range for which the history has a resolution of ten seconds.
+const RECENT: Duration = Duration::from_hours(1);
 
 /// The time range of the history.
 #[derive(Deserialize, IntoParams)]
@@ -31,6 +35,8 @@ pub(crate) struct Step {
     time_stamp: u64,
     /// Length of the interval in seconds
     interval: u64,
+    /// Seconds of the interval that were sampled, rounded up to ten: divide counters by this. Equal to `interval` beyond the last hour
+    covered: u64,
     #[serde(flatten)]
     metrics: BTreeMap<&'static str, u64>,
 }
@@ -68,12 +74,31 @@ fn steps(broker: &BrokerHandle, query: &MonitorQuery) -> Result<Json<Vec<Step>>,
         return Err(Problem::bad_request("`latest` must be at least 1 second"));
     }
     let history = broker.history(Duration::from_secs(latest));
-    let step = |past: broker_history::Past| Step {
+    let recent = broker.history(RECENT);
+    let now_s = time::now().0 / 1000;
+    let step = |past: Past| Step {
         time_stamp: past.start_s * 1000,
         interval: history.step_s,
+        covered: covered(past.start_s, history.step_s, &recent, now_s),
         metrics: past.sample.iter().collect(),
     };
     Ok(Json(history.steps.into_iter().map(step).collect()))
+}
+
+/// The sampled seconds of an interval, which are fewer than its length if it is not over or the broker was down.
+fn covered(start_s: u64, length_s: u64, recent: &Stretch, now_s: u64) -> u64 {
+    if start_s + RECENT.as_secs() <= now_s {
+        return length_s;
+    }
+    let interval = start_s..start_s + length_s;
+    let parts = recent
+        .steps
+        .iter()
+        .filter(|it| interval.contains(&it.start_s));
+    match parts.count() as u64 * recent.step_s {
+        0 => length_s,
+        sampled_s => sampled_s.min(length_s),
+    }
 }
 
 async fn current(broker: &BrokerHandle) -> Result<Json<Current>, Problem> {

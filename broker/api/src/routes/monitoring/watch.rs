@@ -26,7 +26,7 @@ use crate::request::{Parameters, Problem};
 use crate::routes::context::Context;
 
 /// Default duration of a stream.
-const DURATION_S: u32 = 3600;
+pub(super) const DURATION_S: u32 = 3600;
 
 /// Number of payload bytes shown per packet.
 const PAYLOAD_BYTES: usize = 256;
@@ -69,6 +69,22 @@ pub(crate) async fn watch(
             return Err(Problem::bad_request(message));
         }
     };
+    let (events, slot) = subscribe(&context, target).await?;
+    let duration = query.duration.unwrap_or(DURATION_S);
+    let end = Instant::now() + Duration::from_secs(duration.into());
+    let encoding = if query.payload {
+        PayloadEncoding::Text
+    } else {
+        PayloadEncoding::Hidden
+    };
+    Ok(respond(stream_lines(events, slot, end, encoding)))
+}
+
+/// Starts a trace within the limits of the caller's role.
+pub(super) async fn subscribe(
+    context: &Context,
+    target: TraceTarget,
+) -> Result<(TraceEvents, Option<WatchSlot>), Problem> {
     let slot = match context.caller.role {
         Role::Administrator => None,
         Role::Publisher | Role::Viewer => {
@@ -87,22 +103,17 @@ pub(crate) async fn watch(
         let message = "the limit of concurrent watches is reached";
         Problem::unavailable(message)
     })?;
-    let duration = query.duration.unwrap_or(DURATION_S);
-    let end = Instant::now() + Duration::from_secs(duration.into());
-    let encoding = if query.payload {
-        PayloadEncoding::Text
-    } else {
-        PayloadEncoding::Hidden
-    };
-    let lines = stream::unfold(
-        stream_lines(events, slot, end, encoding),
-        |mut lines| async move {
-            let output = lines.recv().await?;
-            Some((Ok::<_, Infallible>(output), lines))
-        },
-    );
+    Ok((events, slot))
+}
+
+/// A response that streams JSON lines.
+pub(super) fn respond(lines: mpsc::Receiver<String>) -> Response {
+    let lines = stream::unfold(lines, |mut lines| async move {
+        let output = lines.recv().await?;
+        Some((Ok::<_, Infallible>(output), lines))
+    });
     let kind = [(header::CONTENT_TYPE, "application/x-ndjson")];
-    Ok((kind, Body::from_stream(lines)).into_response())
+    (kind, Body::from_stream(lines)).into_response()
 }
 
 /// Streams events as JSON lines until the client disconnects or `end` is reached. The slot is then released, even if the client has

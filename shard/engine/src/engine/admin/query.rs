@@ -18,7 +18,9 @@ use wire_mqtt::ReasonCode;
 use crate::access::NEVER_JUDGED;
 use crate::engine::Engine;
 use crate::engine::subscribe::Requested;
-use crate::interface::{AdminQuery, AdminReply, ListPage, Outputs, PageRequest, PublishRequest};
+use crate::interface::{
+    AdminQuery, AdminReply, ListPage, Outputs, PageRequest, PublishRequest, QuestionId,
+};
 use crate::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX};
 
 /// A page of a list that is being collected.
@@ -66,17 +68,19 @@ impl<T> Search<T> {
 }
 
 impl Engine {
-    /// Finds out, or does, what an operator wants.
+    /// Finds out, or does, what an operator wants. `None` if the reply follows later.
     pub(super) fn admin_query(
         &mut self,
+        question: QuestionId,
         inquiry: AdminQuery,
         now: Instant,
         out: &mut Outputs,
-    ) -> AdminReply {
-        match inquiry {
+    ) -> Option<AdminReply> {
+        Some(match inquiry {
             AdminQuery::Cancel(id) => AdminReply::Done(self.cancel_delayed(id)),
             AdminQuery::Clients(wanted) => AdminReply::Clients(self.list_clients(&wanted)),
             AdminQuery::Delayed(behind) => AdminReply::Delayed(self.list_delayed(behind)),
+            AdminQuery::Drops => AdminReply::Drops(self.clients.recent_drops(self.info.clock)),
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
             AdminQuery::Forget(topic) => AdminReply::Done(self.forget_retained(&topic, now)),
             AdminQuery::ForgetRights(None) => {
@@ -96,6 +100,7 @@ impl Engine {
             AdminQuery::KeptSlow => AdminReply::KeptSlow(self.list_kept_slow(now)),
             AdminQuery::Messages(wanted) => AdminReply::Messages(self.list_messages(&wanted)),
             AdminQuery::Publish(postings) => self.post(&postings, now),
+            AdminQuery::ReadStore(read) => return self.start_admin_read(question, read),
             AdminQuery::Retained(query) => AdminReply::Retained(self.list_retained(query, now)),
             AdminQuery::Slow(wanted) => AdminReply::Slow(self.list_slow(&wanted, now)),
             AdminQuery::TopicCounts => AdminReply::TopicCounts(self.topic_counts()),
@@ -119,7 +124,7 @@ impl Engine {
                 let clock = self.info.clock;
                 AdminReply::Troubles(self.clients.diagnostics.recent_mut().of(&client, clock))
             }
-        }
+        })
     }
 
     fn forget_rights_of(&mut self, client: &str, now: Instant, out: &mut Outputs) -> bool {

@@ -29,6 +29,8 @@ pub(crate) struct Tracer {
     targets: Arc<[TraceTarget]>,
     /// Whether topics are among the targets.
     has_topics: bool,
+    /// Whether any of them covers packets to clients.
+    has_deliveries: bool,
     /// Whether ACL rules are.
     has_rules: bool,
     /// What those rules have decided about the current packet.
@@ -72,9 +74,12 @@ impl Tracer {
     /// A tracer for these targets, if there are any. Topic counts carry over from `previous`.
     pub(super) fn new(targets: Arc<[TraceTarget]>, previous: Option<&Self>) -> Option<Box<Self>> {
         let is_topic = |it: &_| matches!(it, TraceTarget::Counted(_) | TraceTarget::Topic(_));
+        let has_deliveries = targets.iter().any(is_topic);
+        let is_inbound = |it: &TraceTarget| matches!(it, TraceTarget::Published(_));
         (!targets.is_empty()).then(|| {
             Box::new(Self {
-                has_topics: targets.iter().any(is_topic),
+                has_topics: has_deliveries || targets.iter().any(is_inbound),
+                has_deliveries,
                 has_rules: targets.iter().any(|it| matches!(it, TraceTarget::Rule(_))),
                 counts: topics::counts_for(&targets, previous.map_or(&[], Self::topic_counts)),
                 targets,
@@ -126,7 +131,7 @@ impl Tracer {
             } = action
             {
                 self.match_targets(context.clients, *connection);
-                if !self.has_topics && !self.traced.contains_key(connection) {
+                if !self.has_deliveries && !self.traced.contains_key(connection) {
                     continue;
                 }
                 let packets = sent.entry(*connection).or_default();

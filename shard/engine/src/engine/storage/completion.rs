@@ -22,6 +22,10 @@ impl Engine {
     ) {
         let (key, asked) = match self.clients.store.reads_mut().answered(id) {
             Some(Reader::Session(key, asked)) => (key, asked),
+            Some(Reader::Admin(question)) => {
+                let finding = AdminReply::Stored(Box::new(answer), self.info.clock);
+                return out.control(ControlOutput::Found { question, finding });
+            }
             Some(Reader::Export(key)) => return self.export_read(key, answer, now, out),
             Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
             Some(Reader::InboundLink(key)) => return self.dedup_keys_read(key, answer, now, out),

@@ -38,6 +38,8 @@ pub struct ClientFilter {
     pub until: Option<UnixMillis>,
     /// The earliest and the latest time at which the session was created.
     pub created: (Option<UnixMillis>, Option<UnixMillis>),
+    /// The minimum number of queued messages.
+    pub queued_min: u64,
 }
 
 impl ClientFilter {
@@ -105,6 +107,8 @@ pub struct ConnectionView {
     pub tls: Option<TlsSuite>,
     /// The keep alive in force, seconds; 0: none.
     pub keep_alive_s: u16,
+    /// The in-flight limit in force, which honours the client's Receive Maximum.
+    pub inflight_limit: u16,
     /// When the connection was accepted.
     pub since: UnixMillis,
     /// What the client has sent.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shard_topics::RetainedCursor;
-use store_model::UnixMillis;
+use store_model::{EntryKey, Number, UnixMillis, WallClock};
 use wire_message::{Instant, Message, Qos};
 
 /// A delayed message of a shard: when it is due, and its number. The default stands before all of them.
@@ -36,6 +36,25 @@ pub struct MessagesOf {
     /// Those that it was sent and has not acknowledged, or those that wait until it has. What waits on the disk for a
     /// client that is away is not among them.
     pub are_sent: bool,
+    /// Number of messages to skip.
+    pub skip: usize,
+    /// Maximum number of rows.
+    pub rows_max: usize,
+}
+
+/// A page of the messages that a session has in memory, and where the rest is stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessagesPage {
+    /// In delivery order.
+    pub rows: Vec<MessageView>,
+    /// Whether more follow in memory.
+    pub has_more: bool,
+    /// The session's number in the store, if it is persisted.
+    pub stored: Option<Number>,
+    /// Whether the list continues on disk.
+    pub is_paged: bool,
+    /// The entry after which it continues; `None` for the start of the stored queue.
+    pub after: Option<EntryKey>,
 }
 
 /// A message on its way to a client.
@@ -51,6 +70,23 @@ pub struct MessageView {
     pub since: UnixMillis,
     /// When it ends; `None`: never.
     pub until: Option<UnixMillis>,
+    /// The message, if it is kept.
+    pub message: Option<Arc<Message>>,
+}
+
+impl MessageView {
+    /// Describes a message that is delivered with `qos`.
+    #[must_use]
+    pub fn new(message: &Arc<Message>, qos: Qos, clock: WallClock) -> Self {
+        Self {
+            topic: message.topic().as_str().to_owned(),
+            payload_bytes: message.payload().len(),
+            qos,
+            since: clock.at(message.received_at()),
+            until: clock.expires_at(message.expiry()),
+            message: Some(Arc::clone(message)),
+        }
+    }
 }
 
 /// A retained message.

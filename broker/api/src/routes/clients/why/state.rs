@@ -1,55 +1,130 @@
-//! Describing a client's current state in sentences.
+//! Describing a client's current state in sentences, each with a code and arguments.
 
+use core::fmt::Display;
+use std::collections::BTreeMap;
+
+use serde::Serialize;
 use shard_engine::{ClientView, SubscriptionView};
+use utoipa::ToSchema;
 use wire_message::{FilterTarget, Qos, TopicName, TopicRef};
 
 use crate::request::time;
 
+/// A statement about a client's current state
+#[derive(Serialize, ToSchema)]
+pub(super) struct ClientFact {
+    code: ClientFactCode,
+    /// The values that the statement mentions
+    args: BTreeMap<String, String>,
+    /// For `subscription_matches`: how the subscription delivers
+    notes: Vec<SubscriptionNote>,
+    /// The statement in English
+    pub(super) message: String,
+}
+
+/// The kind of a statement. `session_unknown`: no session was found, but a node did not answer
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ClientFactCode {
+    Connected,
+    NoMatchingSubscription,
+    NoSession,
+    NoSubscriptions,
+    Offline,
+    QueueFull,
+    Queued,
+    QueuedBehindInflight,
+    #[allow(dead_code, reason = "set in JSON, when the nodes' answers are merged")]
+    SessionUnknown,
+    SubscriptionMatches,
+}
+
+/// A property of a subscription that affects delivery
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum SubscriptionNote {
+    NoLocal,
+    NotQueuedOffline,
+    QueuedOffline,
+    Shared,
+}
+
+impl ClientFact {
+    fn new(code: ClientFactCode, message: impl Into<String>) -> Self {
+        Self {
+            code,
+            args: BTreeMap::new(),
+            notes: Vec::new(),
+            message: message.into(),
+        }
+    }
+
+    fn with(mut self, name: &str, value: &dyn Display) -> Self {
+        self.args.insert(name.to_owned(), value.to_string());
+        self
+    }
+}
+
 /// Describes a client, and whether it would receive messages on `topic`.
-pub(super) fn sentences(
+pub(super) fn facts(
     client: Option<&ClientView>,
     subscriptions: &[SubscriptionView],
     topic: Option<TopicRef<'_>>,
-) -> Vec<String> {
+) -> Vec<ClientFact> {
     let Some(client) = client else {
         let gone = "This node has no session for this client: it has not connected, or its session has ended.";
-        return vec![gone.to_owned()];
+        return vec![ClientFact::new(ClientFactCode::NoSession, gone)];
     };
     let mut lines = vec![describe_connection(client)];
     if client.queued > 0 {
-        let waiting = format!("{} messages are queued for it", client.queued);
-        lines.push(match (&client.connection, client.inflight) {
-            (Ok(_), 1..) => format!(
-                "{waiting}, behind {} that are in flight and unacknowledged.",
-                client.inflight
-            ),
-            _ => format!("{waiting}."),
-        });
+        lines.push(describe_queue(client).with("queued", &client.queued));
     }
-    if client.queued >= client.queued_max.into() {
-        lines
-            .push("Its queue is full: new messages replace older ones, or are dropped.".to_owned());
+    if client.queued >= u64::from(client.queued_max) {
+        let text = "Its queue is full: new messages replace older ones, or are dropped.";
+        lines.push(ClientFact::new(ClientFactCode::QueueFull, text));
     }
     match topic {
         Some(topic) => lines.extend(describe_matches(client, subscriptions, topic)),
-        None if subscriptions.is_empty() => lines.push("It has no subscription.".to_owned()),
+        None if subscriptions.is_empty() => {
+            let text = "It has no subscription.";
+            lines.push(ClientFact::new(ClientFactCode::NoSubscriptions, text));
+        }
         None => {}
     }
     lines
 }
 
-fn describe_connection(client: &ClientView) -> String {
+fn describe_queue(client: &ClientView) -> ClientFact {
+    let waiting = format!("{} messages are queued for it", client.queued);
+    let (Ok(connection), 1..) = (&client.connection, client.inflight) else {
+        return ClientFact::new(ClientFactCode::Queued, waiting + ".");
+    };
+    let (inflight, limit) = (client.inflight, connection.inflight_limit);
+    let text = format!(
+        "{waiting}, behind {inflight} that are in flight and unacknowledged. Its in-flight limit is {limit}."
+    );
+    ClientFact::new(ClientFactCode::QueuedBehindInflight, text)
+        .with("inflight", &inflight)
+        .with("limit", &limit)
+}
+
+fn describe_connection(client: &ClientView) -> ClientFact {
     match &client.connection {
-        Ok(connection) => format!(
-            "It has been connected since {}, from {} through {}.",
-            time::text(connection.since),
-            connection.peer,
-            connection.listener
-        ),
-        Err(since) => format!(
-            "It has been offline since {}. Its session is kept.",
-            time::text(*since)
-        ),
+        Ok(connection) => {
+            let since = time::text(connection.since);
+            let (peer, listener) = (&connection.peer, &connection.listener);
+            let text =
+                format!("It has been connected since {since}, from {peer} through {listener}.");
+            ClientFact::new(ClientFactCode::Connected, text)
+                .with("since", &since)
+                .with("peer", peer)
+                .with("listener", listener)
+        }
+        Err(since) => {
+            let since = time::text(*since);
+            let text = format!("It has been offline since {since}. Its session is kept.");
+            ClientFact::new(ClientFactCode::Offline, text).with("since", &since)
+        }
     }
 }
 
@@ -58,7 +133,7 @@ fn describe_matches(
     client: &ClientView,
     subscriptions: &[SubscriptionView],
     topic: TopicRef<'_>,
-) -> Vec<String> {
+) -> Vec<ClientFact> {
     // Stored filters include the mount point.
     let mounted = format!("{}{topic}", client.mountpoint);
     let Ok(mounted) = TopicName::try_from(mounted.as_str()) else {
@@ -74,16 +149,17 @@ fn describe_matches(
         .map(|it| describe_subscription(client, it))
         .collect();
     if lines.is_empty() {
-        lines.push(format!(
-            "None of its {} subscriptions matches the topic.",
-            subscriptions.len()
-        ));
+        let count = subscriptions.len();
+        let text = format!("None of its {count} subscriptions matches the topic.");
+        let fact = ClientFact::new(ClientFactCode::NoMatchingSubscription, text);
+        lines.push(fact.with("subscriptions", &count));
     }
     lines
 }
 
 /// Describes how a matching subscription delivers messages.
-fn describe_subscription(client: &ClientView, view: &SubscriptionView) -> String {
+fn describe_subscription(client: &ClientView, view: &SubscriptionView) -> ClientFact {
+    let mut notes = Vec::new();
     let qos = view.subscription.qos;
     let mut text = format!(
         "Its subscription to {} matches, with QoS {}",
@@ -94,19 +170,25 @@ fn describe_subscription(client: &ClientView, view: &SubscriptionView) -> String
         FilterTarget::parse(&view.filter),
         Ok(FilterTarget::Shared(..))
     ) {
+        notes.push(SubscriptionNote::Shared);
         text += "; each message goes to one member of the group only";
     }
     if view.subscription.no_local {
+        notes.push(SubscriptionNote::NoLocal);
         text += "; it does not get its own messages (No Local)";
     }
     if client.connection.is_err() {
         text += if qos == Qos::AtMostOnce {
+            notes.push(SubscriptionNote::NotQueuedOffline);
             "; messages are not queued with this QoS while it is offline"
         } else {
+            notes.push(SubscriptionNote::QueuedOffline);
             "; QoS 1 and 2 messages are queued for it"
         };
     }
-    text + "."
+    let mut fact = ClientFact::new(ClientFactCode::SubscriptionMatches, text + ".");
+    fact.notes = notes;
+    fact.with("filter", &view.filter).with("qos", &qos.bits())
 }
 
 #[cfg(test)]
@@ -117,6 +199,15 @@ mod tests {
     use wire_message::ClientId;
 
     use super::*;
+
+    fn sentences(
+        client: Option<&ClientView>,
+        subscriptions: &[SubscriptionView],
+        topic: Option<TopicRef<'_>>,
+    ) -> Vec<String> {
+        let all = facts(client, subscriptions, topic);
+        all.into_iter().map(|fact| fact.message).collect()
+    }
 
     fn offline_client() -> ClientView {
         ClientView {

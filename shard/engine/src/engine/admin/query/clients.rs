@@ -88,6 +88,9 @@ impl Engine {
         if !has(&filter.client_part, id) || filter.connected.is_some_and(|want| want != is_there) {
             return false;
         }
+        if filter.queued_min > 0 && queued(session) < filter.queued_min {
+            return false;
+        }
         let created = || self.info.clock.at(session.created_at);
         let (since, until) = filter.created;
         if since.is_some_and(|it| created() < it) || until.is_some_and(|it| it < created()) {
@@ -130,6 +133,7 @@ impl Engine {
                 version: connection.version,
                 clean_start: connection.clean_start,
                 tls: connection.tls,
+                inflight_limit: session.outbound.window(),
                 keep_alive_s: connection.keep_alive.interval_s(mqtt.keep_alive_percent),
                 since: clock.at(connection.accepted_at),
                 received: connection.received,
@@ -137,7 +141,7 @@ impl Engine {
             }
         });
         let on_disk = session.disk.as_ref();
-        let (waiting, flying) = on_disk.map_or((0, 0), |disk| (disk.entries(), disk.flying()));
+        let flying = on_disk.map_or(0, |disk| disk.flying());
         ClientView {
             client: session.client.clone(),
             username: session.username().map(Into::into),
@@ -154,10 +158,15 @@ impl Engine {
             subscriptions_max: mqtt.subscriptions_max,
             inflight: session.outbound.len() + flying,
             inflight_max: mqtt.connect.inflight_max,
-            queued: session.queue.len() as u64 + waiting,
+            queued: queued(session),
             queued_max: mqtt.queue.messages_max,
             awaiting_release: session.inbound.awaited(),
             awaiting_release_max: mqtt.inbound.awaited_max,
         }
     }
+}
+
+/// The length of a session's queue, in memory and on disk.
+fn queued(session: &Session) -> u64 {
+    session.queue.len() as u64 + session.disk.as_ref().map_or(0, |disk| disk.entries())
 }

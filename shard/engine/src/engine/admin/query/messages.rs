@@ -1,46 +1,77 @@
 //! Listing a client's queued and in-flight messages.
 
 use shard_session::Untaken;
+use store_model::limits::PENDING_READS_MAX;
+use store_model::{Answer, Read};
 
 use crate::clients::topic_of;
 use crate::engine::Engine;
-use crate::interface::{MessageView, MessagesOf};
+use crate::interface::{AdminReply, MessageView, MessagesOf, MessagesPage, QuestionId};
 use crate::limits::INQUIRY_ROWS_MAX;
+use crate::persistence::Reader;
 
 impl Engine {
     /// The next messages of a client, in their order.
-    pub(super) fn list_messages(&self, wanted: &MessagesOf) -> Option<Vec<MessageView>> {
+    pub(super) fn list_messages(&self, wanted: &MessagesOf) -> Option<MessagesPage> {
         let key = self.clients.find(&wanted.client)?;
         let session = self.clients.sessions.get(key)?;
+        let rows_max = wanted.rows_max.min(INQUIRY_ROWS_MAX);
         let view = |message| self.message_view(message);
-        Some(if wanted.are_sent {
-            let sent = session.outbound.untaken();
-            sent.take(INQUIRY_ROWS_MAX).map(view).collect()
+        let mut rows: Vec<MessageView> = if wanted.are_sent {
+            let sent = session.outbound.untaken().skip(wanted.skip);
+            sent.take(rows_max + 1).map(view).collect()
         } else {
             let limits = &self.clients.settings.zone(session.zone).queue;
-            let waiting = session.queue.iter(limits).map(Untaken::Kept);
-            waiting.take(INQUIRY_ROWS_MAX).map(view).collect()
+            let waiting = session
+                .queue
+                .iter(limits)
+                .skip(wanted.skip)
+                .map(Untaken::Kept);
+            waiting.take(rows_max + 1).map(view).collect()
+        };
+        let has_more = rows.len() > rows_max;
+        rows.truncate(rows_max);
+        let disk = session.disk.as_ref();
+        // A loaded session has all its in-flight messages in memory.
+        let is_unloaded = session.connection.is_none() && self.must_load(key);
+        Some(MessagesPage {
+            rows,
+            has_more,
+            stored: self.clients.stored(key),
+            is_paged: is_unloaded || (!wanted.are_sent && disk.is_some_and(|disk| disk.more)),
+            after: disk.and_then(|disk| disk.after()),
         })
+    }
+
+    /// Starts a store read for the control plane. Returns a reply only if it is refused, because clients' reads come first.
+    pub(super) fn start_admin_read(
+        &mut self,
+        question: QuestionId,
+        read: Read,
+    ) -> Option<AdminReply> {
+        let store = &self.clients.store;
+        if !store.journal().is_on() || store.reads().len() >= PENDING_READS_MAX {
+            return Some(AdminReply::Stored(
+                Box::new(Answer::Unreadable),
+                self.info.clock,
+            ));
+        }
+        self.clients.ask_for(Reader::Admin(question), read);
+        None
     }
 
     fn message_view(&self, message: Untaken<'_>) -> MessageView {
         let clock = self.info.clock;
-        let topic = topic_of(self.router.routes(), message).to_owned();
         match message {
-            Untaken::Kept(delivery) => MessageView {
-                topic,
-                payload_bytes: delivery.message().payload().len(),
-                qos: delivery.qos(),
-                since: clock.at(delivery.message().received_at()),
-                until: clock.expires_at(delivery.message().expiry()),
-            },
+            Untaken::Kept(delivery) => MessageView::new(delivery.message(), delivery.qos(), clock),
             // Messages that expire are always kept.
             Untaken::Seen(sight) => MessageView {
-                topic,
+                topic: topic_of(self.router.routes(), message).to_owned(),
                 payload_bytes: sight.payload_bytes as usize,
                 qos: sight.qos,
                 since: clock.at(sight.received_at),
                 until: None,
+                message: None,
             },
         }
     }

@@ -54,7 +54,7 @@ impl Tracer {
                 continue;
             };
             self.count(topic.as_ref(), qos, is_from_client);
-            if self.is_traced(topic.as_ref()) {
+            if self.is_traced(topic.as_ref(), is_from_client) {
                 let mut event = mounted
                     .client
                     .event(context, is_from_client, packet.to_vec());
@@ -91,9 +91,16 @@ impl Tracer {
     }
 
     /// Whether publishes to a topic are traced, and not just counted.
-    fn is_traced(&self, topic: TopicRef<'_>) -> bool {
+    fn is_traced(&self, topic: TopicRef<'_>, is_from_client: bool) -> bool {
         let mut targets = self.targets.iter();
-        targets.any(|it| matches!(it, TraceTarget::Topic(filter) if filter.as_ref().matches(topic)))
+        targets.any(|it| match it {
+            TraceTarget::Published(filter) => is_from_client && filter.as_ref().matches(topic),
+            TraceTarget::Topic(filter) => filter.as_ref().matches(topic),
+            TraceTarget::Address(_)
+            | TraceTarget::Client(_)
+            | TraceTarget::Counted(_)
+            | TraceTarget::Rule(_) => false,
+        })
     }
 }
 

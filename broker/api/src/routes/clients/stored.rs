@@ -1,0 +1,127 @@
+//! Reading the parts of a session that are only on disk.
+
+use core::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use broker_control::BrokerHandle;
+use shard_engine::{AdminQuery, AdminReply, MessageView, MessagesOf, MessagesPage};
+use store_model::{Answer, EntryKey, FlightStage, Number, Read, WallClock};
+use wire_message::ShardId;
+
+use super::no_client;
+use crate::request::Problem;
+
+/// Chunks of a queue that are read for one page. Full: the page is short, and the next one continues.
+const CHUNKS_MAX: usize = 16;
+
+/// Reads a persisted session through its shard, without loading it.
+pub(super) struct SessionReader<'a> {
+    pub(super) broker: &'a BrokerHandle,
+    pub(super) shard: ShardId,
+    pub(super) session: Number,
+}
+
+impl SessionReader<'_> {
+    /// Appends in-flight or queued messages until `rows` has `limit`. Returns the entry to continue after, if more may follow.
+    pub(super) async fn fill(
+        &self,
+        rows: &mut Vec<MessageView>,
+        limit: usize,
+        mut after: Option<EntryKey>,
+        are_sent: bool,
+    ) -> Result<Option<EntryKey>, Problem> {
+        let session = self.session;
+        let inflight = self.inflight().await?;
+        for _ in 0..CHUNKS_MAX {
+            let (Answer::Queue(chunk), clock) = self.read(Read::Queue { session, after }).await?
+            else {
+                return Err(unreadable());
+            };
+            for entry in &chunk.entries {
+                let position = (Reverse(entry.queued.priority), entry.number);
+                let is_sent = entry.queued.packet_id.is_some() || inflight.contains(&position);
+                if is_sent == are_sent {
+                    if rows.len() >= limit {
+                        return Ok(after);
+                    }
+                    rows.push(MessageView::new(&entry.message, entry.queued.qos, clock));
+                } else if are_sent && inflight.last().is_none_or(|last| *last < position) {
+                    // In-flight entries without a record of their own are at the front of the queue.
+                    return Ok(None);
+                }
+                after = Some(entry.place().key());
+            }
+            after = chunk.after;
+            if after.is_none() || rows.len() >= limit {
+                break;
+            }
+        }
+        Ok(after)
+    }
+
+    /// The queue positions of the entries that have an in-flight record.
+    async fn inflight(&self) -> Result<BTreeSet<(Reverse<u8>, Number)>, Problem> {
+        let session = self.session;
+        let (Answer::Flights(flights), _) = self.read(Read::Flights { session }).await? else {
+            return Err(unreadable());
+        };
+        let positions = flights.iter().filter_map(|it| match it.flight.stage {
+            FlightStage::Released => None,
+            FlightStage::Sent { priority, number } => Some((Reverse(priority), number)),
+        });
+        Ok(positions.collect())
+    }
+
+    async fn read(&self, read: Read) -> Result<(Answer, WallClock), Problem> {
+        let query = AdminQuery::ReadStore(read);
+        match self.broker.query_shard(self.shard, query).await {
+            Some(AdminReply::Stored(answer, clock)) => Ok((*answer, clock)),
+            Some(_) | None => Err(unreadable()),
+        }
+    }
+}
+
+/// Finds the shard of a session, and reads a page of its messages in memory.
+pub(super) async fn locate(
+    broker: &BrokerHandle,
+    wanted: MessagesOf,
+) -> Result<(ShardId, MessagesPage), Problem> {
+    for shard in broker.shards() {
+        let query = AdminQuery::Messages(wanted.clone());
+        match broker.query_shard(shard, query).await {
+            Some(AdminReply::Messages(Some(page))) => return Ok((shard, page)),
+            Some(_) => {}
+            None => return Err(Problem::shard_timeout()),
+        }
+    }
+    Err(no_client())
+}
+
+/// The user name in a session's record; `None` also if that can't be read.
+pub(super) async fn username(broker: &BrokerHandle, client: &str) -> Option<Box<str>> {
+    let wanted = MessagesOf {
+        client: client.into(),
+        are_sent: false,
+        skip: 0,
+        rows_max: 0,
+    };
+    let (shard, page) = locate(broker, wanted).await.ok()?;
+    let session = page.stored?;
+    let reader = SessionReader {
+        broker,
+        shard,
+        session,
+    };
+    let record = Read::Sessions {
+        after: session.0.checked_sub(1).map(Number),
+        until: session.0.checked_add(1).map(Number),
+    };
+    let (Answer::Sessions(mut chunk), _) = reader.read(record).await.ok()? else {
+        return None;
+    };
+    chunk.sessions.pop()?.username
+}
+
+fn unreadable() -> Problem {
+    Problem::unavailable("the queue on disk could not be read: the store is busy or has failed")
+}

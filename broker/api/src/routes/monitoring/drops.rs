@@ -1,0 +1,146 @@
+//! `/drops`: dropped messages by reason, with recent examples.
+
+use core::cmp::Reverse;
+
+use axum::Json;
+use broker_control::BrokerHandle;
+use serde::Serialize;
+use shard_engine::limits::DROP_EXAMPLES_MAX;
+use shard_engine::{AdminQuery, AdminReply, Cause, Counters, Diagnostic};
+use utoipa::ToSchema;
+use wire_message::ClientId;
+
+use crate::request::{Problem, time};
+
+/// Why a message or a delivery was dropped. `refused`: by authorization, a limit, a rule or a hook
+#[derive(Clone, Copy, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum DropReason {
+    BacklogFull,
+    Expired,
+    MessageExpired,
+    NoLocal,
+    NoSubscribers,
+    Qos0Offline,
+    QueueFull,
+    Refused,
+    Revoked,
+    SessionEnded,
+    TooLarge,
+    WaitingFull,
+}
+
+impl DropReason {
+    /// The client diagnostics that are examples of it.
+    const fn causes(self) -> &'static [Cause] {
+        match self {
+            Self::Expired => &[Cause::Expired],
+            Self::QueueFull => &[Cause::QueueFull],
+            Self::Refused => &[Cause::PublishDenied, Cause::PublishRefused],
+            Self::Revoked => &[Cause::SubscriptionRevoked],
+            Self::SessionEnded => &[Cause::SessionEnded],
+            Self::TooLarge => &[Cause::TooLarge],
+            Self::WaitingFull => &[Cause::WaitingFull],
+            Self::BacklogFull
+            | Self::MessageExpired
+            | Self::NoLocal
+            | Self::NoSubscribers
+            | Self::Qos0Offline => &[],
+        }
+    }
+}
+
+/// Dropped messages by reason
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Drops {
+    data: Vec<DropCount>,
+}
+
+/// The drops for one reason
+#[derive(Serialize, ToSchema)]
+struct DropCount {
+    reason: DropReason,
+    /// Since the start of each node
+    count: u64,
+    /// At most five, the newest first. Some reasons are only counted
+    examples: Vec<DropExample>,
+}
+
+/// Recent drops for one client and topic
+#[derive(Serialize, ToSchema)]
+struct DropExample {
+    node: String,
+    /// Missing if the session has ended, or belongs to an isolated tenant
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clientid: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic: Option<Box<str>>,
+    /// Number of occurrences
+    times: u64,
+    last_at: String,
+}
+
+/// Count dropped messages by reason, with recent examples
+#[utoipa::path(get, path = "/drops", tag = "Figures", responses((status = 200, body = Drops)))]
+pub(crate) async fn list_drops(broker: BrokerHandle) -> Result<Json<Drops>, Problem> {
+    let mut recent: Vec<(Option<ClientId>, Diagnostic)> = Vec::new();
+    for shard in broker.shards() {
+        let Some(AdminReply::Drops(found)) = broker.query_shard(shard, AdminQuery::Drops).await
+        else {
+            return Err(Problem::shard_timeout());
+        };
+        recent.extend(found);
+    }
+    recent.sort_by_key(|(_, diagnostic)| Reverse(diagnostic.last));
+    let snapshot = broker.snapshot().await;
+    if snapshot.shards.iter().any(Option::is_none) {
+        return Err(Problem::shard_timeout());
+    }
+    let node = broker.node().name;
+    let mut data = Vec::new();
+    for (reason, count) in counts(&snapshot.counters()) {
+        let examples = recent
+            .iter()
+            .filter(|(_, it)| reason.causes().contains(&it.cause))
+            .take(DROP_EXAMPLES_MAX)
+            .map(|(client, it)| DropExample {
+                node: node.clone(),
+                clientid: client.as_ref().map(|id| id.as_str().to_owned()),
+                topic: it.topic.clone(),
+                times: it.times,
+                last_at: time::text(it.last),
+            })
+            .collect();
+        data.push(DropCount {
+            reason,
+            count,
+            examples,
+        });
+    }
+    Ok(Json(Drops { data }))
+}
+
+/// The four parts of `messages.dropped`, then those of `delivery.dropped`.
+fn counts(all: &Counters) -> [(DropReason, u64); 12] {
+    let accepted = all.messages_dropped_no_subscribers
+        + all.messages_dropped_expired
+        + all.messages_dropped_backlog_full;
+    let refused = all.messages_dropped.saturating_sub(accepted);
+    [
+        (
+            DropReason::NoSubscribers,
+            all.messages_dropped_no_subscribers,
+        ),
+        (DropReason::MessageExpired, all.messages_dropped_expired),
+        (DropReason::BacklogFull, all.messages_dropped_backlog_full),
+        (DropReason::Refused, refused),
+        (DropReason::QueueFull, all.delivery_dropped_queue_full),
+        (DropReason::WaitingFull, all.delivery_dropped_waiting_full),
+        (DropReason::Expired, all.delivery_dropped_expired),
+        (DropReason::TooLarge, all.delivery_dropped_too_large),
+        (DropReason::SessionEnded, all.delivery_dropped_session_ended),
+        (DropReason::Revoked, all.delivery_dropped_revoked),
+        (DropReason::Qos0Offline, all.delivery_dropped_qos0_msg),
+        (DropReason::NoLocal, all.delivery_dropped_no_local),
+    ]
+}
