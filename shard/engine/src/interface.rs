@@ -13,7 +13,7 @@ mod trace;
 
 pub use self::admin::{
     AccessView, AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView,
-    ConnectionView, DelayedId, DelayedView, ListCursor, ListPage, MessageView, MessagesOf,
+    ConnectionView, DelayedId, DelayedView, ListCursor, ListPage, MessageView, MessagesOf, MessagesPage,
     PageRequest, PublishRequest, RetainedPage, RetainedView, SlowState, SlowView,
     SubscriptionFilter, SubscriptionView,
 };

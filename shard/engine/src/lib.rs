@@ -42,7 +42,7 @@ pub use interface::{
     ClientView, ConnectionView, ControlInput, ControlOutput, Credentials, DedupTag, DelayedId,
     DelayedView, Denial, DeniedAction, DenyReason, Diagnostic, Evacuation, GroupPick, Handover,
     Input, InterestOptions, InterestUpdate, Interested, ListCursor, ListPage, MemoryPressure,
-    MessageView, MessagesOf, Next, NotRetained, Output, Outputs, OwnedPrincipal, PageRequest,
+    MessageView, MessagesOf, MessagesPage, Next, NotRetained, Output, Outputs, OwnedPrincipal, PageRequest,
     PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, QuestionId, Received, RequestId,
     RetainedChunk, RetainedPage, RetainedQuery, RetainedView, Retaining, RingMessage, RingReply,
     RpcEnvelope, SlowState, SlowView, SpoolRef, SpooledFrame, SubscriptionFilter, SubscriptionView,
