@@ -15,6 +15,9 @@ def pytest_configure(config):
 
 
 def pytest_collection_modifyitems(items):
+    for item in items:
+        # Set up last, so torn down first: a broker that outlives a test's servers warns that they are down.
+        item.fixturenames.sort(key=lambda name: name in ("start", "broker"))
     if not differential():
         return
     for item in items:
