@@ -157,7 +157,7 @@ impl Backend {
             self.shared.counters.record_cache_hit();
             return (job.callback)(Some(answer));
         }
-        if self.shared.breaker().rests(self.shared.now()) {
+        if self.shared.breaker().is_blocking(self.shared.now()) {
             return self.shared.skip(job, key);
         }
         match self.queue.try_send((job, key)) {
@@ -292,7 +292,7 @@ impl Shared {
 
     /// Reports an outcome to the circuit breaker, and logs when it opens or closes.
     fn record_outcome(&self, failure: Option<&Failure>) {
-        self.update_breaker(failure, Breaker::note);
+        self.update_breaker(failure, Breaker::record);
     }
 
     fn update_breaker(
@@ -349,7 +349,7 @@ impl Shared {
     /// Caches an answer if it is cacheable. `cache_generation` is the value from before the request was sent.
     fn cache_answer(&self, key: [u8; 32], answer: &Answer, cache_generation: u64) {
         let is_cacheable = match answer {
-            Answer::Allow(grant) | Answer::Kept(_, grant) => grant.expires_at.is_none(),
+            Answer::Allow(grant) | Answer::ScramVerifier(_, grant) => grant.expires_at.is_none(),
             Answer::Keys(_) | Answer::Rules(_) | Answer::User(_) => true,
             Answer::Deny | Answer::Ignore => self.settings.caches_denials,
             Answer::Unusable => false,

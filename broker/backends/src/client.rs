@@ -239,13 +239,18 @@ mod tests {
         let (release, blocked): (Vec<_>, Vec<_>) =
             (0..BLOCKING_THREADS_MAX).map(|_| channel()).unzip();
         let mut client = Reconnecting::new(Unresolved(Mutex::new(blocked))).expect("it starts");
-        let form = broker_access::RequestForm {
+        let form = broker_access::RequestSettings {
             url: "http://a/".to_owned(),
-            ..broker_access::RequestForm::default()
+            ..broker_access::RequestSettings::default()
         };
         let template =
             broker_access::RequestTemplate::new(&form, broker_access::Purpose::Authentication);
-        let request = Request::Http(template.ok().and_then(|it| it.plain()).expect("valid"));
+        let request = Request::Http(
+            template
+                .ok()
+                .and_then(|it| it.constant_request())
+                .expect("valid"),
+        );
         // One more than there are threads.
         for _ in 0..=BLOCKING_THREADS_MAX {
             let answer = client.execute(&request, Duration::from_millis(10));

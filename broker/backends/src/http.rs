@@ -84,7 +84,7 @@ impl Client {
         let (request, is_for_keys, form) = match request {
             Request::Http(request) => (request, false, None),
             Request::Keys(request, _) => (request, true, None),
-            Request::Kept(request, form) => (request, false, Some(form)),
+            Request::ScramVerifier(request, form) => (request, false, Some(form)),
             Request::Ldap(_) | Request::Mongo(_) | Request::Redis(_) | Request::Sql(_) => {
                 return Err(wrong_protocol());
             }

@@ -175,25 +175,25 @@ fn protocol_filter(filter: LdapFilter) -> Filter {
     match filter {
         LdapFilter::All(filters) => Filter::And(all(filters)),
         LdapFilter::Any(filters) => Filter::Or(all(filters)),
-        LdapFilter::Compares(name, Comparison::Equal, value) => Filter::Equality(name, value),
-        LdapFilter::Compares(name, Comparison::Greater, value) => {
+        LdapFilter::Comparison(name, Comparison::Equal, value) => Filter::Equality(name, value),
+        LdapFilter::Comparison(name, Comparison::Greater, value) => {
             Filter::GreaterOrEqual(name, value)
         }
-        LdapFilter::Compares(name, Comparison::Less, value) => Filter::LessOrEqual(name, value),
-        LdapFilter::Compares(name, Comparison::Like, value) => Filter::Approx(name, value),
-        LdapFilter::Matches {
+        LdapFilter::Comparison(name, Comparison::Less, value) => Filter::LessOrEqual(name, value),
+        LdapFilter::Comparison(name, Comparison::Approximate, value) => Filter::Approx(name, value),
+        LdapFilter::Extensible {
             attribute,
             rule,
             value,
-            is_in_name,
+            is_dn_included,
         } => Filter::Extensible(LdapMatchingRuleAssertion {
             matching_rule: rule,
             type_: attribute,
             match_value: value,
-            dn_attributes: is_in_name,
+            dn_attributes: is_dn_included,
         }),
         LdapFilter::Not(filter) => Filter::Not(Box::new(protocol_filter(*filter))),
-        LdapFilter::Parts {
+        LdapFilter::Substrings {
             attribute,
             first,
             middle,

@@ -128,7 +128,7 @@ fn submit(backend: &Backend, request: Request) -> Receiver<(&'static str, Durati
                 Some(Answer::Ignore) => "ignore",
                 Some(Answer::Keys(_)) => "keys",
                 Some(Answer::Unusable) => "unusable",
-                Some(Answer::Kept(..)) => "kept",
+                Some(Answer::ScramVerifier(..)) => "kept",
                 Some(Answer::Rules(_) | Answer::User(_)) | None => "none",
             };
             sender.send((answer, begin.elapsed())).unwrap();

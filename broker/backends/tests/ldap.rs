@@ -15,7 +15,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use broker_access::{
-    Answer, Attributes, Facts, LdapForm, LdapTemplate, Purpose, QueryTemplate, Request,
+    Answer, Attributes, LdapSettings, LdapTemplate, Purpose, QueryTemplate, Request, TemplateValues,
 };
 use broker_backends::{
     Backend, BackendRequest, BackendSettings, LdapServer, Login, Service, TlsMode, Trust,
@@ -158,7 +158,7 @@ fn backend(port: u16, tls_mode: TlsMode) -> Backend {
 }
 
 fn request(username: &str, password: &str) -> Request {
-    let form = LdapForm {
+    let form = LdapSettings {
         base: "dc=example".to_owned(),
         filter: "(&(objectClass=person)(uid=${username}))".to_owned(),
         binds: true,
@@ -169,12 +169,12 @@ fn request(username: &str, password: &str) -> Request {
         },
     };
     let template = LdapTemplate::new(&form, Purpose::Authentication).unwrap();
-    let facts = Facts {
+    let facts = TemplateValues {
         client: "c",
         username: Some(username),
         password: Some(password),
         peer: "192.0.2.1:5000".parse().unwrap(),
-        wish: None,
+        acl_request: None,
         attributes: None,
         certificate: None,
         listener: "tcp:default",

@@ -4,7 +4,7 @@ mod running;
 
 use std::io::{self, BufRead, Write};
 
-use broker_access::{HashError, ScramHash, User, can_be_user, hash_password, scram_password};
+use broker_access::{HashError, ScramHash, User, hash_password, is_valid_username, scram_password};
 
 use crate::broker::outcome;
 use crate::{Outcome, PasswordHash, UsersCommand};
@@ -31,7 +31,7 @@ pub fn users(
         let done = running::users(command, environment, input, out, complaints);
         return outcome(done, complaints);
     };
-    if !can_be_user(name) {
+    if !is_valid_username(name) {
         writeln!(
             complaints,
             "skein: a name must be text of 1 to 65535 bytes, without control characters"
@@ -107,7 +107,7 @@ mod tests {
             assert_eq!((outcome, complaints.as_str()), (Outcome::Done, ""));
             let users = Users::parse(&line, Seed(0)).expect("valid");
             let user = users.find(name).expect("there");
-            assert!(user.superuser && user.password.is(b"open sesame"));
+            assert!(user.superuser && user.password.verify(b"open sesame"));
         }
     }
 

@@ -68,8 +68,8 @@ pub(crate) fn load(
         anonymous: anonymous(config),
         authenticated: config.authentication.iter().any(|entry| entry.enable),
         own_chain_listeners: config.listeners_with_own_chain().map(Into::into).collect(),
-        asks_unproved: chain.asks_unproved(),
-        own_rules: chain.brings_rules(),
+        has_client_checks: chain.has_client_checks(),
+        has_client_rules: chain.can_return_rules(),
         has_attributes: !attributes.is_empty(),
         open_listeners: open.map(|listener| listener.to_string().into()).collect(),
         bans: bans(config)?,
@@ -79,8 +79,8 @@ pub(crate) fn load(
             Permission::Deny => Effect::Deny,
         },
         deny_disconnects: config.authorization.deny_action == DenyAction::Disconnect,
-        remembered_max: Some(cache.max_size),
-        remembers: format!("{cache:?}").into(),
+        cached_decisions_max: Some(cache.max_size),
+        cache_config: format!("{cache:?}").into(),
     };
     let policy = Policy::new(settings);
     let policy = match former {
@@ -206,7 +206,7 @@ fn precondition(text: &str, attributes: &AttributeRules) -> anyhow::Result<Optio
     let expression = Expression::parse(text)?;
     let mut names = expression.attributes().into_iter();
     // Those that a token or a server brings come after it.
-    if let Some(name) = names.find(|name| !attributes.make_any(name)) {
+    if let Some(name) = names.find(|name| !attributes.defines(name)) {
         bail!("`client_attrs.{name}` is not defined in `mqtt.client_attrs_init`");
     }
     Ok(Some(expression))
@@ -260,7 +260,7 @@ fn authenticator(
                 users = users.len(),
                 "Users loaded"
             );
-            return Ok(passwords(config, UserSource::Listed(users)));
+            return Ok(passwords(config, UserSource::Static(users)));
         }
         PasswordBackend::Http if config.mechanism == Mechanism::Scram => {
             let server = place.scram(&config.http, &config.password_hash_algorithm);
@@ -284,12 +284,12 @@ fn authenticator(
 
 fn passwords(config: &AuthenticationConfig, source: UserSource) -> Authenticator {
     Authenticator::Passwords(Passwords {
-        known_by: match config.user_id_type {
+        user_key: match config.user_id_type {
             UserIdType::ClientId => UserKey::ClientId,
             UserIdType::Username => UserKey::Username,
         },
         source,
-        only_by_scram: config.mechanism == Mechanism::Scram,
+        scram_only: config.mechanism == Mechanism::Scram,
     })
 }
 
@@ -314,7 +314,7 @@ fn tokens(config: &AuthenticationConfig, place: &mut Place<'_>) -> anyhow::Resul
     if !config.endpoint.is_empty() {
         let lasts = config.refresh_interval.0;
         let (backend, request) = place.keys(&config.endpoint, &config.http, lasts)?;
-        return Ok(Tokens::published(backend, request, settings));
+        return Ok(Tokens::with_jwks(backend, request, settings));
     }
     let is_public = config.secret_file.is_empty() && config.secret.0.is_empty();
     let (name, inline, file) = if is_public {

@@ -13,8 +13,8 @@ mod trace;
 
 pub use self::admin::{
     AccessView, AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView,
-    ConnectionView, DelayedId, DelayedView, ListCursor, ListPage, MessageView, MessagesOf, MessagesPage,
-    PageRequest, PublishRequest, RetainedPage, RetainedView, SlowState, SlowView,
+    ConnectionView, DelayedId, DelayedView, ListCursor, ListPage, MessageView, MessagesOf,
+    MessagesPage, PageRequest, PublishRequest, RetainedPage, RetainedView, SlowState, SlowView,
     SubscriptionFilter, SubscriptionView,
 };
 pub use self::batch::PublishBatch;

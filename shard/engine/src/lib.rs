@@ -42,11 +42,11 @@ pub use interface::{
     ClientView, ConnectionView, ControlInput, ControlOutput, Credentials, DedupTag, DelayedId,
     DelayedView, Denial, DeniedAction, DenyReason, Diagnostic, Evacuation, GroupPick, Handover,
     Input, InterestOptions, InterestUpdate, Interested, ListCursor, ListPage, MemoryPressure,
-    MessageView, MessagesOf, MessagesPage, Next, NotRetained, Output, Outputs, OwnedPrincipal, PageRequest,
-    PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, QuestionId, Received, RequestId,
-    RetainedChunk, RetainedPage, RetainedQuery, RetainedView, Retaining, RingMessage, RingReply,
-    RpcEnvelope, SlowState, SlowView, SpoolRef, SpooledFrame, SubscriptionFilter, SubscriptionView,
-    TopicCounts, TraceEvent, TraceTarget,
+    MessageView, MessagesOf, MessagesPage, Next, NotRetained, Output, Outputs, OwnedPrincipal,
+    PageRequest, PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, QuestionId,
+    Received, RequestId, RetainedChunk, RetainedPage, RetainedQuery, RetainedView, Retaining,
+    RingMessage, RingReply, RpcEnvelope, SlowState, SlowView, SpoolRef, SpooledFrame,
+    SubscriptionFilter, SubscriptionView, TopicCounts, TraceEvent, TraceTarget,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies, Traffic};

@@ -265,7 +265,7 @@ impl Worker {
                     let backends = Arc::clone(&job.access.backends);
                     let (worker, deadline) = (Arc::clone(self), job.deadline);
                     let callback = Box::new(move |answer| {
-                        job.progress.hear(answer);
+                        job.progress.set_answer(answer);
                         worker.enqueue(job, |queues| &queues.fast);
                     });
                     let question = BackendRequest {
@@ -349,17 +349,17 @@ impl Worker {
                     None
                 })
             },
-            kept: job.access.hash_form,
+            hash_settings: job.access.hash_form,
             compare: &|stored, password| match hasher {
                 Some(hasher) => hasher.verify(stored, password),
                 None if stored.is_slow() => {
                     is_slow.set(true);
                     false
                 }
-                None => stored.is(password),
+                None => stored.verify(password),
             },
         };
-        let run_chain = || job.access.chain.go_on(&auth, &mut job.progress, &context);
+        let run_chain = || job.access.chain.advance(&auth, &mut job.progress, &context);
         let step = job.hooks.step_without_chain().unwrap_or_else(run_chain);
         // A slow hash was skipped, so the result is meaningless. Repeat the step on a hashing thread.
         if let Some(before) = before.filter(|_| is_slow.get()) {

@@ -134,11 +134,12 @@ async fn verdict(
         return call_hooks(access, (principal, acl_request), (permission, true)).await;
     }
     loop {
-        let (backend, request) = match access.policy.go_on(principal, acl_request, &mut progress) {
-            AuthzStep::Known(permission) => {
+        let (backend, request) = match access.policy.advance(principal, acl_request, &mut progress)
+        {
+            AuthzStep::Done(permission) => {
                 access.record_authorization(&progress, permission);
-                let verdict = (permission, !progress.is_doubtful());
-                if policy.has_passed_all(&progress) {
+                let verdict = (permission, !progress.has_backend_failure());
+                if policy.is_unmatched(&progress) {
                     return call_hooks(access, (principal, acl_request), verdict).await;
                 }
                 return verdict;
@@ -161,7 +162,7 @@ async fn verdict(
             }
             Err(_) => None,
         };
-        progress.hear(answer);
+        progress.set_answer(answer);
         *time_left = time_left.saturating_sub(started.elapsed());
     }
 }
@@ -208,7 +209,7 @@ mod tests {
 
     use broker_access::{
         AclRule, Actions, BackendId, BackendQuery, Effect, Method, OnTimeout, Pattern, Policy,
-        PolicySettings, Purpose, QueryTemplate, RequestForm, RequestTemplate, Source,
+        PolicySettings, Purpose, QueryTemplate, RequestSettings, RequestTemplate, Source,
     };
     use broker_backends::{Backend, BackendSettings, Backends, HttpServer, Service};
     use wire_message::{ClientId, Qos};
@@ -236,17 +237,17 @@ mod tests {
     }
 
     fn source(backend: usize, address: SocketAddr) -> Source {
-        let form = RequestForm {
+        let form = RequestSettings {
             method: Method::Get,
             url: format!("http://{address}/"),
-            ..RequestForm::default()
+            ..RequestSettings::default()
         };
         let template = RequestTemplate::new(&form, Purpose::Authorization).expect("valid");
         Source::Backend(BackendQuery {
             backend: BackendId(backend),
-            question: QueryTemplate::Http(template),
+            template: QueryTemplate::Http(template),
             on_timeout: OnTimeout::Deny,
-            written: Box::default(),
+            config_text: Box::default(),
         })
     }
 
@@ -363,7 +364,7 @@ mod tests {
             acl_cache_ttl: Duration::from_mins(1),
             acl_cache_excludes: Some(Arc::new(AclRule {
                 effect: Effect::Deny,
-                who: Vec::new(),
+                conditions: Vec::new(),
                 actions: Actions::ALL,
                 topics: vec![Pattern::parse("pay/#").expect("valid")],
                 origin: None,

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use broker_access::{
-    AclRule, AttributeRules, AuthRequest, BackendId, Chain, HashForm, Policy, Progress,
+    AclRule, AttributeRules, AuthRequest, BackendId, Chain, HashSettings, Policy, Progress,
 };
 use broker_backends::Backends;
 use shard_engine::{
@@ -34,7 +34,7 @@ pub struct AccessChain {
     /// The built-in database of users, bans and ACL rules.
     pub dynamic: DynamicAccess,
     /// The password hash format of built-in users.
-    pub hash_form: HashForm,
+    pub hash_form: HashSettings,
     /// The rules that derive client attributes.
     pub attributes: Arc<AttributeRules>,
     /// The per-tenant limits.
@@ -62,7 +62,7 @@ impl AccessChain {
             return Err(ReasonCode::ImplementationSpecificError);
         }
         let auth = auth_request(credentials, None);
-        grant.attributes = self.attributes.proved(&auth, progress, &grant);
+        grant.attributes = self.attributes.verified(&auth, progress, &grant);
         grant.tenant = self.tenants.admit(&grant.attributes)?;
         Ok(grant)
     }
@@ -75,7 +75,7 @@ impl AccessChain {
         let principal = unauthenticated(credentials);
         if !self
             .policy
-            .knows(&principal, credentials.proof, wall_time())
+            .is_exempt_from_authentication(&principal, credentials.proof, wall_time())
         {
             return None;
         }
@@ -83,13 +83,13 @@ impl AccessChain {
         if credentials.step.is_some() {
             return Some(Err(ReasonCode::BadAuthenticationMethod));
         }
-        if self.chain.asks_unproved() && !self.policy.is_open(&credentials.listener) {
+        if self.chain.has_client_checks() && !self.policy.is_open(&credentials.listener) {
             let attributes = credentials.known.clone();
             let attributes = attributes
                 .unwrap_or_else(|| self.attributes.claimed(&auth_request(credentials, None)));
             if self
                 .chain
-                .forbids(&auth_request(credentials, Some(&attributes)), usize::MAX)
+                .denies(&auth_request(credentials, Some(&attributes)), usize::MAX)
             {
                 return Some(Err(ReasonCode::BadUserNameOrPassword));
             }
@@ -99,7 +99,7 @@ impl AccessChain {
 
     /// How long the verdict on `request` may be cached.
     pub(crate) fn cache_ttl(&self, principal: &OwnedPrincipal, request: &AclRequest) -> Duration {
-        let is_excluded = |rule: &Arc<AclRule>| rule.fits(&principal.who(), &request.intent());
+        let is_excluded = |rule: &Arc<AclRule>| rule.matches(&principal.who(), &request.intent());
         if self.acl_cache_excludes.as_ref().is_some_and(is_excluded) {
             Duration::ZERO
         } else {
@@ -109,7 +109,7 @@ impl AccessChain {
 
     /// Updates the counters of the authenticators that checked a client.
     pub(crate) fn record_authentication(&self, progress: &Progress, is_allowed: bool) {
-        for name in self.chain.unsure(progress) {
+        for name in self.chain.undecided(progress) {
             self.providers.record(name, None);
         }
         if let Some(name) = self.chain.name_at(progress) {
@@ -119,7 +119,7 @@ impl AccessChain {
 
     /// Updates the counters of the backends that checked an ACL request.
     pub(crate) fn record_authorization(&self, progress: &Progress, permission: Permission) {
-        let (no_match, decided) = self.policy.asked(progress);
+        let (no_match, decided) = self.policy.queried_backends(progress);
         let record = |backend: BackendId, is_allowed| {
             let name = self.backends.name(backend).unwrap_or_default();
             self.providers.record(name, is_allowed);
@@ -139,8 +139,8 @@ impl AccessChain {
     pub fn inherit(&mut self, previous: &Self) {
         self.tenants = Arc::clone(&previous.tenants);
         Arc::make_mut(&mut self.providers).inherit(&previous.providers);
-        for (backend, request) in self.chain.publishers() {
-            let mut publishers = previous.chain.publishers();
+        for (backend, request) in self.chain.jwks_endpoints() {
+            let mut publishers = previous.chain.jwks_endpoints();
             if let Some((other, _)) =
                 publishers.find(|(_, previous_request)| *previous_request == request)
             {

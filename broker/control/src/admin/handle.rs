@@ -16,7 +16,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use broker_access::{BannedBy, HashForm, Purpose};
+use broker_access::{BannedBy, HashSettings, Purpose};
 use broker_backends::BackendMetrics;
 use broker_config::Effective;
 use broker_history::{Sample, Stretch};
@@ -277,7 +277,7 @@ impl BrokerHandle {
     }
 
     /// The built-in users and their password hash format; `None` if `authentication` has no `backend = built_in_database`.
-    pub async fn users(&self) -> Option<(Arc<UserStore>, HashForm)> {
+    pub async fn users(&self) -> Option<(Arc<UserStore>, HashSettings)> {
         let hash_form = self.0.access.user_hash_form().await?;
         Some((Arc::clone(&self.0.access.dynamic.users), hash_form))
     }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::{Arc, RwLock};
 
-use broker_access::{HashForm, Policy, PolicyTransition, Purpose};
+use broker_access::{HashSettings, Policy, PolicyTransition, Purpose};
 use broker_backends::{Backend, BackendMetrics, Backends};
 use shard_engine::{Access, AdminQuery};
 use tokio::sync::{Mutex, watch};
@@ -111,7 +111,7 @@ impl LiveAccess {
     }
 
     /// The password hash format of built-in users; `None` if no authenticator uses them.
-    pub(crate) async fn user_hash_form(&self) -> Option<HashForm> {
+    pub(crate) async fn user_hash_form(&self) -> Option<HashSettings> {
         let active = self.active.lock().await;
         let AccessChain {
             chain, hash_form, ..

@@ -209,7 +209,10 @@ fn acl_file(
 
 fn denies_user(rules: &str) -> bool {
     parse_rules(rules).into_iter().flatten().any(|rule| {
-        let is_by_name = rule.who.iter().any(|it| matches!(it, Condition::User(_)));
+        let is_by_name = rule
+            .conditions
+            .iter()
+            .any(|it| matches!(it, Condition::User(_)));
         is_by_name && rule.effect == Effect::Deny
     })
 }

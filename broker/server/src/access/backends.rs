@@ -8,9 +8,9 @@ use core::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use broker_access::{
-    Attributes, BackendId, BackendQuery, Dialect, HashForm, HttpRequest, LdapForm, LdapTemplate,
-    Method, OnTimeout, Purpose, QueryTemplate, RedisTemplate, RequestForm, RequestTemplate,
-    ScramForm, ScramServer, SqlTemplate,
+    Attributes, BackendId, BackendQuery, Dialect, HashSettings, HttpRequest, LdapSettings,
+    LdapTemplate, Method, OnTimeout, Purpose, QueryTemplate, RedisTemplate, RequestSettings,
+    RequestTemplate, ScramServer, ScramSettings, SqlTemplate,
 };
 use broker_backends::{
     Backend, BackendSettings, Backends, HttpServer, LdapServer, Login, Server, Service, TlsMode,
@@ -73,12 +73,12 @@ impl Place<'_> {
         let is_remembered = self.purpose == Purpose::Authorization;
         Ok(BackendQuery {
             backend: self.start(service, ttl, is_remembered)?,
-            question,
+            template: question,
             on_timeout: match self.questions.no_answer {
                 value::Silence::Deny => OnTimeout::Deny,
                 value::Silence::Ignore => OnTimeout::Ignore,
             },
-            written: Box::default(),
+            config_text: Box::default(),
         })
     }
 
@@ -119,7 +119,7 @@ impl Place<'_> {
         config: &HttpConfig,
         hash: &HashConfig,
     ) -> anyhow::Result<ScramServer> {
-        let form = ScramForm {
+        let form = ScramSettings {
             iterations: NonZeroU32::new(hash.iterations).unwrap_or(NonZeroU32::MIN),
             salt_bytes: hash.salt_bytes,
         };
@@ -130,7 +130,7 @@ impl Place<'_> {
 
     /// The same; `told` is what it is told if the operator does not say.
     fn http_telling(&mut self, config: &HttpConfig, told: &[&str]) -> anyhow::Result<BackendQuery> {
-        let mut form = RequestForm {
+        let mut form = RequestSettings {
             method: match config.method {
                 HttpMethod::Get => Method::Get,
                 HttpMethod::Post => Method::Post,
@@ -162,7 +162,7 @@ impl Place<'_> {
         lasts: Duration,
     ) -> anyhow::Result<(BackendId, HttpRequest)> {
         let path = self.path;
-        let form = RequestForm {
+        let form = RequestSettings {
             method: Method::Get,
             url: url.to_owned(),
             headers: pairs(&config.headers),
@@ -170,7 +170,7 @@ impl Place<'_> {
         };
         let template = RequestTemplate::new(&form, self.purpose);
         let template = template.map_err(|error| anyhow!("`{path}.endpoint`: {error}"))?;
-        let request = template.plain().ok_or_else(|| {
+        let request = template.constant_request().ok_or_else(|| {
             anyhow!(
                 "`{path}.endpoint`: placeholders (`${{...}}`) are not allowed, because all clients share the keys"
             )
@@ -193,7 +193,7 @@ impl Place<'_> {
             "" => usual_query(kind, purpose),
             query => query,
         };
-        let hash = hash.map_or_else(HashForm::default, hash_form);
+        let hash = hash.map_or_else(HashSettings::default, hash_form);
         let question = match kind {
             Database::MySql => {
                 SqlTemplate::new(query, Dialect::MySql, purpose, hash).map(QueryTemplate::Sql)
@@ -218,7 +218,7 @@ impl Place<'_> {
     /// A directory.
     pub(super) fn ldap(&mut self, config: &LdapConfig) -> anyhow::Result<BackendQuery> {
         let path = self.path;
-        let form = LdapForm {
+        let form = LdapSettings {
             base: config.base_dn.clone(),
             filter: config.filter.clone(),
             binds: config.method == LdapMethod::Bind,
@@ -283,8 +283,8 @@ fn pairs(pairs: &Pairs) -> Vec<(String, String)> {
 }
 
 /// How passwords are kept whose hash does not say so.
-pub(super) fn hash_form(config: &HashConfig) -> HashForm {
-    HashForm {
+pub(super) fn hash_form(config: &HashConfig) -> HashSettings {
+    HashSettings {
         function: match config.name {
             HashFunction::Auto => None,
             HashFunction::Argon2id => Some("argon2id"),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
-use broker_access::{HashForm, ImportedUser, RuleError, User, UserImport};
+use broker_access::{HashSettings, ImportedUser, RuleError, User, UserImport};
 use broker_config::value::{Mechanism, PasswordBackend};
 use broker_config::{AuthenticationConfig, Config};
 use broker_control::{UserChange, UserStore, random_bytes};
@@ -36,12 +36,12 @@ fn asking(config: &Config) -> impl Iterator<Item = (String, &AuthenticationConfi
 }
 
 /// How the built-in database keeps passwords: the first entry that asks it says so.
-pub(super) fn kept(config: &Config) -> HashForm {
+pub(super) fn kept(config: &Config) -> HashSettings {
     let first = asking(config).next();
     let form = first.map(|(_, way)| hash_form(&way.password_hash_algorithm));
     let form = form.unwrap_or_default();
     let by_scram = asking(config).any(|(_, way)| way.mechanism == Mechanism::Scram);
-    HashForm {
+    HashSettings {
         function: form.function.or(by_scram.then_some("scram_sha256")),
         ..form
     }
@@ -103,7 +103,7 @@ pub(super) fn check(config: &Config, warnings: &mut Vec<String>) -> anyhow::Resu
 }
 
 impl Named<'_> {
-    fn user(&self, form: HashForm) -> anyhow::Result<User> {
+    fn user(&self, form: HashSettings) -> anyhow::Result<User> {
         let user = self.imported.user(form, &random_bytes()?);
         user.map_err(|why| anyhow!("`bootstrap_file`: {}: line {}: {why}", self.file, self.line))
     }
@@ -222,8 +222,8 @@ mod tests {
             assert_eq!(place.outcome, Ok(()));
             let find = |name| place.dynamic.users.find(name).unwrap().unwrap();
             let (first, bob) = (find("00:1a"), find("bob"));
-            assert!(first.superuser && first.password.is(b"open"));
-            assert!(!bob.superuser && bob.password.is(b" shut "));
+            assert!(first.superuser && first.password.verify(b"open"));
+            assert!(!bob.superuser && bob.password.verify(b" shut "));
             assert!(bob.password.to_text().starts_with(begin), "{more}");
         }
     }

@@ -55,7 +55,10 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
         };
         all.extend(rules.take().map(RuleSet::new).map(Source::Rules));
         let written = format!("{source:?}").into();
-        all.push(Source::Backend(BackendQuery { written, ..query }));
+        all.push(Source::Backend(BackendQuery {
+            config_text: written,
+            ..query
+        }));
     }
     all.extend(rules.map(RuleSet::new).map(Source::Rules));
     Ok(all)
@@ -73,7 +76,7 @@ pub(super) fn acl_cache_excludes(
     let topics = topics.collect::<Result<_, _>>();
     Ok(Some(Arc::new(AclRule {
         effect: Effect::Deny,
-        who: Vec::new(),
+        conditions: Vec::new(),
         actions: Actions::ALL,
         topics: topics
             .map_err(|error| anyhow!("`authorization.cache.excludes`: a filter {error}"))?,
@@ -94,7 +97,7 @@ pub(super) fn rules_of(config: &Config, source: usize) -> anyhow::Result<Vec<Acl
         (key, entry.path.as_str(), rules)
     };
     let mut rules = rules.map_err(|errors| mistakes(&key, file, &errors))?;
-    let conditions = rules.iter_mut().flat_map(|rule| &mut rule.who);
+    let conditions = rules.iter_mut().flat_map(|rule| &mut rule.conditions);
     name_listeners(config, conditions).with_context(|| format!("`{key}`"))?;
     Ok(rules)
 }

@@ -246,7 +246,7 @@ fn a_delay_does_not_lead_around_a_hook() {
         broker.publish(publisher, "$delayed/2/t", payload, Qos::AtMostOnce);
     }
     assert_eq!(broker.messages(reader), []);
-    broker.pass(core::time::Duration::from_secs(3));
+    broker.pass(Duration::from_secs(3));
     assert_eq!(
         broker.messages(reader),
         [("moved".to_owned(), "Move".to_owned())]

@@ -205,8 +205,8 @@ fn nothing_is_sent_after_close_notify() {
         let mut wire = Vec::new();
         forger.server.close(&mut wire);
         assert_eq!(forger.read(&wire), [(ALERT, vec![1, 0])]);
-        let forged = [&[APPLICATION_DATA, 3, 3, 0, 40][..], &[7; 40]].concat();
-        let (progress, _, answers) = forger.feed_server(&forged);
+        let record = [&[APPLICATION_DATA, 3, 3, 0, 40][..], &[7; 40]].concat();
+        let (progress, _, answers) = forger.feed_server(&record);
         assert!(progress.is_err());
         assert!(answers.is_empty());
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::http::StatusCode;
-use broker_access::{HashForm, ImportedUser, Secret, User};
+use broker_access::{HashSettings, ImportedUser, Secret, User};
 use broker_control::{BrokerHandle, UserChange, UserStore, random_bytes};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -71,10 +71,10 @@ impl Algorithm {
     }
 
     /// The hash settings for a new password: the requested algorithm, or else `default`.
-    fn form(requested: Option<Self>, default: HashForm) -> HashForm {
-        requested.map_or(default, |algorithm| HashForm {
+    fn form(requested: Option<Self>, default: HashSettings) -> HashSettings {
+        requested.map_or(default, |algorithm| HashSettings {
             function: algorithm.name(),
-            ..HashForm::default()
+            ..HashSettings::default()
         })
     }
 }
@@ -107,7 +107,7 @@ pub(crate) struct UsersPage<T> {
 async fn users(
     broker: &BrokerHandle,
     authenticator: &str,
-) -> Result<(Arc<UserStore>, HashForm), Problem> {
+) -> Result<(Arc<UserStore>, HashSettings), Problem> {
     if authenticator != AUTHENTICATOR && authenticator != "scram:built_in_database" {
         let message = format!("only {AUTHENTICATOR} has users that can be changed");
         return Err(Problem::not_found(message));
@@ -133,7 +133,7 @@ fn write_error(error: &io::Error) -> Problem {
 }
 
 /// Builds the stored user. This blocks if a password must be hashed.
-fn user(imported: &ImportedUser, form: HashForm) -> Result<User, Problem> {
+fn user(imported: &ImportedUser, form: HashSettings) -> Result<User, Problem> {
     let salt = random_bytes();
     let salt = salt.map_err(|error| Problem::unavailable(error.to_string()))?;
     let user = imported.user(form, &salt);

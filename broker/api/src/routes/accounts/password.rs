@@ -54,7 +54,7 @@ pub(crate) async fn authenticate(
             _ = hash_password(password.as_bytes(), &[0; 16]);
             return false;
         };
-        stored.is(password.as_bytes())
+        stored.verify(password.as_bytes())
     });
     let is_correct = is_correct.await?;
     if is_correct {

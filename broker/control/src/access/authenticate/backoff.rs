@@ -23,8 +23,8 @@ impl Worker {
         }
         match step {
             Step::Done(Ok(grant)) => {
-                if let Some(name) = job.access.chain.proved(auth, &job.progress, grant) {
-                    locked(&self.backoff).note_right(&attempt(auth, &name));
+                if let Some(name) = job.access.chain.verified_name(auth, &job.progress, grant) {
+                    locked(&self.backoff).record_success(&attempt(auth, &name));
                 }
             }
             // An attempt without a password is not a guess.
@@ -45,9 +45,9 @@ impl Worker {
     /// Records a failed login for every account name that the password may have been checked against.
     fn record_failure(&self, auth: &AuthRequest<'_>, names: &[Cow<'_, str>]) {
         let (mut backoff, now) = (locked(&self.backoff), self.now());
-        backoff.note_wrong(&attempt(auth, &names[0]), now);
+        backoff.record_failure(&attempt(auth, &names[0]), now);
         for name in &names[1..] {
-            backoff.note_also_wrong(&attempt(auth, name), now);
+            backoff.record_additional_failure(&attempt(auth, name), now);
         }
     }
 

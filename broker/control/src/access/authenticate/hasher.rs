@@ -55,7 +55,7 @@ impl Hasher {
 
     fn verify_within(&self, timeout: Duration, stored: &Password, password: &[u8]) -> bool {
         if !stored.is_slow() || self.is_busy() {
-            return stored.is(password);
+            return stored.verify(password);
         }
         let (reply, result) = sync_channel(1);
         let job = Job {
@@ -64,11 +64,11 @@ impl Hasher {
             reply,
         };
         if self.jobs.try_send(job).is_err() {
-            return stored.is(password);
+            return stored.verify(password);
         }
         result.recv_timeout(timeout).unwrap_or_else(|_| {
             self.overdue.set(Some(result));
-            stored.is(password)
+            stored.verify(password)
         })
     }
 
@@ -93,7 +93,7 @@ fn run(queue: &Receiver<Job>) {
         };
         match job {
             Ok(job) => {
-                let is_match = job.stored.is_with(&mut memory, &job.password);
+                let is_match = job.stored.verify_with(&mut memory, &job.password);
                 // The caller may have stopped waiting.
                 _ = job.reply.try_send(is_match);
             }

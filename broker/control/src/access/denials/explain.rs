@@ -21,7 +21,7 @@ fn truncate(text: &str) -> Box<str> {
 
 /// The user name to report. If that field may carry a token, it is treated as a secret unless it is authenticated.
 fn reportable_username(access: &AccessChain, username: Option<&str>, is_user: bool) -> Box<str> {
-    let is_safe = is_user || !access.chain.takes_tokens_for_names();
+    let is_safe = is_user || !access.chain.accepts_token_in_username();
     truncate(username.filter(|_| is_safe).unwrap_or_default())
 }
 
@@ -173,7 +173,9 @@ pub(crate) fn deciding_rule(
             "no ACL rule matches, and no plugin or ExHook server allows it".to_owned()
         }
         DecisionReason::NoMatch => "no rule allows it (`authorization.no_match`)".to_owned(),
-        DecisionReason::Own => "an ACL rule from its token or authentication backend".to_owned(),
+        DecisionReason::ClientRule => {
+            "an ACL rule from its token or authentication backend".to_owned()
+        }
         DecisionReason::Rule(AclRule { origin, .. }) => match origin {
             Some(origin) => format!("{} line {}: `{}`", origin.file, origin.line, origin.text),
             None => "a rule".to_owned(),

@@ -95,7 +95,7 @@ mod tests {
         fs::write(&file, text).expect("written");
         let store = users(data.path()).expect("the import succeeds");
         let find = |users: &UserStore, name| users.find(name).expect("readable");
-        assert!(find(&store, "alice").is_some_and(|user| user.password.is(b"z")));
+        assert!(find(&store, "alice").is_some_and(|user| user.password.verify(b"z")));
         assert!(find(&store, "bob").is_some_and(|user| user.superuser));
         assert_eq!(store.len(), 2);
         let moved = fs::read_to_string(data.path().join("users.imported"));

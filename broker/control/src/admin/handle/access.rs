@@ -33,7 +33,7 @@ impl BrokerHandle {
                 let name = access.backends.name(backend).unwrap_or("authorization");
                 format!("no earlier rule matches, so `{name}` is asked")
             }
-            DecisionReason::Dynamic(..) | DecisionReason::Own | DecisionReason::Rule(_) => {
+            DecisionReason::Dynamic(..) | DecisionReason::ClientRule | DecisionReason::Rule(_) => {
                 deciding_rule(&access, client, request)
             }
         };

@@ -1,7 +1,7 @@
 //! `MongoDB` from the configuration.
 
 use anyhow::anyhow;
-use broker_access::{BackendQuery, HashForm, MongoTemplate, Purpose, QueryTemplate};
+use broker_access::{BackendQuery, HashSettings, MongoTemplate, Purpose, QueryTemplate};
 use broker_backends::{MongoServers, Service};
 use broker_config::{DatabaseConfig, HashConfig};
 
@@ -33,7 +33,7 @@ impl Place<'_> {
                 "`{path}.database.query` is for other databases; MongoDB has `filter`"
             ));
         }
-        let hash = hash.map_or_else(HashForm::default, hash_form);
+        let hash = hash.map_or_else(HashSettings::default, hash_form);
         let collection = or(&config.collection, usual_collection(purpose));
         let question = MongoTemplate::new(collection, &config.filter.0, purpose, hash);
         let question = question.map_err(|error| anyhow!("`{path}.database.filter`: {error}"))?;

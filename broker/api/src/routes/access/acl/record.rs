@@ -168,7 +168,7 @@ impl OwnRules {
             let line = rule.line(scope, name);
             // The owner may be only in the path, so do not claim that the rule is for all.
             let line = match scope {
-                RuleScope::All if rule.who.is_empty() => line.replacen(" all ", " ", 1),
+                RuleScope::All if rule.conditions.is_empty() => line.replacen(" all ", " ", 1),
                 RuleScope::All | RuleScope::Client | RuleScope::User => line,
             };
             names.add(&line);
@@ -238,7 +238,7 @@ impl From<&DynamicRule> for RuleRecord {
             retain,
         } = rule.actions;
         let condition = |name| {
-            let mut fields = rule.who.iter().filter_map(Condition::field);
+            let mut fields = rule.conditions.iter().filter_map(Condition::field);
             fields
                 .find(|(field, _)| *field == name)
                 .map(|(_, text)| text)

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
 use axum::http::header;
-use broker_access::{HashForm, ImportedUser, Secret};
+use broker_access::{HashSettings, ImportedUser, Secret};
 use broker_control::{BrokerHandle, UserChange};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -46,7 +46,7 @@ pub(crate) struct ImportRecord {
 
 impl ImportRecord {
     fn read(&self) -> Result<ImportedUser, Problem> {
-        let secret = Secret::told(&self.password_hash, &self.salt, &self.password);
+        let secret = Secret::from_fields(&self.password_hash, &self.salt, &self.password);
         let imported =
             secret.and_then(|secret| ImportedUser::new(&self.user_id, secret, self.is_superuser));
         imported.map_err(|why| Problem::bad_request(format!("{}: {why}", self.user_id)))
@@ -133,7 +133,7 @@ enum SaltPosition {
 
 impl DigestQuery {
     /// The configured form, with what the request overrides.
-    fn apply_to(&self, form: HashForm) -> HashForm {
+    fn apply_to(&self, form: HashSettings) -> HashSettings {
         let function = self.hash_function.map(|function| match function {
             DigestFunction::Md5 => "md5",
             DigestFunction::Sha1 => "sha1",
@@ -146,7 +146,7 @@ impl DigestQuery {
             SaltPosition::Prefix => "prefix",
             SaltPosition::Suffix => "suffix",
         });
-        HashForm {
+        HashSettings {
             function: function.or(form.function),
             salt,
             ..form

@@ -8,7 +8,7 @@ use super::*;
 fn rule(topic: &str) -> DynamicRule {
     DynamicRule {
         effect: Effect::Allow,
-        who: Box::default(),
+        conditions: Box::default(),
         actions: Actions::ALL,
         topic: Pattern::parse(topic).expect("valid"),
     }

@@ -42,7 +42,7 @@ fn users_survive_a_restart() {
     let users = UserStore::open(folder.path()).expect("the stored data is valid");
     assert_eq!(names(&users), "-carol alice da:ve:");
     let find = |name| users.find(name).expect("readable");
-    assert!(find("alice").is_some_and(|user| user.password.is(b"y") && !user.superuser));
+    assert!(find("alice").is_some_and(|user| user.password.verify(b"y") && !user.superuser));
     assert!(find("bob").is_none() && find("").is_none());
     let rest = users.list(Some("alice"), 1).expect("readable");
     assert_eq!(&*rest[0].0, "da:ve:");
@@ -100,7 +100,7 @@ fn operator_changes_win_over_bootstrapped_users() {
     for users in [users, later] {
         assert_eq!(names(&users), "bob");
         let bob = users.find("bob").expect("readable").expect("it exists");
-        assert!(bob.password.is(b"z"));
+        assert!(bob.password.verify(b"z"));
     }
     let (_folder, users) = open();
     assert_eq!(users.bootstrap(&[]).expect("stored"), Some(0));
