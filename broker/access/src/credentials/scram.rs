@@ -153,6 +153,9 @@ impl Verifier {
         let hash = example.hash;
         let derive = |label: &str| hash.mac(secret, format!("{label}:{name}").as_bytes());
         let mut salt = derive("salt");
+        while salt.len() < example.salt.len() {
+            salt.extend(derive(&format!("salt{}", salt.len())));
+        }
         salt.truncate(example.salt.len());
         Self {
             salt,
@@ -203,5 +206,23 @@ fn normalize(password: &[u8]) -> Cow<'_, [u8]> {
     match text.and_then(|text| stringprep::saslprep(text).ok()) {
         Some(Cow::Owned(text)) => Cow::Owned(text.into_bytes()),
         Some(Cow::Borrowed(_)) | None => Cow::Borrowed(password),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decoy_has_a_salt_as_long_as_a_real_one() {
+        for salt_bytes in [16, 33, 255] {
+            let settings = ScramSettings {
+                salt_bytes,
+                ..ScramSettings::default()
+            };
+            let example = Verifier::example(ScramHash::Sha256, settings);
+            let decoy = Verifier::decoy(&example, "unknown", b"secret");
+            assert_eq!(decoy.salt.len(), usize::from(salt_bytes));
+        }
     }
 }
