@@ -66,15 +66,15 @@ pub struct Engine {
     stopping: Stopping,
     /// Empty without a cluster.
     cluster: Cluster,
-    /// Whose packets are shown to operators, if anybody's are.
+    /// `None` unless a packet trace is active.
     tracer: Option<Box<Tracer>>,
     /// Sessions whose clients are to be disconnected at the end of the call, because their queues
     /// are full; empty between calls.
     refused: Vec<SessionKey>,
-    /// Memory for [`Receivers`](crate::routing::Receivers).
+    /// Scratch buffer for [`Receivers`](crate::routing::Receivers).
     receivers: Vec<Subscriber>,
     expanded: Expanded,
-    /// Memory for the shards that are picked for a message's shared subscriptions.
+    /// Scratch buffer for the shards picked for a message's shared subscriptions.
     picks: Vec<(ShardId, GroupPick)>,
 }
 
@@ -118,14 +118,16 @@ impl Engine {
         engine
     }
 
-    /// Has the fast paths decline the topics that rules and hooks select.
+    /// Excludes the topics that rules and hooks select from the fast paths.
     fn update_tapped_topics(&mut self) {
         let (routes, _) = self.router.routes_mut();
         routes.set_tapped(self.clients.rules.filters());
     }
 
-    /// The wall clock was set, or went on while the process's did not. What is due after a span of time is due as before;
-    /// what others or the disk are told in wall time from here on, and what clients say in it, is by this one.
+    /// Replaces the wall clock after it has jumped relative to the monotonic clock.
+    ///
+    /// Running timers are unaffected. Timestamps exchanged with clients, peers and the store use
+    /// the new clock from here on.
     pub const fn set_clock(&mut self, clock: WallClock) {
         self.info.clock = clock;
         self.clients.store.journal_mut().set_clock(clock);
@@ -155,8 +157,8 @@ impl Engine {
         Ok(self.take_in(Connection::new(listener, peer, now), now))
     }
 
-    /// Whether a listener takes another connection now, for transports that have work to do before
-    /// [`Self::accepted`], which is what decides.
+    /// Whether a listener would accept another connection. This is a hint for transports with a
+    /// costly setup; [`Self::accepted`] makes the decision.
     #[must_use]
     pub fn has_room(&self, listener: ListenerId) -> bool {
         let settings = self.clients.listeners.of(listener);
@@ -200,7 +202,7 @@ impl Engine {
         key
     }
 
-    /// Applies what happened outside, appending to `out` what must follow.
+    /// Handles one input and appends the resulting actions to `out`.
     pub fn handle_input(&mut self, input: Input, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
         match input {
@@ -230,7 +232,7 @@ impl Engine {
         self.go_on_towards(to, out);
     }
 
-    /// Lets those go on that waited for room towards a shard, if there is some.
+    /// Resumes the publishers that were blocked on the ring to a shard, if it has free slots.
     fn go_on_towards(&mut self, to: ShardId, out: &mut Outputs) {
         for connection in self.rings.take_waiting(to) {
             self.resume(connection, crate::clients::Wait::Room, out);
@@ -238,10 +240,10 @@ impl Engine {
         self.unblock_internal();
     }
 
-    /// Takes the publishes on that this call has made possible.
+    /// Runs the work that was deferred to the end of the current call.
     #[inline]
     fn settle(&mut self, now: Instant, out: &mut Outputs) {
-        // One question for each packet, not three.
+        // Bitwise OR: one branch per packet instead of three.
         let waiting =
             self.refused.len() | self.ready_internal() | self.clients.backpressure.changes();
         if waiting != 0 || self.tracer.is_some() || self.clients.rules.is_dirty {

@@ -69,7 +69,7 @@ impl Engine {
             }
             ControlInput::MemoryPressure(pressure) => self.clients.set_pressure(pressure),
             ControlInput::Publish(message) => {
-                // Whoever made it has another clock.
+                // The control plane's timestamp is from a different clock.
                 let message = MessageRef {
                     received_at: now,
                     ..Message::as_ref(&message)
@@ -118,7 +118,8 @@ impl Engine {
         self.resume(key, Wait::Authenticated, out);
     }
 
-    /// Hears what a client may do, or keep of the session that it comes back to.
+    /// Stores the external authorizer's reply for a packet or a session resume, and resumes the
+    /// connection.
     fn authorized(
         &mut self,
         (key, occasion): (ConnectionKey, AclTrigger),
@@ -149,7 +150,7 @@ impl Engine {
         congestion.count(patience, self.clients.now)
     }
 
-    /// What there is on this shard now.
+    /// The current values of this shard's gauges.
     #[must_use]
     pub fn gauges(&self) -> Gauges {
         Gauges {

@@ -20,7 +20,7 @@ use crate::settings::RewriteAction;
 pub(crate) use self::recheck::Recheck;
 
 impl Clients {
-    /// Whether the snapshot lets a connected client do something, and whether a rule was about it.
+    /// Evaluates the policy for a connected client. Also returns whether a rule matched.
     fn judge(&self, key: SessionKey, intent: &AclAction<'_>) -> (Permission, bool) {
         let session = self.sessions.get(key);
         let connection = session.and_then(|session| self.connections.get(session.connection?));
@@ -31,12 +31,12 @@ impl Clients {
         self.authorizer.policy().judge(&who, intent)
     }
 
-    /// Whether the snapshot lets a connected client do something.
+    /// Evaluates the policy for a connected client.
     fn permission(&self, key: SessionKey, intent: &AclAction<'_>) -> Permission {
         self.judge(key, intent).0
     }
 
-    /// The topic or filter that rules see, of the broker's name for it.
+    /// Converts an effective topic or filter to the form that ACL rules match against.
     pub(super) fn visible<'t>(&self, key: SessionKey, named: &'t str) -> &'t str {
         let (_, topic) = split_prefix(named);
         let session = self.sessions.get(key);
@@ -46,7 +46,7 @@ impl Clients {
 }
 
 impl Engine {
-    /// Whether a client may publish, and on what that rests.
+    /// Authorizes a PUBLISH. Also returns the decision counts for the metrics.
     pub(super) fn rights_to_publish(
         &mut self,
         key: ConnectionKey,
@@ -78,7 +78,7 @@ impl Engine {
         (rights, counts)
     }
 
-    /// Which of the subscriptions a client may make, and on what that rests.
+    /// Authorizes each filter of a SUBSCRIBE. Also returns the decision counts for the metrics.
     pub(super) fn rights_to_subscribe(
         &mut self,
         key: ConnectionKey,
@@ -116,7 +116,7 @@ impl Engine {
         (rights, counts)
     }
 
-    /// Whether a client that wants to connect may publish its will.
+    /// Authorizes the will of a CONNECT.
     pub(super) fn right_to_will(
         &mut self,
         key: ConnectionKey,
@@ -167,7 +167,8 @@ impl Engine {
         self.settle_rights(key, asker, checked, DeniedAction::Wish, out)
     }
 
-    /// Puts together what the snapshot has decided and what the control side says about the rest, now or lately.
+    /// Combines the policy's decisions with fresh or cached ones from the external authorizer, and
+    /// reports denials. Parks the packet if a request is needed.
     fn settle_rights(
         &mut self,
         key: ConnectionKey,
@@ -196,7 +197,7 @@ impl Engine {
         Authorization::of(&permissions)
     }
 
-    /// Has answers from before the last change of rules hold on where that is not about them.
+    /// Revalidates cached decisions from an earlier policy version that the changes do not affect.
     fn renew_decisions(
         &mut self,
         key: ConnectionKey,
@@ -219,7 +220,7 @@ impl Engine {
         }
     }
 
-    /// Whether there is an answer to what the control side was asked about a packet, and it counts.
+    /// Whether the external authorizer has replied for this packet and the reply is still valid.
     fn is_answered(
         &self,
         key: ConnectionKey,
@@ -237,7 +238,8 @@ impl Engine {
         })
     }
 
-    /// What holds for each of the wishes, or those that the control side has to be asked about; `None`: the connection is gone.
+    /// Resolves the permission for each action. Returns `Err` with the requests that need the
+    /// external authorizer, or `None` if the connection is closed.
     fn permissions(
         &mut self,
         key: ConnectionKey,
@@ -259,7 +261,7 @@ impl Engine {
         }
         let answers = connection.pending.as_mut().filter(|_| is_answered);
         let answers = answers.and_then(|it| it.authorized.take());
-        // A snapshot that is gone may have asked about other wishes of the packet, and whoever answered it is gone, too.
+        // Discard a reply to a replaced policy, which may have deferred different actions.
         let answers = answers.filter(|answers| answers.verdicts.len() == open.len());
         let Some(answers) = answers else {
             let wishes: Vec<_> = open.iter().map(|(intent, _)| intent.to_request()).collect();
@@ -274,7 +276,7 @@ impl Engine {
             *permission = *verdict;
             decisions.note(whose, intent, *verdict, answers.until, now);
         }
-        // The packet may be held for something else and come again.
+        // Keep the reply: the packet may be parked for another reason and retried.
         connection.pending_mut().authorized = Some(answers);
         Some(Ok(permissions))
     }
@@ -304,7 +306,7 @@ impl Engine {
         Authorization::Asked
     }
 
-    /// On what the rights of a packet rest that is decided upon; nothing if somebody is being asked.
+    /// Counts a packet's decisions by outcome and source. All are zero while a request is pending.
     fn decision_counts(
         &self,
         key: ConnectionKey,

@@ -82,15 +82,15 @@ pub(crate) struct Cluster {
     dedup_lookups: DedupLookups,
     ownership: Ownership,
     migrations: Migrations,
-    /// Relay obligations of an earlier run, to nodes that are not known yet.
+    /// Recovered relay obligations to nodes that are not known yet.
     recovered_relays: Vec<RecoveredObligation>,
     evacuation: Evacuator,
     /// Shared subscriptions of sessions that are about to leave.
     suspended: BTreeMap<u64, SuspendedGroups>,
     failover: SharedFailover,
-    /// Where messages wait on the disk that look for a member of a group; `None`: none has in this run.
+    /// The disk queue of messages awaiting a shared subscription member. Allocated on first use.
     queue_for_groups: Option<Number>,
-    /// `None`: this process is no node of a cluster.
+    /// `None` on a standalone broker.
     replicas: Option<Box<Replicas>>,
 }
 
@@ -130,20 +130,20 @@ impl Cluster {
 }
 
 impl Engine {
-    /// The number under which entries for a node are pushed.
+    /// The virtual shard ID that addresses a node.
     #[must_use]
     pub fn node_shard(&self, peer: Peer) -> ShardId {
         node_shard(peer, self.info.shards)
     }
 
-    /// A node may join, and is to have room from here on.
+    /// Sets up the ring and durability tracking for a node that may join.
     pub fn expect_node(&mut self, peer: Peer) {
         let node = self.node_shard(peer);
         self.rings.add_node(node);
         self.clients.store.waiters_mut().add_node(node);
     }
 
-    /// Whether a number is that of another node.
+    /// Whether a shard ID addresses another node.
     pub(super) const fn is_node(&self, shard: ShardId) -> bool {
         shard.index() >= self.info.shards
     }
@@ -153,19 +153,19 @@ impl Engine {
         self.cluster.members.known().without(self.reached_nodes())
     }
 
-    /// Nodes that are up, and not away for this shard.
+    /// Nodes that are up and reachable from this shard.
     fn reached_nodes(&self) -> PeerSet {
         let away = self.cluster.failover.away;
         self.cluster.members.up().without(away)
     }
 
-    /// Nodes that are absent, or have not answered a barrier since they were.
+    /// Nodes that are absent, or have not answered a barrier since they returned.
     fn unaware_nodes(&self) -> PeerSet {
         self.absent_nodes().union(self.cluster.barriers.missed())
     }
 
-    /// Leaves out nodes that have no room, for a message that may be lost. Those who publish it don't wait for
-    /// them.
+    /// Removes nodes with a full ring from the targets of a QoS 0 message, so that they do not
+    /// block the publisher.
     pub(super) fn leave_out_slow_nodes(&mut self, targets: &mut ShardSet) {
         if self.cluster.members.is_alone() {
             return;

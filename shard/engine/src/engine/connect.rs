@@ -100,7 +100,7 @@ impl Engine {
                 Err(step) => return step,
             },
         };
-        // Whom it has replaced has left its place.
+        // Acquire the tenant permit after the takeover, which frees that of the old connection.
         let granted = match self.clients.permit(key, granted) {
             Ok(granted) => granted,
             Err(reason) => {
@@ -117,7 +117,8 @@ impl Engine {
         Step::Done
     }
 
-    /// Notes what a refusal must be encoded for, and returns who the client is by its transport.
+    /// Records the version and maximum packet size needed to encode a refusal. Returns the
+    /// transport info.
     fn note_version(
         &mut self,
         key: ConnectionKey,
@@ -130,7 +131,7 @@ impl Engine {
         connection.pending.as_ref()?.transport_info.clone()
     }
 
-    /// Why a client that may connect is not taken in.
+    /// The reason, if any, to refuse an authenticated client.
     fn deny_reason(
         &mut self,
         key: ConnectionKey,
@@ -172,17 +173,18 @@ impl Engine {
         encoded.is_ok()
     }
 
-    /// Why nobody is taken in any more, or not at this moment.
+    /// The reason to refuse a client during shutdown or store overload.
     fn is_too_late(&self, terms: &Negotiated<'_>) -> Option<ReasonCode> {
         if self.stopping == Stopping::Over {
-            // It was on its way here while everybody was told to go.
+            // The connection was being handed over while the shutdown closed the others.
             return Some(ReasonCode::ServerUnavailable);
         }
         let is_stored = terms.session_expiry.outlives_connection();
         (is_stored && self.clients.store.journal().is_overfull()).then_some(ReasonCode::ServerBusy)
     }
 
-    /// Whether the listener lets clients in at this moment, and those of this version; and this node any.
+    /// Checks that the listener is open and allows this version, and that the node is not
+    /// evacuating.
     ///
     /// # Specification
     ///
@@ -236,7 +238,7 @@ impl Engine {
         Step::Gone
     }
 
-    /// Whether anybody may have such a will.
+    /// Validates the will topic, independently of the client's permissions.
     fn check_will<'c>(&self, connect: &'c Connect<'c>) -> Result<(), (&'c Will<'c>, ReasonCode)> {
         let Some(will) = &connect.will else {
             return Ok(());
@@ -252,7 +254,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Refuses a client that may connect, but not now, and tells operators of it.
+    /// Refuses an authenticated client, and reports a denial if a limit or overload is the cause.
     fn send_back(
         &mut self,
         key: ConnectionKey,
@@ -301,7 +303,7 @@ impl Engine {
         self.refuse_connect(key, reason, None, now, out)
     }
 
-    /// Tells a client that it may not connect, and after how long it may try again if that would help, then closes.
+    /// Sends a failure CONNACK, with a retry delay where that helps, and closes the connection.
     ///
     /// # Specification
     ///
@@ -345,7 +347,7 @@ impl Engine {
         Step::Last
     }
 
-    /// A CONNECT that can't be decoded: a client of a version that has words for it is told.
+    /// Refuses a malformed CONNECT. Sends a CONNACK only if the version has a code for the error.
     pub(super) fn refuse_malformed_connect(
         &mut self,
         key: ConnectionKey,

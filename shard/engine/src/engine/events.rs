@@ -96,7 +96,7 @@ impl Engine {
         self.notify(key, notice);
     }
 
-    /// Tells where a client is now, and where it was.
+    /// Publishes the `$SYS` event for a change of a client's address.
     pub(super) fn notify_moved(
         &mut self,
         key: SessionKey,
@@ -182,19 +182,19 @@ impl Engine {
         self.notify(key, to_system.then(|| notice(&event, now_s)).flatten());
     }
 
-    /// Whether anybody wants to know. Most brokers have no such client, and most of these messages a
-    /// topic of their own, whose route is found for nothing.
+    /// Whether `$SYS` has subscribers. Usually it has none, and each event would cost a route
+    /// lookup for a unique topic.
     fn has_listeners(&self) -> bool {
         self.info.epochs.has_system()
     }
 
-    /// Tells the other shards whether sessions of this one want to know.
+    /// Shares this shard's number of `$SYS` subscriptions with the other shards.
     pub(super) fn notify_system(&self) {
         let count = self.router.counts().system;
         self.info.epochs.set_system(self.info.shard, count);
     }
 
-    /// Publishes an event, if the client's id can stand in a topic.
+    /// Publishes a `$SYS` event, unless the client ID is invalid in a topic.
     fn notify(&mut self, key: SessionKey, notice: Option<Notice>) {
         let (Some((event, fields)), Some(session)) = (notice, self.clients.sessions.get(key))
         else {
@@ -218,7 +218,7 @@ impl Engine {
     }
 }
 
-/// What `$SYS` says about an event.
+/// Formats an event for `$SYS`.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others are for rules only"
@@ -276,13 +276,12 @@ fn who(connection: &shard_rules::Connection<'_>) -> String {
     fields
 }
 
-/// Whether what the broker tells about itself can match the filter: wildcards in the first level pass
-/// it by, \[v5 4.7.2-1\].
+/// Whether a filter can match `$SYS` topics. A leading wildcard does not, \[v5 4.7.2-1\].
 pub(crate) fn is_system(filter: FilterRef<'_>) -> bool {
     filter.as_str().starts_with("$SYS/")
 }
 
-/// A message of the broker's own: quality of service 0, not retained.
+/// Builds a non-retained QoS 0 message from the broker.
 fn broker_message(topic: TopicRef<'_>, payload: &[u8], now: wire_message::Instant) -> Message {
     let message = MessageRef {
         topic,

@@ -34,17 +34,17 @@ pub(super) use self::alias::Expanded;
 /// A simple publish or a [batch](batch) of them, with the progress of its fan-out.
 struct FastPublish<'m, 'a> {
     packet: &'a [u8],
-    /// The first of them.
+    /// The first publish in `packet`.
     plain: &'m RawPublish<'a>,
     sender: &'m BatchOrigin,
     topic: TopicRef<'a>,
-    /// The topic's.
+    /// The topic hash.
     hash: u64,
     /// When the message came to this node.
     arrived_at: Instant,
-    /// Where the packet stands in the output's bytes, once somebody gets it as it came.
+    /// The packet's range in the output buffer, set on the first verbatim delivery.
     copy: Option<Range<u32>>,
-    /// The message, once somebody needs another form, has to wait for it or keeps it.
+    /// Created when a receiver needs the message re-encoded, queued or kept.
     envelope: Option<Envelope<'a>>,
     /// Whether at most one receiver keeps it.
     is_for_one: bool,
@@ -55,7 +55,7 @@ struct FastPublish<'m, 'a> {
 }
 
 impl Settings {
-    /// Whether any publish can be a simple one.
+    /// Whether these settings are compatible with the fast paths.
     pub(crate) fn allows_fast_path(&self) -> bool {
         let mqtt = &self.mqtt;
         self.rewrite.is_empty()
@@ -66,8 +66,8 @@ impl Settings {
 }
 
 impl Engine {
-    /// Takes the packet at the start of `input` if it is a simple one, and gives its size; `None` if
-    /// it is not, and nothing was done.
+    /// Handles the first packet of `input` on a fast path and returns the bytes consumed. `None`
+    /// leaves it, unapplied, to the general path.
     #[inline]
     pub(super) fn take_fast(
         &mut self,
@@ -91,7 +91,7 @@ impl Engine {
         size.map(|size| size as usize)
     }
 
-    /// What most nodes rarely do stands apart, so that it costs them nothing.
+    /// Tries the less common fast paths, which are out of line to keep the common one cheap.
     #[cold]
     fn publish_otherwise(
         &mut self,
@@ -112,7 +112,7 @@ impl Engine {
         is_in_cluster.then(|| self.forward_fast(key, input, out))?
     }
 
-    /// Sends what follows from the simple packets that were taken; before anything else is done.
+    /// Flushes batched publishes and acknowledgements. Must precede any work on the general path.
     #[inline]
     pub(super) fn end_fast(&mut self, key: ConnectionKey, out: &mut Outputs) {
         self.rings.send_packets(out);
@@ -131,8 +131,11 @@ impl Clients {
             && !self.rules.needs_general_path();
     }
 
-    /// Delivers to one subscriber; the session if its queue is full and it is to go for that. If there are `SEVERAL` publishes,
-    /// only who gets them as they came has them after this; the others are set [apart](Self::apart).
+    /// Delivers to one subscriber. Returns its session if that must be disconnected for a full
+    /// queue.
+    ///
+    /// With `SEVERAL`, a subscriber that cannot take the batch verbatim is added to a list for
+    /// individual delivery instead.
     #[expect(
         clippy::inline_always,
         reason = "the call would take 25 of the thousand instructions of a simple publish"
@@ -191,7 +194,7 @@ impl Clients {
         self.deliver_unusually(fast, subscriber, out)
     }
 
-    /// Delivers to a subscriber who does not get the packet as it came, or not now.
+    /// Delivers on the general path, for a subscriber that needs re-encoding or queueing.
     #[inline(never)]
     fn deliver_unusually(
         &mut self,
@@ -203,7 +206,7 @@ impl Clients {
         self.deliver_to(subscriber, fast.envelope(now), now, out)
     }
 
-    /// Delivers to all receivers; those whose sessions are to go are `refused`.
+    /// Delivers to all receivers, adding sessions that must be disconnected to `refused`.
     #[inline(never)]
     fn deliver_to_all(
         &mut self,
@@ -233,7 +236,7 @@ impl Clients {
     }
 }
 
-/// Whether a simple publish of one version is one of the other.
+/// Whether two versions encode a simple publish identically.
 #[inline]
 const fn are_alike(one: Version, other: Version) -> bool {
     one as u8 == other as u8 || !matches!(one, Version::V5) && !matches!(other, Version::V5)
@@ -261,7 +264,7 @@ impl<'m, 'a> FastPublish<'m, 'a> {
         }
     }
 
-    /// Has the packet sent as it came, but for its packet id and RETAIN flag.
+    /// Sends the packet verbatim, except for its packet ID and RETAIN flag.
     #[inline]
     fn send(&mut self, connection: ConnectionKey, id: Option<PacketId>, out: &mut Outputs) {
         self.sent += 1;
@@ -283,7 +286,7 @@ impl<'m, 'a> FastPublish<'m, 'a> {
         out.send(connection, range, patch);
     }
 
-    /// What is remembered of the message for a client that it is never sent again to.
+    /// The metadata kept for an in-flight message that will never be resent.
     #[expect(
         clippy::cast_possible_truncation,
         reason = "the payload of a simple publish is small"
@@ -302,7 +305,7 @@ impl<'m, 'a> FastPublish<'m, 'a> {
         usual_message(self.plain, self.topic, publisher, now)
     }
 
-    /// The message for somebody who keeps it.
+    /// An owned message for a session that keeps it in flight.
     fn kept(&mut self, now: Instant) -> Arc<Message> {
         if self.is_for_one {
             return Arc::new(self.message().to_message().with_arrival(self.arrived_at));
@@ -310,7 +313,7 @@ impl<'m, 'a> FastPublish<'m, 'a> {
         self.envelope(now).owned().clone()
     }
 
-    /// The message for those who don't get the packet as it came, or keep it.
+    /// The envelope for general path deliveries, created on first use.
     fn envelope(&mut self, now: Instant) -> &mut Envelope<'a> {
         let (message, arrived_at) = (self.message(), self.arrived_at);
         self.envelope

@@ -9,7 +9,7 @@ use crate::interface::{Output, Outputs};
 use crate::key::ConnectionKey;
 
 impl Engine {
-    /// Pays for a packet by the client's rates; false if it must wait.
+    /// Charges a packet to the rate limits. Returns false if it must wait.
     pub(super) fn pay(&mut self, key: ConnectionKey, bytes: &[u8], now: Instant) -> bool {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return true;
@@ -22,9 +22,9 @@ impl Engine {
         }
         let settings = self.clients.listeners.of(connection.listener);
         let cost = Cost::of(bytes, connection.version);
-        // Who has to wait for his own rates takes nothing from others.
+        // A client throttled by its own limit consumes nothing from the shared limits.
         let own = throttle.charge(settings, cost, now);
-        // Nor does anybody who publishes nothing have to wait for the bytes of those who do.
+        // Only publishes count towards the shared byte limit.
         let bytes = if cost.messages > 0 { cost.bytes } else { 0 };
         let wait = own.or_else(|| throttle.reserve(settings, Cost { bytes, ..cost }, now));
         let pending = connection.pending_mut();
@@ -37,17 +37,17 @@ impl Engine {
         false
     }
 
-    /// Whether a packet more may be answered; if not, it is held.
+    /// Whether there is room for another reply. If not, parks the packet.
     ///
-    /// Deliveries wait in the session while the client is slow. Answers have no place to wait, so
-    /// whoever asks without taking answers is not read. The bound is above what deliveries alone
-    /// can reach: a client that writes before it reads must get its packets through.
+    /// Deliveries to a slow client queue in its session, but replies have no queue, so reading
+    /// stops instead. The bound exceeds what deliveries alone can fill, so that a client that
+    /// writes before it reads cannot deadlock.
     pub(super) fn may_answer(&mut self, key: ConnectionKey) -> bool {
         let Some(connection) = self.clients.connections.get(key) else {
             return true;
         };
         if connection.acks.as_ref().is_some_and(|acks| acks.is_full()) {
-            // It is not the client that keeps them waiting.
+            // The store causes this wait, not the client.
             self.clients.note_wait(key, Wait::Store);
             if let Some(connection) = self.clients.connections.get_mut(key) {
                 connection.pending_mut().waiting = Some(Wait::Sent);
@@ -85,7 +85,7 @@ impl Engine {
             && pending.waiting == Some(wait)
         {
             pending.waiting = None;
-            // It was not read: only from here on is its silence its own.
+            // Restart keep-alive: the connection was not read while parked.
             connection.keep_alive.packet_received(self.clients.now);
             out.actions.push(Output::Resume { connection: key });
         }

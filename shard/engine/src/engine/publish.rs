@@ -36,17 +36,17 @@ pub(crate) use self::group_backlog::{GroupBacklog, is_movable};
 pub(crate) use self::internal::InternalPublishes;
 pub(crate) use self::route::{LocalScope, Routed};
 
-/// Why a PUBLISH is not taken.
+/// Why a PUBLISH is rejected.
 enum Fault {
     /// The connection ends with this reason.
     Disconnect(ReasonCode),
-    /// The acknowledgement carries this reason; without one, or to a client that can't be told,
-    /// the message is dropped.
+    /// The message is dropped. The acknowledgement carries this reason, where QoS and version
+    /// allow.
     Refuse(ReasonCode),
 }
 
 impl Engine {
-    /// One PUBLISH: applied whole, or held.
+    /// Handles a PUBLISH, either completely or by parking it.
     pub(super) fn handle_publish(
         &mut self,
         key: ConnectionKey,
@@ -57,7 +57,7 @@ impl Engine {
         let Some((session, _)) = self.clients.session_of(key) else {
             return Step::Gone;
         };
-        // Before all else: an alias holds from here on, whatever becomes of the message.
+        // First, because an alias mapping applies even if the message is rejected.
         let topic = match self.resolve_alias(key, publish) {
             Ok(topic) => topic,
             Err(reason @ ReasonCode::QuotaExceeded) => {
@@ -103,7 +103,7 @@ impl Engine {
                 .clients
                 .counters
                 .count_publishes_received(publish.qos, 1),
-            // It comes again, perhaps on another connection; until then it has not come.
+            // Undo the admission: the packet will be retried, possibly on another connection.
             Step::Parked | Step::Gone | Step::Last if arrival == Arrival::New => {
                 self.take_arrival_back(session, publish);
             }
@@ -138,7 +138,7 @@ impl Engine {
         }
     }
 
-    /// The broker's name for the topic of a PUBLISH, or what became of a packet that is refused.
+    /// Validates a PUBLISH and returns its effective topic, or the outcome of rejecting it.
     fn checked_topic<'t>(
         &mut self,
         (key, session): (ConnectionKey, SessionKey),
@@ -200,7 +200,7 @@ impl Engine {
         let mut scratch = Vec::new();
         let message = self.message_of(session, publish, named.as_ref(), &mut scratch, now);
         let step = self.publish_allowed((key, session), publish, (message, is_repeated), now, out);
-        // One that is held comes again.
+        // A parked packet is counted on its retry.
         if step == Step::Done {
             self.clients.counters.count_rights(decision_counts);
             self.clients
@@ -209,7 +209,7 @@ impl Engine {
         step
     }
 
-    /// The message that a session's PUBLISH brings; `scratch` may get its properties.
+    /// Builds the message of a PUBLISH. Its properties may be encoded into `scratch`.
     #[inline]
     fn message_of<'m>(
         &mut self,
@@ -232,8 +232,7 @@ impl Engine {
         }
     }
 
-    /// A PUBLISH that is allowed goes to the delayed ones, or to its retained store and its
-    /// subscribers.
+    /// Delays an authorized PUBLISH, or retains and routes it.
     fn send_publish_on(
         &mut self,
         key: ConnectionKey,
@@ -281,7 +280,7 @@ impl Engine {
                 if let Some(taking) = &envelope.taking {
                     self.note_exchange(session, taking, &waits);
                 }
-                // [v5 3.4.2.1]: told to those who publish, if they can be told.
+                // [v5 3.4.2.1]: tell an MQTT 5 publisher if there are no subscribers.
                 let none = ReasonCode::NoMatchingSubscribers;
                 let reason = if any { ReasonCode::Success } else { none };
                 self.finish_publish((key, session), publish, &message, (reason, waits), now, out)
@@ -360,7 +359,7 @@ impl Engine {
         topic: TopicRef<'_>,
     ) -> Result<(), Fault> {
         let mqtt = self.clients.mqtt_at(key);
-        // [v5 3.2.2-11], [v5 3.2.2-14]: what CONNACK said does not exist.
+        // [v5 3.2.2-11], [v5 3.2.2-14]: features that CONNACK declared unavailable.
         if publish.qos > mqtt.connect.qos_max {
             return Err(Fault::Disconnect(ReasonCode::QosNotSupported));
         }
@@ -368,7 +367,7 @@ impl Engine {
             return Err(Fault::Disconnect(ReasonCode::RetainNotSupported));
         }
         let text = topic.as_str();
-        // Only the broker tells about the broker.
+        // Only the broker publishes under `$SYS`.
         if text.starts_with("$SYS/") {
             return Err(Fault::Refuse(ReasonCode::NotAuthorized));
         }

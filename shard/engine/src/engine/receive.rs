@@ -1,4 +1,4 @@
-//! Bytes from a connection: packets are found, decoded and given to the code for their type.
+//! Framing, decoding and dispatching the packets of a connection.
 
 use wire_message::Instant;
 use wire_mqtt::{
@@ -14,7 +14,7 @@ use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_PER_TURN_MAX, SHORT_PACKET_BYTES_MAX};
 use crate::routing::index;
 
-/// What became of a packet.
+/// The outcome of handling a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// It is applied.
@@ -28,8 +28,8 @@ pub(crate) enum Step {
 }
 
 impl Engine {
-    /// Takes packets from the front of `bytes`: what the driver has of the connection, from the
-    /// first byte that was not consumed before.
+    /// Handles packets from the front of `bytes`, which must start at the connection's first
+    /// unconsumed byte.
     pub fn received(
         &mut self,
         key: ConnectionKey,
@@ -39,7 +39,8 @@ impl Engine {
     ) -> Received {
         self.clients.now = now;
         if self.stopping != Stopping::No && self.is_connected(key) {
-            // It would be cut off from its answer, and come again.
+            // The shutdown could cut off the acknowledgement, and the client would send a
+            // duplicate.
             let next = Next::Paused;
             return Received { consumed: 0, next };
         }
@@ -68,7 +69,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Received {
         let mut consumed = 0;
-        // Several may be taken together, and all that are taken are counted.
+        // Use the packet counter, because a fast path may consume several packets at once.
         let enough = self.clients.counters.packets_received + PACKETS_PER_TURN_MAX as u64;
         while self.clients.counters.packets_received < enough {
             let rest = &bytes[consumed..];
@@ -115,7 +116,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<usize, Next> {
-        // Whoever speaks something else is not waited for.
+        // Close on the first byte of another protocol, without waiting for a whole packet.
         let is_expected = |first: &u8| self.is_expected(key, *first);
         if !connected && !rest.first().is_none_or(is_expected) {
             self.close(key, now, out);
@@ -182,7 +183,7 @@ impl Engine {
         }
     }
 
-    /// One whole packet.
+    /// Decodes and handles one complete packet.
     fn packet(
         &mut self,
         key: ConnectionKey,
@@ -219,7 +220,7 @@ impl Engine {
         step
     }
 
-    /// Counts an applied packet; what it had been granted is used up.
+    /// Counts an applied packet and clears its pending state.
     fn consumed(&mut self, key: ConnectionKey, bytes: u32, is_publish: bool, now: Instant) {
         self.clients.counters.bytes_received += u64::from(bytes);
         self.clients.counters.packets_received += 1;
@@ -307,7 +308,7 @@ impl Engine {
         };
         if connection.session.is_some() {
             let (why, reason) = (error.to_string(), error.reason_code());
-            // What may be wrong with a CONNECT, which must not come again, can't all be told in DISCONNECT.
+            // A malformed second CONNECT can yield a reason code that is invalid in DISCONNECT.
             let reason = if reason.fits(PacketType::Disconnect, Side::Client) {
                 reason
             } else {
@@ -318,7 +319,7 @@ impl Engine {
         self.refuse_malformed_connect(key, connect_version(bytes), error, now, out)
     }
 
-    /// Whether the client speaks 5.0, and so can be told reasons.
+    /// Whether the client uses MQTT 5.0, and so receives reason codes.
     pub(super) fn is_v5(&self, key: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(key);
         connection.is_some_and(|c| c.version == Version::V5)

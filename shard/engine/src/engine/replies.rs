@@ -16,7 +16,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         if self.rings.answered(from, out) {
-            // The driver says nothing of a ring that never was full.
+            // The driver reports free slots only for a ring that was full.
             self.go_on_towards(from, out);
         }
         let id = match &answer {
@@ -67,7 +67,7 @@ impl Engine {
         }
     }
 
-    /// What a request wanted to be known is known.
+    /// Completes a request that only waits for a confirmation.
     pub(super) fn known(&mut self, request: Request, now: Instant, out: &mut Outputs) {
         match request {
             Request::Arrival(client, epoch) => self.import_known(client, epoch, now, out),

@@ -8,15 +8,17 @@ use crate::interface::{Outputs, Publish, PublishBatch, RingMessage, RingReply};
 use crate::routing::{EntryRest, Written};
 
 impl Engine {
-    /// Whether the ring from a shard has had its share of this turn. Its next entry should wait until [`Self::handle_timeout`] has
-    /// changed that; otherwise it costs the rest of the one before it too.
+    /// Whether the ring from a shard has spent its budget for this turn.
+    ///
+    /// The driver should hold its next entry until [`Self::handle_timeout`] clears this. Otherwise
+    /// that call also has to finish the deferred entry.
     #[must_use]
     #[inline]
     pub fn defers_entries(&self, from: ShardId) -> bool {
         self.budget.has_entry_of(from)
     }
 
-    /// Gives each ring that has yielded one more share.
+    /// Continues each deferred entry for one more budget.
     pub(super) fn continue_entries(&mut self, now: Instant, out: &mut Outputs) {
         for _ in 0..self.budget.deferred_entries() {
             match self.budget.take_entry() {
@@ -38,7 +40,7 @@ impl Engine {
         }
     }
 
-    // It is large, and would cost all inputs a frame as large as its own.
+    // Inlining would impose this large stack frame on all inputs.
     #[inline(never)]
     pub(super) fn handle_entry(
         &mut self,
@@ -148,14 +150,14 @@ impl Engine {
                 return self.crossed(received_at, sent, now);
             }
         }
-        // Only now: the entry is durable when all that it had written is.
+        // Recorded last: the entry is durable only once all its writes are.
         if written.is_stored {
             self.clients.store.note_written(from, written.is_urgent);
         }
         self.crossed(received_at, sent, now);
     }
 
-    /// Counts how long messages took from another shard to here; `sent` is how many had been sent to clients before.
+    /// Records the cross-shard latency. `sent` is the counter of sent messages before the delivery.
     fn crossed(&mut self, received_at: Instant, sent: u64, now: Instant) {
         let receivers = self.clients.counters.messages_sent - sent;
         let took = now.since(received_at);

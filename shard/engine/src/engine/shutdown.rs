@@ -1,7 +1,7 @@
 //! Graceful shutdown: wills are published first, then all clients are disconnected.
 //!
-//! In between nothing more is taken from those who are connected, and what was taken gets its acknowledgements. Who
-//! publishes sends the rest again after the start, or to another node.
+//! In between, no more packets are read from connected clients, and accepted ones are acknowledged.
+//! Publishers resend the rest after the restart, or to another node.
 
 use core::time::Duration;
 
@@ -18,16 +18,16 @@ use crate::key::{ConnectionKey, SessionKey};
 pub(crate) enum Stopping {
     /// Not begun.
     No,
-    /// Wills are on their way; clients are told to go at this time.
+    /// Publishing wills. Clients are disconnected by this deadline.
     Wills(Instant),
-    /// Everybody was told.
+    /// All clients are disconnected.
     Over,
 }
 
-/// Time for wills to reach clients that are about to be told to go.
+/// The maximum time for wills to be delivered before clients are disconnected.
 const WILLS_MAX: Duration = Duration::from_millis(500);
 
-/// How often to look whether they have.
+/// The interval for checking whether that is done.
 const LOOK: Duration = Duration::from_millis(20);
 
 impl Engine {
@@ -54,7 +54,7 @@ impl Engine {
         self.clients.stored(key).is_some() && will.is_some_and(|will| will.delay_s() > 0)
     }
 
-    /// Whether a client was let in.
+    /// Whether the connection's CONNECT was accepted.
     pub(super) fn is_connected(&self, key: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(key);
         connection.is_some_and(|connection| connection.session.is_some())

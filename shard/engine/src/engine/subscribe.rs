@@ -1,5 +1,6 @@
-//! SUBSCRIBE: each filter is checked, entered into the local index, and made known to its owners;
-//! SUBACK leaves when all of them know, and if wanted all nodes of a cluster.
+//! SUBSCRIBE: each filter is validated, added to the local index and announced to its owners.
+//!
+//! SUBACK is sent once all owners, and optionally all nodes, have confirmed.
 
 mod cluster_wait;
 mod interest;
@@ -31,8 +32,7 @@ pub(crate) use self::retained::{Excess, RetainedStore, hold_retained};
 /// SUBSCRIBEs that await answers. One for each connection at the most.
 pub(crate) type Subscribing = Slab<Progress, OfSubscribe>;
 
-/// A SUBSCRIBE that awaits answers; or subscriptions that the broker makes for a client, which
-/// nobody is told of.
+/// A SUBSCRIBE in progress. Subscriptions made by the broker have no packet ID and get no SUBACK.
 #[derive(Debug)]
 pub(crate) struct Progress {
     connection: ConnectionKey,
@@ -41,25 +41,25 @@ pub(crate) struct Progress {
     items: Vec<Item>,
     /// How many of the items have been started.
     started: usize,
-    /// Answers to come.
+    /// Outstanding replies.
     awaited: usize,
-    /// Other nodes are being told, or nobody waits for that.
+    /// Whether the cluster-wide barrier has started or is not needed.
     is_told: bool,
 }
 
 /// One filter of a SUBSCRIBE.
 #[derive(Debug)]
 struct Item {
-    /// The broker's text, `$share/<group>/` included.
+    /// The effective filter, including any `$share/<group>/` prefix.
     text: Box<str>,
     subscription: Subscription,
-    /// What SUBACK says.
+    /// The SUBACK reason code.
     code: ReasonCode,
-    /// Where retained messages go when all is known.
+    /// The subscription to replay retained messages to after SUBACK.
     replay: Option<SubscriptionId>,
 }
 
-/// A subscription somebody asks for.
+/// A requested subscription.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Requested<'a> {
     pub(super) text: &'a str,
@@ -140,7 +140,7 @@ impl Engine {
         Step::Done
     }
 
-    /// Makes the subscriptions that every client gets.
+    /// Adds the configured auto-subscriptions.
     pub(super) fn subscribe_automatically(
         &mut self,
         key: ConnectionKey,
@@ -155,7 +155,7 @@ impl Engine {
         self.start_subscribing(key, session, None, items, now, out);
     }
 
-    /// Makes a subscription that an operator wants a client to have, and gives what SUBACK would say.
+    /// Subscribes a client on an operator's request. Returns the SUBACK reason code.
     pub(super) fn subscribe_for_operator(
         &mut self,
         key: ConnectionKey,
@@ -173,7 +173,7 @@ impl Engine {
             id.is_some_and(|id| self.router.index().subscription(id, index).is_some())
         };
         match FilterTarget::parse(&text) {
-            // Another shard may have to say whether it can be had.
+            // An exclusive claim may still be pending on another shard.
             Ok(FilterTarget::Exclusive(_)) | Err(_) => code,
             Ok(_) if code.is_error() => code,
             Ok(target) if is_there(target) => code,
@@ -203,7 +203,7 @@ impl Engine {
         }
     }
 
-    /// What SUBACK will say, unless an exclusive right is not to be had.
+    /// Validates a filter and determines its SUBACK code. An exclusive claim may still fail later.
     fn check_subscription(
         &self,
         session: SessionKey,
@@ -240,7 +240,7 @@ impl Engine {
         text: &'t str,
     ) -> Result<FilterTarget<'t>, ReasonCode> {
         let mqtt = self.clients.mqtt_of(session);
-        // [v5 3.8.3-1], [v5 4.7.1-1], [v5 4.8.2-1]: well formed or not at all.
+        // [v5 3.8.3-1], [v5 4.7.1-1], [v5 4.8.2-1]: malformed filters are rejected.
         let target = FilterTarget::parse(text).map_err(|_| ReasonCode::TopicFilterInvalid)?;
         let filter = target.filter();
         if !keeps_limits(filter.as_str(), &self.clients.settings.mqtt) {
@@ -262,7 +262,8 @@ impl Engine {
         }
     }
 
-    /// `packet`: the SUBSCRIBE to be answered, and whether all nodes are to know before.
+    /// Starts registering filters. `packet` has the ID to acknowledge, and whether SUBACK waits for
+    /// all nodes.
     fn start_subscribing(
         &mut self,
         connection: ConnectionKey,
@@ -308,7 +309,7 @@ impl Engine {
             let next = now + Duration::from_nanos(1);
             self.clients.schedule(next, TimerId::Subscribe(key));
         } else {
-            // Only now can the last answer be the last.
+            // Release the initial count, which prevented completion before all requests were sent.
             self.subscribe_answered(key, now, out);
         }
     }
@@ -342,7 +343,7 @@ impl Engine {
     }
 }
 
-/// What a filter of a packet asks for.
+/// Converts the subscription options of a packet.
 fn wanted(request: &FilterRequest<'_>, identifier: Option<NonZeroU32>) -> Subscription {
     Subscription {
         qos: request.qos,
@@ -359,7 +360,7 @@ fn wanted(request: &FilterRequest<'_>, identifier: Option<NonZeroU32>) -> Subscr
     }
 }
 
-/// A text that was checked.
+/// Parses a filter that is known to be valid.
 fn target(text: &str) -> FilterTarget<'_> {
     FilterTarget::parse(text).expect("the text was checked before")
 }

@@ -75,7 +75,7 @@ impl Engine {
             return;
         };
         if now < connection.armed {
-            // An entry that an earlier one has replaced.
+            // Stale timer entry.
             return;
         }
         connection.armed = UNARMED;
@@ -150,14 +150,14 @@ impl Engine {
                 return Some((until, Overdue::Load));
             }
             let due = connection.accepted_at + settings.zone(connection.zone).connect_timeout;
-            // Who has sent a CONNECT and waits for what the broker says to it is not late.
+            // The connect timeout does not apply while CONNECT is parked.
             return Some(if connection.is_waiting() {
                 (due.max(now + HELD_CHECK), Overdue::Rate)
             } else {
                 (due, Overdue::Connect)
             });
         }
-        // Silence is not the client's while it is not read.
+        // Keep-alive is suspended while the connection is parked.
         let silent = connection.keep_alive.due(now);
         let silent = silent.filter(|_| !connection.is_waiting());
         let waiting = connection.keep_alive.due(now);
@@ -249,7 +249,7 @@ impl Engine {
         if session.connection.is_some() {
             let released = self.clients.next_release_timeout(key, now);
             let retry = self.retry_interval(key);
-            // Also if nothing is under way now: nobody arms a timer for each delivery.
+            // Armed even with nothing in flight, so that deliveries need not arm a timer.
             let retry = retry.map(|interval| {
                 let next = session.outbound.next_retry(interval, now);
                 next.filter(|due| *due > now).unwrap_or(now + interval)
@@ -281,7 +281,7 @@ impl Engine {
         let Some(connection) = session.connection else {
             return;
         };
-        // What is still on its way to the client, or waits for the disk, can't have been acknowledged.
+        // Do not retry packets that are still buffered or waiting for the store.
         let is_behind = |connection: &Connection| {
             connection.congested || connection.acks.as_ref().is_some_and(|acks| acks.delivers())
         };
@@ -313,26 +313,26 @@ impl Engine {
 enum Overdue {
     /// No CONNECT.
     Connect,
-    /// What was promised does not get to the disk.
+    /// The ack queue has waited too long for durability.
     Disk,
-    /// What its authentication brought holds no longer.
+    /// The credentials have expired.
     Grant,
-    /// Silence.
+    /// The keep-alive interval has passed.
     KeepAlive,
     /// Its session can't be read, because the store is full or behind.
     Load,
     /// An incomplete packet makes no progress.
     Packet,
-    /// A rate that may allow more by now, or a look whether a held connection is still held.
+    /// A rate limit may have refilled, or a parked connection needs checking.
     Rate,
-    /// The client takes nothing.
+    /// The client is not reading.
     Send,
 }
 
-/// How often an overdue connection is looked at after a pause of the process.
+/// Check interval for an overdue connection after a pause of the process.
 const GRACE_CHECK: Duration = Duration::from_millis(250);
 
-/// How often to look whether a held connection is still held.
+/// Check interval for a parked connection.
 const HELD_CHECK: Duration = Duration::from_secs(1);
 
 impl Clients {
@@ -354,12 +354,11 @@ impl Clients {
         }
     }
 
-    /// Has the session's timer look after a PUBREL that is awaited from now on.
+    /// Arms the session's timer for a newly awaited PUBREL.
     pub(super) fn arm_release(&mut self, key: SessionKey) {
         let latest = Inbound::latest_expiry(&self.mqtt_of(key).inbound, self.now);
         let armed = self.sessions.get(key).map(|session| session.armed);
-        // A timer that fires by then looks after all that are awaited. To find the earliest takes a
-        // look at each.
+        // An earlier timer covers this one too, which avoids a linear search for the first expiry.
         if armed.is_some_and(|armed| armed > latest)
             && let Some(at) = self.next_release_timeout(key, self.now)
         {
@@ -367,7 +366,7 @@ impl Clients {
         }
     }
 
-    /// When a PUBREL has been awaited for too long. None can come from a client that is away.
+    /// The next PUBREL timeout. There is none while the client is offline.
     fn next_release_timeout(&self, key: SessionKey, now: Instant) -> Option<Instant> {
         let limits = self.inbound_limits(key);
         let session = self.sessions.get(key)?;

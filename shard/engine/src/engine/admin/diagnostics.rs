@@ -13,7 +13,7 @@ use crate::key::ConnectionKey;
 use crate::settings::ListenerId;
 
 impl Engine {
-    /// Notes how long a client took for the message that it is about to acknowledge, if it is slow and that is wanted.
+    /// Measures the latency of an acknowledged delivery, if slow subscriber tracking is enabled.
     #[inline]
     pub(crate) fn note_ack_latency(&mut self, key: ConnectionKey, id: PacketId) {
         if self.clients.diagnostics.slow().is_some() {
@@ -21,8 +21,8 @@ impl Engine {
         }
     }
 
-    /// Tells operators of a connection that [`Self::accepted`] has refused, for a driver that has closed it. Of very many only the
-    /// number is told, and each costs next to nothing.
+    /// Reports a connection that [`Self::accepted`] refused and the driver closed. Reports are rate
+    /// limited; the excess is only counted.
     pub fn tell_refused(
         &mut self,
         listener: ListenerId,
@@ -34,13 +34,13 @@ impl Engine {
         let reason = match refused {
             Refused::Connections => ReasonCode::QuotaExceeded,
             Refused::Rate => ReasonCode::ConnectionRateExceeded,
-            // Nobody may come any more, and the log says so.
+            // The shutdown is logged already.
             Refused::Stopping => return,
         };
         self.clients.report_closed(listener, peer, reason, now, out);
     }
 
-    /// Counts a connection that the driver has closed because of the client's address, and tells operators of it.
+    /// Counts and reports a connection that the driver closed because of the client's address.
     pub fn deny_address(
         &mut self,
         listener: ListenerId,

@@ -29,14 +29,14 @@ struct Search<T> {
     part: ListPage<T>,
     skip: u32,
     rows_max: usize,
-    /// What it has cost, see [`INQUIRY_WORK_MAX`].
+    /// Work units spent, bounded by [`INQUIRY_WORK_MAX`].
     work: usize,
 }
 
-/// Work of looking at a session, which stands beside the one before.
+/// Cost of visiting a session in a sequential scan.
 const NEAR: usize = 1;
 
-/// Work of looking at a session and what belongs to it elsewhere in memory.
+/// Cost of visiting a session and following its pointers.
 const FAR: usize = 2;
 
 impl<T> Search<T> {
@@ -53,12 +53,12 @@ impl<T> Search<T> {
         }
     }
 
-    /// Whether the part has its rows, or has cost enough.
+    /// Whether the page is full or the work budget is spent.
     fn is_over(&self) -> bool {
         self.part.rows.len() >= self.rows_max || self.work >= INQUIRY_WORK_MAX
     }
 
-    /// Takes in something that fits.
+    /// Adds a matching row, unless it is still within the offset to skip.
     fn found(&mut self, row: impl FnOnce() -> T) {
         if self.part.skipped < self.skip {
             self.part.skipped += 1;
@@ -69,7 +69,7 @@ impl<T> Search<T> {
 }
 
 impl Engine {
-    /// Finds out, or does, what an operator wants. `None` if the reply follows later.
+    /// Executes an admin query. Returns `None` if the reply follows later.
     pub(super) fn admin_query(
         &mut self,
         question: QuestionId,

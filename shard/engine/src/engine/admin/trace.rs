@@ -31,7 +31,7 @@ pub(crate) struct Tracer {
     has_topics: bool,
     /// Whether any of them covers packets to clients.
     has_deliveries: bool,
-    /// Whether ACL rules are.
+    /// Whether ACL rules are among the targets.
     has_rules: bool,
     /// What those rules have decided about the current packet.
     acl_traces: Option<(TracedClient, Vec<AclTrace>)>,
@@ -39,7 +39,7 @@ pub(crate) struct Tracer {
     counts: Vec<(TopicFilter, TopicCounts)>,
     /// Connections that match a target.
     traced: BTreeMap<ConnectionKey, TracedClient>,
-    /// Whose packets are being handled, if any topic is traced.
+    /// The client whose packets are being handled, if any topic is traced.
     sender: Option<MountedClient>,
     budget: Budget,
 }
@@ -93,8 +93,7 @@ impl Tracer {
         self.traced.remove(&key);
     }
 
-    /// Traces what a client has sent: `received` of `bytes`, and the packet behind them if that was
-    /// its last.
+    /// Traces the consumed part of `bytes`, and the following packet if that ended the connection.
     pub(super) fn received(
         &mut self,
         context: TraceContext<'_>,
@@ -108,7 +107,7 @@ impl Tracer {
         let mut packets = packets.to_vec();
         let is_handover =
             |it: &_| matches!(it, Output::HandOver { connection, .. } if *connection == key);
-        // One that moves to another shard takes its packet along.
+        // After a handover, the receiving shard traces the packet.
         if received.next == Next::Gone
             && !out.actions.iter().any(is_handover)
             && let Ok(Frame::Whole { size }) = frame(rest, u32::MAX)

@@ -50,7 +50,7 @@ impl Engine {
         }
     }
 
-    /// After each packet. One that is parked comes again, and is traced then.
+    /// Emits the ACL traces of a handled packet. A parked packet is traced when it is retried.
     #[cold]
     pub(crate) fn send_acl_traces(
         &mut self,

@@ -13,8 +13,8 @@ use crate::engine::Engine;
 use crate::key::SessionKey;
 
 impl Engine {
-    /// Drops what waits in memory for a client and matches none of its subscriptions. Nobody has to get what he has
-    /// unsubscribed from before it was sent: MQTT 5.0 section 3.10.4.
+    /// Drops the messages queued in memory that match none of the session's subscriptions. MQTT 5.0
+    /// section 3.10.4 allows this for messages that have not been sent.
     pub(crate) fn purge(&mut self, key: SessionKey) {
         let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
         let clients = &mut self.clients;
@@ -36,9 +36,9 @@ impl Engine {
         }
     }
 
-    /// Takes back what was on its way to a client that has come back and may not have it: what matches no subscription,
-    /// unless it could subscribe to that. So whoever has unsubscribed gets what was sent before, \[v5 3.10.4-3\], and
-    /// nobody else does.
+    /// Withdraws a resumed session's in-flight messages that match no subscription and whose topic
+    /// the client may not subscribe to. A client that merely unsubscribed still gets them,
+    /// \[v5 3.10.4-3\].
     pub(crate) fn withdraw_foreign(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
@@ -64,14 +64,14 @@ impl Engine {
 }
 
 impl Clients {
-    /// Whether there are topics that a client could not have.
+    /// Whether an ACL or a mount point restricts the client's topics.
     pub(crate) fn is_guarded(&self, key: SessionKey) -> bool {
         let session = self.sessions.get(key);
         self.authorizer.is_restricted()
             || session.is_some_and(|session| !session.mount().is_empty())
     }
 
-    /// Whether a client could subscribe to a topic, as far as that is known here.
+    /// Whether the local policy allows a client to subscribe to a topic.
     fn may_receive(
         &self,
         key: SessionKey,
@@ -102,7 +102,7 @@ impl Clients {
     }
 }
 
-/// Whether a topic matches one of the subscriptions that `has` knows.
+/// Whether a topic matches a subscription for which `has` returns true.
 fn is_among(
     index: &Index,
     topic: TopicKey<'_>,

@@ -33,14 +33,15 @@ pub(crate) struct Recheck {
 /// One pass over all sessions.
 #[derive(Clone, Copy, Debug)]
 struct Round {
-    /// Where it goes on.
+    /// Index of the next session to check.
     next: u32,
-    /// Where it began, and ends when it has begun at the first again.
+    /// Index at which the pass began, and at which it ends after wrapping around.
     start: u32,
     has_turned: bool,
-    /// Under which rights the sessions from here on were judged last, or earlier ones.
+    /// Lower bound on the policy version that the sessions from `next` on were last checked
+    /// against.
     since: u64,
-    /// Which held when it was at the first session.
+    /// The policy version when the scan was last at index 0.
     from_first: u64,
 }
 
@@ -59,7 +60,7 @@ struct RecheckVerdict {
 }
 
 impl Engine {
-    /// Has `access` decide from now on.
+    /// Installs a new access policy and starts a recheck.
     pub(crate) fn change_access(
         &mut self,
         access: Arc<dyn Access>,
@@ -71,7 +72,7 @@ impl Engine {
         out.control(ControlOutput::Replaced(former));
     }
 
-    /// Has all sessions looked at, which were judged last under the rights of that edition.
+    /// Schedules a recheck of all sessions, last checked against policy version `since`.
     pub(crate) fn recheck_all(&mut self, since: u64, now: Instant) {
         let Some(round) = &mut self.recheck.round else {
             self.recheck.round = Some(Round {
@@ -84,8 +85,8 @@ impl Engine {
             self.clients.schedule(now, TimerId::Review);
             return;
         };
-        // It has another round before it, from where it is: if rules change all the time, the last sessions are looked at as
-        // often as the first.
+        // Start the new pass at the current position, so that frequent policy changes do not starve
+        // the sessions with high indices.
         *round = Round {
             next: round.next,
             start: round.next,
@@ -95,7 +96,7 @@ impl Engine {
         };
     }
 
-    /// Looks at the next sessions.
+    /// Rechecks the next batch of sessions.
     pub(crate) fn continue_recheck(&mut self, now: Instant, out: &mut Outputs) {
         let mut looked_at = 0;
         while looked_at < REVIEWS_PER_TURN_MAX {
@@ -126,13 +127,14 @@ impl Engine {
         self.clients.schedule(now, TimerId::Review);
     }
 
-    /// Judges a client that is connected as if nobody had done so before: it is another one to rules.
+    /// Rechecks a connected client, ignoring earlier decisions, as when its identity has changed.
     pub(crate) fn recheck_anew(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         self.recheck.external.discard_answer(key);
         self.recheck_session(key, NEVER_JUDGED, now, out);
     }
 
-    /// Takes from a client what it may not have: if it is gone, its will. `since`: under which rights it was judged last.
+    /// Rechecks a session that was last checked against policy version `since`. For an offline
+    /// session, only the will is checked.
     fn recheck_session(&mut self, key: SessionKey, since: u64, now: Instant, out: &mut Outputs) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
@@ -150,11 +152,11 @@ impl Engine {
         let by_session = || authorizer.expels_session(&who, &session.client, time);
         if let Some(reason) = authorizer.policy().expels(&who, time).or_else(by_session) {
             self.clients.deny(key, DeniedAction::Stay, reason, out);
-            // It would be published when the connection ends.
+            // Revoke a denied will first, or the disconnect would publish it.
             let mut lost = self.check_held(key, since, now).lost;
             lost.retain(|(thing, _)| *thing == Held::Will);
             self.take_away(key, &lost, out);
-            // MQTT 5.0 section 3.14.2.1: a ban can be told in CONNACK only.
+            // MQTT 5.0 section 3.14.2.1: Banned is not a DISCONNECT reason code.
             let reason = if reason == ReasonCode::Banned {
                 ReasonCode::AdministrativeAction
             } else {
@@ -173,7 +175,7 @@ impl Engine {
         }
     }
 
-    /// Keeps with the will of a client that is gone what rules may ask about it, if it is to be published later.
+    /// Saves a disconnecting client's identity with its delayed will, for later rechecks.
     pub(crate) fn note_author(&mut self, key: SessionKey, connection: &Connection, now: Instant) {
         let Some(request) = self.request_for(key, Held::Will, now) else {
             return;
@@ -184,15 +186,14 @@ impl Engine {
         let who = session.who(connection, &self.clients.listeners);
         let (peer, grant) = (connection.peer.into(), session.shared_grant());
         let mut asker = OwnedPrincipal::new(&session.client, &who, peer, grant);
-        // It is none of its tenant's clients any more.
+        // Do not hold on to the tenant's connection slot.
         if let Some(grant) = asker.grant.as_mut().filter(|it| it.tenant.is_some()) {
             Arc::make_mut(grant).tenant = None;
         }
         session.set_author(asker, request);
     }
 
-    /// Takes back the will of a client that is gone, if it may not have it published any more. What others have said about it
-    /// holds.
+    /// Discards an offline client's will if the local policy denies it. External decisions stand.
     fn recheck_left_will(&mut self, key: SessionKey, out: &mut Outputs) {
         let session = self.clients.sessions.get(key);
         let Some((asker, request)) = session.and_then(|session| session.author()) else {
@@ -209,8 +210,8 @@ impl Engine {
         self.clients.discard_will(key);
     }
 
-    /// Looks at what a client has: its subscriptions and its will. What others have said about it holds if no change of rules
-    /// since then is about it.
+    /// Checks a client's subscriptions and will. External decisions stand unless a rule change
+    /// after version `since` affects them.
     fn check_held(&self, key: SessionKey, since: u64, now: Instant) -> RecheckVerdict {
         let mut checked = RecheckVerdict::default();
         let clients = &self.clients;
@@ -243,8 +244,8 @@ impl Engine {
             let intent = request.intent();
             match clients.authorizer.policy().permit(&who, &intent) {
                 Permission::Allow => {}
-                // It has what it may not ask for, because an operator has subscribed for it. That holds until a rule changes
-                // that is about it.
+                // An operator made this subscription, bypassing the ACL. It stays until a rule
+                // change affects it.
                 Permission::Deny | Permission::Disconnect
                     if thing != Held::Will
                         && clients.authorizer.policy().keeps(since, &who, &intent) => {}
@@ -257,7 +258,7 @@ impl Engine {
         checked
     }
 
-    /// What a client would have to want to get what it has, if it has it.
+    /// The ACL request that corresponds to a subscription or will, if that still exists.
     fn request_for(&self, key: SessionKey, thing: Held, now: Instant) -> Option<AclRequest> {
         match thing {
             Held::Subscription(id) => {
@@ -276,15 +277,15 @@ impl Engine {
         }
     }
 
-    /// A client's subscription as the broker calls it, if it has it.
+    /// The effective filter and QoS of a session's subscription.
     fn subscription(&self, key: SessionKey, id: SubscriptionId) -> Option<(String, Qos)> {
         let subscription = self.router.subscription(id, key)?;
         let text = text_as_indexed(self.router.index().target(id), &subscription);
         Some((text, subscription.qos))
     }
 
-    /// Ends what is no longer allowed. No client has to go for it: it was allowed when it was made, and would be there again
-    /// after each return.
+    /// Revokes denied subscriptions and wills. The client stays connected: they were allowed when
+    /// it made them, and a disconnect would repeat after every reconnect.
     fn take_away(&mut self, key: SessionKey, lost: &[(Held, AclRequest)], out: &mut Outputs) {
         let mut ids = Vec::new();
         for (thing, request) in lost {
@@ -304,7 +305,7 @@ impl Engine {
         self.revoke(key, &ids, out);
     }
 
-    /// Ends subscriptions that a client may not have, and drops what waits in memory through them.
+    /// Removes denied subscriptions and purges their messages from the in-memory queue.
     pub(crate) fn revoke(&mut self, key: SessionKey, lost: &[SubscriptionId], out: &mut Outputs) {
         for id in lost {
             let Some((text, qos)) = self.subscription(key, *id) else {
@@ -325,7 +326,7 @@ impl Engine {
         }
     }
 
-    /// The broker's names for what it subscribes a client to by itself, whatever the rules say.
+    /// The effective filters of a client's auto-subscriptions, which are exempt from the ACL.
     pub(crate) fn automatic_filters(&self, holder: &Placeholders<'_>, mount: &str) -> Vec<String> {
         let settings = &self.clients.settings;
         let names = (holder.client, holder.username);

@@ -21,7 +21,7 @@ impl Engine {
         }
     }
 
-    /// Answers the barrier of another shard, behind all that it is to know.
+    /// Answers another shard's barrier, after flushing pending updates to it.
     pub(super) fn answer_barrier(
         &mut self,
         to: Address,
@@ -65,7 +65,7 @@ impl Engine {
     }
 
     fn begin_barrier(&mut self, now: Instant, out: &mut Outputs) {
-        // What others are to know must be on its way.
+        // Interest changes must precede the barrier.
         self.announce_interest(out);
         let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
         let context = BarrierContext::new(members, &self.info.epochs, now);

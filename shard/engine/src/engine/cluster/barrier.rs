@@ -19,20 +19,20 @@ use super::rpc::Outbox;
 use crate::interface::{Address, Outputs, RequestId};
 use crate::key::ExportKey;
 
-/// How long the answers of nodes are awaited that the gossip takes to be up, and that say nothing to any shard. Who still
-/// sends what has waited for this node answers when that is done, and so do the other shards of this node.
+/// How long a barrier waits for a node that is up according to gossip but sends nothing to any
+/// shard. Local shards, and nodes still sending their backlog, do not time out.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A continuation: what is done when a barrier has completed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AfterBarrier {
-    /// The rest of a session that leaves.
+    /// Export the remainder of a migrating session.
     Export(ExportKey),
-    /// A shard of this node, for a request.
+    /// Complete the request of a local shard.
     Known(ShardId, RequestId),
-    /// Nothing: only how long it takes is wanted.
+    /// Only measure the barrier's latency.
     Measured,
-    /// That all has come to a client's session that may have come from an older one, too.
+    /// Drop a client's merge deduplication state: all possible duplicates have arrived.
     Dedup(u64),
 }
 
@@ -43,24 +43,25 @@ pub(super) struct Barriers {
     passed: u64,
     number: u64,
     since: Instant,
-    /// When other nodes were asked first; `None`: there are none.
+    /// When the request was first sent. `None` if no other node takes part.
     begun_at: Option<Instant>,
-    /// Who has not answered.
+    /// Shards that have not answered.
     missing: BTreeSet<Address>,
-    /// Nodes that were asked, and are not given up.
+    /// Participating nodes that have not timed out or gone down.
     awaited: PeerSet,
-    /// Nodes that have not answered the last one, or have been absent since: they may not know what this shard has said.
+    /// Nodes that missed the last barrier or were absent since, and so may lack this shard's
+    /// updates.
     missed: PeerSet,
     current: Vec<AfterBarrier>,
     next: Vec<AfterBarrier>,
-    /// Since when there is a next one.
+    /// When the first continuation was added to `next`.
     wanted_at: Instant,
 }
 
-/// A barrier that all have answered, or are not awaited any more.
+/// The result of a barrier whose participants have all answered or been skipped.
 pub(super) struct Completed {
     pub(super) continuations: Vec<AfterBarrier>,
-    /// When other nodes were asked first; `None`: there were none.
+    /// When the request was first sent. `None` if no other node took part.
     pub(super) begun_at: Option<Instant>,
     pub(super) answered: PeerSet,
     pub(super) missed: PeerSet,
@@ -87,7 +88,7 @@ impl Barriers {
         self.missed
     }
 
-    /// A node is unreachable. Until it has answered a barrier, neither need know the other's interest.
+    /// Marks a node as unreachable. Interest may be stale on both sides until it answers a barrier.
     pub(super) fn mark_missed(&mut self, peer: Peer) {
         self.missed.insert(peer);
     }
@@ -105,7 +106,7 @@ impl Barriers {
         self.next.push(continuation);
     }
 
-    /// Opens the next barrier; false if it is put off.
+    /// Opens the next barrier. Returns false if it is postponed.
     pub(super) fn begin(
         &mut self,
         context: BarrierContext<'_>,
@@ -115,10 +116,10 @@ impl Barriers {
     ) -> bool {
         let now = context.now;
         if !context.members.has_met_all() && now.since(self.wanted_at) < TIMEOUT {
-            // Who is about to be connected with may have something that waits for this node.
+            // A node that is still connecting may have a backlog for this one.
             return false;
         }
-        // Of wall time, so that no late answer to an earlier run fits.
+        // Based on wall time, so that a late answer to an earlier incarnation cannot match.
         self.number = (self.number + 1).max(wall.0);
         self.passed += 1;
         self.current = core::mem::take(&mut self.next);
@@ -129,12 +130,12 @@ impl Barriers {
         true
     }
 
-    /// Records an answer; whether it was awaited.
+    /// Records an answer. Returns whether it was expected.
     pub(super) fn acknowledge(&mut self, from: Address, number: u64) -> bool {
         self.number == number && self.missing.remove(&from)
     }
 
-    /// Stops waiting for nodes that are down; whether a barrier is open.
+    /// Stops waiting for nodes that are down. Returns whether a barrier is open.
     pub(super) fn skip_absent(&mut self, context: BarrierContext<'_>) -> bool {
         let members = context.members;
         self.missed = self.missed.union(members.known().without(members.up()));
@@ -145,7 +146,7 @@ impl Barriers {
         !self.is_idle()
     }
 
-    /// Gives up silent nodes and asks the rest again, if the open barrier has timed out; whether it has.
+    /// On timeout, skips silent nodes, resends the request to the rest and returns true.
     pub(super) fn retry(
         &mut self,
         context: BarrierContext<'_>,
@@ -189,7 +190,7 @@ impl Barriers {
         }
     }
 
-    /// Waits only for those who will answer.
+    /// Stops waiting for the shards that fail `will_answer`.
     fn give_up(&mut self, will_answer: impl Fn(&Address) -> bool) {
         let silent = self.missing.extract_if(.., |from| !will_answer(from));
         let silent = silent.filter_map(|it| it.node).collect();
@@ -214,8 +215,8 @@ impl<'a> BarrierContext<'a> {
         }
     }
 
-    /// All other shards that are up, and those of nodes that send something before the gossip has told of them: it may be
-    /// what has waited for this one.
+    /// All other shards that are up, plus those of active nodes that gossip has not reported yet,
+    /// which may be sending their backlog.
     pub(super) fn participants(self) -> BTreeSet<Address> {
         let nodes = self.members.linked().iter();
         let speaking = nodes.filter(|peer| is_speaking(self.epochs, *peer, self.now));
@@ -224,7 +225,7 @@ impl<'a> BarrierContext<'a> {
     }
 }
 
-/// Whether a node has sent something lately, or a shard is not done with what it has sent.
+/// Whether a node has sent frames recently, or a local shard is still processing them.
 pub(super) fn is_speaking(epochs: &Epochs, peer: Peer, now: Instant) -> bool {
     now.since(epochs.heard_at(peer)) < TIMEOUT
 }

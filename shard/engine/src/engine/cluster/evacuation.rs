@@ -25,13 +25,14 @@ use crate::interface::{Evacuation, Outputs};
 use crate::key::SessionKey;
 use crate::limits::{DEPARTURE_LOOKS_MAX, DEPARTURES_PER_TICK_MAX, OFFERS_MAX};
 
-/// How long a session stays that has just lost its client: it goes along when the client connects elsewhere.
+/// Delay before a just-disconnected session is offered. It migrates anyway if its client reconnects
+/// elsewhere.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// When a session is offered again that is still here.
+/// Interval between offers of the same session.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// Time between two looks through all sessions.
+/// Pause between scans of all sessions.
 const REST: Duration = Duration::from_secs(1);
 
 /// The evacuation of this node, and the delayed messages that evacuations move.
@@ -68,22 +69,23 @@ struct EvacuationProgress {
 
 #[derive(Debug)]
 enum Stage {
-    /// The others are asked how many sessions they have.
+    /// Collecting the session counts of the other nodes.
     Counting(SessionCount),
-    /// Sessions are looked at from this index on, and so many more may leave. Whether any had to, since the first one.
+    /// Scanning from index `next`. Up to `left` more sessions may be evicted; `has_sent` is whether
+    /// this scan has evicted any.
     Leaving {
         next: u32,
         left: u64,
         has_sent: bool,
     },
-    /// This node has no more than its share, or nobody else who could leave.
+    /// This node is within its share, or has no more sessions that can move.
     Over,
-    /// All sessions were looked at; again from this time on.
+    /// Waiting until this time to start the next scan.
     Resting(Instant),
 }
 
 impl Engine {
-    /// Has this node give its clients away; to be called on all shards. Without a cluster nothing happens.
+    /// Starts evacuating this node. Call it on every shard. Does nothing on a standalone broker.
     pub fn evacuate(&mut self, terms: Arc<Evacuation>, now: Instant) {
         if !self.cluster.members.is_joined() {
             return;
@@ -100,14 +102,14 @@ impl Engine {
         self.tick_soon(now);
     }
 
-    /// Ends what [`Self::evacuate`] began: clients may come again. What is on its way arrives.
+    /// Cancels [`Self::evacuate`] and admits clients again. Migrations in progress complete.
     pub fn stay(&mut self) {
         self.clients.cluster.set_evacuation(None);
         self.cluster.evacuation.progress = None;
     }
 
-    /// Sessions and delayed messages that are still to leave this shard, as far as that is known, and nodes that may still send
-    /// something for those that have; 0: it is done. `None`: nobody has to leave.
+    /// Estimates the remaining evacuation work: sessions, delayed messages and relay obligations.
+    /// Returns 0 when done, and `None` if there is no evacuation.
     #[must_use]
     pub fn departing(&self) -> Option<u64> {
         let progress = self.cluster.evacuation.progress.as_deref()?;
@@ -126,7 +128,7 @@ impl Engine {
         self.cluster.evacuation.progress.as_deref_mut()
     }
 
-    /// Has the next ones leave, as many as may since the last call.
+    /// Advances the evacuation within its rate limit.
     pub(super) fn tick_evacuation(&mut self, now: Instant, out: &mut Outputs) {
         let chance = self.rng.next();
         let shards = self.info.shards;
@@ -160,7 +162,7 @@ impl Engine {
         }
     }
 
-    /// Has up to `due` sessions leave; how far that got.
+    /// Evicts up to `due` sessions and returns the next stage.
     fn send_more(
         &mut self,
         (mut next, mut has_sent): (u32, bool),
@@ -181,10 +183,10 @@ impl Engine {
             let key = self.clients.sessions.key_from(next);
             let Some(key) = key.filter(|_| left > 0) else {
                 if !is_whole && !has_sent {
-                    // What is left are sessions that belong here: clients need not be turned away any longer.
+                    // The remaining sessions belong here, so clients can be admitted again.
                     return Stage::Over;
                 }
-                // Who was told to go needs time to come to another node, with its session.
+                // Give evicted clients time to reconnect elsewhere and migrate their sessions.
                 let rest = if is_whole { REST } else { 2 * SETTLE };
                 return Stage::Resting(now + rest);
             };
@@ -202,7 +204,7 @@ impl Engine {
         }
     }
 
-    /// Tells a client to go, or offers the session of one that is away; false if it has to stay for now.
+    /// Disconnects a client or offers its offline session. Returns false if it cannot move yet.
     fn send_off(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) -> bool {
         let Some(session) = self.clients.sessions.get(key) else {
             return false;
@@ -220,7 +222,7 @@ impl Engine {
         let id = session.client.clone();
         let client = self.clients.hash_of(id.as_str());
         let epoch = self.clients.cluster.epoch(key);
-        // Of its own clients' ids a node keeps the share that it is the coordinator of.
+        // A node keeps the sessions whose client IDs it coordinates.
         let to = self.cluster.members.coordinator_of(client);
         let to = to.filter(|to| to.node.is_some() && !self.cluster.migrations.is_incoming(client));
         let Some((to, progress)) = to.zip(self.evacuation_progress()) else {
@@ -240,8 +242,8 @@ impl Engine {
 }
 
 impl EvacuationProgress {
-    /// How many sessions of a shard may leave now. Which tick a session falls on is left to chance, so that neither
-    /// shards nor the clients of one tick come to other nodes in step.
+    /// How many sessions this shard may evict in this tick. Random rounding keeps shards from
+    /// sending their clients to other nodes in lockstep.
     fn due(&mut self, shards: usize, chance: u64, now: Instant) -> u64 {
         self.offered.retain(|_, at| now.since(*at) < AGAIN);
         let passed = now.since(self.ticked_at).min(REST);

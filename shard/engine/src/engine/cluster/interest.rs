@@ -19,8 +19,8 @@ use crate::interface::{InterestUpdate, Outputs, PeerIncarnation};
 pub(super) use self::repair::InterestScans;
 
 impl Engine {
-    /// There is another node, or it has begun anew. It is sent everything until it has said what it wants. What
-    /// is known already is passed over.
+    /// Registers a new or restarted node, which gets all messages until it has announced its
+    /// interest. A known incarnation is ignored.
     pub fn meet(&mut self, partner: PeerIncarnation, out: &mut Outputs) {
         let PeerIncarnation { peer, run, shards } = partner;
         let known = self.cluster.members.readmit(peer);
@@ -33,7 +33,7 @@ impl Engine {
             if known.is_some() {
                 self.router.interest_mut().close_peer(peer);
             }
-            // Those who were there before hear of what changed before.
+            // Flush pending changes to the existing nodes first.
             self.announce_interest(out);
             self.expect_node(peer);
             self.router.interest_mut().open_peer(peer, shards.into());
@@ -43,13 +43,13 @@ impl Engine {
         self.cluster.scans.cancel(peer);
         self.scan_interest(out);
         self.ask_node(peer, out);
-        // It has to be told of its clients' sessions.
+        // The node needs the sessions whose client IDs it coordinates.
         self.report_anew(self.clients.now);
         self.compare_replicas_anew(peer);
     }
 
-    /// A node was there before this process began, and has not been heard of since. Nobody here knows what its sessions want:
-    /// it is sent everything until it says so, or is gone for good.
+    /// Registers a node known only from before this process started. Its interest is unknown, so it
+    /// gets all messages until it announces that or is forgotten.
     pub fn recall_node(&mut self, peer: Peer) {
         self.expect_node(peer);
         if self.cluster.members.recall(peer) {
@@ -57,19 +57,19 @@ impl Engine {
         }
     }
 
-    /// There is a connection to a node, perhaps after a while without one: either may have missed what the other
-    /// wants.
+    /// Resynchronizes with a node after a connection is established. Either side may have missed
+    /// interest updates.
     pub fn reconnected(&mut self, peer: Peer, out: &mut Outputs) {
         self.announce_interest(out);
         let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
         self.cluster.scans.send_digests(peer, outbox, out);
         self.ask_node(peer, out);
-        // What it was told of sessions may be lost, too.
+        // Session reports may have been lost too.
         self.report_anew(self.clients.now);
         self.compare_replicas_anew(peer);
     }
 
-    /// A node is gone for good: it is sent nothing any more.
+    /// Removes a node permanently and stops routing to it.
     pub fn forget(&mut self, peer: Peer) {
         if self.cluster.members.forget(peer) {
             self.router.interest_mut().close_peer(peer);
@@ -80,8 +80,8 @@ impl Engine {
         self.end_relay(peer);
     }
 
-    /// Compares what is known of the other nodes' interest with what they want, and what is retained here and there,
-    /// which repairs whatever was missed. To be called from time to time.
+    /// Runs anti-entropy for interest and retained messages, and expires cluster state. Call it
+    /// periodically.
     pub fn compare_interest(&mut self, out: &mut Outputs) {
         for peer in self.cluster.members.linked().iter() {
             self.ask_node(peer, out);
@@ -97,7 +97,7 @@ impl Engine {
         self.barrier(AfterBarrier::Measured, self.clients.now, out);
     }
 
-    /// Takes what a shard of another node says to this one.
+    /// Handles an interest update from a remote shard.
     pub(crate) fn handle_interest(&mut self, update: InterestUpdate, out: &mut Outputs) {
         let InterestUpdate {
             partner,
@@ -111,7 +111,7 @@ impl Engine {
         self.meet(partner, out);
         let known = self.cluster.members.incarnation(peer);
         if known.is_none_or(|node| node.run != partner.run) {
-            // It has begun anew since.
+            // From an earlier incarnation.
             return;
         }
         let asks = match content {
@@ -132,7 +132,7 @@ impl Engine {
         }
     }
 
-    /// Tells other nodes which filters came and went since the last call.
+    /// Announces the filters added and removed since the last call to the other nodes.
     pub(crate) fn announce_interest(&mut self, out: &mut Outputs) {
         let changes = self.router.interest_mut().take_changes();
         if !changes.is_empty() {
@@ -156,7 +156,7 @@ impl Engine {
             .scan(self.router.interest(), outbox, now, out);
     }
 
-    /// Asks each shard of a node for what it wants.
+    /// Requests the interest of each shard of a node.
     fn ask_node(&mut self, peer: Peer, out: &mut Outputs) {
         for shard in self.cluster.members.shards_of(peer).map(|it| it.shard) {
             self.cluster.asked.remove(&(peer, shard));
@@ -168,7 +168,8 @@ impl Engine {
         let Some(inquiry) = self.router.interest().inquiry(peer, shard) else {
             return;
         };
-        // Who only compares may get no answer, and who does not know is asked for once.
+        // A digest comparison may get no reply, so it is not tracked. Unknown parts are requested
+        // once.
         if inquiry.unknown == 0 || self.cluster.asked.insert((peer, shard)) {
             let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
             outbox.send_interest(peer, shard, Content::Inquiry(inquiry), out);

@@ -19,7 +19,7 @@ const GRACE: Duration = Duration::from_secs(1);
 /// have claimed its id in several places meanwhile, and what one report shows follows from the one before.
 const UNSTABLE: Duration = Duration::from_mins(3);
 
-/// A node that takes part in deciding who has the session of a client.
+/// A cluster member, as input to the choice of client ID coordinators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberInfo {
     /// Its id.
@@ -41,17 +41,19 @@ pub struct MemberSet {
     /// How long a client waits for a node that has its session and does not answer.
     pub(super) patience: Duration,
     electorate: Electorate,
-    /// Nodes that take clients: whose weight is not 0.
+    /// Nodes with a non-zero weight, which accept clients.
     takers: PeerSet,
     /// The weight of this node, and of all that are up.
     weights: (u64, u64),
-    /// By number.
+    /// Indexed by peer number.
     others: Vec<NodeId>,
 }
 
 impl MemberSet {
-    /// `own` is this node; of the `others`, by their numbers, those are up for which it is said. A client waits for
-    /// its session for as long as `patience` if the node that has it does not answer.
+    /// Creates a member set from this node and the `others`, indexed by peer number, each with
+    /// whether it is up.
+    ///
+    /// `patience` is how long a client waits for an unresponsive node that has its session.
     #[must_use]
     pub fn new(own: MemberInfo, others: &[(MemberInfo, bool)], patience: Duration) -> Self {
         let (mut up, mut takers, mut live) = (PeerSet::EMPTY, PeerSet::EMPTY, vec![own]);
@@ -122,20 +124,21 @@ pub(super) struct Members {
     /// This shard, and the number of shards of this node.
     own: (u8, usize),
     placement: Placement,
-    /// What the gossip says; `None`: this process is no node, or has not joined yet.
+    /// The membership according to gossip. `None` if standalone or not yet joined.
     set: Option<Arc<MemberSet>>,
-    /// Connections that wait for the first member set; `None`: none has to.
+    /// Connections waiting for the first member set. `Some` only while joining.
     waiting: Option<Vec<ConnectionKey>>,
     /// Nodes with which there has been a link, in their last incarnation.
     linked: BTreeMap<Peer, PeerIncarnation>,
     /// Nodes that were there before this process began, and have not been heard of since.
     recalled: PeerSet,
-    /// Nodes that are gone for good, unless they connect again. What other shards still pass on of them does not count.
+    /// Nodes that are removed unless they reconnect. Their updates still in transit between shards
+    /// are ignored.
     forgotten: PeerSet,
     joined_at: Instant,
-    /// When nodes came or went last.
+    /// The time of the last membership change.
     changed_at: Instant,
-    /// Since when this shard does not know the interest or the sessions of others; `None`: it does.
+    /// When interest and session reports began to converge. `None` once they have.
     unsettled_since: Option<Instant>,
     /// Whether the broker's own publishes were resumed since the last change.
     has_resumed: bool,
@@ -150,12 +153,12 @@ impl Members {
         }
     }
 
-    /// Has connections wait for the first member set.
+    /// Makes connections wait for the first member set.
     pub(super) fn begin_joining(&mut self) {
         self.waiting = Some(Vec::new());
     }
 
-    /// Adds a connection to those that wait for it; false if none has to.
+    /// Queues a connection until this node has joined. Returns false if it need not wait.
     pub(super) fn wait_for_join(&mut self, key: ConnectionKey) -> bool {
         self.waiting.as_mut().map(|all| all.push(key)).is_some()
     }
@@ -171,7 +174,7 @@ impl Members {
         self.waiting.take().unwrap_or_default()
     }
 
-    /// A node is heard of, so it is neither forgotten nor just recalled. Returns its last incarnation.
+    /// Clears a node's forgotten and recalled marks. Returns its last incarnation.
     pub(super) fn readmit(&mut self, peer: Peer) -> Option<PeerIncarnation> {
         self.forgotten.remove(peer);
         self.recalled.remove(peer);
@@ -182,7 +185,7 @@ impl Members {
         self.linked.insert(node.peer, node);
     }
 
-    /// Notes a node of an earlier run; false if there is a link with it already.
+    /// Records a node known from before the restart. Returns false if it has a link already.
     pub(super) fn recall(&mut self, peer: Peer) -> bool {
         let is_new = !self.linked.contains_key(&peer);
         if is_new {
@@ -191,7 +194,7 @@ impl Members {
         is_new
     }
 
-    /// A node is gone for good; whether it was known.
+    /// Removes a node permanently. Returns whether it was known.
     pub(super) fn forget(&mut self, peer: Peer) -> bool {
         let was_known = self.linked.remove(&peer).is_some() || self.recalled.contains(peer);
         self.recalled.remove(peer);
@@ -204,7 +207,7 @@ impl Members {
         self.unsettled_since.take()
     }
 
-    /// Notes that the broker's own publishes go on; false if they did already.
+    /// Marks internal publishes as resumed. Returns false if they were already.
     pub(super) const fn resume(&mut self) -> bool {
         !core::mem::replace(&mut self.has_resumed, true)
     }
@@ -229,7 +232,7 @@ impl Members {
                 && (self.up().is_empty() || !(has_interest && self.has_met_all()))
     }
 
-    /// Whether nodes came or went lately.
+    /// Whether the membership changed recently.
     pub(super) fn is_unstable(&self, now: Instant) -> bool {
         self.is_joined() && now.since(self.changed_at) < UNSTABLE
     }
@@ -271,7 +274,7 @@ impl Members {
         self.linked.keys().copied().collect()
     }
 
-    /// Nodes that there are, or that may come back.
+    /// Nodes that are linked or may return.
     pub(super) fn known(&self) -> PeerSet {
         self.linked().union(self.recalled)
     }
@@ -322,7 +325,7 @@ impl Members {
         self.home_on(self.set()?.coordinator(client), client)
     }
 
-    /// The shard where the session of a client lives, if it is on this node.
+    /// A client's home shard on `node`.
     pub(super) fn home_on(&self, node: NodeId, client: u64) -> Option<Address> {
         if node == self.set()?.own {
             return Some(self.own_address());

@@ -19,7 +19,7 @@ use crate::engine::Engine;
 use crate::interface::{Address, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 
-/// Pages of claims that a tick looks through for those that have another coordinator now.
+/// Pages of claims scanned per tick for those whose coordinator has changed.
 const SWEEP_PAGES: usize = 256;
 
 /// The claims that a shard coordinates, and the reporting of its own sessions to other coordinators.
@@ -30,9 +30,9 @@ pub(super) struct Ownership {
     is_sweeping: bool,
     /// The digest of the member set that each shard had when it had reported all its sessions.
     reported: BTreeMap<Address, u64>,
-    /// The session from which on coordinators are to be told.
+    /// Index of the next session to report.
     unreported: Option<u32>,
-    /// Clients whose sessions began here while somebody who may have had one did not answer.
+    /// Clients whose sessions were created while a node that may hold an older one was unreachable.
     tentative: BTreeSet<u64>,
 }
 
@@ -53,15 +53,15 @@ impl Ownership {
         }
     }
 
-    /// The session of a client is gone; whether it was tentative.
+    /// Clears a client's tentative mark. Returns whether it was set.
     pub(super) fn forget_tentative(&mut self, client: u64) -> bool {
         self.tentative.remove(&client)
     }
 }
 
 impl Engine {
-    /// Whether a client that connects has the right to its id, and its session is here if there is one anywhere. If
-    /// not, the CONNECT waits.
+    /// Claims a connecting client's ID. Returns true once the claim is granted and any existing
+    /// session is on this shard; otherwise parks the CONNECT.
     pub(crate) fn holds_claim(
         &mut self,
         key: ConnectionKey,
@@ -87,7 +87,7 @@ impl Engine {
         let (voters, own) = (members.digest, members.own.0);
         let is_own = members.coordinator(hash) == members.own;
         if let Some(one) = self.migration_of(hash) {
-            // The client is here by now.
+            // A migration is in progress, and this connection takes it over.
             let (earlier, above) = one.renew(key);
             self.park(key, Wait::Claimed);
             if let Some(earlier) = earlier.filter(|earlier| *earlier != key)
@@ -123,7 +123,8 @@ impl Engine {
         false
     }
 
-    /// A client need not wait for the right to its id. If it has a session here, others do for that until it is connected.
+    /// Grants a claim immediately. If the session is here, other claimants wait until this client
+    /// is connected.
     fn grant_at_once(
         &mut self,
         key: ConnectionKey,
@@ -148,8 +149,8 @@ impl Engine {
         self.cluster.members.misses_nodes() || claimed.is_some_and(|claimed| claimed.is_unsure)
     }
 
-    /// A client that has the right to its id has its session from here on. `may_be_older`: it would rather have one that
-    /// it had before.
+    /// Attaches a granted claim to the client's session. `may_be_older` is set if the client would
+    /// resume an earlier session, should one be found.
     pub(crate) fn take_claim(
         &mut self,
         connection: ConnectionKey,
@@ -171,7 +172,8 @@ impl Engine {
         if may_be_older && is_unsure {
             self.cluster.ownership.tentative.insert(client);
             self.clients.cluster.dedup_mut().begin(key, true);
-            // What has come here before, it has not got in the place of the older one.
+            // Start the residency now: this session has not received earlier messages on behalf of
+            // the older one.
             let (since, former) = (self.info.clock.at(now), Vec::new());
             self.clients
                 .cluster
@@ -182,7 +184,7 @@ impl Engine {
         self.settle_in(client, claimed, now, out);
     }
 
-    /// A client's session is here, with or without its client. Its coordinator knows, and what waits in older ones follows.
+    /// Finishes placing a session on this shard: updates its coordinator and merges older sessions.
     pub(super) fn settle_in(
         &mut self,
         client: u64,
@@ -195,7 +197,7 @@ impl Engine {
         };
         let older = self.cluster.migrations.take_older(client);
         if claimed.voters != members.digest {
-            // Another node decides by now, and may have been told of all others already.
+            // The coordinator may have changed, and the full report may be over already.
             self.report_claim(client, claimed.epoch, now, out);
         }
         for node in older {
@@ -203,8 +205,10 @@ impl Engine {
         }
     }
 
-    /// Whether a session began because an older one may be out of reach, and the client has made nothing of it. Perhaps
-    /// it has never heard that it has a new one. So such a session ends with its connection, or when the older one is found.
+    /// Whether a session is an unused stand-in for an older one that may be unreachable.
+    ///
+    /// The client may never have learned that its session is new, so such a session ends with its
+    /// connection or when the older one is found.
     pub(crate) fn is_tentative(&self, key: SessionKey) -> bool {
         let tentative = &self.cluster.ownership.tentative;
         if tentative.is_empty() {
@@ -222,7 +226,7 @@ impl Engine {
             && session.is_drained()
     }
 
-    /// A session has ended.
+    /// Releases the claim of a session that has ended.
     pub(crate) fn release_claim(
         &mut self,
         client: &ClientId,
@@ -232,7 +236,7 @@ impl Engine {
     ) {
         let client = self.clients.hash_of(client.as_str());
         self.cluster.migrations.forget_halted(client);
-        // Then there may be an older one, which counts again.
+        // Annulling a tentative claim makes any older session valid again.
         let was_tentative = self.cluster.ownership.forget_tentative(client);
         let mark = if was_tentative { Release::IN_VAIN } else { 0 };
         let epoch = epoch | mark;
@@ -262,7 +266,7 @@ impl Engine {
         }
     }
 
-    /// A session of a client has ended whose coordinator this shard is.
+    /// Handles the release of a claim that this shard coordinates.
     pub(super) fn handle_release(&mut self, from: Address, release: &Release) {
         let holder = from.node.unwrap_or(OWN);
         if !self.cluster.members.is_joined() {
@@ -278,7 +282,7 @@ impl Engine {
         }
     }
 
-    /// Answers a claim, unless this node does not know enough yet: then it is asked again.
+    /// Answers a claim. While this node is starting, the claim is ignored and the sender retries.
     pub(super) fn handle_claim(
         &mut self,
         from: Address,
@@ -324,7 +328,8 @@ impl Engine {
         let before = verdict.before.map(|before| before.holder);
         let mut unheard = verdict.unheard;
         if members.coordinator(client) != members.own {
-            // The claimant takes other nodes to be up. Nobody reports to this one, so the session may be anywhere.
+            // The claimant has a different member set. This node gets no reports for the ID, so the
+            // session may be anywhere.
             unheard = members.up;
             unheard.insert(OWN);
         }

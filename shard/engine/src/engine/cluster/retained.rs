@@ -64,11 +64,11 @@ pub(super) struct Replicas {
     entries: BTreeMap<u64, Replica>,
     /// Positions of tombstones, by expiry.
     tombstones: BTreeSet<(Instant, u64)>,
-    /// Of every slice that this shard owns, in their order; empty as long as nothing was known.
+    /// One digest per owned slice, in order. Allocated on the first write.
     digests: Vec<u64>,
-    /// The latest time that a stamp had.
+    /// The highest timestamp seen.
     latest: u64,
-    /// When the newest message that the start found on the disk was received.
+    /// The receive time of the newest message recovered at startup.
     restored_until: Instant,
     /// Positions that are still to be pushed.
     unpushed: BTreeSet<u64>,
@@ -149,14 +149,14 @@ impl Replica {
         self.message.payload().is_empty()
     }
 
-    /// Whether it is to be forgotten, and nobody to be told of it.
+    /// Whether this is an expired tombstone, which must not be replicated.
     fn is_over(&self, now: Instant) -> bool {
         self.is_tombstone() && self.message.expiry().is_past(now)
     }
 }
 
 impl Replicas {
-    /// What a shard knows at first; `None` if its process is no node of a cluster.
+    /// Creates the empty state, or returns `None` on a standalone broker.
     pub(super) fn new(place: &ShardInfo) -> Option<Box<Self>> {
         let own = Share::new(place.shard.index(), place.shards)?;
         place.epochs.is_in_cluster().then(|| {
@@ -175,7 +175,7 @@ impl Replicas {
         })
     }
 
-    /// Whether something is to be told, or missed.
+    /// Whether a push, repair or lookup is pending.
     pub(super) fn is_busy(&self) -> bool {
         let is_looking_up = self.read_through.as_ref().is_some_and(ReadThrough::is_busy);
         !self.unpushed.is_empty() || self.anti_entropy.is_busy() || is_looking_up
@@ -194,7 +194,7 @@ impl Replicas {
         self.seed.hash(topic.as_str().as_bytes()).rotate_right(16)
     }
 
-    /// A stamp for what is written now, after all that this shard knows.
+    /// A timestamp for a local write, greater than any that this shard has seen.
     fn next_stamp(&mut self, wall: UnixMillis, message: &Message) -> LwwTimestamp {
         let time = LwwTimestamp::at(wall)
             .time
@@ -233,7 +233,7 @@ impl Replicas {
         Some(replica)
     }
 
-    /// Adds a topic to the digest of its slice, or takes it out: that is the same.
+    /// Adds a topic to the XOR digest of its slice, or removes it.
     fn toggle_digest(&mut self, position: u64, stamp: LwwTimestamp) {
         let shards = usize::from(self.own.shards);
         if self.digests.is_empty() {
@@ -245,7 +245,7 @@ impl Replicas {
         self.digests[usize::from(slice_of(position)) / shards] ^= Seed(position).hash(&bytes);
     }
 
-    /// The next tombstone that is to be forgotten, because its time is over or because there are too many.
+    /// Removes the first tombstone if it has expired or the limit is exceeded.
     fn drop_tombstone(&mut self, now: Instant) -> Option<Replica> {
         let (end, position) = *self.tombstones.first()?;
         let is_surplus = self.tombstones.len() > self.tombstones_max();
@@ -282,7 +282,7 @@ impl Replicas {
         digests.filter(|(_, digest)| *digest != 0).collect()
     }
 
-    /// What is known in a slice, behind a position.
+    /// The replicas in a slice after a position.
     fn slice(&self, slice: u16, after: Option<u64>) -> impl Iterator<Item = (u64, &Replica)> {
         let first = u64::from(slice) << 48;
         let last = first | u64::MAX >> 16;

@@ -83,7 +83,7 @@ impl Engine {
         }
     }
 
-    /// An RPC has come from another node, for this shard or another one.
+    /// Handles an RPC from another node, or forwards it to the local shard that it addresses.
     pub(super) fn route_rpc(
         &mut self,
         from: InboundLinkKey,
@@ -104,7 +104,7 @@ impl Engine {
         }
     }
 
-    /// Does what an RPC asks for.
+    /// Dispatches an RPC to its handler.
     pub(crate) fn handle_rpc(
         &mut self,
         from: Address,

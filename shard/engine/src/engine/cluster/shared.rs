@@ -1,7 +1,7 @@
-//! Shared subscriptions in a cluster: a message for a group goes to one member of all.
+//! Shared subscriptions in a cluster: each message goes to one group member across all nodes.
 //!
-//! A session that is on two nodes for a moment must be a member on one only: it leaves its groups here before the last of what
-//! waits is read.
+//! A migrating session must be a member on only one node, so it leaves its groups before the tail
+//! of its queue is exported.
 
 mod failover;
 
@@ -23,7 +23,7 @@ use crate::routing::{Envelope, Request};
 
 pub(crate) use self::failover::{SharedFailover, Undelivered};
 
-/// When a session that should have left is a member again.
+/// How long memberships stay suspended if the migration does not complete.
 const BACK: Duration = Duration::from_secs(10);
 
 /// Group memberships of a session that are suspended for its migration.
@@ -31,25 +31,26 @@ const BACK: Duration = Duration::from_secs(10);
 pub(crate) struct SuspendedGroups {
     subscriptions: Vec<StoredSubscription>,
     since: Instant,
-    /// What it has got as a member since it is one again for another node's sake, and for which groups. The node that has asked
-    /// first may have all that there was before, and have the session end here.
+    /// Messages and their groups, received after rejoining for a second node's fetch. The first
+    /// node may still complete its migration without them.
     late: Vec<(Arc<Message>, u64)>,
-    /// Whether a node has been sent all that the session had when it left them.
+    /// Whether everything queued before the suspension has been exported.
     is_given: bool,
 }
 
 impl Engine {
-    /// Picks the shard or the node that gets a message for a group, and whether it has it for a member that is connected.
+    /// Picks the shard or node for a group's message. Also returns whether an online member gets
+    /// it.
     ///
-    /// First a node, each as often as it has members, then a shard there. Where a message goes by a hash, every node
-    /// comes to the same member.
+    /// A node is picked first, weighted by its members, and then a shard. With a hash strategy,
+    /// every node picks the same member.
     pub(crate) fn pick_shard(
         &mut self,
         group: &GroupRoute,
         pick: &Pick,
     ) -> Option<(ShardId, bool)> {
         let has_online = |group: &GroupRoute| group.shards.iter().any(|members| members.online > 0);
-        // Nodes stand behind the shards.
+        // Nodes sort after local shards.
         let last = group.shards.last()?;
         if !self.is_node(last.shard) {
             let shard = self.router.cursors_mut().pick_shard(group, pick)?;
@@ -76,7 +77,7 @@ impl Engine {
         Some((shard, online))
     }
 
-    /// The members by node, in the order in which all nodes have them. This one stands there as this shard.
+    /// Aggregates members by node, in a cluster-wide order. This shard represents the local node.
     fn by_node(&self, group: &GroupRoute) -> GroupRoute {
         let mut own = Members::default();
         let mut nodes = Vec::with_capacity(group.shards.len());
@@ -106,14 +107,14 @@ impl Engine {
         GroupRoute {
             group: Box::default(),
             filter: Box::default(),
-            // Turns of their own: others count the members of this node only.
+            // Use a round-robin cursor separate from the one for local shards.
             hash: !group.hash,
             shards: nodes.into_iter().map(|(_, members)| members).collect(),
         }
     }
 
-    /// Those members of a group among whom one is picked, if they are not all: nobody waits for a node that is down while there are
-    /// others, and [`Strategy::Local`] keeps messages on this node.
+    /// The eligible members, or `None` for all. Nodes that are down are skipped if there are
+    /// others, and [`Strategy::Local`] prefers this node.
     fn eligible_members(&self, group: &GroupRoute, strategy: Strategy) -> Option<GroupRoute> {
         let is_here = |shard: ShardId| !self.is_node(shard);
         if strategy == Strategy::Local
@@ -127,7 +128,7 @@ impl Engine {
         group.within(|shard| is_here(shard) || live.contains(shard))
     }
 
-    /// Nodes that are up and not away, as routes name them.
+    /// The virtual shard IDs of the reachable nodes.
     fn live_nodes(&self) -> ShardSet {
         let reached = self.reached_nodes().iter();
         reached.map(|peer| self.node_shard(peer)).collect()
@@ -147,7 +148,7 @@ impl Engine {
         ids.filter(|id| id.group().is_some()).collect()
     }
 
-    /// A session leaves its groups; on the disk it is a member until it is gone.
+    /// Suspends a session's group memberships. They stay in the store until the session is removed.
     pub(super) fn leave_groups(
         &mut self,
         key: SessionKey,
@@ -177,20 +178,20 @@ impl Engine {
         }
     }
 
-    /// The last of what waits for the session of a client is on its way to another node.
+    /// Records that the tail of a session's queue has been exported.
     pub(super) fn note_given(&mut self, client: u64) {
         if let Some(suspended) = self.cluster.suspended.get_mut(&client) {
             suspended.is_given = true;
         }
     }
 
-    /// Whether the session of a client may have got something for its groups that no other node was sent.
+    /// Whether a session may hold group messages that have not been exported.
     pub(super) fn has_more_for_groups(&self, key: SessionKey, client: u64) -> bool {
         let suspended = self.cluster.suspended.get(&client);
         suspended.map_or_else(|| !self.groups_of(key).is_empty(), |it| !it.is_given)
     }
 
-    /// The session of a client stays, or its client is back: it is a member of its groups again.
+    /// Restores suspended memberships, because the session stays or its client has reconnected.
     pub(super) fn rejoin_groups(&mut self, client: u64, now: Instant, out: &mut Outputs) {
         let Some(suspended) = self.cluster.suspended.remove(&client) else {
             return;
@@ -206,7 +207,8 @@ impl Engine {
         self.notify_owners(told, Request::Nobody, out);
     }
 
-    /// One more node asks for a session: it is to have all subscriptions, and the groups a member until it has them.
+    /// Restores memberships temporarily when a second node fetches the session, so that the export
+    /// has all subscriptions and the groups keep a member meanwhile.
     pub(super) fn rejoin_for_now(&mut self, client: u64, now: Instant, out: &mut Outputs) {
         let Some(suspended) = self.cluster.suspended.get_mut(&client) else {
             return;
@@ -221,7 +223,7 @@ impl Engine {
         self.cluster.suspended.insert(client, rejoined);
     }
 
-    /// Notes what a session gets as a member of a group, if it may go without that.
+    /// Records a group delivery that a migration may leave behind.
     pub(crate) fn note_member(&mut self, key: SessionKey, envelope: &mut Envelope<'_>, group: u64) {
         self.clients
             .cluster
@@ -238,7 +240,7 @@ impl Engine {
         }
     }
 
-    /// A session lives on another node: what it has got for groups and has not taken along goes to members again.
+    /// Takes the group messages that a migrated session left behind, for redispatch.
     pub(super) fn take_unshared(
         &mut self,
         key: SessionKey,

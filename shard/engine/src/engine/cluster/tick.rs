@@ -33,17 +33,17 @@ impl Cluster {
 }
 
 impl Engine {
-    /// This process is about to become a node: nobody is served before [`Self::set_members`] was called. What is published
-    /// without a word of other nodes would not reach them.
+    /// Holds back clients until [`Self::set_members`] is called, because their publishes would not
+    /// reach the other nodes.
     pub fn await_members(&mut self) {
         self.cluster.members.begin_joining();
     }
 
-    /// Nodes came or went. From the first call on this shard belongs to a cluster.
+    /// Applies a membership change. The first call joins this shard to the cluster.
     pub fn set_members(&mut self, members: Arc<MemberSet>, now: Instant, out: &mut Outputs) {
         self.clients.cluster.residencies_mut().own = self.hash_of_node(members.own);
         if !self.cluster.members.up().without(members.up).is_empty() {
-            // Of what was retained last on a node that is down, only some may have heard.
+            // The failed node's last retained writes may have reached only some peers.
             for peer in members.up.iter() {
                 self.compare_replicas(Some(peer));
             }
@@ -64,7 +64,7 @@ impl Engine {
         self.info.seed.hash(&node.0)
     }
 
-    /// Has [`Self::tick_cluster`] called, again and again while something is under way.
+    /// Schedules [`Self::tick_cluster`], which repeats while work is in progress.
     pub(super) fn tick_soon(&mut self, now: Instant) {
         let cluster = &mut self.cluster;
         if cluster.members.is_joined() && !core::mem::replace(&mut cluster.is_ticking, true) {
@@ -73,7 +73,7 @@ impl Engine {
         }
     }
 
-    /// Goes on with what is done piece by piece, and asks again where no answer came.
+    /// Advances incremental work and retries unanswered requests.
     pub(crate) fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
         self.cluster.is_ticking = false;
         self.cluster.ownership.sweep(&self.cluster.members);
@@ -100,8 +100,8 @@ impl Engine {
         }
     }
 
-    /// Whether this node has just started, and does not know yet what others want that are there. Neither clients nor it
-    /// itself publish anything then: it would not reach them.
+    /// Whether this node has just started and lacks the interest of live nodes. Client and internal
+    /// publishes wait meanwhile, because they would not be routed there.
     pub(crate) fn is_settling_in(&self, now: Instant) -> bool {
         let has_interest = self.cluster.asked.is_empty();
         self.cluster.members.is_settling_in(has_interest, now)

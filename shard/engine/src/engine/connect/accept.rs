@@ -20,11 +20,11 @@ use crate::settings::{Durability, Zone};
 /// A client that may connect.
 pub(super) struct Accepted<'a> {
     pub(super) client: &'a ClientId,
-    /// What its authentication brought.
+    /// The authentication result.
     pub(super) granted: Granted,
-    /// The session to resume, if there is one, and what of it the client may not have.
+    /// The session to resume, if any, and its denied subscriptions.
     pub(super) old: Option<(SessionKey, Vec<SubscriptionId>)>,
-    /// How much was written before the client came.
+    /// The journal's operation count before this CONNECT.
     pub(super) before: u64,
 }
 
@@ -93,12 +93,12 @@ impl Engine {
         self.pump(session, now, out);
     }
 
-    /// Ends what the client had before, as far as it ends; the session to resume, if there is one.
+    /// Closes the client's previous connection and returns the session to resume, if any.
     ///
     /// # Specification
     ///
-    /// \[v5 3.1.4-3\], \[v311 3.1.4-2\]: the older connection goes, told 0x8E; \[v5 3.1.2-4\]:
-    /// clean start throws the session away. A session that ends with its connection has ended.
+    /// \[v5 3.1.4-3\], \[v311 3.1.4-2\]: the older connection is closed with 0x8E. \[v5 3.1.2-4\]:
+    /// Clean Start discards the session. A session with expiry 0 ends with that connection.
     pub(crate) fn take_over(
         &mut self,
         client: &str,
@@ -247,7 +247,8 @@ impl Engine {
         self.clients.live += 1;
         self.clients.counters.client_connected += 1;
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            // The connection that this one replaces has ended by now, and not when the socket was accepted.
+            // Date the connection from now, so that it begins after the one that it replaces has
+            // ended.
             let took = now.since(core::mem::replace(&mut connection.accepted_at, now));
             self.clients.latencies.connect.count(took, 1);
         }
@@ -262,7 +263,7 @@ impl Engine {
             let expires_at = self.info.clock.instant(expires_at);
             self.clients.arm_connection(key, expires_at);
         }
-        // What may be sent again on this connection must be there.
+        // Retries need the in-flight messages to be kept.
         let repeats = self.clients.settings.mqtt.retry_interval.is_some();
         let Some(session) = self.clients.sessions.get_mut(session) else {
             return;
@@ -359,7 +360,7 @@ impl Engine {
     }
 }
 
-/// What CONNACK tells a client that is taken in; `answer`: the last word of its authentication.
+/// The properties of a successful CONNACK. `answer` is the final enhanced authentication data.
 #[inline]
 pub(super) fn terms_told<'a>(
     connect: &Connect<'a>,

@@ -13,8 +13,10 @@ use crate::key::ConnectionKey;
 use crate::limits::USER_PROPERTY_BYTES_MAX;
 
 impl Engine {
-    /// What comes with a client that may connect and have its will published, or why it may not; `None`
-    /// if that is being asked. `id` becomes that of its session, which differs in an isolated tenant.
+    /// Runs the admission checks, authenticates the client and authorizes its will.
+    ///
+    /// Returns `None` while waiting for the control plane. In an isolated tenant, `id` is replaced
+    /// by the session's tenant-qualified ID.
     pub(super) fn let_in(
         &mut self,
         key: ConnectionKey,
@@ -39,7 +41,7 @@ impl Engine {
             let why = (DenyReason::Pace, ReasonCode::ConnectionRateExceeded);
             return Some(Err(self.turn_away(key, connect, nobody, why, out)));
         }
-        // Whoever calls himself so can spare us the look at his password.
+        // Check the claimed username first, to avoid verifying a flapping client's password.
         let name = connect.username;
         if name.is_some() && self.clients.is_flapping(key, client.as_str(), name) {
             let why = (DenyReason::Flapping, ReasonCode::Banned);
@@ -89,7 +91,7 @@ impl Engine {
     ///
     /// # Errors
     ///
-    /// What it is told if it needs a tenant and has none, or if that ID is banned.
+    /// The CONNACK reason code if a required tenant is missing or that ID is banned.
     fn id_in_tenant(
         &mut self,
         key: ConnectionKey,
@@ -118,7 +120,7 @@ impl Engine {
         }
     }
 
-    /// Refuses a client, and tells operators of it. What the client is told.
+    /// Reports a denied CONNECT and returns its reason code.
     pub(super) fn turn_away(
         &mut self,
         key: ConnectionKey,
@@ -136,8 +138,7 @@ impl Engine {
         why.1
     }
 
-    /// What comes with the client's authentication, or why it may not connect; `None` if that is being
-    /// asked.
+    /// Authenticates a client. Returns `None` while waiting for the control plane.
     fn authenticated(
         &mut self,
         key: ConnectionKey,
@@ -153,13 +154,15 @@ impl Engine {
             None => {}
             Some(Err(reason)) => return Some(Err(reason)),
             Some(Ok(mut granted)) => {
-                // Its transport may have proved another name only.
+                // The transport vouches for the user only if it supplied the username, not just a
+                // client ID.
                 granted.is_user |= is_named;
-                // It may have been banned while it waited, or be somebody whom nobody had expected.
+                // Check bans again: one may have been added, or authentication may have changed the
+                // identity.
                 let connect = &granted.apply(connect);
                 let who = self.clients.newcomer(key, connect, client, &granted)?;
                 let access = self.clients.authorizer.policy();
-                // The id that it was given does not hide the one that it came with.
+                // An overridden client ID does not escape a ban on the original one.
                 let given = granted.client_id().map(|_| connect.client_id);
                 let banned =
                     given.and_then(|client| access.expels(&Principal { client, ..who }, time));
@@ -179,7 +182,7 @@ impl Engine {
         let proof = CredentialKind::new(has_password, transport_info.is_some());
         let who = self.clients.newcomer(key, connect, client, &unproved)?;
         match self.clients.authorizer.policy().welcome(&who, proof, time) {
-            // [v5 4.12.0-1]: nobody is asked who could know the method.
+            // [v5 4.12.0-1]: no authenticator is consulted, so the method is unsupported.
             AuthDecision::Accept if method.is_some() => {
                 let why = (DenyReason::Method, ReasonCode::BadAuthenticationMethod);
                 let newcomer = (client, &unproved);
@@ -202,7 +205,7 @@ impl Engine {
         None
     }
 
-    /// Counts a client that is let in.
+    /// Counts a successful authentication and raises its event.
     pub(super) fn count_let_in(
         &mut self,
         key: ConnectionKey,
@@ -211,7 +214,7 @@ impl Engine {
     ) {
         let pending = self.clients.pending(key);
         let is_introduced = pending.is_some_and(|it| it.transport_info.is_some());
-        // Listeners may take clients whatever password they have.
+        // A listener may accept a client without verifying its password.
         let is_judged = pending.is_some_and(|it| it.authenticated.is_some());
         let has_proof =
             connect.password.is_some() || connect.properties.authentication_method.is_some();
@@ -224,7 +227,7 @@ impl Engine {
         self.clients.raise_authentication(key, names, Ok(verdict));
     }
 
-    /// Has the control side find out who a client is.
+    /// Sends an authentication request to the control plane.
     fn ask_who(
         &mut self,
         key: ConnectionKey,
@@ -270,7 +273,8 @@ impl Engine {
     }
 }
 
-/// As many of a client's properties as attributes can be made from.
+/// The leading user properties that fit [`USER_PROPERTY_BYTES_MAX`], as input for client
+/// attributes.
 fn first_of(properties: UserProperties<'_>) -> Box<[(Box<str>, Box<str>)]> {
     let mut left = USER_PROPERTY_BYTES_MAX;
     let fits = |(name, text): &(&str, &str)| {
@@ -284,14 +288,14 @@ fn first_of(properties: UserProperties<'_>) -> Box<[(Box<str>, Box<str>)]> {
 }
 
 impl Clients {
-    /// What the authentication of a client brought that wants to connect, as soon as that is known.
+    /// The result of a connecting client's successful authentication, once available.
     pub(super) fn granted_at(&self, key: ConnectionKey) -> Option<&Granted> {
         let pending = self.connections.get(key)?.pending.as_ref()?;
         pending.authenticated.as_ref()?.as_ref().ok()
     }
 
-    /// What the certificate of a connection's client says, until it is connected; longer if the client may prove itself
-    /// anew.
+    /// The client certificate. After CONNACK it is available only if the session's grant keeps it,
+    /// as for re-authentication.
     pub(crate) fn certificate_of(&self, key: ConnectionKey) -> Option<Arc<Certificate>> {
         let connection = self.connections.get(key)?;
         let pending = connection.pending.as_ref();
@@ -300,7 +304,7 @@ impl Clients {
         shown.or_else(|| session?.grant()?.certificate.clone())
     }
 
-    /// A client that wants to connect as rules see it; `None` if its connection is gone.
+    /// The ACL principal of a connecting client, or `None` if the connection is closed.
     pub(crate) fn newcomer<'a>(
         &'a self,
         key: ConnectionKey,

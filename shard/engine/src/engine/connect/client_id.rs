@@ -8,7 +8,8 @@ use crate::engine::Engine;
 use crate::key::ConnectionKey;
 
 impl Engine {
-    /// What a client is called: by who knows it, by its transport, by itself, or by us.
+    /// Chooses the client ID from, in order: the authenticator, the transport, CONNECT, or a
+    /// generated one.
     pub(super) fn client_id(
         &mut self,
         key: ConnectionKey,

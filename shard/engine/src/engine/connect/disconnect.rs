@@ -1,4 +1,4 @@
-//! The end of connections, and of sessions.
+//! Closing connections and ending sessions.
 
 use shard_rules::Signal;
 use shard_topics::SubscriptionId;
@@ -12,25 +12,25 @@ use crate::engine::shutdown::Stopping;
 use crate::interface::{Cause, Output, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 
-/// Why a connection has ended whose client id somebody else came with.
+/// The disconnect reason in events for a session takeover.
 pub(crate) const TAKEN_OVER: &str = "takenover";
 
 /// How a session loses its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detach {
-    /// Nobody is there any more.
+    /// The client is offline.
     Lost,
-    /// The same client is there on a new connection at once.
+    /// A new connection takes the session over.
     TakenOver,
 }
 
 impl Engine {
-    /// DISCONNECT from a client.
+    /// Handles DISCONNECT from a client.
     ///
     /// # Specification
     ///
-    /// \[v5 3.14.4-3\], \[v311 3.14.4-3\]: the will goes, unless the client wants it published;
-    /// \[v5 3.14.2-2\]: an expiry of zero stays zero.
+    /// \[v5 3.14.4-3\], \[v311 3.14.4-3\]: a normal disconnect discards the will. \[v5 3.14.2-2\]:
+    /// a session expiry of zero cannot be raised.
     pub(crate) fn handle_disconnect(
         &mut self,
         key: ConnectionKey,
@@ -60,7 +60,7 @@ impl Engine {
         Step::Last
     }
 
-    /// Tells the client to go, and why, then closes.
+    /// Sends DISCONNECT and closes the connection.
     pub(crate) fn disconnect(
         &mut self,
         key: ConnectionKey,
@@ -74,7 +74,7 @@ impl Engine {
         self.disconnect_because(key, reason, None, now, out)
     }
 
-    /// The same because of `limit`, which `skein why` names.
+    /// Like [`Self::disconnect`], recording `limit` for `skein why`.
     pub(crate) fn disconnect_over_limit(
         &mut self,
         key: ConnectionKey,
@@ -92,7 +92,7 @@ impl Engine {
         self.clients.set_limit(key, limit);
     }
 
-    /// Tells the client to go, and why, for people in words too, then closes.
+    /// Sends DISCONNECT with an optional Reason String and closes the connection.
     pub(crate) fn disconnect_because(
         &mut self,
         key: ConnectionKey,
@@ -107,8 +107,8 @@ impl Engine {
         Step::Gone
     }
 
-    /// An invariant of one client is broken: tests stop, a release lets that client go, so that one
-    /// bad session does not take its neighbours with it.
+    /// Handles a broken per-client invariant. Debug builds panic; release builds disconnect only
+    /// that client.
     pub(crate) fn bug(&mut self, key: ConnectionKey, what: &str, now: Instant, out: &mut Outputs) {
         debug_assert!(false, "{key:?}: {what}");
         self.clients.counters.bugs += 1;
@@ -116,14 +116,14 @@ impl Engine {
         self.disconnect_because(key, reason, Some(what), now, out);
     }
 
-    /// Closes without a word.
+    /// Closes the connection without sending DISCONNECT.
     pub(crate) fn close(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) -> Step {
         out.close(key);
         self.forget_connection(key, Detach::Lost, "protocol_error", now, out);
         Step::Gone
     }
 
-    /// The transport is gone.
+    /// Handles the loss of the transport.
     pub(crate) fn connection_lost(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
         self.forget_connection(key, Detach::Lost, "tcp_closed", now, out);
         if let Some(tracer) = &mut self.tracer {
@@ -131,7 +131,7 @@ impl Engine {
         }
     }
 
-    /// Takes a connection out of the table and away from its session.
+    /// Removes a connection and detaches its session.
     pub(crate) fn forget_connection(
         &mut self,
         key: ConnectionKey,
@@ -191,7 +191,7 @@ impl Engine {
             self.stand_aside(session_key, out);
         }
         if self.stopping != Stopping::Over {
-            // Who is sent away by the end of the process has the whole time from the next start on to come back.
+            // Not stored during shutdown, so that the expiry interval runs from the next start.
             self.clients.write_head(session_key);
         }
         self.note_author(session_key, &connection, now);
@@ -204,7 +204,8 @@ impl Engine {
         }
     }
 
-    /// Ends a session: its will is published, its subscriptions end, what waits for it is lost.
+    /// Ends a session: publishes its will, removes its subscriptions and drops its pending
+    /// messages.
     pub(crate) fn end_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         self.clients.signal(key, Signal::Terminated);
         self.publish_will(key, now);
@@ -220,7 +221,7 @@ impl Engine {
         self.clients.counters.session_terminated += 1;
     }
 
-    /// Forgets a session, and its subscriptions. How many messages waited for it.
+    /// Removes a session and its subscriptions. Returns the number of undelivered messages.
     pub(crate) fn take_session_out(
         &mut self,
         key: SessionKey,
@@ -252,7 +253,7 @@ impl Engine {
     }
 }
 
-/// The word for a reason in `$SYS` events.
+/// The name of a disconnect reason in `$SYS` events.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "all other reasons are the peer's fault"

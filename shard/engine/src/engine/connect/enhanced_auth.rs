@@ -37,7 +37,8 @@ impl Engine {
         connection.pending.as_mut()?.exchange.as_deref_mut()
     }
 
-    /// Asks the client for more, if the control side wants that of its CONNECT. Then that is consumed.
+    /// Sends a pending challenge in reply to CONNECT and saves the packet. Returns whether there
+    /// was one.
     pub(crate) fn asks_for_more(
         &mut self,
         key: ConnectionKey,
@@ -52,13 +53,14 @@ impl Engine {
         is_asked
     }
 
-    /// Passes on what the control side wants the client to answer, \[v5 4.12.0-2\]; false if there is nothing.
+    /// Sends the authenticator's pending challenge, \[v5 4.12.0-2\]. Returns false if there is
+    /// none.
     fn challenge(&mut self, key: ConnectionKey, method: Option<&str>, out: &mut Outputs) -> bool {
         let pending = self.clients.connections.get_mut(key);
         let Some(pending) = pending.and_then(|connection| connection.pending.as_mut()) else {
             return false;
         };
-        // What comes with the end of it goes into another packet.
+        // The final data goes in the packet that reports success.
         if pending.authenticated.is_some() {
             return false;
         }
@@ -89,7 +91,7 @@ impl Engine {
         self.clients.send(key, &Packet::Auth(auth), out);
     }
 
-    /// A further step of a client that wants to connect.
+    /// Handles AUTH before CONNACK.
     ///
     /// # Specification
     ///
@@ -127,14 +129,14 @@ impl Engine {
         if matches!(step, Step::Done | Step::Last) {
             self.clients.counters.packets_auth_received += 1;
         }
-        // It is gone when the client is connected.
+        // If the exchange is still open, keep CONNECT for the next step.
         if let Some(exchange) = self.exchange_mut(key) {
             exchange.connect = Some(bytes);
         }
         step
     }
 
-    /// What the control side is to judge: what the client has said last, in CONNECT at first.
+    /// Builds the next authentication step from the latest AUTH data, or initially that of CONNECT.
     pub(super) fn step_of(
         &mut self,
         key: ConnectionKey,
@@ -151,13 +153,13 @@ impl Engine {
         }
     }
 
-    /// What goes into CONNACK with the method; the exchange is over.
+    /// Ends the exchange and returns the server's final authentication data.
     pub(super) fn end_exchange(&mut self, key: ConnectionKey) -> Option<Box<[u8]>> {
         let connection = self.clients.connections.get_mut(key)?;
         connection.pending.as_mut()?.exchange.take()?.answer
     }
 
-    /// A client that is connected proves itself anew.
+    /// Handles AUTH from a connected client: re-authentication.
     ///
     /// # Specification
     ///
@@ -194,7 +196,7 @@ impl Engine {
         if step == Step::Gone { Step::Last } else { step }
     }
 
-    /// Who a client that is connected has proved to be, with the method by which it has; `None`: by none.
+    /// A connected client's identity and method. `None` if it did not use enhanced authentication.
     fn credentials_of(&self, key: ConnectionKey) -> Option<Credentials> {
         let connection = self.clients.connections.get(key)?;
         let session = self.clients.sessions.get(connection.session?)?;
@@ -234,7 +236,7 @@ impl Engine {
         };
         let pending = connection.pending_mut();
         let memory = pending.exchange.take().and_then(|exchange| exchange.memory);
-        // Whoever begins anew leaves what was under way.
+        // Starting over abandons the exchange in progress.
         let is_first = auth.reason == ReasonCode::ReAuthenticate;
         if !is_first && memory.is_none() {
             self.clients.counters.packets_auth_received += 1;
@@ -255,7 +257,7 @@ impl Engine {
         Step::Parked
     }
 
-    /// The client has proved itself anew: what comes with that holds from now on.
+    /// Completes a re-authentication and installs the new grant.
     fn renew(
         &mut self,
         key: ConnectionKey,
@@ -274,8 +276,8 @@ impl Engine {
         };
         let named = |grant: &Grant| grant.username.clone();
         let grant = granted.more.as_deref();
-        // Its session, its will and its place in the topics are those of who it was. Whoever proved a name does not go on
-        // under it by proving something else.
+        // The authenticated username must not change: the session, will and mount point belong to
+        // it.
         let is_same = match grant.and_then(named) {
             Some(name) => Some(name) == before.username,
             None => session.grant().and_then(named).is_none(),
@@ -288,7 +290,7 @@ impl Engine {
             return self.expel(key, ReasonCode::NotAuthorized, now, out);
         }
         let expires_at = grant.and_then(|grant| grant.expires_at);
-        // Its transport may have proved the name, and still does.
+        // A username verified by the transport stays verified.
         granted.is_user |= session.is_user();
         if let Some(before) = session.grant() {
             granted.keep(before);
@@ -307,7 +309,8 @@ impl Engine {
         Step::Done
     }
 
-    /// \[v5 4.12.1-2\]: with a reason that DISCONNECT can have.
+    /// Disconnects after a failed re-authentication, with a code valid in DISCONNECT,
+    /// \[v5 4.12.1-2\].
     fn expel(
         &mut self,
         key: ConnectionKey,

@@ -17,22 +17,25 @@ use crate::limits::DISMISSED_PER_TURN_MAX;
 use crate::settings::{ListenerId, ListenerSettings};
 
 impl Engine {
-    /// The driver's loop took `busy` for a turn, and then had nothing to do for `idle`. To be told after each turn. Whether
-    /// the shard is overloaded from now on, or is no more: see [`Self::is_overloaded`].
+    /// Records the busy and idle time of a turn. Call it after every turn. Returns whether
+    /// [`Self::is_overloaded`] has changed.
     #[inline]
     pub fn turned(&mut self, busy: Duration, idle: Duration) -> bool {
         self.clients.admission.turned(busy, idle, self.clients.now)
     }
 
-    /// Whether the shard can't keep up. It refuses clients whose sessions live here then, and a driver puts off what costs much
-    /// before [`Self::accepted`]. Who is connected notices nothing.
+    /// Whether the shard is overloaded.
+    ///
+    /// It then refuses clients whose home shard it is, and the driver should defer costly work
+    /// before [`Self::accepted`]. Connected clients are unaffected.
     #[must_use]
     #[inline]
     pub const fn is_overloaded(&self) -> bool {
         self.clients.admission.is_overloaded()
     }
 
-    /// Whether a client has to come later. One about whom others were asked already may stay: that was most of the work.
+    /// Whether to refuse a CONNECT because of overload. One that has a control plane reply already
+    /// is exempt, since most of its cost is paid.
     pub(super) fn puts_off(&mut self, key: ConnectionKey) -> bool {
         let pending = self.clients.pending(key);
         let is_put_off = self.is_overloaded() && !pending.is_some_and(Pending::has_answers);
@@ -40,32 +43,36 @@ impl Engine {
         is_put_off
     }
 
-    /// What goes with a refusal in [`crate::admission::RETRY_AFTER`], if it is one for now only.
+    /// The randomized value of [`crate::admission::RETRY_AFTER`] for a temporary refusal.
     pub(super) fn retry_after(&mut self, reason: ReasonCode) -> Option<String> {
         let is_busy = reason == ReasonCode::ServerBusy;
         is_busy.then(|| (RETRY_S_MIN + self.rng.next() % RETRY_S_SPREAD).to_string())
     }
 
-    /// Makes a listener known, or changes it. Its clients keep the terms on which they connected; limits on
-    /// rates change for those who had any.
+    /// Adds or updates a listener.
+    ///
+    /// Connected clients keep their negotiated settings. New rate limits apply to those that were
+    /// rate limited already.
     ///
     /// # Panics
     ///
-    /// If `listener` is neither known nor the next number.
+    /// If `listener` is neither an existing ID nor the next one.
     pub fn listen(&mut self, listener: ListenerId, settings: ListenerSettings) {
         let number = usize::from(listener.0);
         self.clients.listeners.set(number, settings);
     }
 
-    /// The driver accepts nobody for a listener any more. Its clients stay, unless its settings say otherwise: then
-    /// they are told to go, a share in each turn, and those whose CONNECT is still on its way are refused.
+    /// Records that a listener has stopped accepting connections.
+    ///
+    /// Its clients stay connected unless its settings say otherwise. In that case they are
+    /// disconnected in batches, and pending CONNECTs are refused.
     pub fn stop_listening(&mut self, listener: ListenerId, now: Instant) {
         if self.clients.listeners.dismiss(listener) {
             self.clients.schedule(now, TimerId::Dismiss);
         }
     }
 
-    /// Goes on with what [`Self::stop_listening`] began.
+    /// Disconnects the next batch of clients after [`Self::stop_listening`].
     pub(crate) fn dismiss_more(&mut self, now: Instant, out: &mut Outputs) {
         for number in 0..self.clients.listeners.len() {
             if let Some(Dismissal::From(index)) = *self.clients.listeners.dismissal_mut(number) {
@@ -99,7 +106,7 @@ impl Engine {
         Dismissal::From(index)
     }
 
-    /// Says who the client of a connection is whose CONNECT has not been fed yet. Void keys are ignored.
+    /// Attaches transport information to a connection before its CONNECT. Stale keys are ignored.
     pub fn set_transport_info(&mut self, connection: ConnectionKey, transport_info: TransportInfo) {
         let Some(connection) = self.clients.connections.get_mut(connection) else {
             return;
@@ -123,8 +130,8 @@ impl Engine {
         }
     }
 
-    /// The client of a connection has another address from now on. Bans and rules may be about addresses, so what it
-    /// has is looked at again.
+    /// Handles a change of the peer address, and rechecks the session: bans and ACL rules may
+    /// depend on it.
     // Rare, and large.
     #[inline(never)]
     pub(crate) fn moved(
@@ -142,7 +149,7 @@ impl Engine {
         self.clients.counters.client_moved += 1;
         if let Some(session) = session {
             self.notify_moved(session, key, before.into());
-            // Gateways give out another port many times a day, and no rule is about ports.
+            // NAT rebinding changes ports often, and no rule matches on ports.
             if before.ip() != peer.ip().to_canonical() {
                 self.recheck_anew(session, now, out);
             }

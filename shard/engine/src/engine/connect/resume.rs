@@ -23,12 +23,11 @@ struct ResumeVerdict {
 }
 
 impl Engine {
-    /// The session that a client comes back to, with what of it the client may not have, once both are known and what is
-    /// needed of it is in memory.
+    /// Loads a session for resumption and returns it with its denied subscriptions.
     ///
     /// # Errors
     ///
-    /// What became of CONNECT otherwise.
+    /// The outcome of the CONNECT if it was parked or refused.
     pub(super) fn inherit(
         &mut self,
         key: ConnectionKey,
@@ -58,7 +57,8 @@ impl Engine {
         Ok((session, lost))
     }
 
-    /// The subscriptions that a newcomer may not have, or why that is not to be known; `None` while it is being asked.
+    /// The subscriptions denied to a resuming client, or a refusal if the authorizer cannot decide.
+    /// Returns `None` while a request is pending.
     fn lost_subscriptions(
         &mut self,
         key: ConnectionKey,
@@ -74,7 +74,7 @@ impl Engine {
         }
         let pending = self.clients.connections.get(key)?.pending.as_ref();
         let answer = pending.and_then(|it| it.inherited.as_ref());
-        // Meanwhile others may decide, or the session may have other subscriptions.
+        // The reply is stale if the authorization sources or the subscriptions have changed.
         let (client, granted) = newcomer;
         let who = self.clients.newcomer(key, connect, client, granted)?;
         let answer = answer.filter(|answer| {
@@ -102,7 +102,7 @@ impl Engine {
         Some(Ok(lost))
     }
 
-    /// Looks at each subscription of a session with the newcomer's eyes; `None` if either is gone.
+    /// Checks a session's subscriptions for the resuming client. `None` if either no longer exists.
     fn check_subscriptions(
         &self,
         key: ConnectionKey,
@@ -132,7 +132,7 @@ impl Engine {
             let target = self.router.index().target(id);
             let (settings, filter) = (&self.clients.settings, target.filter().as_str());
             let Some(filter) = settings.as_ruled(filter, &mount) else {
-                // Another user's place.
+                // Outside this client's mount point.
                 checked.lost.push(id);
                 continue;
             };
@@ -184,7 +184,7 @@ impl Engine {
         Some(())
     }
 
-    /// Ends what a client may not have of the session that it has come back to, and drops what waits for it.
+    /// Revokes a resumed session's denied subscriptions and drops their pending messages.
     pub(super) fn disinherit(
         &mut self,
         key: SessionKey,

@@ -11,22 +11,24 @@ use crate::interface::{Cause, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::STREAMS_ASIDE_MAX;
 
-/// What a transport must know to make one connection of a client's streams.
+/// The parameters that a transport needs to multiplex a client's streams into one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamInfo {
-    /// What the client speaks.
+    /// The protocol version.
     pub version: Version,
-    /// Highest alias that it may give to a topic.
+    /// The highest topic alias that the client may use.
     pub topic_alias_max: u16,
     /// Largest packet that it may send.
     pub packet_bytes_max: u32,
-    /// How much may wait for streams that it does not read.
+    /// Limits on the deliveries buffered for blocked streams.
     pub aside: AsideLimits,
 }
 
 impl Engine {
-    /// The client uses several streams from now on, between which nothing keeps an order: it gets whole topics
-    /// instead of aliases. `None`: it is not connected yet; ask again when it was sent something.
+    /// Switches a connection to multi-stream mode.
+    ///
+    /// Streams are not ordered with each other, so outbound topic aliases are disabled. Returns
+    /// `None` before CONNACK; retry after the next output to the client.
     pub fn divide(&mut self, connection: ConnectionKey) -> Option<StreamInfo> {
         let limits = &self.clients.mqtt_at(connection).connect;
         let (topic_alias_max, packet_bytes_max) = (limits.topic_alias_max, limits.packet_bytes_max);
@@ -47,7 +49,7 @@ impl Engine {
         aside.unsent_bytes_max = connection.unsent_max;
         let (version, session) = (connection.version, connection.session);
         if let Some(session) = session.and_then(|session| self.clients.sessions.get_mut(session)) {
-            // What was under way on a stream that is lost is sent again on another.
+            // Keep in-flight messages, to resend them if their stream is lost.
             session.outbound.set_keeps(true);
             aside.window = session.outbound.window();
         }
@@ -68,8 +70,8 @@ impl Engine {
         session.is_some_and(|session| session.inbound.awaits(id))
     }
 
-    /// Has a delivery sent that was put aside, when [`crate::Input::Aside`] says so; false if it is over, because the client
-    /// has not got it in time.
+    /// Returns a delivery that [`crate::Input::Aside`] reported as blocked to the in-flight window.
+    /// False means that it must not be sent, as when it has expired.
     pub fn recall(&mut self, key: ConnectionKey, id: PacketId, now: Instant) -> bool {
         self.clients.now = now;
         let Some((session_key, session)) = self.clients.session_of(key) else {
@@ -81,12 +83,12 @@ impl Engine {
                 .drop_aside(session_key, id, DropReason::Expired);
             return false;
         }
-        // It may be recalled before the engine has heard that it was put aside.
+        // The recall may arrive before the report that the stream was blocked.
         session.outbound.put_aside(id);
         session.outbound.recall(id)
     }
 
-    /// Streams of a client take nothing, or take something again: what the others can have is sent.
+    /// Handles streams becoming blocked or writable, and continues delivery on the writable ones.
     pub(crate) fn deliveries_aside(
         &mut self,
         key: ConnectionKey,
@@ -101,7 +103,7 @@ impl Engine {
         let lost: Vec<_> = put.filter(|id| !session.outbound.put_aside(*id)).collect();
         let overflow = self.clients.mqtt_of(session_key).queue.overflow;
         if overflow == Overflow::Backpressure && lost.len() + aside.dropped.len() > 0 {
-            // It must not miss them in silence. They stay in flight, for a session that outlives its connection.
+            // This policy forbids silent drops. A persistent session keeps the messages in flight.
             return self.shed(session_key, Shedding::SlowConsumer, now, out);
         }
         for id in lost.iter().chain(&aside.dropped) {
@@ -116,8 +118,7 @@ impl Engine {
         self.pump(session_key, now, out);
     }
 
-    /// Sends again what may have been lost with a stream, as after a connection that was lost,
-    /// \[v5 4.4.0-1\].
+    /// Resends the in-flight packets of a lost stream, as after a reconnect, \[v5 4.4.0-1\].
     pub(crate) fn stream_lost(
         &mut self,
         key: ConnectionKey,

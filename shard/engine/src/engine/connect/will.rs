@@ -188,7 +188,7 @@ impl Engine {
         retaining: Retaining,
         now: Instant,
     ) -> InternalKey {
-        // A will can't be put off: there are no more of them than sessions.
+        // Wills bypass the queue limit: their number is bounded by the sessions.
         let message = Arc::new(will.message_at(now).to_message());
         let mut record = record_of(will);
         if let Some(session) = session {
@@ -228,7 +228,7 @@ impl Engine {
         if let Some(wait @ Wait::Will(_)) = waiting {
             self.resume(key, wait, out);
             if let Some(connection) = self.clients.connections.get_mut(key) {
-                // No packet was looked at meanwhile, and an idle connection keeps no note.
+                // No packet is parked, so free the pending state to keep an idle connection small.
                 connection.pending.take_if(|it| it.exchange.is_none());
             }
         }

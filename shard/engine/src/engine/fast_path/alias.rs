@@ -10,7 +10,7 @@ use crate::key::ConnectionKey;
 use crate::limits::{LOOKAHEAD_PACKETS_MAX, PACKETS_BYTES_MAX, SHARED_PAYLOAD_MIN};
 use crate::routing::index;
 
-/// Packets with their topic in place of an alias. Kept for its memory.
+/// Reusable buffer for packets whose topic alias is replaced by the topic.
 #[derive(Debug, Default)]
 pub(crate) struct Expanded {
     bytes: Vec<u8>,
@@ -78,8 +78,8 @@ impl Expanded {
 }
 
 impl Engine {
-    /// Takes the PUBLISH at the start of `input` if it is a simple one but for its alias, with those like it that follow, and
-    /// gives their size; `None` if it is not, and nothing was done.
+    /// Handles a simple PUBLISH with a topic alias, and similar ones that follow it. Returns the
+    /// bytes consumed, or `None` if nothing was applied.
     #[inline(never)]
     pub(super) fn publish_aliased(
         &mut self,
@@ -119,7 +119,7 @@ impl Engine {
             index(self.expanded.bytes.len()),
             "a run is taken whole"
         );
-        // Count what the client has sent.
+        // Count the bytes as received, not as expanded.
         let connection = self.clients.connections.get_mut(key)?;
         for bytes in [
             &mut connection.received.bytes,

@@ -40,7 +40,7 @@ fn may_repeat(topic: &[u8], next: &[u8]) -> bool {
     places.get(usize::from(!is_short)) == Some(last)
 }
 
-/// How many bytes and packets of `input` go with the first one.
+/// The size and packet count of the batch that starts with `first`.
 #[inline(never)]
 fn gathered(
     input: &[u8],
@@ -114,7 +114,7 @@ impl Clients {
         }
     }
 
-    /// Delivers publishes that others got together to those who get them one by one.
+    /// Delivers a batch one publish at a time to the subscribers that could not take it whole.
     #[cold]
     fn deliver_apart(
         &mut self,

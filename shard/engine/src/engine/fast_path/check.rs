@@ -29,7 +29,7 @@ pub(super) struct FastCheck<'a> {
 /// What the ACL check borrows. One argument, so that the call passes little on the stack.
 struct Acl<'a> {
     key: ConnectionKey,
-    /// The topic's.
+    /// The topic hash.
     hash: u64,
     authorizer: &'a mut Authorizer,
     listeners: &'a Listeners,
@@ -175,8 +175,8 @@ impl Connection {
 }
 
 impl Session {
-    /// On what the client's right to publish a simple message rests; if it has none, or if that has to be
-    /// asked, it is no simple one.
+    /// The reason why a publish is allowed. `None` if it is denied or needs the external
+    /// authorizer, which the general path handles.
     #[inline(never)]
     fn may_publish(
         &self,
@@ -191,8 +191,8 @@ impl Session {
             retain,
         };
         let whose = (acl.key, connection.peer);
-        // Others are asked only where the rules say nothing, so their answer spares the rules. It does not if the rules may
-        // see another client by now.
+        // A cached external decision implies that no local rule matched, so the rules can be
+        // skipped, unless re-authentication may have changed the identity.
         let known = acl.authorizer.cache_mut();
         let known = known.find_hashed(whose, &intent, acl.hash, now);
         if let Some(known) = known.filter(|_| !connection.renewed) {
@@ -212,8 +212,7 @@ impl Session {
         }
     }
 
-    /// Whether a simple publish is taken from the client as a new one; a QoS 2 one is awaited from
-    /// here on.
+    /// Whether the receive window admits the publish as new. Registers the packet ID for QoS 2.
     #[expect(clippy::inline_always, reason = "as above")]
     #[inline(always)]
     pub(super) fn admits(
@@ -226,11 +225,11 @@ impl Session {
         let Some((_, id)) = plain.packet_id else {
             return true;
         };
-        // The answer of a client that takes nothing is not put off here.
+        // The general path handles acknowledgements to a congested client.
         if connection.congested || plain.qos > mqtt.connect.qos_max {
             return false;
         }
-        // 3.x knows no Receive Maximum.
+        // MQTT 3.x has no Receive Maximum.
         let receive_max = if connection.version == Version::V5 {
             mqtt.inbound.receive_max
         } else {

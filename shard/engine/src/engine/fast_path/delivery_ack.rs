@@ -10,8 +10,8 @@ use crate::interface::Outputs;
 use crate::key::ConnectionKey;
 
 impl Engine {
-    /// Takes the acknowledgement at the start of `input` if it is a simple one, and gives its size;
-    /// `None` if it is not, and nothing was done.
+    /// Handles a simple acknowledgement at the start of `input`. Returns its size, or `None` if it
+    /// was not applied.
     #[inline]
     pub(super) fn acknowledge_fast(
         &mut self,
@@ -53,7 +53,7 @@ impl Engine {
                 counters.packets_pubcomp_received += 1;
                 None
             }
-            // The answers of a client that takes nothing are not put off here.
+            // The general path handles replies to a congested client.
             AckKind::Pubrec | AckKind::Pubrel if connection.congested => return None,
             AckKind::Pubrec => {
                 if session.outbound.pubrec(id, false, now) != Acknowledged::SendPubrel {

@@ -17,8 +17,7 @@ use crate::persistence::Watermarks;
 use crate::routing::Receivers;
 
 impl Engine {
-    /// Takes the PUBLISH at the start of `input` if it is such a one, and gives its size; `None` if it
-    /// is not, and nothing was done.
+    /// Forwards a simple PUBLISH to other nodes. Returns its size, or `None` if it was not applied.
     #[inline(never)]
     pub(super) fn forward_fast(
         &mut self,
@@ -44,7 +43,7 @@ impl Engine {
         {
             return None;
         }
-        // What must not be stored twice has a receipt.
+        // This needs a dedup record, which only the general path writes.
         if plain.qos == Qos::ExactlyOnce && check.session.is_stored() {
             return None;
         }
@@ -74,7 +73,7 @@ impl Engine {
         Some(crate::routing::index(packet.len()))
     }
 
-    /// Acknowledges a publish when those have it whom `waits` names.
+    /// Acknowledges a forwarded publish once `waits` is durable.
     fn answer_forwarded(
         &mut self,
         key: ConnectionKey,
@@ -98,7 +97,7 @@ impl Engine {
             return clients.answer_fast_publish(session, plain, version);
         }
         if !clients.answers.is_empty() {
-            // They are to what came before.
+            // Earlier acknowledgements go first.
             clients.send_answers(key, out);
         }
         let kind = if is_puback {
@@ -110,8 +109,8 @@ impl Engine {
         clients.send_ack_after(key, (kind, id, ReasonCode::Success), waits, out);
     }
 
-    /// Takes the QoS 1 PUBLISH at the start of `input` if it is like the one before it, which went to one other node only, and
-    /// gives its size; `None` if it is not, and nothing was done.
+    /// Appends a QoS 1 PUBLISH to the open batch for a single node, if it has the same topic.
+    /// Returns its size, or `None` if it was not applied.
     #[inline(never)]
     pub(super) fn extend_batch_fast(&mut self, key: ConnectionKey, input: &[u8]) -> Option<u32> {
         let (sender, to) = self.rings.run(input)?;
@@ -148,7 +147,7 @@ impl Engine {
     }
 }
 
-/// Whether a topic is wanted by other nodes, and stored by no session here.
+/// Whether a route includes another node, and no groups or local persistent sessions.
 fn is_for_nodes(route: &Route, shards: usize) -> bool {
     let is_node = |shard: ShardId| shard.index() >= shards;
     route.groups.is_empty()

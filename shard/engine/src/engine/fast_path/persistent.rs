@@ -14,8 +14,10 @@ use crate::routing::Receivers;
 const PUBLISH_QOS1: u8 = 0x32;
 
 impl Engine {
-    /// Takes the PUBLISH at the start of `input` if it is such a one, and gives its size; `None` if it
-    /// is not, and nothing was done. After [`Self::end_fast`]: its answer waits in the ack queue.
+    /// Stores and delivers a simple QoS 1 PUBLISH. Returns its size, or `None` if it was not
+    /// applied.
+    ///
+    /// Call [`Self::end_fast`] first, because the PUBACK goes through the ack queue.
     pub(crate) fn store_fast(
         &mut self,
         key: ConnectionKey,

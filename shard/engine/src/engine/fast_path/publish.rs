@@ -11,8 +11,8 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::Receivers;
 
 impl Engine {
-    /// Takes the PUBLISH at the start of `input` if it is a simple one, with those like it that follow, and gives their size;
-    /// `None` if it is not, and nothing was done. `RETAINED` ones must have been stored.
+    /// Handles a simple PUBLISH and any that can be batched with it. Returns the bytes consumed, or
+    /// `None` if nothing was applied. `RETAINED` messages must have been stored already.
     #[inline]
     pub(super) fn publish_fast<const RETAINED: bool>(
         &mut self,
@@ -98,7 +98,8 @@ impl Engine {
 }
 
 impl Clients {
-    /// Delivers to all receivers, which most often is one; those whose sessions are to go are `refused`.
+    /// Delivers to all receivers, optimized for a single one. Adds sessions that must be
+    /// disconnected to `refused`.
     #[expect(
         clippy::inline_always,
         reason = "the call would take a thirtieth of the instructions of a fast publish"
@@ -121,7 +122,7 @@ impl Clients {
         }
     }
 
-    /// Answers a simple publish, and counts it and what became of it.
+    /// Acknowledges a simple publish and updates the counters.
     #[expect(clippy::inline_always, reason = "as above")]
     #[inline(always)]
     fn end_fast_publish(&mut self, session: SessionKey, fast: &FastPublish<'_, '_>) {
@@ -130,7 +131,7 @@ impl Clients {
         self.count_fast_deliveries(fast);
     }
 
-    /// Puts PUBACK or PUBREC to the answers, as the quality of service demands.
+    /// Appends PUBACK or PUBREC to the batched acknowledgements, depending on the QoS.
     #[inline]
     pub(super) fn answer_fast_publish(
         &mut self,
@@ -158,7 +159,7 @@ impl Clients {
         self.count_fast_publishes(fast.packet.len(), fast.plain.qos, 1);
     }
 
-    /// Counts so many simple publishes, which have so many bytes.
+    /// Counts `count` simple publishes with a total size of `bytes`.
     #[inline]
     pub(super) fn count_fast_publishes(&mut self, bytes: usize, qos: Qos, count: u32) {
         let (counters, count) = (&mut self.counters, u64::from(count));

@@ -10,8 +10,8 @@ use crate::interface::{Outputs, PublishBatchRef};
 use crate::routing::{Envelope, Receivers};
 
 impl Engine {
-    /// Delivers publishes that another shard sent to sessions of this one, from byte `done` on and until the budget is spent.
-    /// Returns how many matched no filter, and the byte that it has come to.
+    /// Delivers a batch from another shard, from offset `done` until the budget is spent. Returns
+    /// the number of unmatched publishes and the new offset.
     pub(crate) fn packets_forwarded(
         &mut self,
         packets: &PublishBatchRef<'_>,
@@ -37,8 +37,8 @@ impl Engine {
         (unwanted, done)
     }
 
-    /// Delivers one of them, which begins at byte `at`, with those like it that follow, and gives their size and
-    /// how many matched no filter. `None` if subscriptions of a session overlap, and nothing was done.
+    /// Delivers the run of similar publishes at offset `at`. Returns its size and the number of
+    /// unmatched publishes, or `None` without delivering if a session's subscriptions overlap.
     #[inline]
     fn packet_forwarded(
         &mut self,
@@ -62,8 +62,8 @@ impl Engine {
         ))
     }
 
-    /// Sends another node's to all who want them on this one, from byte `done` on and up to the first for which something
-    /// is stored, or of which not all is known. [`Rings::send_packets`](crate::routing::Rings::send_packets) must follow.
+    /// Routes a batch from another node locally, advancing `done` up to the first publish that
+    /// needs the store or a route query. The caller must then flush the rings' batches.
     pub(crate) fn packets_from_node(
         &mut self,
         packets: &PublishBatchRef<'_>,
@@ -77,7 +77,8 @@ impl Engine {
         {}
     }
 
-    /// Sends those on one topic that follow each other; `None` if the next one has to go another way.
+    /// Routes consecutive publishes on one topic. Returns `None` if the next needs the general
+    /// path.
     fn topic_from_node(
         &mut self,
         packets: &PublishBatchRef<'_>,
@@ -93,7 +94,7 @@ impl Engine {
         if !clients.fast {
             return None;
         }
-        // The node has sent it to the others itself.
+        // Local shards only: the sender forwards to the other nodes itself.
         let is_near = |to: &ShardId| to.index() < info.shards;
         let others = || route.shards.iter().filter(|to| *to != here && is_near(to));
         let has_others = others().next().is_some();
@@ -128,7 +129,7 @@ impl Engine {
         Some(())
     }
 
-    /// Delivers one of them by the way of all others.
+    /// Delivers one publish of a batch on the general path.
     fn forwarded_on_general_path(
         &mut self,
         packets: &PublishBatchRef<'_>,

@@ -13,8 +13,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
 impl Engine {
-    /// Tells the publisher that a message is not taken. A client that can't be told loses it
-    /// silently, \[v311 3.3.5-2\].
+    /// Rejects a PUBLISH. An MQTT 3.x client gets a normal acknowledgement, \[v311 3.3.5-2\].
     pub(super) fn refuse_publish(
         &mut self,
         key: ConnectionKey,
@@ -27,7 +26,7 @@ impl Engine {
         Step::Done
     }
 
-    /// What follows if the publisher may not publish, or if that is being asked.
+    /// Handles a denied or pending authorization. Returns `None` if the publish is allowed.
     pub(super) fn without_right(
         &mut self,
         key: ConnectionKey,
@@ -67,8 +66,8 @@ impl Engine {
         }
     }
 
-    /// Tells the publisher that its message could not be stored in time. A client that can't be
-    /// told would take the acknowledgement for a promise, so it has to go.
+    /// Rejects a PUBLISH that timed out waiting for the store. An MQTT 3.x client would read an
+    /// acknowledgement as success, so it is disconnected instead.
     pub(super) fn refuse_unstored(
         &mut self,
         key: ConnectionKey,
@@ -103,7 +102,7 @@ impl Engine {
         if !is_short && block.is_none() {
             return None;
         }
-        // One that has been retained already is not taken back.
+        // A message that is retained already must be routed too.
         let pending = self.clients.connections.get(key)?.pending.as_ref();
         if pending.is_some_and(|it| matches!(it.retained.front(), Some(Ok(_)))) {
             return None;
@@ -204,7 +203,7 @@ impl Engine {
         self.send_acknowledgement(key, ack, waits, out);
     }
 
-    /// The same when the packet is gone.
+    /// Like [`Self::acknowledge`], without needing the packet.
     pub(super) fn send_acknowledgement(
         &mut self,
         key: ConnectionKey,

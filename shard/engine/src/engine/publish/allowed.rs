@@ -72,7 +72,7 @@ impl Engine {
         step
     }
 
-    /// What the hooks say, now or before the packet was parked.
+    /// Runs the publish hooks, or returns their saved verdict when a parked packet is retried.
     #[inline(never)]
     fn run_hooks(
         &mut self,
@@ -108,7 +108,8 @@ impl Engine {
         Err(Step::Parked)
     }
 
-    /// The message that takes the place of one to `original`, if any, with its topic behind the same `$delayed` prefix.
+    /// Validates a hook's replacement message, if any. Its topic keeps the `$delayed` prefix of
+    /// `original`.
     fn checked_change<'v>(
         &self,
         verdict: &'v Verdict,

@@ -1,4 +1,4 @@
-//! When a session begins and ceases to block publishers, and what becomes of one that does not catch up.
+//! Subscriber backpressure: blocking publishers, and disconnecting slow consumers.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::interface::{Block, BlockNotice, Cause, Outputs, RingMessage};
 use crate::key::SessionKey;
 use crate::limits::BLOCKING_FILTERS_MAX;
 
-/// Why the broker gives up on a client that holds too much.
+/// Why a client with a large backlog is disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shedding {
     /// It did not catch up in time. A session that outlives its connection keeps its queue.
@@ -26,7 +26,8 @@ pub(crate) enum Shedding {
 }
 
 impl Clients {
-    /// What a session's queue does to publishers now. One that blocks already goes on until a sixteenth is free.
+    /// How a session's queue blocks publishers, if at all. For hysteresis, a block lasts until a
+    /// sixteenth of the limit is free.
     fn block_by(&self, key: SessionKey, is_blocking: bool) -> Option<Block> {
         let session = self.sessions.get(key)?;
         let limits = &self.settings.zone(session.zone).queue;
@@ -76,7 +77,7 @@ impl Engine {
                 (Some((Block::Pause, _)), Some(Block::Pause)) => {
                     self.shed(key, Shedding::SlowConsumer, now, out);
                 }
-                // One that goes on refusing announces its filters again: they may have changed.
+                // A continuing refusal is announced again, since the filters may have changed.
                 (_, block) => self.replace_episode(key, block, now, out),
             }
         }
@@ -101,7 +102,7 @@ impl Engine {
             self.announce_block(&notice, out);
             let episode = Episode { notice, deadline };
             self.clients.backpressure.episodes.insert(key, episode);
-            // Its acknowledgements may stand behind a publish of its own that is paused.
+            // Its acknowledgements may be stuck behind its own paused publish.
             if let Some(connection) = self.clients.connection_of(key) {
                 self.resume(connection, Wait::Subscriber, out);
             }
@@ -147,14 +148,15 @@ impl Engine {
         }
     }
 
-    /// Takes the search for sessions that hold much memory a step further.
+    /// Advances the scan for sessions that use much memory, and sheds them.
     pub(crate) fn shed_large_sessions(&mut self, now: Instant, out: &mut Outputs) {
         for key in self.clients.sweep_memory(now) {
             self.shed(key, Shedding::Memory, now, out);
         }
     }
 
-    /// Disconnects a client that holds too much with 0x97. If it loses messages it can tell: its session is gone.
+    /// Disconnects a client with 0x97. Messages are lost only with the session, so it can detect
+    /// the loss.
     pub(crate) fn shed(&mut self, key: SessionKey, why: Shedding, now: Instant, out: &mut Outputs) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;

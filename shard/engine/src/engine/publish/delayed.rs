@@ -13,10 +13,10 @@ use crate::engine::Engine;
 use crate::limits::{DELAY_S_MAX, DELAYED_UNDER_WAY_BYTES_MAX, TIMERS_PER_TURN_MAX};
 use crate::rules::Origin;
 
-/// Why a delayed message is not taken.
+/// Why a delayed message is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DelayError {
-    /// As many wait as may.
+    /// The limit on delayed messages is reached.
     Full,
     /// The delay exceeds [`DELAY_S_MAX`].
     TooLong,
@@ -27,7 +27,7 @@ pub(crate) enum DelayError {
 /// When a message is due, and its number among all of this shard.
 pub(crate) type Place = (Instant, u64);
 
-/// How often messages that wait for a full buffer look for room.
+/// Retry interval for messages blocked by a full action buffer.
 const HELD_RETRY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -38,7 +38,7 @@ struct Waiting {
     origin: Option<Box<Origin>>,
 }
 
-/// Messages by the time at which they are due; those of one time in the order they came.
+/// Delayed messages, ordered by due time and then by arrival.
 #[derive(Debug, Default)]
 pub(crate) struct Delayed {
     messages: BTreeMap<Place, Waiting>,
@@ -77,7 +77,7 @@ impl Delayed {
         self.messages.get(&place).map(|waiting| &waiting.message)
     }
 
-    /// Takes a message out that somebody else publishes; its record, if it is stored.
+    /// Removes a message without publishing it. Returns its store key, if any.
     pub(crate) fn take(&mut self, place: Place) -> Option<DelayedKey> {
         self.messages.remove(&place)?.record
     }
@@ -88,7 +88,7 @@ impl Delayed {
         first.map(|(place, _)| *place)
     }
 
-    /// Notes that the timer must fire at `at`; false if it does by then anyway.
+    /// Moves the timer forward to `at`. Returns false if it fires by then anyway.
     fn arm(&mut self, at: Instant) -> bool {
         let is_earlier = self.armed.is_none_or(|armed| at < armed);
         if is_earlier {
@@ -109,14 +109,14 @@ enum Attempt {
 }
 
 impl Engine {
-    /// Whether a topic says that its message is for later.
+    /// Whether delayed publishing is enabled and the topic has its prefix.
     pub(super) fn is_for_later(&self, topic: TopicRef<'_>) -> bool {
         self.clients.settings.delayed.enabled && topic.as_str().starts_with("$delayed/")
     }
 
-    /// Takes a message for later if its topic says so; false if it is for now.
+    /// Schedules a message with a `$delayed` topic. Returns false for any other.
     ///
-    /// The expiry of the message counts from its publication. It has an `origin` if a rule published it.
+    /// Its expiry counts from the due time. It has an `origin` if a rule published it.
     pub(super) fn delay(
         &mut self,
         message: &MessageRef<'_>,
@@ -164,7 +164,7 @@ impl Engine {
         Ok(true)
     }
 
-    /// Has a message published at `due`.
+    /// Schedules a message for `due`.
     pub(crate) fn keep_delayed(
         &mut self,
         due: Instant,
@@ -216,7 +216,7 @@ impl Engine {
         }
     }
 
-    /// False if the turn ends before each full buffer has refused a message.
+    /// Retries the blocked messages. Returns false if it must continue in the next turn.
     fn publish_held(&mut self, budget: &mut usize, now: Instant) -> bool {
         let buffers: Vec<_> = self.delayed.held.keys().cloned().collect();
         for buffer in buffers {
@@ -244,7 +244,7 @@ impl Engine {
         true
     }
 
-    /// False if the turn ends before all that are due are published or held.
+    /// Publishes the newly due messages. Returns false if it must continue in the next turn.
     fn publish_unseen(&mut self, budget: &mut usize, now: Instant) -> bool {
         while let Some(place) = self.delayed.first_unseen().filter(|it| it.0 <= now) {
             match self.attempt_delayed(place, *budget, now) {

@@ -166,13 +166,13 @@ impl Engine {
         Step::Done
     }
 
-    /// The client's window has room again.
+    /// Counts a completed delivery and refills the in-flight window.
     fn exchange_over(&mut self, session: SessionKey, now: Instant, out: &mut Outputs) {
         self.clients.counters.messages_acked += 1;
         self.pump(session, now, out);
     }
 
-    /// Sends a client what waits for it: its queue, then retained messages for new subscriptions.
+    /// Sends a client its queued messages, then the retained messages for new subscriptions.
     pub(crate) fn pump(&mut self, session: SessionKey, now: Instant, out: &mut Outputs) {
         if self.clients.pump(session, now, out) {
             self.replay(session, now, out);

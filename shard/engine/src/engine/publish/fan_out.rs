@@ -77,8 +77,8 @@ impl Engine {
         any
     }
 
-    /// Whether anybody subscribes; and one copy for each session that `is_meant`, at the highest granted quality of service and with
-    /// the identifiers of all matching subscriptions.
+    /// Merges overlapping subscriptions into one copy per selected session, with the highest
+    /// granted QoS and all subscription identifiers. Also returns whether there is any subscriber.
     ///
     /// # Specification
     ///
@@ -155,10 +155,8 @@ impl Engine {
 
     /// Delivers to one member of each picked shared subscription.
     ///
-    /// If this shard was picked for connected members and has none by now, the message goes on to
-    /// another pick.
-    ///
-    /// Returns the groups that were served, [joined](crate::clients::residency::joined).
+    /// If this shard was picked for its online members and has none left, the message is
+    /// redispatched. Returns the XOR of the hashes of the groups served.
     pub(super) fn deliver_to_groups(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -175,7 +173,7 @@ impl Engine {
             let group = self.router.index().group_by_hash(pick.hash);
             let connected = group.is_some_and(|id| self.router.index().group(id).online() > 0);
             let Some(id) = group.filter(|_| connected || !pick.online) else {
-                // Its members have left; the owner of the filter knows who is there now.
+                // The local members have left. The filter's owner knows the current ones.
                 let message = envelope.owned().clone();
                 if self.redispatch_stored(message, pick.hash) {
                     served ^= pick.hash;
@@ -229,10 +227,9 @@ impl Engine {
         expired
     }
 
-    /// Disconnects clients whose queues are full under a policy that does not allow that.
+    /// Disconnects the clients whose queues overflowed under a policy that forbids drops.
     ///
-    /// Not while a message is on its way: a session that ends takes filters out of the index that
-    /// the message matched.
+    /// Must not run during fan-out: ending a session removes matched filters from the index.
     pub(crate) fn disconnect_refused(&mut self, now: Instant, out: &mut Outputs) {
         while let Some(session) = self.refused.pop() {
             if self.clients.mqtt_of(session).queue.overflow == Overflow::Backpressure {
@@ -274,8 +271,8 @@ impl Clients {
         (delivered == Delivered::Refused).then_some(session)
     }
 
-    /// What a subscriber gets of a message, without identifiers; `None` if it is its own and it
-    /// does not want those.
+    /// A subscriber's delivery options, without identifiers. `None` if No Local applies or the
+    /// session has the message already.
     fn options_for(
         &mut self,
         subscriber: &Subscriber,

@@ -87,7 +87,7 @@ impl Engine {
             shard: ShardId(0),
             query: BacklogQuery::first(group),
         };
-        // Members that keep coming restart the walk, but do not put it off.
+        // Further members restart the walk without delaying it.
         let known = self.group_backlog.pulls.entry(group).or_insert(pull);
         (known.shard, known.query) = (pull.shard, pull.query);
         self.arm_group_backlog(pull.not_before);

@@ -29,24 +29,24 @@ use crate::rules::Publisher;
 struct InternalPublish {
     message: Arc<Message>,
     scope: Scope,
-    /// Its retained message is stored, or it has none.
+    /// Whether the retain step is done or not needed.
     stored: bool,
-    /// What must be durable for that.
+    /// The watermarks of the retain step.
     waits: Watermarks,
-    /// What is written down when everything it was for is durable.
+    /// Operations to write once all deliveries are durable.
     after: Vec<Operation>,
     route: Option<Box<PinnedRoute>>,
-    /// Present if no session may get it twice.
+    /// Deduplication state for QoS 2.
     once: Option<InternalDedup>,
-    /// Present while it is still another client's.
+    /// Set while the delivery still belongs to a disconnected group member.
     redispatch: Option<Box<Redispatch>>,
-    /// Present while it is still to go to another node, which is away.
+    /// Set while the message is still queued for an unreachable node.
     undelivered: Option<Undelivered>,
-    /// Since when its group has no member that is known.
+    /// When its group was first found without members.
     alone_since: Option<Instant>,
     /// Present if it is a will.
     will: Option<Retaining>,
-    /// The client whose will it is, if rules may ask.
+    /// The will's client, if rules are active.
     author: Option<Arc<Publisher>>,
     /// Present if a rule republishes it.
     job: Option<Box<Job>>,
@@ -56,9 +56,9 @@ struct InternalPublish {
 #[derive(Debug)]
 pub(crate) struct InternalPublishes {
     items: Slab<InternalPublish, OfInternal>,
-    /// Those that may go on.
+    /// Work that is ready to run.
     ready: VecDeque<Ready>,
-    /// Those that wait for room in a ring.
+    /// Work waiting for ring space or the store.
     blocked: Vec<Ready>,
     /// The wills among the items.
     pub(crate) wills: PendingWills,
@@ -85,7 +85,7 @@ impl InternalPublishes {
         }
     }
 
-    /// Whether another publish may be added; those that can't be put off are added all the same.
+    /// Whether the queue is below its limit. Publishes that cannot be deferred ignore the limit.
     pub(crate) fn has_room(&self) -> bool {
         self.items.len() < BACKLOG_MAX
     }
@@ -100,7 +100,7 @@ impl InternalPublishes {
         self.items.is_empty()
     }
 
-    /// Adds a publish to all that want it; `after` is written down when it is durable there.
+    /// Queues a publish to all subscribers. `after` is written once the deliveries are durable.
     pub(crate) fn push(&mut self, message: Arc<Message>, after: Vec<Operation>) -> InternalKey {
         let item = InternalPublish::new(message, Scope::All, after);
         let key = self.items.insert(item);
@@ -123,14 +123,14 @@ impl InternalPublishes {
         }
     }
 
-    /// Has rules see a publish as the first message of `job`.
+    /// Attaches a rule job that starts with this publish.
     pub(super) fn set_job(&mut self, key: InternalKey, job: Job) {
         if let Some(item) = self.items.get_mut(key) {
             item.job = Some(Box::new(job));
         }
     }
 
-    /// Adds the next message of a job, which goes on when that is routed.
+    /// Queues the next message of a job, which continues once it is routed.
     pub(super) fn push_job(&mut self, message: Arc<Message>, job: Box<Job>) {
         self.push_ready(InternalPublish {
             job: Some(job),
@@ -153,7 +153,7 @@ impl InternalPublishes {
         Some(item)
     }
 
-    /// The same, for a message that no session may get twice; [`Self::make_ready`] must follow.
+    /// Like [`Self::push`], with deduplication. The caller must call [`Self::make_ready`].
     pub(crate) fn push_once(
         &mut self,
         message: Arc<Message>,
@@ -174,7 +174,7 @@ impl InternalPublishes {
         });
     }
 
-    /// The same for a delivery that stays where it is if nobody else is in the group.
+    /// Queues a redispatch. The delivery stays with its session if the group has no other member.
     pub(super) fn push_redispatch(&mut self, message: Arc<Message>, group: u64, of: Redispatch) {
         self.push_ready(InternalPublish {
             stored: true,
@@ -183,7 +183,7 @@ impl InternalPublishes {
         });
     }
 
-    /// The same for a message that stays on its way to a node if there is nobody else in the group.
+    /// Queues a failover. The message stays queued for its node if the group has no other member.
     pub(crate) fn push_undelivered(&mut self, message: Arc<Message>, undelivered: Undelivered) {
         self.push_ready(InternalPublish {
             stored: true,
@@ -192,28 +192,28 @@ impl InternalPublishes {
         });
     }
 
-    /// Nothing keeps a publish back any more.
+    /// Schedules a publish to run.
     pub(crate) fn make_ready(&mut self, key: InternalKey) {
         self.ready.push_back(Ready::Item(key));
     }
 
-    /// The messages of another node may go on.
+    /// Schedules an inbound link to run.
     pub(crate) fn wake(&mut self, key: InboundLinkKey) {
         self.ready.push_back(Ready::InboundLink(key));
     }
 
-    /// They go on when there is room, or the store has caught up.
+    /// Blocks an inbound link until there is ring space or the store catches up.
     pub(crate) fn block(&mut self, key: InboundLinkKey) {
         self.blocked.push(Ready::InboundLink(key));
     }
 
-    /// What is known of a publish that no session may get twice.
+    /// The deduplication state of a publish.
     pub(crate) fn once(&mut self, key: InternalKey) -> Option<&mut InternalDedup> {
         self.items.get_mut(key)?.once.as_mut()
     }
 
-    /// Takes out a publish that everybody has; what is to be written down for it. `None`: it is still
-    /// to be retained.
+    /// Removes a publish that is fully delivered and returns its cleanup. `None` if it still has to
+    /// be retained.
     pub(crate) fn give_up(&mut self, key: InternalKey) -> Option<(InternalDedup, Vec<Operation>)> {
         self.items.get(key).filter(|item| item.stored)?;
         let item = self.finish(key)?;

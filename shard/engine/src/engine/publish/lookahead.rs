@@ -51,7 +51,7 @@ impl Engine {
         let mut routes = Prefetch::default();
         let mut queries: Vec<Option<Box<RouteQuery>>> = Vec::new();
         for topic in packets(following, version, packet_bytes_max).filter_map(|it| it?.0.topic) {
-            // The fast path takes a cached topic for checked.
+            // The fast path assumes that cached topics are valid.
             if !keeps_limits(topic.as_str(), &self.clients.settings.mqtt) {
                 continue;
             }
@@ -134,8 +134,8 @@ impl Engine {
         self.parks_for_retaining(key)
     }
 
-    /// Each run of retained publishes on one topic, with its last packet, at the start of `input`, as far as nothing
-    /// but the limits on retained messages can keep them from being stored.
+    /// Splits the leading retained publishes into runs by topic, each with its last packet. Stops
+    /// at a packet that could be rejected for a reason other than the retained limits.
     fn retained_runs<'p>(
         &mut self,
         key: ConnectionKey,

@@ -13,18 +13,18 @@ use crate::interface::Outputs;
 use crate::key::SessionKey;
 
 impl Engine {
-    /// Leaves the shared subscriptions of a client that is gone to their other members, with what it has not got.
+    /// Marks a session as offline in its groups and redispatches its pending shared deliveries.
     pub(crate) fn stand_aside(&mut self, key: SessionKey, out: &mut Outputs) {
         self.change_members(key, false, out);
         self.redispatch_sent(key);
         self.redispatch_queued(key);
     }
 
-    /// The connection has ended of a client that was on its way back to its session.
+    /// Handles a connection that closed before it finished resuming its session.
     pub(crate) fn stayed_away(&mut self, key: SessionKey, out: &mut Outputs) {
         let session = self.clients.sessions.get(key);
         if session.is_some_and(|session| session.connection.is_none()) {
-            // While it was expected it counted as connected, if it was until then.
+            // During a takeover, the session still counted as online.
             self.stand_aside(key, out);
             self.clients.forget_loaded(key);
         }
@@ -50,9 +50,10 @@ impl Engine {
         }
     }
 
-    /// Whether a shared subscription has more members than the one who has gone, as far as is known: somebody else gets
-    /// it then, also if nobody is connected, for a session may end before its client is back. Without a `route` there is
-    /// only this shard.
+    /// Whether a group has a member besides the disconnected one.
+    ///
+    /// Offline members count, since the session may expire before its client returns. Without a
+    /// `route`, only this shard is considered.
     pub(super) fn has_other_member(&self, group: u64, route: Option<&Pending>) -> bool {
         if let Some(route) = route {
             let mut groups = route.route().groups.iter();

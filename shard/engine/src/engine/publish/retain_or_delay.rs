@@ -17,7 +17,7 @@ use crate::persistence::Watermarks;
 use crate::routing::{Envelope, Request};
 
 impl Engine {
-    /// Takes a PUBLISH for later, if its topic says so, and refuses one that is too large to retain.
+    /// Rejects a PUBLISH that is too large to retain, and schedules one with a `$delayed` topic.
     pub(super) fn publish_later(
         &mut self,
         key: ConnectionKey,
@@ -63,11 +63,11 @@ impl Engine {
         Some(Step::Done)
     }
 
-    /// Has the topic's owner retain the message, and returns what must be durable for that.
+    /// Retains the message on its topic's owner and returns the watermarks of the write.
     ///
     /// # Errors
     ///
-    /// What became of the packet if it is held or refused.
+    /// The packet's outcome if it is parked or rejected.
     pub(super) fn retain(
         &mut self,
         key: ConnectionKey,
@@ -95,7 +95,7 @@ impl Engine {
         self.clients.pending(key)?.retained.front()
     }
 
-    /// Has the owner retain the last message of a connection's next `run`, whose packets have the given QoS.
+    /// Asks the owner to retain the last message of `run`, whose packets have the given QoS.
     pub(super) fn begin_retaining(
         &mut self,
         key: ConnectionKey,

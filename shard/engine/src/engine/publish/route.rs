@@ -27,24 +27,24 @@ pub(crate) enum Scope {
     Group(u64),
 }
 
-/// What became of a publish.
+/// The result of routing a publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Routed {
-    /// It is on its way to everybody; whether there was anybody, and what must be durable before
-    /// it is acknowledged.
+    /// Routed. Holds whether it had subscribers, and what must be durable before it is
+    /// acknowledged.
     Sent(bool, Watermarks),
-    /// Nothing was done: stored sessions are to get it, and the store is behind.
+    /// Not routed: it is for stored sessions, and the store is congested.
     Behind,
-    /// Nothing was done: there is no room in the ring to this shard.
+    /// Not routed: the ring to this shard is full.
     NoRoom(ShardId),
-    /// Nothing was done: the owners must be asked.
+    /// Not routed: a route query is needed.
     Unknown,
 }
 
 impl Engine {
-    /// Sends a message to all shards and sessions that want it, or does nothing.
+    /// Routes a message to all its destinations or to none.
     ///
-    /// `held` is a route that was asked for this very message.
+    /// `held` is the result of a route query for this message.
     pub(super) fn route(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -55,7 +55,8 @@ impl Engine {
     ) -> Routed {
         let key = TopicKey::new(envelope.message().topic, self.info.seed);
         let mut matches = self.router.take_matches();
-        // What comes to a member of a group that has left goes on to another one.
+        // A barrier invalidates a pinned route, except for a group, where a stale pick is
+        // redispatched.
         let is_good = |held: &&PinnedRoute| {
             held.barriers == self.cluster.barriers_passed() || scope != Scope::All
         };
@@ -73,7 +74,7 @@ impl Engine {
                     let wants_ticket = envelope.taking.as_ref().is_some_and(|it| it.wants_ticket);
                     let is_plain = scope == Scope::All && route.groups.is_empty() && !wants_ticket;
                     if is_plain && route.shards.is_only(here) && route.persistent.is_empty() {
-                        // The usual case on one core: nothing of the route is needed any more.
+                        // The common single-shard case needs no copy of the route.
                         let before = self.clients.store.journal().operations();
                         let any = self.deliver_plain(envelope, &matches, false, now, out);
                         Routed::Sent(any, self.clients.waits_since(before))
@@ -197,8 +198,7 @@ impl Engine {
         }
     }
 
-    /// Delivers to sessions of this shard, some of which may be stored; leaves a receipt if the
-    /// message must not be stored twice.
+    /// Delivers to this shard's sessions, and writes a dedup record if the message needs one.
     fn deliver_here(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -217,7 +217,7 @@ impl Engine {
         } else if plain {
             self.deliver_plain(envelope, matches, stored, now, out);
         }
-        // Groups that have it were not picked.
+        // Groups that have the message already were not picked.
         self.clients.end_skipping();
         let groups = self.deliver_to_groups(envelope, picked, now, out);
         if let Some(taking) = taking.as_ref().filter(|_| stored) {
@@ -249,7 +249,7 @@ impl Engine {
         }
     }
 
-    /// What a pick for this message depends on.
+    /// The inputs for picking a group member.
     pub(super) fn pick(&mut self, message: &MessageRef<'_>, strategy: Strategy) -> Pick {
         Pick {
             strategy,
@@ -281,8 +281,8 @@ impl Engine {
         self.deliver_forwarded(&mut envelope, (plain, stored), picks, now, out);
     }
 
-    /// Delivers a message that came from another shard to those of this shard's sessions for whom it
-    /// was sent: plain subscriptions, and one member of each picked group.
+    /// Delivers a message from another shard to plain subscriptions and to one member of each
+    /// picked group.
     pub(crate) fn deliver_forwarded(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -303,9 +303,9 @@ impl Engine {
         out.actions.push(Output::Answer { to, answer });
     }
 
-    /// Puts a message of the engine's own on its way to one shared subscription.
+    /// Queues a message for one shared subscription.
     ///
-    /// `after` is written down when it is durable there.
+    /// `after` is written once the new delivery is durable.
     pub(crate) fn redispatch(&mut self, message: Arc<Message>, group: u64, after: Vec<Operation>) {
         self.clients.counters.delivery_redispatched += 1;
         self.internal.push_group(message, group, after);

@@ -38,7 +38,7 @@ pub(crate) struct Job {
     effects: RuleEffects,
     /// What must be durable for all that has been done so far.
     waits: Watermarks,
-    /// Of the message that is in the internal publishes.
+    /// The origin of the message that is queued as an internal publish.
     current: Origin,
     requester: Requester,
 }
@@ -72,7 +72,7 @@ impl Job {
         }
     }
 
-    /// Whether somebody waits for its writes.
+    /// Whether a reply depends on its writes.
     pub(crate) fn is_urgent(&self) -> bool {
         match self.requester {
             Requester::Client(_, ack) => ack.qos != Qos::AtMostOnce,
@@ -101,7 +101,7 @@ impl Clients {
 }
 
 impl Engine {
-    /// These rules hold from now on.
+    /// Installs a new rule set.
     pub(crate) fn change_rules(&mut self, set: Arc<RuleSet>, out: &mut Outputs) {
         let former = RuleReport::Replaced(self.clients.rules.replace(set));
         self.update_tapped_topics();
@@ -201,7 +201,7 @@ impl Engine {
         }
     }
 
-    /// One of the engine's own messages has been routed: to `any` subscriber, and durable when `waits` says so.
+    /// Runs the rules on an internal publish after it has been routed.
     pub(super) fn tap_internal(
         &mut self,
         (message, author): (&MessageRef<'_>, Option<Arc<Publisher>>),

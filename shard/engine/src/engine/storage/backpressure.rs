@@ -12,7 +12,7 @@ use crate::persistence::{QueuedPacket as Waiting, Watermarks};
 use crate::routing::index;
 
 impl Engine {
-    /// Leaves a publish where it is until the store has caught up, or for as long as it may wait.
+    /// Parks a packet until the store catches up, for at most `store.wait_max`.
     pub(crate) fn park_for_store(&mut self, key: ConnectionKey, now: Instant) -> Step {
         self.clients.counters.store_waits += 1;
         self.park(key, Wait::Store);
@@ -50,13 +50,13 @@ impl Engine {
         self.refuse_connect(key, ReasonCode::QuotaExceeded, None, now, out);
     }
 
-    /// Whether a publish has waited for the store for as long as it may.
+    /// Whether the parked packet has timed out waiting for the store.
     pub(crate) fn is_refused_by_store(&self, key: ConnectionKey) -> bool {
         let pending = self.clients.pending(key);
         pending.is_some_and(|it| it.refused)
     }
 
-    /// Sends an answer that promises what was written down so far.
+    /// Sends a reply. For a stored session with strict durability, it waits for all writes so far.
     pub(crate) fn promise(&mut self, key: ConnectionKey, packet: &Packet<'_>, out: &mut Outputs) {
         let Some(connection) = self.clients.connections.get(key) else {
             return;
@@ -78,8 +78,8 @@ impl Engine {
         }
     }
 
-    /// Whether a packet of a stored session's client must wait because the store can't take what
-    /// would follow; a client that waits too long has to go.
+    /// Parks any packet of a stored session while the journal is overfull, and disconnects the
+    /// client on timeout.
     pub(crate) fn waits_for_store(
         &mut self,
         key: ConnectionKey,
@@ -100,7 +100,8 @@ impl Engine {
 }
 
 impl Connection {
-    /// Whether its publish has waited for the store for as long as it may; it is then marked as refused.
+    /// Marks the parked packet as refused if its wait for the store has timed out, and returns
+    /// whether it has.
     pub(crate) fn check_store_wait(&mut self, now: Instant) -> bool {
         let Some(pending) = self.pending.as_mut() else {
             return false;
@@ -113,7 +114,7 @@ impl Connection {
 }
 
 impl Clients {
-    /// What must be durable for what was written down here since there were `before` operations.
+    /// The watermarks of this shard's writes since the journal's operation count was `before`.
     pub(crate) fn waits_since(&self, before: u64) -> Watermarks {
         if self.store.journal().operations() == before {
             Watermarks::NONE
@@ -122,8 +123,8 @@ impl Clients {
         }
     }
 
-    /// What a client's acknowledgement waits for: nothing if its listener does not promise that
-    /// it does. Whatever it is, it is hurried.
+    /// Returns `waits` under strict durability and expedites the local commit. Otherwise returns no
+    /// watermarks.
     pub(crate) fn if_strict(&mut self, key: ConnectionKey, waits: Watermarks) -> Watermarks {
         if waits.is_empty() || !self.is_strict(key) {
             return Watermarks::NONE;

@@ -9,9 +9,8 @@ use crate::interface::Outputs;
 use crate::persistence::DurableWaiter;
 
 impl Engine {
-    /// Ends a turn: what was written down in it goes to the store, and other shards hear how far
-    /// what they sent is durable. To be called when everything else of the turn was given to the
-    /// engine.
+    /// Submits the turn's writes to the store and reports durability to the other shards. Call it
+    /// after all other inputs of the turn.
     pub fn end_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
         self.announce_interest(out);
@@ -32,7 +31,7 @@ impl Engine {
             || self.clients.store.journal().is_submitted() && self.clients.has_questions()
     }
 
-    /// The store says something.
+    /// Handles an event from the store.
     pub(crate) fn handle_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
         match event {
             Event::Answer(id, answer) => self.store_answered(id, answer, now, out),
@@ -56,7 +55,7 @@ impl Engine {
         }
     }
 
-    /// What `shard` wrote, up to `through`, is durable.
+    /// Resumes the waiters for the writes of `shard` up to `through`, which are durable.
     pub(crate) fn reached(
         &mut self,
         shard: ShardId,
@@ -80,7 +79,7 @@ impl Engine {
         }
     }
 
-    /// Another shard has as much to write as it may, or no longer.
+    /// Handles a change in another shard's store congestion.
     pub(crate) fn handle_store_lag(&mut self, from: ShardId, is_behind: bool, out: &mut Outputs) {
         self.rings.set_behind(from, is_behind);
         if !is_behind {
@@ -88,7 +87,7 @@ impl Engine {
         }
     }
 
-    /// Publishes that were held because the store was behind go on.
+    /// Resumes the publishes parked for the store, unless it is still congested.
     fn let_writers_go_on(&mut self, out: &mut Outputs) {
         if self.clients.store.journal().is_congested() {
             return;

@@ -12,7 +12,7 @@ use crate::persistence::{
 };
 
 impl Engine {
-    /// Brings an answer to what it is for; the session may have ended meanwhile.
+    /// Dispatches the result of a store read. Its session may have ended meanwhile.
     pub(super) fn store_answered(
         &mut self,
         id: RequestId,
@@ -69,12 +69,12 @@ impl Engine {
         }
     }
 
-    /// Writes `operations` down once what `waits` says is durable.
+    /// Writes `operations` once `waits` is durable.
     pub(crate) fn write_after(&mut self, waits: Watermarks, operations: Vec<Operation>) {
         if operations.is_empty() {
             return;
         }
-        // What this shard writes gets to the disk in the order in which it is written.
+        // This shard's own writes reach the disk in order anyway.
         let waits = waits.without(self.info.shard);
         let store = &mut self.clients.store;
         let Some(unmet) = store.unmet(&waits) else {
@@ -84,7 +84,7 @@ impl Engine {
         store.register(unmet, DurableWaiter::Deferred(key));
     }
 
-    /// Answers the control side once what `waits` says is durable.
+    /// Replies to the control plane once `waits` is durable.
     pub(crate) fn answer_when_durable(
         &mut self,
         question: QuestionId,
@@ -99,7 +99,7 @@ impl Engine {
         self.write_deferred(key, out);
     }
 
-    /// Some of what the operations wait for is durable.
+    /// Runs a deferred continuation if all its watermarks are durable.
     pub(super) fn write_deferred(&mut self, key: DeferredKey, out: &mut Outputs) {
         match self.clients.store.poll_deferred(key) {
             Some(Continuation::Answer(question)) => {
@@ -121,7 +121,7 @@ impl Engine {
         }
     }
 
-    /// Some of what a connection's ack queue waits for is durable: whoever may go, goes.
+    /// Sends the packets at the front of the ack queue whose watermarks are durable.
     pub(super) fn advance_ack_queue(
         &mut self,
         key: ConnectionKey,
@@ -151,7 +151,7 @@ impl Engine {
             let Some(packet) = acks.pop(&mut out.bytes) else {
                 return;
             };
-            // Others are counted as sent when they come to stand here.
+            // Other packets were counted as sent when they were queued.
             let received_at = match packet {
                 QueuedPacket::Publish(id) => clients.received_at(key, id),
                 QueuedPacket::Bytes(_)
@@ -184,7 +184,7 @@ impl Engine {
         }
     }
 
-    /// Reads a client on that was not read because its ack queue was full.
+    /// Resumes reading a connection once its ack queue has room.
     pub(crate) fn read_on(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let connection = self.clients.connections.get(key);
         let acks = connection.and_then(|connection| connection.acks.as_ref());
@@ -193,7 +193,7 @@ impl Engine {
         }
     }
 
-    /// CONNACK is out: deliveries may follow.
+    /// Starts deliveries after CONNACK has been sent.
     fn speak(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;

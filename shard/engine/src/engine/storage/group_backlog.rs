@@ -46,7 +46,7 @@ impl Engine {
             session: session.number,
         };
         let disk = session.disk_mut();
-        // As for any page: nothing is dropped meanwhile, and what is given away is remembered.
+        // As for any page read: this suspends drops, and tracks entries redispatched meanwhile.
         disk.asked = true;
         let read = BacklogRead {
             request,

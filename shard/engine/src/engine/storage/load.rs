@@ -14,8 +14,8 @@ use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::{Inflight, InflightKind, Loading, ReadKind, split};
 
-/// How far at least packet ids go on after a start, in both directions: clients may still speak of some that are not
-/// stored.
+/// The minimum distance, in both directions, by which packet IDs jump after a restart. Clients may
+/// still acknowledge IDs that were never stored.
 const IDS_AHEAD_MIN: u16 = 16_384;
 
 impl Engine {
@@ -28,8 +28,8 @@ impl Engine {
         session.is_stored() && (session.unread || session.disk.as_deref().is_some_and(on_disk))
     }
 
-    /// Begins to read a session for a connection, whose CONNECT waits. If it is being read for
-    /// another one, that one is closed: the client is here by now.
+    /// Starts loading a session for a parked CONNECT. If a load is in progress, this connection
+    /// takes it over and the earlier one is closed.
     pub(crate) fn load(
         &mut self,
         key: SessionKey,
@@ -120,8 +120,7 @@ impl Engine {
         }
     }
 
-    /// The disk can't be read now: a client that waits is told to come again, one that is
-    /// connected gets the rest of its queue later.
+    /// Handles a failed read: refuses a waiting CONNECT, or retries later for a connected client.
     pub(super) fn unreadable(
         &mut self,
         key: SessionKey,
@@ -163,21 +162,22 @@ impl Engine {
             return;
         }
         if after.is_some() {
-            // What came meanwhile and stands before that is not read again.
+            // Entries that arrived during the read and sort before the cursor will not be read
+            // again.
             self.take_page(key, &[], &mut BTreeSet::new(), after, None);
         }
         let again = now + super::paging::READ_AGAIN;
         self.clients.arm_session(key, again);
     }
 
-    /// A session ends while it is read for a client: that one begins a new one.
+    /// Cancels the load of a session that has ended. The waiting CONNECT gets a new session.
     pub(crate) fn stop_loading(&mut self, key: SessionKey, out: &mut Outputs) {
         if let Some(connection) = self.take_loading(key) {
             self.resume(connection, Wait::Loaded, out);
         }
     }
 
-    /// A session is thrown away while it is read for a client: that one has been replaced.
+    /// Cancels the load of a session discarded by a takeover, and closes the waiting connection.
     pub(crate) fn replace_loading(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         if let Some(connection) = self.take_loading(key)
             && self.clients.connections.contains(connection)
@@ -191,7 +191,7 @@ impl Engine {
         Some(disk.take_loading()?.connection)
     }
 
-    /// Goes on when another part of a session was read.
+    /// Continues a load after one of its reads has completed.
     pub(super) fn load_on(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         let Some(disk) = self.clients.disk_of(key) else {
             return;
@@ -205,7 +205,7 @@ impl Engine {
         if loading.awaits_page {
             return;
         }
-        // What is in flight stands at the front if all messages have one priority.
+        // With a single priority, in-flight entries are at the front of the queue.
         if let Some(after) = loading.after
             && loading.behind.is_none()
             && loading.flies_on(flights)
@@ -221,7 +221,7 @@ impl Engine {
         if loading.behind.is_none() {
             loading.behind = Some(loading.unseen(flights));
         }
-        // The rest of the queue may be long: those are looked up one by one.
+        // Read the remaining in-flight entries by key, since the queue may be long.
         if let Some(behind) = loading.behind.as_ref().filter(|behind| !behind.is_empty()) {
             let places = behind.clone();
             loading.awaits_page = true;
@@ -253,17 +253,17 @@ impl Engine {
             ..
         } = *loading;
         if self.clients.connections.get(connection).is_none() {
-            // The client did not wait. It is read again for the next one.
+            // The client has disconnected. The next connection loads the session again.
             disk.stop_asking();
             session.unread = unread;
             return;
         }
         disk.is_loaded = true;
-        // Reading goes on behind all of it, in flight or not.
+        // Paging continues after the last entry read, in flight or not.
         let last_shown = entries.last().map(key_of);
         disk.reading_mut().apart = apart.iter().map(|entry| entry.number.0).collect();
         entries.extend(apart);
-        // What is being given to others is theirs.
+        // Skip entries that are being redispatched.
         let mut flights = flights.unwrap_or_default();
         let is_moving = |number: Number| self.is_moving(key, number.0);
         entries.retain(|entry| !is_moving(entry.number));
@@ -310,8 +310,10 @@ fn random_id(random: u64) -> PacketId {
     PacketId::new(id).expect("one at the least")
 }
 
-/// The packet id from which a session goes on after a start, if `id` was the last that is known. It is another one each
-/// time: an earlier start from the same state, here or on another node, may have used those that follow any fixed one.
+/// Picks the packet ID to continue from after a restart, given the last known `id`.
+///
+/// The distance is random, because an earlier start from the same state, on any node, may have used
+/// the IDs at a fixed distance.
 fn ahead(id: PacketId, random: u64) -> PacketId {
     let ids = u64::from(u16::MAX);
     let least = u64::from(IDS_AHEAD_MIN);
@@ -333,7 +335,7 @@ impl Clients {
         }
     }
 
-    /// What is in flight does not wait any more.
+    /// Removes loaded in-flight entries from the on-disk counts.
     fn take_flying(&mut self, key: SessionKey, count: u64) {
         let quota = self.store.quota_mut();
         if let Some(disk) = self.sessions.get_mut(key).and_then(|s| s.disk.as_mut()) {

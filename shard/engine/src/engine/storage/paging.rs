@@ -16,12 +16,11 @@ use crate::key::SessionKey;
 use crate::limits::{PAGE_LOW, PAGE_LOW_BYTES};
 use crate::persistence::{ENTRY_BYTES, ReadKind, StoredState, part_bytes};
 
-/// When a page is asked for again that could not be read.
+/// Retry delay after a failed read.
 pub(super) const READ_AGAIN: Duration = Duration::from_secs(1);
 
 impl Clients {
-    /// The client of a stored session is gone: what waits for it is on the disk, and leaves the
-    /// memory.
+    /// Evicts an offline stored session's messages from memory. They remain on disk.
     pub(crate) fn forget_waiting(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -40,7 +39,8 @@ impl Clients {
             }
             delivery.record().is_none()
         });
-        // What is in flight takes room on the disk as well, but none in the queue: it has a bound of its own.
+        // In-flight messages count towards the disk quota, but not the queue limit: they have their
+        // own bound.
         waiting_bytes += outbound.deliveries().map(part_of).sum::<u64>();
         let (kept, bytes) = (queue.len() as u64, queue.bytes());
         for _ in &lost {
@@ -62,14 +62,14 @@ impl Clients {
         self.tidy_disk(key);
     }
 
-    /// The same for a client that did not come after its session was read for it.
+    /// Evicts a session that was loaded for a CONNECT that did not complete.
     pub(crate) fn forget_loaded(&mut self, key: SessionKey) {
         if self.disk_of(key).is_some_and(|disk| disk.is_loaded) {
             self.forget_waiting(key);
         }
     }
 
-    /// Has the next page of a queue read when what is in memory goes to its end.
+    /// Requests the next page when the in-memory queue runs low.
     pub(crate) fn read_on(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -89,7 +89,7 @@ impl Clients {
         });
     }
 
-    /// Gives the other half of a session back if there is nothing in it.
+    /// Frees a session's on-disk queue state if it is empty.
     pub(super) fn tidy_disk(&mut self, key: SessionKey) {
         if let Some(session) = self.sessions.get_mut(key)
             && session.disk.as_ref().is_some_and(|disk| disk.is_empty())
@@ -104,7 +104,7 @@ impl Clients {
 }
 
 impl Engine {
-    /// A page of a queue has come.
+    /// Handles a page read from a queue.
     pub(super) fn page_answered(
         &mut self,
         key: SessionKey,
@@ -132,8 +132,8 @@ impl Engine {
         self.pump(key, now, out);
     }
 
-    /// Puts the entries of a page into the queue in memory, and what came after the question if
-    /// the page passes its place and does not show it.
+    /// Adds a page to the in-memory queue, plus the entries in its range that were written after
+    /// the read was issued.
     pub(super) fn take_page(
         &mut self,
         key: SessionKey,
@@ -241,7 +241,7 @@ impl Engine {
     }
 }
 
-/// What a delivery takes on the disk: if others have its message, a part.
+/// The disk bytes charged to a delivery. A shared body is divided among its holders.
 fn part_of(delivery: &Delivery) -> u64 {
     let is_shared = delivery.record().is_some_and(|record| record.is_shared);
     let holders = if is_shared {
@@ -252,7 +252,7 @@ fn part_of(delivery: &Delivery) -> u64 {
     ENTRY_BYTES + part_bytes(delivery.message(), holders)
 }
 
-/// Where an entry stands in its queue.
+/// The key that orders an entry in its queue.
 pub(super) fn key_of(entry: &StoredEntry) -> EntryKey {
     entry.place().key()
 }

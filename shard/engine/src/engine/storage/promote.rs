@@ -14,7 +14,7 @@ use crate::persistence::{InboundQos2, Watermarks};
 use crate::routing::DeliveryOptions;
 
 impl Engine {
-    /// Whether a session that was kept in memory only is worth more by the listener that its client comes back through.
+    /// Whether an in-memory session must be promoted because it resumes on a durable listener.
     pub(crate) fn is_to_be_stored(
         &self,
         key: ConnectionKey,
@@ -26,8 +26,8 @@ impl Engine {
         lasts && self.clients.stored(session).is_none() && self.stores(key)
     }
 
-    /// Writes a whole session down that was not stored, and has it stored from here on. True if the client's CONNECT
-    /// waits until those know who tell publishers what to wait for.
+    /// Writes an in-memory session to the store. Returns true if CONNECT is parked until the
+    /// filters' owners have marked it as persistent.
     pub(crate) fn begin_storing(
         &mut self,
         connection: ConnectionKey,
@@ -41,9 +41,10 @@ impl Engine {
         let lane = session.outbound.lane();
         let number = self.clients.store.journal_mut().take_number_in(lane);
         session.number = number;
-        // All that waits is in memory too, as if it had been read for the client.
+        // The whole queue is in memory already.
         session.disk_mut().is_loaded = true;
-        // A start drops what it finds half written: the client is told that it has no session, and subscribes again.
+        // Mark it as incomplete, so that recovery drops a partial write. The client then gets no
+        // session and subscribes again.
         self.clients.write_head_as(key, true);
         self.clients.write_will(key, now);
         self.write_sent(key, number, now);
@@ -54,7 +55,7 @@ impl Engine {
         waits
     }
 
-    /// What is in flight.
+    /// Writes the in-flight messages.
     fn write_sent(&mut self, key: SessionKey, number: Number, now: Instant) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
@@ -80,7 +81,7 @@ impl Engine {
         }
     }
 
-    /// What waits, but for what is not kept for a client that is away.
+    /// Writes the queued messages, including QoS 0 only if configured.
     fn write_waiting(&mut self, key: SessionKey, number: Number) {
         let limits = self.clients.mqtt_of(key).queue.clone();
         let Some(session) = self.clients.sessions.get_mut(key) else {
@@ -100,7 +101,8 @@ impl Engine {
         }
     }
 
-    /// Writes an entry down, under `id` if it is in flight; the delivery, which knows of it.
+    /// Writes a queue entry, with `id` if it is in flight. Returns the delivery with its record
+    /// attached.
     fn write_delivery(
         &mut self,
         session: Number,
@@ -125,7 +127,7 @@ impl Engine {
         delivery.with_record(record)
     }
 
-    /// QoS 2 messages of the client that were taken over.
+    /// Writes dedup records for the inbound QoS 2 messages that await PUBREL.
     fn write_taken_over(&mut self, key: SessionKey, number: Number, now: Instant) {
         let part = self.home_of(self.info.shard);
         let taken_at = self.clients.store.clock().at(now);

@@ -1,10 +1,8 @@
-//! What the broker publishes itself at quality of service 2, delayed messages and wills: stored
-//! once by every shard, whatever a crash cuts off.
+//! Exactly-once storage of QoS 2 wills and delayed messages across crashes.
 //!
-//! Such a message is on the disk before it is published, under a number of its own. Every shard
-//! that stores it for its sessions leaves a receipt under that number, as for a client's message;
-//! when all have, the message and its receipts are removed. If a start finds the message, its
-//! receipts say who has it.
+//! The message is stored under its own number before it is published. Each shard that queues it
+//! writes a dedup record (a receipt) under that number, as for a client's message. Once all have,
+//! the message and the records are removed. After a crash, the records show which shards have it.
 
 use std::sync::Arc;
 
@@ -21,16 +19,16 @@ use crate::interface::DedupTag;
 use crate::key::InternalKey;
 use crate::persistence::{DurableWaiter, Reader, Watermarks};
 
-/// A publish of the engine itself that must not be stored twice.
+/// The deduplication state of an internal QoS 2 publish.
 #[derive(Clone, Debug)]
 pub(crate) struct InternalDedup {
     number: Number,
-    /// Where it was stored before a crash.
+    /// Dedup records from before a crash.
     receipts: Vec<StoredReceipt>,
 }
 
 impl Engine {
-    /// Publishes a message that is stored under `record`, which is removed when everybody has it.
+    /// Publishes a stored message, and removes `record` once all deliveries are durable.
     pub(crate) fn publish_kept(
         &mut self,
         message: Arc<Message>,
@@ -49,14 +47,14 @@ impl Engine {
         } else if !self.info.epochs.is_alone() {
             self.publish_when_durable(key);
         } else {
-            // What this shard stores for it is on the disk after the message itself, or with it.
+            // On a single shard, the deliveries cannot become durable before the message.
             self.internal.make_ready(key);
         }
         key
     }
 
-    /// Other shards and nodes may have it on the disk before this one has: then the next run would not know
-    /// under which number.
+    /// Defers a publish until its record is durable. Otherwise another shard or node could store it
+    /// first, and recovery would not know its number.
     fn publish_when_durable(&mut self, key: InternalKey) {
         let written = self.clients.waits_written();
         match self.clients.store.unmet(&written) {
@@ -68,14 +66,14 @@ impl Engine {
         }
     }
 
-    /// The disk has failed: nobody waits for it any more, and nothing is stored twice.
+    /// Releases the deferred publishes after a store failure. Nothing can be stored twice then.
     pub(super) fn publish_undurable(&mut self) {
         for key in self.clients.store.waiters_mut().take_items(self.info.shard) {
             self.internal.make_ready(key);
         }
     }
 
-    /// Asks where a message of an earlier run has been stored.
+    /// Reads the dedup records of a recovered message.
     pub(crate) fn ask_receipts(&mut self, key: InternalKey) {
         if let Some(once) = self.internal.once(key) {
             let origin = once.number;
@@ -84,10 +82,10 @@ impl Engine {
         }
     }
 
-    /// The store says it.
+    /// Handles those records, and publishes the message unless it is fully delivered.
     pub(super) fn receipts_told(&mut self, key: InternalKey, answer: Answer, now: Instant) {
         let Answer::Receipts(receipts) = answer else {
-            // It has waited for a start; it can wait for the disk.
+            // Retry the read. A recovered message is late already.
             let again = TimerId::Item(key).to_bits();
             self.clients.wheel.schedule(now + READ_AGAIN, again);
             return;
@@ -110,7 +108,7 @@ impl Engine {
 }
 
 impl InternalDedup {
-    /// What goes with it to the shards that store it.
+    /// The dedup tag that accompanies the message.
     pub(crate) fn taking(&self, engine: &Engine, now: Instant) -> DedupTag {
         let witness = |it| engine.clients.cluster.residencies().witness(it);
         DedupTag {
@@ -122,7 +120,8 @@ impl InternalDedup {
         }
     }
 
-    /// What is removed when those have it whom `waits` names: `gone`, and then all receipts.
+    /// Appends the removal of all dedup records, recovered or written by the shards in `waits`, to
+    /// `gone`.
     pub(crate) fn with_receipts(
         self,
         mut gone: Vec<Operation>,

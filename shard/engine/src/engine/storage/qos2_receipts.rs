@@ -1,9 +1,12 @@
-//! QoS 2 messages from stored sessions: every shard that stores one leaves a receipt, so that its
-//! repetition is known as such after a crash.
+//! Deduplication of QoS 2 publishes from stored sessions.
 //!
-//! Other nodes leave no receipt here. They get a ticket with the message, and a repetition says from which number on an earlier
-//! ticket was for the same one: above that of the client's last exchange that is over. Exchanges end in the order in which they begin.
-//! A session that has come from another node knows the same of its tickets there, until its client publishes something new.
+//! Each shard that stores the message writes a dedup record (a receipt), which identifies a
+//! retransmission after a crash.
+//!
+//! Other nodes write no record here. They get a dedup key (a ticket) with the message. A
+//! retransmission carries a lower bound for the keys of its earlier attempts: the key of the
+//! client's last completed exchange, since exchanges complete in order. A migrated session keeps
+//! that bound for its previous nodes until its client publishes a new message.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +25,7 @@ use crate::persistence::{InboundQos2, Watermarks};
 use crate::routing::Envelope;
 
 impl Engine {
-    /// What goes with a publish, if it must not be stored twice.
+    /// The dedup tag for a QoS 2 publish from a stored session.
     pub(crate) fn taking(
         &self,
         key: SessionKey,
@@ -54,7 +57,8 @@ impl Engine {
         }))
     }
 
-    /// Whether a publish waits for the word of all shards on who has its message. If not, `taking` has what they have said.
+    /// Starts a cluster-wide lookup of earlier deliveries if needed, and returns true if the
+    /// publish must wait. On the retry, adds the result to the tag.
     pub(crate) fn awaits_witnesses(
         &mut self,
         (connection, session): (ConnectionKey, SessionKey),
@@ -67,7 +71,7 @@ impl Engine {
             return false;
         }
         let Some(since) = taking.since else {
-            // Clients repeat first, [v5 4.4.0-1], [v311 4.4.0-1].
+            // Clients retransmit before they send new messages, [v5 4.4.0-1], [v311 4.4.0-1].
             self.clients.cluster.residencies_mut().end_doubt(session);
             return false;
         };
@@ -77,7 +81,7 @@ impl Engine {
             return false;
         }
         let origin = taking.origin;
-        // What this run has begun, it has finished.
+        // Only an exchange from before the restart can be incomplete.
         if self.info.store.is_some_and(|first| since < first) {
             let residencies = self.clients.cluster.residencies_mut();
             residencies.begin_doubt(session, origin.number, since);
@@ -103,7 +107,7 @@ impl Engine {
         is_in_doubt
     }
 
-    /// What all attempts have in common to publish a message on `node`.
+    /// A hash that is equal for all attempts to publish a message on `node`.
     fn digest(&self, node: u64, origin: Origin, message: &MessageRef<'_>) -> u64 {
         let id = origin.packet_id.map_or(0, PacketId::value);
         let parts = [
@@ -116,8 +120,10 @@ impl Engine {
         hash_of_parts(self.info.seed, &parts)
     }
 
-    /// Has a message that must not be stored twice say how many store it. If other nodes are among them, or its client may
-    /// repeat it on one, it gets a ticket, and this shard is one more: its receipt keeps the ticket. Whether that is so.
+    /// Records in the dedup tag how many destinations store the message.
+    ///
+    /// Assigns a dedup key, and returns true, if another node stores it or may get its
+    /// retransmission. This shard then joins `storing`, because its record holds the key.
     pub(crate) fn count_parts(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -139,12 +145,12 @@ impl Engine {
             let number = self.clients.store.journal_mut().take_number();
             taking.receipt.ticket = Some(Ticket::new(digest, number));
         }
-        // Nodes count, so the message is not whole until a receipt says that they have it.
+        // Nodes are included, so the message is incomplete until a record confirms their copies.
         taking.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
         gets_ticket
     }
 
-    /// Leaves this shard's receipt: members of `groups` have got the message here.
+    /// Writes this shard's dedup record, with the `groups` served here.
     pub(crate) fn write_receipt(&mut self, taking: &DedupTag, groups: u64) {
         let here = self.home_of(self.info.shard);
         self.clients.store.push(Operation::PutReceipt {
@@ -161,13 +167,13 @@ impl Engine {
         Home::new(shard, self.info.shards).expect("the shard is one of the shards")
     }
 
-    /// The shards of this process that write something. Other nodes leave no receipts here.
+    /// The local shards in `waits`. Other nodes write no dedup records here.
     pub(crate) fn homes_of(&self, waits: &Watermarks) -> Vec<Home> {
         let shards = waits.shards().filter(|shard| !self.is_node(*shard));
         shards.map(|shard| self.home_of(shard)).collect()
     }
 
-    /// A QoS 2 message of a stored session is on its way to those who store it, if `waits` names any.
+    /// Records a routed QoS 2 publish of a stored session, if any destination stores it.
     pub(crate) fn note_exchange(&mut self, key: SessionKey, taking: &DedupTag, waits: &Watermarks) {
         let Some(id) = taking.origin.packet_id.filter(|_| !waits.is_empty()) else {
             return;
@@ -175,7 +181,7 @@ impl Engine {
         let mut parts = self.homes_of(waits);
         let ticket = taking.receipt.ticket;
         if waits.shards().any(|shard| self.is_node(shard)) {
-            // Other nodes forget tickets soon, and the client may repeat the message much later.
+            // Other nodes expire dedup keys quickly, but the client may retransmit much later.
             let whole = Operation::PutReceipt {
                 origin: taking.origin,
                 part: Home::ALL,
@@ -218,13 +224,13 @@ impl Engine {
         exchange.is_some_and(|exchange| exchange.waits.is_empty())
     }
 
-    /// Whether the client can't know yet that its message was taken over.
+    /// Whether the message is not durable yet, so that its PUBREC cannot have been sent.
     pub(crate) fn is_premature(&self, key: SessionKey, id: PacketId) -> bool {
         let waits = self.waits_of(key, id);
         self.clients.store.unmet(&waits).is_some()
     }
 
-    /// Whether some of a client's QoS 2 messages are not yet where they belong.
+    /// Whether any of a client's QoS 2 messages is not durable yet.
     pub(crate) fn has_open_exchanges(&self, key: SessionKey) -> bool {
         let session = self.clients.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
@@ -234,12 +240,14 @@ impl Engine {
         })
     }
 
-    /// The exchange under a packet id is over: its receipts go. Whether anything is written down for that.
+    /// Completes a QoS 2 exchange and removes its dedup records. Returns whether that causes a
+    /// write.
     pub(crate) fn close_exchange(&mut self, key: SessionKey, id: PacketId) -> bool {
         let Some(number) = self.clients.stored(key) else {
             return false;
         };
-        // A start that finds an exchange to be over takes nothing for a repetition from elsewhere.
+        // No write is needed once a completed exchange is stored: recovery then expects no
+        // retransmissions from previous nodes.
         let cluster = &mut self.clients.cluster;
         let is_news = cluster.residencies_mut().release(key, id) && cluster.closed(key).is_none();
         if is_news {
@@ -263,7 +271,8 @@ impl Engine {
         true
     }
 
-    /// The exchange with this ticket is over; what writes that down, if it is the latest. It stands under no packet id.
+    /// Records the dedup key of a completed exchange. If it is the latest, returns the write that
+    /// stores it, without a packet ID.
     fn close_ticket(
         &mut self,
         key: SessionKey,
@@ -287,7 +296,7 @@ impl Engine {
         })
     }
 
-    /// Exchanges whose PUBREL is not awaited any more are over.
+    /// Completes the exchanges whose PUBREL has timed out.
     pub(crate) fn close_given_up(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
@@ -304,12 +313,13 @@ impl Engine {
         }
     }
 
-    /// What a client's receipts say about its messages: taken over, or to come again for some.
+    /// Restores inbound QoS 2 state from dedup records. A partly stored message is completed by its
+    /// retransmission.
     pub(super) fn restore_receipts(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
         let (by_id, closed) = by_exchange(receipts);
         if let Some(closed) = closed {
             self.clients.cluster.close(key, closed);
-            // Which packet ids were released since has not been written down.
+            // The packet IDs released since then were not stored.
             self.clients.cluster.residencies_mut().end_doubt(key);
         }
         let now = self.clients.now;
@@ -333,7 +343,7 @@ impl Engine {
     }
 }
 
-/// The receipts of a session by their packet ids; and the highest ticket of its exchanges that are over.
+/// Groups dedup records by packet ID. Also returns the highest key of a completed exchange.
 pub(crate) fn by_exchange(
     receipts: &[StoredReceipt],
 ) -> (BTreeMap<PacketId, Vec<StoredReceipt>>, Option<Number>) {

@@ -14,20 +14,21 @@ use crate::engine::subscribe::counts_as_wildcard;
 use crate::interface::{Interested, Outputs, Retaining};
 use crate::key::SessionKey;
 
-/// What a restored session means for the owner of a filter; for [`Engine::restore_for`].
+/// A restored subscription, to pass to [`Engine::restore_for`] on the filter's owner.
 #[derive(Clone, Debug)]
 pub enum Restored {
-    /// It has the exclusive right to the topic.
+    /// An exclusive subscription's claim on its topic.
     Claim(TopicFilter, SessionIndex),
-    /// It wants the filter.
+    /// Interest in a filter.
     Interest(Interested),
 }
 
 impl Engine {
-    /// Takes a session of an earlier run back, without a client. What must be told to the owners
-    /// of its filters on other shards, by [`Self::restore_for`].
+    /// Restores a stored session as offline. Returns the updates to pass to [`Self::restore_for`]
+    /// on other shards.
     ///
-    /// Sessions come in the order of their numbers; of two with one client the later counts.
+    /// Restore sessions in the order of their numbers: for a duplicate client ID, the later one
+    /// wins.
     pub fn restore_session(
         &mut self,
         stored: &StoredSession,
@@ -42,7 +43,7 @@ impl Engine {
             return Vec::new();
         }
         if let Some(earlier) = self.clients.find(stored.client.as_str()) {
-            // What it would tell others waits in the outbox until there is room.
+            // No output is lost: ring messages stay in the outbox until there is room.
             let mut out = Outputs::default();
             self.end_session(earlier, now, &mut out);
         }
@@ -54,7 +55,7 @@ impl Engine {
             return Vec::new();
         }
         if stored.detached_at.is_none() {
-            // The end of the last run is not known: its time without a client begins here.
+            // The time of the disconnect is unknown, so the expiry interval starts now.
             let head = PutSession {
                 detached_at: Some(clock.at(now)),
                 ..stored.head()
@@ -66,8 +67,8 @@ impl Engine {
         self.take_in_session(stored, now).1
     }
 
-    /// Makes a session of what was stored, here or on another node, without a client; what others must be told of
-    /// its filters. Without a number it is kept in memory only.
+    /// Creates an offline session from a recovered or migrated record, and returns the updates for
+    /// its filters' owners. Number 0 means an in-memory session.
     pub(crate) fn take_in_session(
         &mut self,
         stored: &StoredSession,
@@ -123,7 +124,7 @@ impl Engine {
         (key, others)
     }
 
-    /// A session's time was over before the start.
+    /// Removes a stored session that expired while the broker was down, and publishes its will.
     fn end_restored(&mut self, session: Number, will: Option<&Will>, now: Instant) {
         self.clients.counters.session_terminated += 1;
         if let Some(will) = will {
@@ -132,7 +133,7 @@ impl Engine {
         self.clients.store.push(Operation::DropSession { session });
     }
 
-    /// Enters a subscription that was stored; what other shards must be told of it is added to `others`.
+    /// Restores a subscription, appending the updates for other shards to `others`.
     pub(crate) fn restore_subscription(
         &mut self,
         key: SessionKey,
@@ -157,7 +158,7 @@ impl Engine {
             return;
         }
         if stored.subscription.owes_retained {
-            // How far it came is not known: from the beginning.
+            // Replay progress is not stored, so start over.
             self.start_replay(key, subscribed.id, target.filter().to_owned(), subscription);
         }
         if let Some(group) = subscribed.id.group() {
@@ -184,7 +185,7 @@ impl Engine {
         }
     }
 
-    /// A session of `from` was restored that has to do with a filter of this shard.
+    /// Applies an update from a session restored on shard `from`.
     pub fn restore_for(&mut self, from: ShardId, restored: &Restored) {
         match restored {
             Restored::Claim(filter, session) => {
@@ -194,7 +195,7 @@ impl Engine {
         }
     }
 
-    /// Takes a retained message of an earlier run back, on the owner of its topic.
+    /// Restores a retained message. Call it on the owner of its topic.
     pub fn restore_retained(&mut self, stored: StoredRetained, now: Instant) {
         if self.info.epochs.is_in_cluster() {
             self.replicate(now, |it| it.restore(stored));
@@ -202,7 +203,7 @@ impl Engine {
         }
         let message = stored.message;
         let topic = message.topic().to_owned();
-        // What a node of a cluster has written may say that there is none.
+        // A store written in cluster mode may contain tombstones.
         let is_removal = message.payload().is_empty();
         if is_removal
             || message.expiry().is_past(now)
@@ -213,7 +214,7 @@ impl Engine {
         }
     }
 
-    /// Takes a delayed message of an earlier run back, on any one shard.
+    /// Restores a delayed message. Call it on any one shard.
     pub fn restore_delayed(&mut self, stored: StoredDelayed, now: Instant) {
         if stored.key.due == RECORD_DUE {
             self.recover_will(&stored, now);

@@ -17,8 +17,7 @@ use crate::routing::Request;
 const WAIT: &str = "subscribe-wait";
 
 impl Engine {
-    /// Whether all nodes are to know the filters of a SUBSCRIBE before it is answered: as its client says, or else as is usual for
-    /// the session.
+    /// Whether SUBACK waits for all nodes. The user property overrides the zone's setting.
     pub(super) fn waits_for_nodes(&self, session: SessionKey, subscribe: &Subscribe<'_>) -> bool {
         let mut said = subscribe.properties.user_properties.iter();
         let said = said.find_map(|(name, value)| match (name, value) {
@@ -29,10 +28,10 @@ impl Engine {
         said.unwrap_or_else(|| self.clients.mqtt_of(session).subscribe_everywhere)
     }
 
-    /// Has a SUBSCRIBE whose filters are known to their owners here wait until these have told all other nodes, which
-    /// takes no longer than two barriers do; false if nobody waits for that.
+    /// Delays SUBACK until the local owners have propagated the filters to all nodes, which takes
+    /// at most two barriers. Returns false if no wait is needed.
     ///
-    /// What was retained on other nodes before they knew is here then, too.
+    /// Messages retained earlier on other nodes have arrived by then too.
     pub(super) fn await_nodes(
         &mut self,
         key: SubscribeKey,
@@ -63,7 +62,7 @@ impl Engine {
                 self.rings.push(owner, RingMessage::Fence(id), out);
             }
         }
-        // Only now can the last answer be the last.
+        // Release the initial count, which prevented completion before all requests were sent.
         self.subscribe_answered(key, now, out);
         true
     }

@@ -1,4 +1,4 @@
-//! Interest in filters: telling owners what this shard's sessions want, and owning a slice.
+//! Announcing this shard's subscriptions to the filters' owners, and the owner's side of that.
 
 use shard_topics::{FilterKey, Holder, Mark, Presence, SessionIndex, filter_key};
 use wire_message::{FilterTarget, ShardId, ShareGroup, TopicFilter};
@@ -18,7 +18,7 @@ pub(crate) enum Owners {
 }
 
 impl Interested {
-    /// What a session's subscription means for the owners of its filter.
+    /// The interest that a subscription registers with the owners of its filter.
     pub(crate) fn new(target: FilterTarget<'_>, mark: Mark, presence: Presence) -> Self {
         let wish = match target {
             FilterTarget::Shared(group, _) => {
@@ -34,7 +34,7 @@ impl Interested {
 }
 
 impl Engine {
-    /// Who owns a filter.
+    /// The shards that own a filter.
     pub(super) fn owners(&self, filter: &TopicFilter) -> Owners {
         match filter_key(filter.as_ref(), self.info.seed).owner(self.info.shards) {
             None if self.info.shards == 1 => Owners::Here,
@@ -44,8 +44,8 @@ impl Engine {
         }
     }
 
-    /// Tells the owners of a filter of a new session; `request` notes that their answers are
-    /// awaited and gives the id. The number of answers to come.
+    /// Announces a subscription to its owners and returns the number of replies to expect.
+    /// `request` registers each request.
     pub(super) fn announce(
         &mut self,
         interested: &Interested,
@@ -66,7 +66,7 @@ impl Engine {
         awaited
     }
 
-    /// Tells the owners of a filter that a session is gone.
+    /// Withdraws a subscription from the owners of its filter.
     pub(crate) fn withdraw(&mut self, interested: &Interested, out: &mut Outputs) {
         for owner in self.owners_of(interested) {
             if owner == self.info.shard {
@@ -78,7 +78,7 @@ impl Engine {
         }
     }
 
-    /// Tells the owners of a filter that a member of a shared subscription came or went.
+    /// Notifies the owners of a filter that a group member went online or offline.
     pub(super) fn send_presence(&mut self, interested: &Interested, out: &mut Outputs) {
         for owner in self.owners_of(interested) {
             if owner == self.info.shard {
@@ -102,8 +102,8 @@ impl Engine {
         (0..=u8::MAX).take(self.info.shards).map(ShardId).collect()
     }
 
-    /// A session of `shard` wants a filter that this shard owns or holds. When this returns, every
-    /// route that did not know it is out of date.
+    /// Registers the interest of `shard` in a filter, which invalidates the cached routes that lack
+    /// it.
     pub(crate) fn add_interest(&mut self, interested: &Interested, shard: ShardId) {
         let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.wish {
@@ -129,7 +129,7 @@ impl Engine {
         }
     }
 
-    /// A member of a shared subscription, on `shard`, came or went.
+    /// Records that a group member on `shard` went online or offline.
     pub(crate) fn change_presence(&mut self, interested: &Interested, shard: ShardId) {
         if let InterestOptions::Member(group, presence) = &interested.wish {
             let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
@@ -137,7 +137,7 @@ impl Engine {
         }
     }
 
-    /// Gives a session of `shard` the exclusive right to a topic, if nobody has it.
+    /// Claims a topic for an exclusive subscription. Returns false if another session holds it.
     pub(crate) fn claim(
         &mut self,
         filter: &TopicFilter,
@@ -148,13 +148,13 @@ impl Engine {
         interest.claim(filter.as_str(), holder).is_ok()
     }
 
-    /// Takes the exclusive right to a topic back.
+    /// Releases an exclusive claim.
     pub(crate) fn release(&mut self, filter: &TopicFilter, shard: ShardId, session: SessionIndex) {
         let holder = Holder { shard, session };
         self.router.interest_mut().release(filter.as_str(), holder);
     }
 
-    /// Gives an exclusive right of one of this shard's sessions back to the topic's owner.
+    /// Releases a local session's exclusive claim at the topic's owner.
     pub(super) fn give_back(
         &mut self,
         filter: TopicFilter,

@@ -12,8 +12,8 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::Request;
 
 impl Engine {
-    /// Writes a session's subscriptions down and tells the owners of their filters that publishers are to wait for the
-    /// disk. True if the connection's front packet waits until all of them know.
+    /// Stores a session's subscriptions and marks them as persistent at their owners. Returns true
+    /// if the connection is parked until all owners confirm.
     pub(crate) fn store_subscriptions(
         &mut self,
         connection: ConnectionKey,
@@ -41,7 +41,7 @@ impl Engine {
         for id in ids.into_iter().map(SubscriptionId::from_bits) {
             self.store_subscription(session, number, id);
             if id.group().is_some() || before == Mark::Persistent {
-                // Of members their owners know nothing but whether they are there.
+                // For group members, owners track only presence.
                 continue;
             }
             let target = self.router.index().target(id);
@@ -54,7 +54,7 @@ impl Engine {
                 progress.awaited += awaited;
             }
         }
-        // Only now can the last answer be the last.
+        // Release the initial count, which prevented completion before all requests were sent.
         self.subscribe_answered(key, now, out);
         let waits = self.subscribing.contains(key);
         if waits {

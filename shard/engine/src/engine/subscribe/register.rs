@@ -1,4 +1,4 @@
-//! Entering checked subscriptions, and SUBACK when their owners know them.
+//! Registering validated subscriptions, and sending SUBACK once their owners confirm.
 
 use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos, TopicFilter};
@@ -15,7 +15,7 @@ use crate::key::{SessionKey, SubscribeKey};
 use crate::routing::Request;
 
 impl Engine {
-    /// Whether an exclusive right was given.
+    /// Handles the result of an exclusive claim.
     pub(crate) fn claim_answered(
         &mut self,
         key: SubscribeKey,
@@ -30,7 +30,7 @@ impl Engine {
         }
     }
 
-    /// Tells operators of a client that has as many subscriptions as it may, or as there is memory for.
+    /// Reports a subscription refused by a limit or by memory pressure.
     fn report_full(&mut self, session: SessionKey, text: &str, qos: Qos, out: &mut Outputs) {
         let clients = &mut self.clients;
         let own = clients.reached_subscription_limit(session, target(text));
@@ -46,8 +46,8 @@ impl Engine {
         clients.report_denial(|clients| clients.asker(session), act, why, out);
     }
 
-    /// Enters a subscription into the local index and tells its owners. From here on messages that
-    /// come are delivered; SUBACK waits until none can be missed.
+    /// Adds a subscription to the local index and announces it. Delivery starts at once; SUBACK
+    /// waits until no message can be missed.
     pub(super) fn enter(&mut self, key: SubscribeKey, place: usize, out: &mut Outputs) {
         let Some(progress) = self.subscribing.get(key) else {
             return;
@@ -116,8 +116,8 @@ impl Engine {
         }
     }
 
-    /// A subscription took the place of one to the same topic that was exclusive, or became so: that one was stored
-    /// under another name, and its right is given back.
+    /// Handles a change between plain and exclusive: removes the old record, which has a different
+    /// key, and releases any claim.
     fn change_kind(
         &mut self,
         key: SessionKey,
@@ -145,7 +145,7 @@ impl Engine {
         self.count_restored(target);
     }
 
-    /// Counts a subscription that is there.
+    /// Updates the gauges for a new or restored subscription.
     pub(crate) fn count_restored(&mut self, target: FilterTarget<'_>) {
         let is_shared = matches!(target, FilterTarget::Shared(..));
         let is_system = is_system(target.filter());
@@ -167,7 +167,7 @@ impl Engine {
         }
     }
 
-    /// One answer has come; the last sends SUBACK and starts the retained messages.
+    /// Counts one reply. The last one triggers SUBACK and the retained replay.
     pub(crate) fn subscribe_answered(
         &mut self,
         key: SubscribeKey,
@@ -234,7 +234,7 @@ impl Engine {
 }
 
 impl Clients {
-    /// The limit of its own that keeps a session from having one more subscription, if any does.
+    /// The per-session limit that prevents another subscription, if any.
     fn reached_subscription_limit(
         &self,
         key: SessionKey,

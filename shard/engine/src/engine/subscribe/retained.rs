@@ -21,9 +21,9 @@ use crate::settings::RetainedSettings;
 /// Why a message is not retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Excess {
-    /// There are as many as there may be, or as many bytes.
+    /// The limit on messages or bytes is reached.
     Full,
-    /// Its payload is larger than one may be.
+    /// The payload exceeds the size limit.
     TooLarge,
 }
 
@@ -60,7 +60,7 @@ impl Excess {
     }
 }
 
-/// Retains a message, as far as subscribers are concerned.
+/// Inserts a retained message into the in-memory index, without storing or replicating it.
 pub(crate) fn hold_retained(
     retained: &mut Retained,
     settings: &RetainedSettings,
@@ -146,7 +146,7 @@ impl Engine {
             Err(excess) => {
                 excess.count(&mut self.clients.counters);
                 if retaining != Retaining::Client {
-                    // What was there is not the topic's last message any more.
+                    // The previous retained message is outdated by this one.
                     self.forget_retained(&message.topic().to_owned(), now);
                 }
                 Err(match excess {
@@ -183,7 +183,7 @@ impl Engine {
         }
     }
 
-    /// The message with the life that retained ones have unless they say something else.
+    /// Applies the default retained expiry to a message that has none.
     fn with_life(&self, message: &Arc<Message>, now: Instant) -> Arc<Message> {
         match self.clients.settings.retained.expiry_default_s {
             Some(life_s) if message.expiry() == Expiry::NEVER => {
@@ -198,7 +198,7 @@ impl Engine {
         }
     }
 
-    /// Writes down what a topic has from now on; without a payload nothing.
+    /// Stores or replicates a retained message. An empty payload deletes it.
     fn write_retained(&mut self, message: &Arc<Message>, now: Instant) {
         if self.info.epochs.is_in_cluster() {
             self.write_replica(message, now);
@@ -212,8 +212,8 @@ impl Engine {
         }
     }
 
-    /// Forgets a topic's retained message, on all nodes if it is one of several; whether it was here. No subscriber is
-    /// told.
+    /// Deletes a retained message on all nodes, without notifying subscribers. Returns whether it
+    /// existed here.
     pub(crate) fn forget_retained(&mut self, topic: &TopicName, now: Instant) -> bool {
         let was_here = self.retained.messages.clear(topic.as_ref()).is_some();
         if was_here || self.has_replica(topic) {
@@ -271,7 +271,7 @@ impl Engine {
         Some(chunk)
     }
 
-    /// The next retained messages of this shard that match, and where to go on.
+    /// The next chunk of matching retained messages, with its cursor.
     pub(crate) fn retained_chunk(&self, query: RetainedQuery, now: Instant) -> RetainedChunk {
         self.scan_retained(query, Vec::new(), now).0
     }
@@ -293,7 +293,7 @@ impl Engine {
         (RetainedChunk { messages, after }, skipped)
     }
 
-    /// Has the next sweep for expired retained messages come.
+    /// Schedules the next sweep for expired retained messages.
     pub(crate) fn arm_retained_sweep(&mut self, now: Instant) {
         let at = now + self.clients.settings.retained.sweep_interval;
         self.clients.schedule(at, TimerId::Retained);
@@ -319,7 +319,7 @@ impl Engine {
         if removed < TIMERS_PER_TURN_MAX {
             self.arm_retained_sweep(now);
         } else {
-            // There may be more, and more come: not in this turn.
+            // The budget is spent: continue in the next turn.
             let next = now + Duration::from_nanos(1);
             self.clients.schedule(next, TimerId::Retained);
         }

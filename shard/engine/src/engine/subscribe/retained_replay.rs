@@ -57,7 +57,7 @@ impl Engine {
         });
     }
 
-    /// The front replay is over: nothing more is owed for its subscription.
+    /// Finishes the first replay and clears its pending flag in the store.
     fn end_replay(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
@@ -76,7 +76,7 @@ impl Engine {
         }
     }
 
-    /// Sends a session's retained messages as far as its client takes them now.
+    /// Sends retained messages until the client's window or the turn's budget is exhausted.
     pub(crate) fn replay(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         for _ in 0..PUMP_MESSAGES_MAX {
             let Some(session) = self.clients.sessions.get_mut(key) else {
@@ -130,7 +130,7 @@ impl Engine {
             .push(owner, RingMessage::RetainedQuery(id, Box::new(query)), out);
     }
 
-    /// Another shard has answered a replay's question.
+    /// Handles another shard's reply to a chunk request.
     pub(crate) fn retained_answered(
         &mut self,
         key: SessionKey,
@@ -140,7 +140,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         self.chunk_came(key, from, chunk, now);
-        // If there is nothing, it is over though the client may have gone.
+        // Finish an empty replay even if the client has disconnected.
         let front = self.front_replay(key);
         if front.is_some_and(|replay| replay.is_over()) {
             self.end_replay(key);

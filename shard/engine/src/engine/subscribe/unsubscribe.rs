@@ -108,7 +108,7 @@ impl Engine {
         }
     }
 
-    /// Takes one subscription out of the index and out of its owners' slices.
+    /// Removes a subscription from the index and withdraws it from its owners.
     pub(crate) fn end_subscription(
         &mut self,
         key: SessionKey,
@@ -121,7 +121,7 @@ impl Engine {
         }
     }
 
-    /// Takes one subscription out of the index; what its owners are still to be told of.
+    /// Removes a subscription from the index. Returns the interest that the caller must withdraw.
     pub(crate) fn take_subscription(
         &mut self,
         key: SessionKey,
@@ -154,7 +154,7 @@ impl Engine {
         Some(interested)
     }
 
-    /// Tells the owners of a session's shared subscriptions that its client came or went.
+    /// Marks a session as online or offline in its shared subscriptions.
     pub(crate) fn change_members(&mut self, key: SessionKey, online: bool, out: &mut Outputs) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
@@ -174,12 +174,12 @@ impl Engine {
         }
     }
 
-    /// Gives the shared deliveries that a client has not got to other members.
+    /// Redispatches a client's pending shared deliveries to other members.
     ///
     /// # Specification
     ///
-    /// MQTT 5.0 section 4.8.2: quality of service 1 may go to another member, what was never sent
-    /// at quality of service 2 too; what was sent at 2 may not, \[v5 4.8.2-4\], \[v5 4.8.2-5\].
+    /// MQTT 5.0 section 4.8.2: QoS 1 and unsent QoS 2 messages may go to another member, but sent
+    /// QoS 2 messages may not, \[v5 4.8.2-4\], \[v5 4.8.2-5\].
     pub(crate) fn redispatch_all(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
@@ -189,7 +189,7 @@ impl Engine {
         self.redispatch_queued(key);
     }
 
-    /// The same for those only that were never sent.
+    /// Redispatches the shared deliveries that have not been sent.
     pub(crate) fn redispatch_queued(&mut self, key: SessionKey) {
         self.redispatch_queued_if(key, |delivery| delivery.group().is_some());
     }

@@ -1,4 +1,4 @@
-//! Sessions and their clients, as operators see them.
+//! Looking up and listing clients.
 
 use wire_message::{Placement, ShardId};
 
@@ -18,7 +18,7 @@ impl Engine {
         self.clients.sessions.get(session)?.connection
     }
 
-    /// The connections of this shard whose clients call themselves `client`, each in its tenant.
+    /// This shard's connections with the tenant-local client ID `client`, across all tenants.
     pub fn connections_in_tenants(&self, client: &str) -> impl Iterator<Item = ConnectionKey> {
         let clients = &self.clients;
         let candidates = clients.of_tenants.candidates(client, clients.seed);
@@ -34,7 +34,7 @@ impl Engine {
             .home(client, self.info.shards, self.info.seed)
     }
 
-    /// What decides about a session's shard.
+    /// The strategy that assigns sessions to shards.
     #[must_use]
     pub fn placement(&self) -> Placement {
         self.clients.settings.placement()

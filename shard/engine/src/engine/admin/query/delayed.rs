@@ -10,7 +10,7 @@ use crate::interface::{DelayedId, DelayedView};
 use crate::limits::INQUIRY_ROWS_MAX;
 
 impl Engine {
-    /// The next ones, the first due first; fewer than [`INQUIRY_ROWS_MAX`]: there are no more.
+    /// Lists delayed messages by due time. A page shorter than [`INQUIRY_ROWS_MAX`] is the last.
     pub(super) fn list_delayed(&self, behind: DelayedId) -> Vec<DelayedView> {
         let clock = self.info.clock;
         let view = |((due, number), message): ((Instant, u64), &Arc<Message>)| DelayedView {
@@ -25,7 +25,7 @@ impl Engine {
         later.take(INQUIRY_ROWS_MAX).map(view).collect()
     }
 
-    /// Forgets one that is not published yet; false if there is none.
+    /// Cancels a delayed message. Returns false if it is not pending.
     pub(super) fn cancel_delayed(&mut self, id: DelayedId) -> bool {
         let place = (id.due, id.number);
         if self.delayed.get(place).is_none() {

@@ -64,7 +64,7 @@ impl Engine {
         let clock = self.info.clock;
         match message {
             Untaken::Kept(delivery) => MessageView::new(delivery.message(), delivery.qos(), clock),
-            // Messages that expire are always kept.
+            // A delivery with an expiry always holds its message, so this one has no expiry.
             Untaken::Seen(sight) => MessageView {
                 topic: topic_of(self.router.routes(), message).to_owned(),
                 payload_bytes: sight.payload_bytes as usize,

@@ -1,4 +1,4 @@
-//! Retained messages, as operators see them.
+//! Listing retained messages.
 
 use std::sync::Arc;
 

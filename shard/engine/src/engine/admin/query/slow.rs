@@ -12,13 +12,13 @@ use crate::interface::{ListCursor, ListPage, PageRequest, SlowState, SlowView};
 use crate::settings::SlowKind;
 
 impl Engine {
-    /// Those that are kept.
+    /// Lists the recorded slow subscribers.
     pub(super) fn list_kept_slow(&self, now: Instant) -> Vec<SlowView> {
         let slow = self.clients.diagnostics.slow();
         slow.map_or_else(Vec::new, |slow| slow.rows(now, self.info.clock))
     }
 
-    /// Those that keep a message waiting for as long as is wanted.
+    /// Lists the clients whose oldest pending message has reached the requested latency.
     pub(super) fn list_slow(
         &self,
         wanted: &PageRequest<Duration>,
@@ -55,7 +55,7 @@ impl Engine {
         search.part
     }
 
-    /// The message that a client which is there keeps waiting for longest, for how long, and whether it was sent.
+    /// A connected client's longest-waiting message, its latency, and whether it is in flight.
     fn slowness<'a>(
         &self,
         session: &'a Session,

@@ -1,4 +1,4 @@
-//! Subscriptions that operators make and end for clients.
+//! Subscribing and unsubscribing on behalf of a client.
 
 use wire_message::{FilterTarget, Instant};
 use wire_mqtt::{ReasonCode, UserProperties};
@@ -9,7 +9,7 @@ use crate::interface::Outputs;
 use crate::settings::RewriteAction;
 
 impl Engine {
-    /// Subscribes for a client, and gives what SUBACK would say; `None`: the client is not there.
+    /// Subscribes a client. Returns the SUBACK reason code, or `None` if it is not connected.
     pub(super) fn subscribe_client(
         &mut self,
         client: &str,
@@ -22,7 +22,7 @@ impl Engine {
         Some(self.subscribe_for_operator(connection, key, asked, now, out))
     }
 
-    /// Ends a subscription of a client, and gives what UNSUBACK would say; `None`: there is no such client.
+    /// Unsubscribes a client. Returns the UNSUBACK reason code, or `None` if it has no session.
     pub(super) fn unsubscribe_client(
         &mut self,
         client: &str,

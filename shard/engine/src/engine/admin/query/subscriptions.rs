@@ -1,4 +1,4 @@
-//! Subscriptions, as operators see them.
+//! Listing subscriptions.
 
 use shard_topics::{SessionIndex, SubscriptionId};
 use wire_message::FilterTarget;
@@ -59,7 +59,7 @@ impl Engine {
         search.part
     }
 
-    /// Lists a session's subscriptions from a place on; where to go on if that was not all.
+    /// Lists a session's subscriptions from a cursor. Returns the next cursor if some remain.
     fn list_of(
         &self,
         session: &Session,
@@ -76,7 +76,7 @@ impl Engine {
                     ..place
                 });
             }
-            // Its text is made anew.
+            // Rebuilding the filter text costs extra.
             search.work += 2 * FAR;
             let id = SubscriptionId::from_bits(*bits);
             let index = SessionIndex(place.session);

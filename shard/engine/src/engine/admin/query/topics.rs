@@ -10,7 +10,8 @@ use crate::engine::events::text_of;
 use crate::interface::{ListCursor, ListPage, PageRequest};
 
 impl Engine {
-    /// What sessions of this shard want: with mount point, and `$share/<group>/` if it is shared.
+    /// Lists this shard's subscribed filters, including mount points and `$share/<group>/`
+    /// prefixes.
     pub(super) fn list_topics(&self, wanted: &PageRequest<()>) -> ListPage<Box<str>> {
         let mut search = Search::new(wanted);
         let mut from = wanted.from.subscription;
@@ -32,14 +33,14 @@ impl Engine {
         search.part
     }
 
-    /// Whether sessions of this shard want each of these.
+    /// Whether each filter has a subscriber on this shard.
     pub(super) fn want_topics(&self, texts: &[Box<str>]) -> Vec<bool> {
         let targets = texts.iter().map(|text| FilterTarget::parse(text));
         let is_wanted = |target| self.router.index().find(target).is_some();
         targets.map(|target| target.is_ok_and(is_wanted)).collect()
     }
 
-    /// The other nodes that want this, as far as this shard knows.
+    /// The other nodes known to subscribe to a filter.
     pub(super) fn wanted_far(&self, text: &str) -> PeerSet {
         let target = FilterTarget::parse(text);
         target.map_or(PeerSet::EMPTY, |target| {

@@ -32,7 +32,7 @@ impl Tracer {
             };
             let decided = |is_allowed: bool| {
                 let actions = decisions.iter().filter(|(action, permission)| {
-                    // What is undecided is decided by others.
+                    // Undecided actions go to the external authorizer.
                     *permission != Permission::Undecided
                         && (*permission == Permission::Allow) == is_allowed
                         && clients.authorizer.policy().rests_on(rule, &who, action)

@@ -26,7 +26,7 @@ impl Tracer {
         &self.counts
     }
 
-    /// Remembers whose packets come next, because it may disconnect behind them.
+    /// Records the sender before its packets are handled, since they may end the connection.
     pub(crate) fn receiving(&mut self, clients: &Clients, key: ConnectionKey) {
         self.match_targets(clients, key);
         self.sender = self.client_at(clients, key);

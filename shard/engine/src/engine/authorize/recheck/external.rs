@@ -20,11 +20,11 @@ use crate::limits::{REVIEWS_PER_TURN_MAX, SILENCE};
 /// The sessions whose recheck waits for the control plane, each at most once.
 #[derive(Debug)]
 pub(super) struct ExternalRecheck {
-    /// Each with the edition of rights under which it was judged last.
+    /// Queued sessions, with the policy version that each was last checked against.
     waiting: BTreeMap<SessionKey, u64>,
-    /// Those about whom nobody could tell everything. They wait again after [`SILENCE`].
+    /// Sessions with an inconclusive reply. They are queued again after [`SILENCE`].
     silent: Vec<(SessionKey, u64)>,
-    /// Who was asked about last.
+    /// The round-robin cursor.
     last: Option<SessionKey>,
     asked: Option<Asked>,
     /// When the next timer fires, if one is armed.
@@ -37,10 +37,10 @@ struct Asked {
     session: SessionKey,
     connection: ConnectionKey,
     since: u64,
-    /// The snapshot that left it to others.
+    /// The policy that deferred the decision.
     by: DeferringPolicy,
     things: Vec<(Held, AclRequest)>,
-    /// The client is another one by now, and waits again.
+    /// The client's identity has changed, so the reply is ignored and the recheck repeated.
     is_discarded: bool,
 }
 
@@ -57,7 +57,7 @@ impl Default for ExternalRecheck {
 }
 
 impl ExternalRecheck {
-    /// What is being said about a client counts for nothing.
+    /// Marks the outstanding request as stale if it is for this session.
     pub(super) fn discard_answer(&mut self, key: SessionKey) {
         if let Some(asked) = self.asked.as_mut().filter(|asked| asked.session == key) {
             asked.is_discarded = true;
@@ -69,7 +69,7 @@ impl ExternalRecheck {
         *known = since.min(*known);
     }
 
-    /// Each in its turn, also if rules change all the time.
+    /// Dequeues in round-robin order, so that frequent policy changes starve no session.
     fn take_next(&mut self) -> Option<(SessionKey, u64)> {
         let after = self.last.map_or(Bound::Unbounded, Bound::Excluded);
         let next = self.waiting.range((after, Bound::Unbounded)).next();
@@ -81,7 +81,7 @@ impl ExternalRecheck {
 }
 
 impl Engine {
-    /// Has others judge what a client has, in its turn.
+    /// Queues a session for a recheck by the external authorizer.
     pub(super) fn leave_to_others(
         &mut self,
         key: SessionKey,
@@ -93,10 +93,10 @@ impl Engine {
         self.ask_about_next(now, out);
     }
 
-    /// Goes on with those about whom nobody could tell, or where it was too much for one turn.
+    /// Handles the timer: retries inconclusive rechecks and continues with the queue.
     pub(crate) fn ask_again(&mut self, now: Instant, out: &mut Outputs) {
         if now < self.recheck.external.armed {
-            // An entry that an earlier one has replaced.
+            // Stale timer entry.
             return;
         }
         self.recheck.external.armed = UNARMED;
@@ -106,7 +106,7 @@ impl Engine {
         self.ask_about_next(now, out);
     }
 
-    /// Asks about the next client, unless an answer is awaited.
+    /// Sends the request for the next session, unless one is outstanding.
     fn ask_about_next(&mut self, now: Instant, out: &mut Outputs) {
         let mut looked_at = 0;
         while self.recheck.external.asked.is_none() && now < self.recheck.external.armed {
@@ -122,7 +122,7 @@ impl Engine {
         }
     }
 
-    /// Asks about what a client has; `None`: there is nothing to ask.
+    /// Requests decisions on a session's undecided subscriptions and will, if it has any.
     fn ask_about(
         &mut self,
         key: SessionKey,
@@ -134,7 +134,7 @@ impl Engine {
         let clients = &mut self.clients;
         let connection = clients.sessions.get(key)?.connection?;
         let whose = (connection, clients.connections.get(connection)?.peer);
-        // It may have asked for the same lately, or somebody was silent about something else.
+        // Skip what is cached as allowed, from a recent packet or a partly answered recheck.
         let cache = clients.authorizer.cache_mut();
         let mut known = |request: &AclRequest| cache.find(whose, &request.intent(), now);
         things.retain(|(_, request)| known(request) != Some(Permission::Allow));
@@ -159,7 +159,7 @@ impl Engine {
         })
     }
 
-    /// Hears what a client may keep, and asks about the next one.
+    /// Applies the reply to a recheck and sends the next request.
     pub(crate) fn handle_recheck(
         &mut self,
         connection: ConnectionKey,
@@ -177,7 +177,7 @@ impl Engine {
         }
     }
 
-    /// Takes from a client what it may not keep. One that is gone is judged when it comes back.
+    /// Revokes what the reply denies. A client that has disconnected is checked when it resumes.
     fn apply(
         &mut self,
         asked: Asked,
@@ -194,7 +194,7 @@ impl Engine {
         let (mut lost, mut is_open) = (Vec::new(), false);
         for ((thing, request), verdict) in asked.things.into_iter().zip(verdicts) {
             let intent = request.intent();
-            // Meanwhile others may decide.
+            // The authorization sources may have changed since the request.
             let authorizer = &mut clients.authorizer;
             let counts = authorizer.is_current(asked.by, &client.who(), iter::once(intent));
             if *verdict == Permission::Undecided || !counts {
@@ -207,7 +207,7 @@ impl Engine {
                 lost.push((thing, request));
             }
         }
-        // It may have something else in that place by now.
+        // The subscription ID may have been reused, or the will replaced.
         lost.retain(|(thing, request)| {
             self.request_for(key, *thing, now).as_ref() == Some(request)
         });

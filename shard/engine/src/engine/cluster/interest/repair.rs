@@ -1,8 +1,8 @@
-//! What other nodes are told of this shard's interest: deltas, and answers to their repair requests.
+//! Sending this shard's interest to other nodes: deltas, and replies to repair requests.
 //!
-//! An answer has all filters of some parts, wherever they are among those of this shard. So all must be
-//! visited, which may be millions: a scan goes on in each turn for a bounded number of them, and gets
-//! the changes in the range that it has passed. Its result goes in pieces, one for each request.
+//! A reply has all filters of the requested parts, which takes a scan of possibly millions of
+//! filters. The scan visits a bounded number per turn and applies concurrent changes to the range
+//! that it has passed. The result is sent in pages, one per request.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use crate::engine::cluster::rpc::Outbox;
 use crate::interface::Outputs;
 use crate::limits::{SURVEYED_FILTERS_MAX, SURVEYS_MAX};
 
-/// For how long what was found waits for the other shard to ask for it, if others wait for room.
+/// How long an unused scan result is protected from eviction.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
 /// A shard of another node.
@@ -28,7 +28,7 @@ type Requester = (Peer, ShardId);
 #[derive(Debug, Default)]
 pub(crate) struct InterestScans {
     nodes: BTreeMap<Peer, Announced>,
-    /// The last request of each that has no answer yet.
+    /// The latest unanswered request of each remote shard.
     requests: BTreeMap<Requester, Inquiry>,
     scans: BTreeMap<Requester, Scan>,
 }
@@ -38,9 +38,9 @@ pub(crate) struct InterestScans {
 struct Announced {
     /// One for each of its shards.
     announcers: Vec<Announcer>,
-    /// From where on the announcers do not know the filters that there were before the node; `None`: they know all.
+    /// Cursor of the initial scan that adds existing filters to the announcers. `None` when done.
     uncounted: Option<Place>,
-    /// Whether the node is to be sent the digests when they do.
+    /// Whether to send the digests once the initial scan is done.
     is_owed_digests: bool,
 }
 
@@ -48,24 +48,24 @@ struct Announced {
 #[derive(Debug)]
 struct Scan {
     filters: Gathering,
-    /// Where the scan goes on; `None`: it is over.
+    /// The scan cursor. `None` when done.
     next: Option<Place>,
-    /// When something was last done for it.
+    /// When the scan last advanced or was read.
     used_at: Instant,
 }
 
 /// What is to be done next.
 enum Step {
-    /// The announcers for a node learn more of the filters that were there before it.
+    /// Continue the initial scan for a node.
     Count(Peer),
-    /// The scan for a shard goes on.
+    /// Continue the repair scan for a shard.
     Find(Requester),
-    /// A request is answered.
+    /// Answer a request.
     Answer(Requester),
 }
 
 impl InterestScans {
-    /// Begins to announce to a node with so many shards, from scratch.
+    /// Starts announcing to a node from scratch.
     pub(super) fn add_node(&mut self, peer: Peer, shards: usize) {
         let node = Announced {
             announcers: vec![Announcer::default(); shards],
@@ -75,7 +75,6 @@ impl InterestScans {
         self.nodes.insert(peer, node);
     }
 
-    /// A node is gone for good.
     pub(super) fn remove_node(&mut self, peer: Peer) {
         self.nodes.remove(&peer);
         self.cancel(peer);
@@ -96,13 +95,13 @@ impl InterestScans {
         self.scans.retain(|(requester, _), _| *requester != peer);
     }
 
-    /// Lets go of what was found, and nobody asks for any more.
+    /// Drops finished scans that have been idle for [`IDLE_MAX`].
     pub(super) fn expire(&mut self, now: Instant) {
         self.scans
             .retain(|_, scan| scan.next.is_some() || now.since(scan.used_at) < IDLE_MAX);
     }
 
-    /// Sends filters that have come and gone to the nodes as deltas.
+    /// Sends added and removed filters to the nodes as deltas.
     pub(super) fn announce(
         &mut self,
         changes: &[WishChange],
@@ -112,7 +111,7 @@ impl InterestScans {
         self.update_scans(changes);
         for (peer, node) in &mut self.nodes {
             let uncounted = node.uncounted;
-            // What has not been counted yet will be, as it is then.
+            // The initial scan will pick up changes ahead of its cursor.
             let is_counted =
                 |change: &&WishChange| uncounted.is_none_or(|next| change.place < next);
             for change in changes.iter().filter(is_counted) {
@@ -121,7 +120,7 @@ impl InterestScans {
                 }
             }
             for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&mut node.announcers) {
-                // Who was never told anything asks for all.
+                // No deltas during the initial scan: the node will request everything.
                 if let Some(delta) = announcer.flush().filter(|_| uncounted.is_none()) {
                     outbox.send_interest(*peer, shard, Content::Delta(delta), out);
                 }
@@ -142,7 +141,7 @@ impl InterestScans {
         }
     }
 
-    /// What was found longest ago and not asked for since, if there is no room for more.
+    /// The least recently used scan, if the table is full.
     fn idlest(&self) -> Option<(Requester, Instant)> {
         let idlest = self.scans.iter().min_by_key(|(_, scan)| scan.used_at);
         let idlest = idlest.map(|(requester, scan)| (*requester, scan.used_at));
@@ -179,10 +178,10 @@ impl InterestScans {
         Some((Step::Answer(requester), due))
     }
 
-    /// Goes on with what other nodes are to be told, for a bounded number of filters.
+    /// Advances scans and answers requests, visiting a bounded number of filters.
     ///
-    /// All changes must have been announced: a scan needs those in the range that it has passed, and no answer may
-    /// overtake one.
+    /// Announce all changes first: a scan needs those behind its cursor, and a reply must not
+    /// overtake a delta.
     pub(super) fn scan(
         &mut self,
         interest: &Interest,
@@ -205,7 +204,7 @@ impl InterestScans {
         }
     }
 
-    /// Has the announcers for a node learn some of the filters that were there before it; their number.
+    /// Advances the initial scan for a node. Returns the work done, in filters.
     fn count_filters(
         &mut self,
         peer: Peer,
@@ -232,7 +231,7 @@ impl InterestScans {
         count
     }
 
-    /// Tells each shard of a node the digests of what it is to know; later, if they are not known yet.
+    /// Sends each shard of a node its digests, or defers that until the initial scan is done.
     pub(super) fn send_digests(&mut self, peer: Peer, outbox: &mut Outbox<'_>, out: &mut Outputs) {
         let Some(node) = self.nodes.get_mut(&peer) else {
             return;
@@ -246,7 +245,7 @@ impl InterestScans {
         }
     }
 
-    /// Looks at some filters for those that a shard lacks; their number.
+    /// Advances the repair scan for a shard. Returns the work done, in filters.
     fn find_filters(&mut self, requester: Requester, interest: &Interest, now: Instant) -> usize {
         let (peer, shard) = requester;
         let node = self.nodes.get(&peer);
@@ -266,7 +265,7 @@ impl InterestScans {
         count
     }
 
-    /// Answers a request if the answer is there, or begins to look for it.
+    /// Answers a request from a finished scan, or starts the scan.
     fn answer(
         &mut self,
         requester: Requester,
@@ -281,7 +280,7 @@ impl InterestScans {
         let due = request.zip(announcer);
         let due = due.and_then(|(request, announcer)| Some((announcer.due(request)?, announcer)));
         let Some((due, announcer)) = due else {
-            // It has everything right.
+            // The requester is up to date.
             self.requests.remove(&requester);
             self.scans.remove(&requester);
             return;
@@ -326,7 +325,7 @@ impl InterestScans {
     }
 }
 
-/// The shards of a node with so many that own a filter, or hold it.
+/// The remote shards that need a filter: its owner, or all if it has no single owner.
 fn receivers(key: FilterKey, shards: usize) -> core::ops::Range<usize> {
     match key.owner(shards) {
         None => 0..shards,

@@ -14,16 +14,15 @@ use crate::interface::{
     BatchBuffer, BatchOrigin, PublishBatch, PublishBatchRef, RingMessage, SpoolRef,
 };
 
-/// Bytes of a frame beside what clients have sent, as long as no shared subscription is among them.
+/// Frame overhead beyond the client's data, not counting shared subscription groups.
 const PARTICULARS_BYTES: usize = 64 + Ticket::BYTES;
 
 impl RingMessage {
-    /// Appends what a frame to the node holds for which the entry was pushed, at `now` on `clock`; messages with their
-    /// `ticket`.
+    /// Appends the frame payload for this entry to `out`. Messages carry the dedup key `ticket`.
     ///
     /// # Panics
     ///
-    /// If the entry is one of those that stay in a process.
+    /// If the entry is of a kind that never leaves the process.
     pub fn write_frame(
         &self,
         ticket: Option<Ticket>,
@@ -57,7 +56,8 @@ impl RingMessage {
                         .map(|it| it.witnesses.clone())
                         .unwrap_or_default(),
                     leavers: publish.picks.as_ref().and_then(|picks| picks.leavers),
-                    // Until the node has said to have it, another member of a group may get it.
+                    // Group messages need a prompt acknowledgement: until then they may be
+                    // redispatched.
                     is_patient: !publish.stored && publish.picks.is_none(),
                 })
             }
@@ -80,12 +80,12 @@ impl RingMessage {
         freight.write(out);
     }
 
-    /// About as many bytes as [`Self::write_frame`] appends, for messages; it may be more.
+    /// Estimates the size that [`Self::write_frame`] appends for a message. Not an upper bound.
     pub(super) fn frame_bytes(&self) -> usize {
         let content = if let Self::Packets(packets) = self {
             packets.buffer.len()
         } else if let Self::Publish(publish) = self {
-            // That has room for the particulars, too.
+            // This covers the frame overhead too.
             return publish.message.cost_bytes();
         } else if let Self::Kept(frame) = self {
             frame.message.payload().len()
@@ -95,8 +95,8 @@ impl RingMessage {
         content + PARTICULARS_BYTES
     }
 
-    /// Whether somebody relies on the entry, so that it is kept for a node that is out of reach: a message of
-    /// QoS 1 or 2, and RPCs that speak of all that was sent before.
+    /// Whether the entry must be spooled for an unreachable node. This holds for QoS 1 and 2
+    /// messages, and for RPCs that refer to everything sent before them.
     #[must_use]
     pub fn is_relied_on(&self) -> bool {
         if let Self::Letter(post) = self {
@@ -108,7 +108,7 @@ impl RingMessage {
         self.qos() != Qos::AtMostOnce
     }
 
-    /// The highest quality of service of the messages that it is pushed with.
+    /// The highest QoS among the entry's messages.
     pub(crate) fn qos(&self) -> Qos {
         if let Self::Packets(packets) = self {
             packets.qos_max
@@ -119,7 +119,7 @@ impl RingMessage {
         }
     }
 
-    /// When what it holds expires.
+    /// The expiry of the entry's message.
     pub(crate) fn expiry(&self) -> Expiry {
         if let Self::Kept(frame) = self {
             frame.message.expiry()
@@ -130,7 +130,7 @@ impl RingMessage {
         }
     }
 
-    /// Where it is on the disk, if it has waited there.
+    /// The entry's spool position, if it was read from the spool.
     pub(crate) fn copy(&self) -> Option<SpoolRef> {
         if let Self::Kept(frame) = self {
             Some(frame.copy)
@@ -152,14 +152,14 @@ impl PublishBatch {
         }
     }
 
-    /// The frame that [`RingMessage::write_frame`] writes, made of the packets where they stand.
+    /// Builds the same frame as [`RingMessage::write_frame`] in place, without copying the packets.
     pub(crate) fn into_frame(mut self, ticket: Option<Ticket>, clock: WallClock) -> Vec<u8> {
         let buffer = core::mem::take(&mut self.buffer);
         buffer.into_frame(&self.freight(ticket, clock))
     }
 }
 
-/// Whether one of the publishes is acknowledged.
+/// Whether the batch contains a QoS 1 or 2 publish.
 pub(super) fn has_relied_on(packets: &PacketsFreight<'_>) -> bool {
     publishes(packets).any(|plain| plain.qos != Qos::AtMostOnce)
 }
@@ -173,10 +173,11 @@ fn publishes<'a>(packets: &PacketsFreight<'a>) -> impl Iterator<Item = PlainPubl
     })
 }
 
-/// Makes the publishes of QoS 0 in a frame's `content` be for nobody, because they may have been delivered, \[v5 4.3.1\]; how many
-/// there were.
+/// Voids the QoS 0 publishes in a frame, because they may have been delivered already,
+/// \[v5 4.3.1\]. Returns their number.
 ///
-/// All stays in its place, which dedup keys depend on: a packet gets a topic that is none, and the receiver passes over that.
+/// Dedup keys depend on packet offsets, so nothing is removed: the topic is zeroed, and the
+/// receiver skips the packet as invalid.
 pub(super) fn strike_out_unacknowledged(content: &mut [u8]) -> u64 {
     match Freight::read(content) {
         Ok(Some(Freight::Message(message))) if message.qos == 0 => {
@@ -201,7 +202,7 @@ pub(super) fn strike_out_unacknowledged(content: &mut [u8]) -> u64 {
     }
 }
 
-/// Changes the message in a frame's `content`, if there is one and it stays as long as it is.
+/// Edits a frame's message in place. Does nothing if the encoded length would change.
 pub(super) fn change_message(content: &mut [u8], change: impl FnOnce(&mut MessageFreight<'_>)) {
     let Ok(Some(Freight::Message(mut message))) = Freight::read(content) else {
         return;
@@ -214,7 +215,7 @@ pub(super) fn change_message(content: &mut [u8], change: impl FnOnce(&mut Messag
     }
 }
 
-/// When a message came to the node that sends it. By this its copies know each other.
+/// When the sending node received a message. Deduplication matches copies by this time.
 fn came_at(at: Option<u64>, clock: WallClock, now: Instant) -> Instant {
     at.map_or(now, |at| clock.instant(UnixMillis(at)))
 }
@@ -230,9 +231,9 @@ const fn version(packets: &PacketsFreight<'_>) -> Version {
 /// The decoded messages of a frame.
 #[derive(Debug)]
 pub(crate) enum DecodedPayload {
-    /// Those that it has brought before.
+    /// A duplicate of an earlier frame.
     Known,
-    /// No message, but what must not overtake any.
+    /// An RPC, which must stay in order with the messages.
     Letter(ShardId, Option<Box<Letter>>),
     Message {
         message: Arc<Message>,
@@ -240,16 +241,16 @@ pub(crate) enum DecodedPayload {
         plain: bool,
         /// Shared subscriptions of which a member gets it.
         groups: Vec<u64>,
-        /// Who has it from earlier attempts.
+        /// Evidence of deliveries by earlier attempts.
         witnesses: Vec<Witness>,
         /// Only these sessions get it.
         relay_targets: Option<Box<Leavers>>,
     },
-    /// None, or none that this version knows.
+    /// No messages, or a payload type unknown to this version.
     Nothing,
     Packets {
         packets: PublishBatch,
-        /// Bytes of those that are on their way.
+        /// Bytes already routed.
         done: usize,
     },
 }
@@ -274,7 +275,7 @@ impl DecodedPayload {
         Ok(Self::Message {
             message: Arc::new(message.to_message().with_arrival(now)),
             plain: freight.plain,
-            // Zero: somebody else has it.
+            // Zero marks a group whose copy was redispatched.
             groups: freight.groups.into_iter().filter(|it| *it != 0).collect(),
             witnesses: freight.witnesses,
             relay_targets: freight.leavers.map(Box::new),
@@ -293,7 +294,7 @@ impl DecodedPayload {
             received_at: now,
             is_far,
             version,
-            // Nobody asks: they go to no other node.
+            // Unused: the batch is never forwarded to another node.
             qos_max: Qos::AtMostOnce,
             is_awaited: false,
             has_guess: false,
@@ -303,7 +304,7 @@ impl DecodedPayload {
     }
 }
 
-/// The packets of a frame, where they stand.
+/// Borrows the packets of a frame as a batch.
 pub(super) fn packets<'a>(
     freight: &PacketsFreight<'a>,
     clock: WallClock,

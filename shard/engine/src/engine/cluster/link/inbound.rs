@@ -22,24 +22,24 @@ use crate::persistence::{DurableWaiter, Watermarks};
 pub(crate) struct InboundLink {
     pub(super) partner: PeerIncarnation,
     pub(super) arrivals: VecDeque<ReceivedFrame>,
-    /// Frames whose messages are on their way, and what must be durable before they are done with.
+    /// Routed frames, with the watermarks that must be durable before they are settled.
     unsettled: VecDeque<(u64, Watermarks)>,
-    /// All frames up to this one are done with.
+    /// All frames up to this number are settled.
     pub(crate) settled: u64,
     pub(super) progress: Progress,
     /// The route of the first message, if it was asked for.
     pub(super) route: Option<Box<Pending>>,
-    /// Somebody will call [`Engine::run_inbound_link`].
+    /// Whether a call to [`Engine::run_inbound_link`] is pending.
     pub(super) is_busy: bool,
-    /// Messages of QoS 2 that may come again, from any run of the node.
+    /// Dedup keys of QoS 2 messages that any incarnation of the node may resend.
     pub(crate) tickets: DedupWindow,
-    /// What all frames so far have waited for.
+    /// The combined watermarks of all frames so far.
     waits: Watermarks,
 }
 
 #[derive(Debug)]
 pub(super) struct ReceivedFrame {
-    /// Its frame; 0: one of an earlier run, of which nobody waits to hear.
+    /// The frame number, or 0 for a frame of an earlier incarnation, which is not acknowledged.
     pub(super) number: u64,
     pub(super) decoded: DecodedPayload,
     pub(super) ticket: Option<Ticket>,
@@ -47,15 +47,15 @@ pub(super) struct ReceivedFrame {
 }
 
 impl InboundLink {
-    /// Whether frames of an earlier run of the node have not been looked at yet.
+    /// Whether frames of an earlier incarnation are still queued.
     pub(crate) fn has_earlier_arrivals(&self) -> bool {
         self.arrivals.front().is_some_and(|first| first.number == 0)
     }
 }
 
 impl Engine {
-    /// A link begins, or begins anew in another run of its node, with `hello`. Messages that have come
-    /// before go on their way.
+    /// Opens a link, or resets it for a new incarnation of its node. Frames that are already queued
+    /// are still delivered.
     pub fn open_inbound_link(
         &mut self,
         partner: PeerIncarnation,
@@ -98,7 +98,8 @@ impl Engine {
         key
     }
 
-    /// A link goes on, on another connection. What its node was asked meanwhile, by any shard of this one, it could not answer.
+    /// Continues a link on a new connection. Notifies all local shards, because the node could not
+    /// answer their requests in the meantime.
     pub fn reopen_inbound_link(&mut self, key: InboundLinkKey, out: &mut Outputs) {
         if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
             inbound_link.tickets.link_was_lost();
@@ -110,8 +111,8 @@ impl Engine {
         }
     }
 
-    /// What the node of a link is to be told: all frames up to this one are done with. Their messages are delivered, and durable where
-    /// that was promised. Frames that nobody waits for count some milliseconds later.
+    /// The frame number to acknowledge: all messages up to it are delivered, and durable if
+    /// required. Frames with a lazy acknowledgement are included a few milliseconds later.
     #[must_use]
     pub fn settled_frames(&self, key: InboundLinkKey) -> u64 {
         let inbound_link = self.cluster.inbound_links.get(&key);
@@ -120,13 +121,13 @@ impl Engine {
         })
     }
 
-    /// Has nodes be told of the frames that nobody waits for.
+    /// Releases the delayed acknowledgements of all links.
     pub(crate) fn release_progress(&mut self) {
         let inbound_links = self.cluster.inbound_links.values_mut();
         inbound_links.for_each(|inbound_link| inbound_link.progress.release());
     }
 
-    /// Something that a link's frames waited for is durable.
+    /// Settles the frames of a link whose watermarks are durable.
     pub(crate) fn settle_frames(&mut self, key: InboundLinkKey) {
         let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
             return;
@@ -144,7 +145,7 @@ impl Engine {
         self.note_done(key.peer, self.clients.now);
     }
 
-    /// Has the other shards know that this one is done with all that has come from a node, if it is.
+    /// Signals to the other shards that all frames from a node are settled here, if they are.
     pub(super) fn note_done(&self, peer: Peer, now: Instant) {
         let [first, last] = [0, u8::MAX].map(|shard| InboundLinkKey {
             peer,
@@ -158,13 +159,13 @@ impl Engine {
         }
     }
 
-    /// What a frame waits for whose messages have come before.
+    /// The watermarks that a duplicate frame must wait for.
     pub(crate) fn watermarks_of_inbound_link(&self, key: InboundLinkKey) -> Watermarks {
         let inbound_link = self.cluster.inbound_links.get(&key);
         inbound_link.map_or(Watermarks::NONE, |inbound_link| inbound_link.waits.clone())
     }
 
-    /// A frame's messages are on their way.
+    /// Records that a frame is routed. It is settled once `waits` is durable.
     pub(super) fn note_sent(&mut self, key: InboundLinkKey, number: u64, waits: Watermarks) {
         if waits.shards().any(|shard| shard == self.info.shard) {
             self.clients.store.journal_mut().hurry();

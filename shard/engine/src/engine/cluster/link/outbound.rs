@@ -1,9 +1,9 @@
-//! The sending end of a node link, without the connection that carries it.
+//! The sending end of a node link, independent of the connection that carries it.
 //!
-//! While there is a connection, the node exerts backpressure on publishers, as another shard does. Nobody
-//! waits for a node that is *away* (without a connection for longer than [`NODE_PATIENCE`], or considered
-//! dead): what clients rely on is written to the spool (`spool.rs`), which keeps it in order until the node
-//! is back. A message counts as accepted only when it is on the disk or acknowledged by the node.
+//! A connected node exerts backpressure on publishers, like another shard. A node that is *away*
+//! (disconnected for longer than [`NODE_PATIENCE`], or considered dead) does not: its QoS 1 and 2
+//! messages are spooled in order (`spool.rs`) until it returns. A message counts as accepted only
+//! once it is on disk or acknowledged by the node.
 
 mod frame;
 
@@ -25,7 +25,7 @@ use crate::limits::{NODE_BYTES_MAX, NODE_PATIENCE, RING_ENTRIES, RING_RESERVE};
 pub struct Origin {
     /// This node.
     pub node: NodeId,
-    /// Its run.
+    /// Its incarnation.
     pub run: u64,
     /// This shard.
     pub shard: ShardId,
@@ -33,7 +33,7 @@ pub struct Origin {
     pub shards: u16,
 }
 
-/// The sending end of a link. To the engine it is a ring with so many free slots.
+/// The sending end of a link. The engine treats it as a ring.
 #[derive(Debug)]
 pub struct OutboundLink {
     origin: Origin,
@@ -41,22 +41,22 @@ pub struct OutboundLink {
     sender: Sender,
     /// One for each frame that the sender keeps.
     frames: VecDeque<Frame>,
-    /// Frames that were let go.
+    /// Number of frames acknowledged and freed.
     released: u64,
-    /// Frames whose messages are still to be offered to members of groups elsewhere, by their places among all.
+    /// Indices of the frames still to be offered to shared subscription members elsewhere.
     offers: Range<u64>,
     /// Entries that the engine has pushed.
     pushed: u64,
-    /// Up to this entry the engine knows that nobody need wait.
+    /// The last entry reported to the engine as durable.
     told: u64,
     /// Free slots that the engine knows of.
     room_known: usize,
-    /// Since when there is no connection; `None`: there is one.
+    /// When the connection was lost. `None` while connected.
     lost_at: Option<Instant>,
     standing: PeerStatus,
-    /// Whether frames have waited, so that what they hold is older than they say.
+    /// Whether the expiry intervals in the buffered frames need updating.
     is_stale: bool,
-    /// The run of the node to which there was a connection last.
+    /// The peer's incarnation on the latest connection.
     run_there: Option<u64>,
     is_compressed: bool,
 }
@@ -64,23 +64,23 @@ pub struct OutboundLink {
 /// Whether a node exerts backpressure or is away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PeerStatus {
-    /// With a connection, and for [`NODE_PATIENCE`] without one.
+    /// Connected, or disconnected for less than [`NODE_PATIENCE`]. Exerts backpressure.
     Awaited,
-    /// Nobody.
+    /// Unreachable. Exerts no backpressure.
     Away,
-    /// For as long as this connection stands: the node was away, and has not answered on it. A process that is about to end still
-    /// takes connections.
+    /// Reconnected after being away, but without a reply yet. Exerts backpressure only while this
+    /// connection lasts, since an exiting process still accepts connections.
     InDoubt,
 }
 
 /// What became of an entry for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placed {
-    /// It is lost: nobody relies on it, or there is no room for it anywhere.
+    /// Dropped, because it is best-effort or both memory and spool are full.
     Dropped,
-    /// It waits on the disk.
+    /// Written to the spool.
     Kept,
-    /// It is on its way.
+    /// Queued on the link.
     Sent,
 }
 
@@ -106,13 +106,13 @@ impl OutboundLink {
         }
     }
 
-    /// Has what is sent compressed where the node understands that.
+    /// Enables compression if the peer supports it.
     pub fn compress(&mut self) {
         self.is_compressed = true;
         self.sender.compress();
     }
 
-    /// There is a connection: appends its first bytes. The one before is over.
+    /// Starts a connection, replacing any previous one, and appends the handshake to `out`.
     pub fn connect(&mut self, out: &mut Vec<u8>) {
         if self.is_away() {
             self.standing = PeerStatus::InDoubt;
@@ -121,7 +121,7 @@ impl OutboundLink {
         self.sender.connect(out);
     }
 
-    /// There is none any more.
+    /// Records the loss of the connection.
     pub fn disconnect(&mut self, now: Instant) {
         self.sender.disconnect();
         self.lost_at.get_or_insert(now);
@@ -131,9 +131,9 @@ impl OutboundLink {
         self.peer
     }
 
-    /// Lets go of all that is in memory: the node is gone for good.
+    /// Drops all buffered frames, for a node that is removed permanently.
     pub(crate) fn clear(&mut self) {
-        // Another run, because frames are missing that the node may not have seen.
+        // Start a new incarnation, since the peer would otherwise see a gap in the frames.
         self.origin.run += 1;
         self.sender = sender(self.origin);
         if self.is_compressed {
@@ -144,11 +144,11 @@ impl OutboundLink {
         self.standing = PeerStatus::Away;
     }
 
-    /// Takes what the node has sent.
+    /// Handles bytes received from the node.
     ///
     /// # Errors
     ///
-    /// [`LinkError`]: it makes no sense. Close the connection.
+    /// [`LinkError`] on a protocol violation. Close the connection.
     pub fn handle_bytes(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
         self.sender.handle_bytes(bytes)?;
         if self.standing == PeerStatus::InDoubt && self.is_open() {
@@ -157,18 +157,18 @@ impl OutboundLink {
         Ok(())
     }
 
-    /// Appends what the node takes now: `limit` bytes at most, or one frame that has more.
+    /// Appends sendable frames to `out`: at most `limit` bytes, or a single larger frame.
     pub fn write(&mut self, limit: usize, out: &mut Vec<u8>) {
         self.sender.write(limit, out);
     }
 
-    /// Bytes in memory that the node has not said to be done with.
+    /// Bytes buffered in memory and not yet acknowledged.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.sender.bytes()
     }
 
-    /// Bytes that are to be written to this connection; 0 if the node takes none now.
+    /// Bytes ready to be written, or 0 if the peer accepts none at present.
     #[must_use]
     pub fn due_bytes(&self) -> usize {
         self.sender.due_bytes()
@@ -183,12 +183,12 @@ impl OutboundLink {
         self.sender.version().is_some()
     }
 
-    /// Whether more can be sent than what waits in memory.
+    /// Whether the link is open and has buffer space for frames from the spool.
     const fn has_room(&self) -> bool {
         self.is_open() && self.sender.bytes() < NODE_BYTES_MAX / 4
     }
 
-    /// Free slots, if the engine should be told of them.
+    /// The number of free slots, if it has changed enough to report to the engine.
     fn room(&mut self, keeps: Option<bool>) -> Option<usize> {
         let free = NODE_BYTES_MAX.saturating_sub(self.sender.bytes());
         let share = free / (NODE_BYTES_MAX / (RING_ENTRIES - RING_RESERVE));
@@ -206,8 +206,8 @@ impl OutboundLink {
         })
     }
 
-    /// Up to which entry nobody waits for the node any more, if the engine does not know yet. `unwritten` is the first
-    /// entry that is not on the disk yet and has to be.
+    /// The last entry that is acknowledged or spooled, if that has advanced. `unwritten` is the
+    /// first entry whose spool write is not durable yet.
     fn done(&mut self, unwritten: Option<u64>) -> Option<u64> {
         let first = self.frames.front().filter(|_| !self.is_away());
         let first = first.map(|frame| frame.entry).into_iter().chain(unwritten);
@@ -220,7 +220,8 @@ impl OutboundLink {
 }
 
 impl Engine {
-    /// Takes an entry that was pushed for a node. `buffer` is empty before and after.
+    /// Queues, spools or drops an entry for a node. `buffer` is scratch space, empty before and
+    /// after.
     pub fn push_to_node(
         &mut self,
         link: &mut OutboundLink,
@@ -265,7 +266,7 @@ impl Engine {
         Placed::Sent
     }
 
-    /// Nobody waits for a node any more, until there is a connection. What clients rely on is on the disk from here on.
+    /// Marks a node as away until it reconnects, and starts spooling its QoS 1 and 2 messages.
     pub fn give_up_node(&mut self, link: &mut OutboundLink, now: Instant) {
         if core::mem::replace(&mut link.standing, PeerStatus::Away) == PeerStatus::Away {
             return;
@@ -277,10 +278,12 @@ impl Engine {
         self.release_frames(link);
         link.offers = link.released..link.released + link.frames.len() as u64;
         link.age(now);
-        // By the time that it is back, a session may have come there that has had them elsewhere.
+        // A session that received these QoS 0 messages elsewhere may move to the node before it
+        // returns.
         let dropped = link.sender.contents_mut().map(strike_out_unacknowledged);
         self.clients.counters.messages_nodes_dropped += dropped.sum::<u64>();
-        // They go on when the node is back, and are on the disk for the case that this process ends before.
+        // The frames stay in memory for resending. The spooled copy covers a restart of this
+        // process.
         for (frame, content) in link.frames.iter_mut().zip(link.sender.contents()) {
             if frame.copy.is_none() && is_relied_on(content) {
                 frame.copy = self.keep(link.peer, frame.entry, content, now);
@@ -289,7 +292,7 @@ impl Engine {
         }
     }
 
-    /// Lets go of frames that the node is done with.
+    /// Frees acknowledged frames and their spooled copies.
     fn release_frames(&mut self, link: &mut OutboundLink) {
         while link.released < link.sender.settled() {
             let frame = link.frames.pop_front();
@@ -300,12 +303,11 @@ impl Engine {
         }
     }
 
-    /// Tells the engine how much room there is for a node and what that is done with, and has what waits on the disk
-    /// sent. To be called in each turn.
+    /// Applies a link's acknowledgements and free space, and drains its spool. Call it every turn.
     pub fn serve_node(&mut self, link: &mut OutboundLink, now: Instant, out: &mut Outputs) {
         self.release_frames(link);
         if link.is_stale {
-            // Nothing is written before the node has answered the greeting.
+            // Frames can still be edited: none is written before the handshake completes.
             link.age(now);
             let node = self.cluster.members.incarnation(link.peer);
             link.reach(node.map(|node| node.run));
@@ -338,7 +340,7 @@ impl Engine {
     }
 }
 
-/// Without a bound of its own: see [`OutboundLink::room`].
+/// Creates an unbounded sender; [`OutboundLink::room`] enforces the limit.
 const fn sender(origin: Origin) -> Sender {
     let Origin {
         node,

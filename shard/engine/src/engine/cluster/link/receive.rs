@@ -22,21 +22,23 @@ struct InboundMessage<'a> {
     /// The number of the frame.
     frame: u64,
     ticket: Option<Ticket>,
-    /// Who has it from earlier attempts, as far as the sending node has found.
+    /// The sending node's evidence of deliveries by earlier attempts.
     witnesses: &'a [Witness],
-    /// The route that was asked for it.
+    /// The result of its route query, if any.
     route: &'a mut Option<Box<Pending>>,
-    /// What the frame waits for.
+    /// The watermarks that must be durable before the frame is acknowledged.
     waits: &'a mut Watermarks,
 }
 
 impl Engine {
-    /// Takes a frame. Usual publishes go on at once if nothing is before them. What follows from others is done by the next
-    /// call of [`Self::handle_timeout`], which is due at once.
+    /// Handles a frame from another node.
+    ///
+    /// Simple publishes are delivered immediately if no frame is queued. The rest is processed by
+    /// [`Self::handle_timeout`], which becomes due at once.
     ///
     /// # Errors
     ///
-    /// [`LinkError`]: it makes no sense, and nothing was done. Close the connection.
+    /// [`LinkError`] if the frame is malformed. Nothing is delivered; close the connection.
     pub fn frame_arrived(
         &mut self,
         key: InboundLinkKey,
@@ -116,8 +118,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Sends the publishes of a frame to sessions of this node from where they stand. `None`: that is all, and the frame is
-    /// done with. Otherwise so many bytes of them are on their way, and the rest has to wait.
+    /// Delivers a frame's publishes on the fast path, without copying. Returns `None` if the frame
+    /// is finished, or else the offset from which it must be queued.
     fn deliver_at_once(
         &mut self,
         key: InboundLinkKey,
@@ -145,7 +147,7 @@ impl Engine {
         None
     }
 
-    /// Takes the messages of a link on as far as they go, within a budget.
+    /// Processes a link's queued frames until one blocks or the budget is spent.
     pub(crate) fn run_inbound_link(
         &mut self,
         key: InboundLinkKey,
@@ -177,7 +179,7 @@ impl Engine {
         self.internal.wake(key);
     }
 
-    /// The owners have told the route of a link's first message.
+    /// Completes the route query for a link's first queued message.
     pub(crate) fn inbound_routed(&mut self, key: InboundLinkKey, route: Box<Pending>) {
         if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
             inbound_link.route = Some(route);
@@ -185,7 +187,8 @@ impl Engine {
         }
     }
 
-    /// Sends what a frame brought to sessions of this node; false if it must wait, and goes on by itself.
+    /// Delivers a frame to local sessions. Returns false if it is blocked; a retry is then
+    /// arranged.
     fn send_arrival(
         &mut self,
         key: InboundLinkKey,
@@ -224,7 +227,7 @@ impl Engine {
                 let near = LocalScope {
                     plain: *plain,
                     groups,
-                    // What is passed on is not passed on again: two nodes can relay for each other.
+                    // Never relay a relayed message: two nodes may be relaying for each other.
                     leavers: self
                         .relay_targets_of(key.peer)
                         .filter(|_| *plain && relay_targets.is_none()),
@@ -329,7 +332,7 @@ impl Engine {
 }
 
 impl Clients {
-    /// Counts a message of another node, and whether anybody wanted it here.
+    /// Counts messages from another node. `any` is whether they had a local subscriber.
     pub(crate) fn count_from_node(&mut self, any: bool, count: u32) {
         let count = u64::from(count);
         self.counters.messages_nodes_received += count;

@@ -12,14 +12,15 @@ use crate::interface::{Address, Outputs};
 use crate::limits::REPORTS_PER_TICK_MAX;
 
 impl Engine {
-    /// Tells all coordinators of all sessions once more, if nodes came or went lately.
+    /// Repeats the session report if the membership changed recently.
     pub(crate) fn report_again(&mut self, now: Instant) {
         if self.cluster.members.is_unstable(now) {
             self.report_anew(now);
         }
     }
 
-    /// Tells all coordinators of all sessions, because there are others, or because one may have forgotten.
+    /// Restarts the report of all sessions, because coordinators have changed or may have lost
+    /// state.
     pub(crate) fn report_anew(&mut self, now: Instant) {
         if self.cluster.members.is_joined() {
             let unheard = self.unheard();
@@ -30,7 +31,7 @@ impl Engine {
         }
     }
 
-    /// Tells coordinators of the next sessions.
+    /// Reports the next batch of sessions to their coordinators.
     pub(crate) fn report_more(&mut self, now: Instant, out: &mut Outputs) {
         let Some(mut index) = self.cluster.ownership.unreported else {
             return;
@@ -56,7 +57,7 @@ impl Engine {
                 epoch => epoch.max(1),
             };
             self.clients.cluster.set_epoch(key, epoch);
-            // Of a client that waits to be connected the coordinator knows the claim, which is later.
+            // During a migration, the coordinator has the newer claim already.
             if self.migration_of(client).is_none()
                 && let Some(coordinator) = self.cluster.members.coordinator_of(client)
             {
@@ -87,8 +88,8 @@ impl Engine {
         }
     }
 
-    /// Claims are told, too, for their sessions are on the way. Those without an answer the coordinator may have forgotten, or
-    /// never got, and it takes this node for heard after this: they are made again.
+    /// Reports the claims of incoming migrations. Unanswered claims are resent: the coordinator may
+    /// lack them, and will treat this report as complete.
     fn report_migrations(
         &mut self,
         reports: &mut BTreeMap<Address, Vec<(u64, u64)>>,
@@ -97,7 +98,7 @@ impl Engine {
     ) {
         for (client, claimed) in self.cluster.migrations.claims() {
             let Some(claimed) = claimed else {
-                // Until the new claim is heard, the one of the session that it has here counts.
+                // The local session's epoch applies until the new claim is granted.
                 if let Some(key) = self.clients.find_hashed(client) {
                     self.report_claim(client, self.clients.cluster.epoch(key).max(1), now, out);
                 }
@@ -113,7 +114,7 @@ impl Engine {
         }
     }
 
-    /// A shard has told which sessions it has.
+    /// Records a shard's session report, and triggers a merge for each duplicate session.
     pub(crate) fn handle_report(
         &mut self,
         from: Address,
@@ -154,7 +155,7 @@ impl Engine {
         }
     }
 
-    /// Counts how long it took until this shard knew of all nodes what it has to, if it does since now.
+    /// Records the convergence time once all nodes' interest and session reports have arrived.
     pub(crate) fn note_settled(&mut self, now: Instant) {
         let members = &self.cluster.members;
         let mut asked = self.cluster.asked.iter();
@@ -168,7 +169,7 @@ impl Engine {
         }
     }
 
-    /// Nodes that have not reported all their sessions to this shard since nodes came or went last.
+    /// Nodes whose session report is incomplete since the last membership change.
     fn unheard(&self) -> PeerSet {
         let mut unheard = PeerSet::EMPTY;
         let Some(members) = self.cluster.members.set() else {

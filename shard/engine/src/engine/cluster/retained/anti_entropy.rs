@@ -18,11 +18,10 @@ use super::{Replicas, Replicator, Share, slice_of};
 use crate::interface::{Address, Outputs};
 use crate::limits::{KNOWN_PER_LETTER_MAX, REPLICA_LOOKS_MAX};
 
-/// How long an answer is awaited. A node that does not give one is asked again when nodes compare next; older versions
-/// never do.
+/// Request timeout. The node is tried again in the next round; older versions never reply.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a node without room does not ask for what it could not keep.
+/// How long a full node stops requesting entries that it cannot store.
 const BACKOFF: Duration = Duration::from_mins(10);
 
 /// The repair in progress, and those that are scheduled.
@@ -30,12 +29,12 @@ const BACKOFF: Duration = Duration::from_mins(10);
 pub(super) struct AntiEntropy {
     /// Shards of other nodes to be asked.
     next: BTreeSet<Address>,
-    /// That of the last question.
+    /// The number of the latest request.
     number: u64,
     current: Option<Repair>,
-    /// Until when there is no room for messages on new topics.
+    /// Messages on new topics are not requested before this time.
     messages_paused_until: Instant,
-    /// Until when there is no room for more tombstones.
+    /// New tombstones are not requested before this time.
     tombstones_paused_until: Instant,
 }
 
@@ -44,7 +43,7 @@ pub(super) struct AntiEntropy {
 struct Repair {
     from: Address,
     asked_at: Instant,
-    /// The store is behind: the next question has to wait.
+    /// Whether the next request is waiting for a congested store.
     is_held: bool,
     /// Groups of slices that differ; the last is next.
     groups: Vec<u8>,
@@ -63,12 +62,12 @@ impl AntiEntropy {
         self.current.is_some() || !self.next.is_empty()
     }
 
-    /// The shard from which is being fetched.
+    /// The source shard of the current repair.
     pub(super) fn source(&self) -> Option<Address> {
         self.current.as_ref().map(|repair| repair.from)
     }
 
-    /// Whether a shard is being asked, or is to be.
+    /// Whether a repair from a shard is running or scheduled.
     pub(super) fn is_due(&self, other: Address) -> bool {
         self.source() == Some(other) || self.next.contains(&other)
     }
@@ -81,7 +80,7 @@ impl AntiEntropy {
         self.tombstones_paused_until = now + BACKOFF;
     }
 
-    /// What is being fetched, if the answer is to its last question.
+    /// The current repair, if the reply matches its latest request.
     fn answered(&mut self, from: Address, number: u64) -> Option<&mut Repair> {
         let is_last = number == self.number;
         let current = self.current.as_mut();
@@ -90,7 +89,7 @@ impl AntiEntropy {
 }
 
 impl Replicas {
-    /// Asks for what is later elsewhere in the next slices of a repair.
+    /// Builds the request for newer replicas in the next slices of the repair.
     fn missing(&mut self, now: Instant) -> Option<Missing> {
         let repair = self.anti_entropy.current.as_ref()?;
         let (mut known, mut slices) = (Vec::new(), Vec::new());
@@ -118,7 +117,7 @@ impl Replicas {
         })
     }
 
-    /// What is later here than what another shard knows, as far as one RPC takes it.
+    /// One page of the replicas that are newer than the requester's.
     pub(super) fn later(&self, missing: &Missing, now: Instant) -> link::Replicas {
         let (mut page, mut looks) = (Page::default(), 0);
         let mut after = missing.after;
@@ -252,14 +251,14 @@ impl Replicator<'_> {
         };
         let (own, number) = (self.replicas.digests(theirs.group, share), theirs.number);
         let theirs: BTreeMap<u8, u64> = theirs.sums.into_iter().collect();
-        // What only they have is nothing that they miss.
+        // Parts that only the requester has need no repair in this direction.
         let differ = own.iter().filter(|(part, it)| theirs.get(part) != Some(it));
         let parts = differ.map(|(part, _)| *part).collect();
         let letter = Letter::Differing(Differing { number, parts });
         self.outbox.send(from, letter, out);
     }
 
-    /// Another shard has told which digests differ.
+    /// Handles the reply that lists the differing digests.
     pub(crate) fn handle_differing(
         &mut self,
         from: Address,

@@ -18,7 +18,7 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// Adds what is known of a topic; false if it has to go with the next RPC.
+    /// Adds a replica. Returns false if the page is full.
     pub(super) fn add(&mut self, position: u64, replica: &Replica, now: Instant) -> bool {
         let bytes = self.bytes + replica.message.cost_bytes();
         let is_full = bytes > REPLICAS_BYTES_MAX || self.replicas.len() == REPLICAS_PER_LETTER_MAX;
@@ -69,8 +69,8 @@ impl Replicator<'_> {
             if page.replicas.is_empty() {
                 return;
             }
-            // A node compares as soon as there is a link, which may be before the gossip knows it
-            // to be up: what is written in between, it would miss.
+            // Include linked nodes that gossip does not report as up yet. They run anti-entropy as
+            // soon as the link opens and would miss the writes in between.
             let nodes = self.members.linked().without(self.away);
             for (to, share) in self.shards_sharing(nodes.iter()) {
                 if !self.outbox.has_room(to) {

@@ -31,25 +31,25 @@ pub(crate) enum Availability {
 /// The open and the finished lookups of a shard that has not caught up yet.
 #[derive(Debug, Default)]
 pub(super) struct ReadThrough {
-    /// Shards of other nodes from which everything has come.
+    /// Remote shards from which a repair has completed.
     compared: BTreeSet<Address>,
     /// By the hash of the filter.
     open: BTreeMap<u64, Lookup>,
-    /// Hashes of filters whose messages are here. Later ones are told without a question.
+    /// Hashes of the filters already fetched. Later writes arrive by push.
     done: BTreeSet<u64>,
-    /// That of the last question.
+    /// The number of the latest request.
     number: u64,
 }
 
-/// The messages of one filter on their way here.
+/// A fetch of the messages that match one filter.
 #[derive(Debug)]
 struct Lookup {
     filter: TopicFilter,
     /// Shards that are still to be asked, node after node; the last is next.
     sources: Vec<Address>,
-    /// The topic with which that one is to go on.
+    /// The topic at which the current source continues.
     from: Box<str>,
-    /// Number and time of the question under way; `None`: the store is behind.
+    /// Number and time of the outstanding request. `None` while the store is congested.
     asked: Option<(u64, Instant)>,
     /// A shard of the node that is being asked has not caught up itself, or has not answered.
     has_gap: bool,
@@ -62,7 +62,7 @@ impl ReadThrough {
 }
 
 impl Lookup {
-    /// Goes on to the next shard. After a node that has everything no other is asked.
+    /// Advances to the next source. Stops after a node that gave a complete result.
     fn pass(&mut self, is_whole: bool) {
         let node = self.sources.pop().map(|source| source.node);
         self.from = Box::default();
@@ -75,7 +75,7 @@ impl Lookup {
 }
 
 impl Replicas {
-    /// Whether a shard of another node may have what has not come here since the start.
+    /// Whether the first repair from a remote shard is still pending.
     fn awaits(&self, other: Address) -> bool {
         let lookups = self.read_through.as_ref();
         lookups.is_some_and(|lookups| !lookups.compared.contains(&other))
@@ -121,7 +121,8 @@ impl Replicator<'_> {
         self.shards_sharing(self.members.up().iter())
     }
 
-    /// Shards that may have messages for a filter which are not here; last those of the node that is known to answer.
+    /// The shards to query for a filter. Those of a node known to respond are last, so are tried
+    /// first.
     fn sources(&self, filter: &TopicFilter) -> Vec<Address> {
         let replicas = &*self.replicas;
         let topic = TopicRef::new(filter.as_str()).ok();
@@ -135,7 +136,7 @@ impl Replicator<'_> {
         sources
     }
 
-    /// Asks the next question of a lookup, or ends it.
+    /// Sends the next request of a lookup, or finishes it.
     fn look_up(&mut self, key: u64, out: &mut Outputs) {
         let (is_congested, now) = (self.journal.is_congested(), self.now);
         let Some(lookups) = self.lookups() else {
@@ -166,7 +167,7 @@ impl Replicator<'_> {
         self.outbox.send(to, letter, out);
     }
 
-    /// Goes on with lookups that the store had held up, and past shards that do not answer or have told everything.
+    /// Resumes lookups that waited for the store, and skips sources that timed out or are repaired.
     pub(super) fn tick_read_through(&mut self, out: &mut Outputs) {
         let (replicas, now) = (&*self.replicas, self.now);
         let mut stuck = Vec::new();
@@ -190,7 +191,7 @@ impl Replicator<'_> {
         }
     }
 
-    /// Everything has come from a shard of another node. Once that holds for all that are up, this one has caught up.
+    /// Records a completed repair. Read-through ends once all live counterparts are covered.
     pub(super) fn note_repaired(&mut self, other: Address) {
         let counterparts = self.counterparts();
         let knows_all = self.members.is_joined() && self.members.has_met_all();
@@ -201,7 +202,7 @@ impl Replicator<'_> {
         });
     }
 
-    /// A shard that has not caught up wants the messages of a filter.
+    /// Answers a lookup with one page of matching messages.
     pub(crate) fn handle_lookup(&mut self, to: Address, lookup: &link::Lookup, out: &mut Outputs) {
         let (Some(share), Ok(filter)) = (self.share_of(to), FilterRef::new(&lookup.filter)) else {
             return;

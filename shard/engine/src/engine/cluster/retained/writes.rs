@@ -31,7 +31,8 @@ impl Replicator<'_> {
         self.store(position, message, stamp);
     }
 
-    /// A retained message has expired; it does on all nodes, and none of them may bring back an older one.
+    /// Replaces an expired message with a tombstone, so that no node restores an older one. Each
+    /// node expires its own copy.
     pub(crate) fn expire(&mut self, message: &Message) {
         let (topic, position) = (message.topic(), self.replicas.position_of(message.topic()));
         let known = self.replicas.entries.get(&position);
@@ -42,7 +43,7 @@ impl Replicator<'_> {
         }
     }
 
-    /// Takes what another node knows of a topic, if it is later than what is known here.
+    /// Applies a remote replica if it is newer than the local one.
     pub(super) fn apply(&mut self, remote: &link::Replica) {
         let Ok(topic) = TopicRef::new(&remote.topic) else {
             return;
@@ -57,14 +58,14 @@ impl Replicator<'_> {
         }
         let life = remote.life_ms.map(Duration::from_millis);
         if remote.payload.is_empty() && life == Some(Duration::ZERO) {
-            // It is about to be forgotten there, and would come back from here.
+            // Storing an expired tombstone would replicate it back to its sender.
             return;
         }
         self.replicas.unpushed.remove(&position);
         self.counters.messages_retained_nodes += 1;
         if remote.payload.is_empty() || life == Some(Duration::ZERO) {
             self.retained.clear(topic);
-            // A message that has expired just now is remembered as long as any.
+            // A message that has just expired gets a full tombstone lifetime.
             let life = life.filter(|life| !life.is_zero());
             let life = life.map_or(TOMBSTONE_LIFE, |life| life.min(TOMBSTONE_LIFE));
             self.store(position, tombstone(topic, life, self.now), stamp);
@@ -87,7 +88,7 @@ impl Replicator<'_> {
         }
     }
 
-    /// Takes back what an earlier run knew of a topic.
+    /// Restores a replica from the store.
     pub(crate) fn restore(&mut self, stored: StoredRetained) {
         let StoredRetained { message, stamp } = stored;
         self.replicas.restored_until = self.replicas.restored_until.max(message.received_at());
@@ -109,12 +110,12 @@ impl Replicator<'_> {
         self.replicas.put(position, Replica::new(stamp, message));
     }
 
-    /// Drops expired tombstones, within a budget; how many.
+    /// Drops up to `budget` expired tombstones and returns their number.
     pub(crate) fn sweep_tombstones(&mut self, budget: usize) -> usize {
         (0..budget).take_while(|_| self.drop_tombstone()).count()
     }
 
-    /// Remembers what a topic has, here and on the disk.
+    /// Stores a replica in memory and on disk.
     fn store(&mut self, position: u64, message: Arc<Message>, stamp: LwwTimestamp) {
         if self.journal.is_on() {
             let message = Arc::clone(&message);
@@ -128,7 +129,7 @@ impl Replicator<'_> {
         }
     }
 
-    /// A message of another node exceeds a limit of this one, where its topic has none then.
+    /// Rejects a remote message that exceeds a local limit, leaving its topic without a message.
     fn refuse(&mut self, position: u64, message: &Message, stamp: LwwTimestamp, excess: Excess) {
         excess.count(self.counters);
         let topic = message.topic();

@@ -18,7 +18,7 @@ use crate::routing::Request;
 const FETCH_RETRY: Duration = Duration::from_millis(250);
 
 impl Engine {
-    /// Has the topic's owner retain an item's message; true if the item can be routed now.
+    /// Asks the topic's owner to retain an item's message. Returns whether it can be routed now.
     pub(super) fn retain_item(
         &mut self,
         key: InternalKey,
@@ -71,7 +71,7 @@ impl Engine {
     ) -> bool {
         let waits = match stored {
             Ok(waits) => waits,
-            // Nobody is there to be refused: current subscribers still get the message.
+            // There is no publisher to reject, so current subscribers still get the message.
             Err(NotRetained::Full | NotRetained::TooLarge) => Watermarks::NONE,
             Err(NotRetained::Fetching) => {
                 let retry = TimerId::ItemRetry(key).to_bits();

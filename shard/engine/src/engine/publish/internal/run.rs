@@ -15,8 +15,7 @@ use crate::limits::PUMP_MESSAGES_MAX;
 use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
 
 impl Engine {
-    /// Publishes in the engine's own name, unless its queue is full: then the message is dropped
-    /// and counted.
+    /// Queues an internal publish, or drops and counts it if the queue is full.
     pub(crate) fn publish_own(&mut self, message: Arc<Message>) {
         if self.internal.has_room() {
             self.internal.push(message, Vec::new());
@@ -26,7 +25,7 @@ impl Engine {
         }
     }
 
-    /// Takes the engine's own publishes on as far as they go, within a budget.
+    /// Runs the ready internal work, within a budget.
     pub(crate) fn run_internal(&mut self, now: Instant, out: &mut Outputs) {
         if self.budget.internal_waits() {
             return;
@@ -46,13 +45,13 @@ impl Engine {
         }
     }
 
-    /// Lets those go on that waited for room.
+    /// Reschedules all blocked work.
     pub(crate) fn unblock_internal(&mut self) {
         let blocked = core::mem::take(&mut self.internal.blocked);
         self.internal.ready.extend(blocked);
     }
 
-    /// Publishes that could go on now.
+    /// The number of work items ready to run.
     #[inline]
     pub(crate) fn ready_internal(&self) -> usize {
         self.internal.ready.len()
@@ -73,7 +72,7 @@ impl Engine {
             return;
         }
         if scope != Scope::All && route.is_none() && !self.info.epochs.is_alone() {
-            // Whatever was known led to members that have gone. One shard alone knows its own.
+            // The cached route led to members that have left. A lone shard needs no query.
             let topic = message.topic().to_owned();
             self.ask_route(&topic, RouteWaiter::Item(key), true, out);
             return;
@@ -91,7 +90,7 @@ impl Engine {
         envelope.is_urgent = is_urgent;
         let once = self.internal.once(key).cloned();
         envelope.taking = once.as_ref().map(|once| Box::new(once.taking(self, now)));
-        // What is removed for it goes into the batch in which it is stored.
+        // The removal of the old copy must be in the same batch as the new one.
         self.clients.store.journal_mut().begin();
         match self.route(&mut envelope, route.as_deref(), scope, now, out) {
             Routed::Sent(any, mut waits) => {
@@ -125,20 +124,21 @@ impl Engine {
         }
     }
 
-    /// A publish of the engine's own is on its way, to `any` or to nobody.
+    /// Counts a routed internal publish. `any` is whether it had a subscriber.
     fn note_published(&mut self, topic: TopicRef<'_>, any: bool) {
         let is_system = topic.as_str().starts_with("$SYS/");
-        // What the broker says about itself is no loss if nobody listens.
+        // A `$SYS` message without subscribers does not count as dropped.
         self.count_published(any || is_system);
         if is_system {
-            // Most of these topics name a client, and are published on once in its life; a remembered
-            // route for each would cost more than the client itself.
+            // Most `$SYS` topics contain a client ID and are used once. Caching their routes would
+            // take more memory than the clients do.
             let (routes, _) = self.router.routes_mut();
             routes.forget(TopicKey::new(topic, self.info.seed));
         }
     }
 
-    /// Whether a publish is no other client's delivery, or not any more. Otherwise it is forgotten.
+    /// Detaches a redispatched message from its previous session or node. If it must stay there,
+    /// drops the publish and returns false.
     fn is_free(&mut self, key: InternalKey, route: Option<&Pending>) -> bool {
         let Some(item) = self.internal.items.get_mut(key) else {
             return false;
@@ -168,13 +168,13 @@ impl Engine {
         false
     }
 
-    /// Since when nobody is known to whom a publish could go, which is so now.
+    /// Marks a publish as having no group member, and returns when that was first the case.
     pub(crate) fn alone_since(&mut self, key: InternalKey, now: Instant) -> Option<Instant> {
         let item = self.internal.items.get_mut(key)?;
         Some(*item.alone_since.get_or_insert(now))
     }
 
-    /// The owners have told an item's route.
+    /// Completes an item's route query.
     pub(crate) fn item_routed(&mut self, key: InternalKey, route: Box<PinnedRoute>) {
         if let Some(item) = self.internal.items.get_mut(key) {
             item.route = Some(route);
@@ -182,7 +182,7 @@ impl Engine {
         }
     }
 
-    /// Counts a publish, and whether anybody wanted it.
+    /// Counts a publish. `any` is whether it had a subscriber.
     pub(crate) fn count_published(&mut self, any: bool) {
         let counters = &mut self.clients.counters;
         counters.messages_publish += 1;

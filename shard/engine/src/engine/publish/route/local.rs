@@ -17,14 +17,14 @@ pub(crate) struct LocalScope<'a> {
     pub(crate) plain: bool,
     /// For one member of each of these shared subscriptions, by their hashes.
     pub(crate) groups: &'a [u64],
-    /// And for these, which have left without its sender knowing.
+    /// Sessions that have migrated without the sender's knowledge, and need a relay.
     pub(crate) leavers: Option<Leavers>,
 }
 
 impl Engine {
-    /// Sends a message to all shards and sessions of this node that are to have it, or does nothing.
+    /// Routes a message to all its destinations on this node or to none.
     ///
-    /// `held` is a route that was asked for this very message.
+    /// `held` is the result of a route query for this message.
     pub(crate) fn route_near(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -76,7 +76,7 @@ impl Engine {
         routed
     }
 
-    /// Has other nodes take the message for shared subscriptions that have no member here any more.
+    /// Redispatches the message for groups that have no member left on this node.
     fn give_to_other_members(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -93,7 +93,7 @@ impl Engine {
 }
 
 impl LocalScope<'_> {
-    /// The part of a route that leads to shards of this process, of which there are so many, without groups that were `served` before.
+    /// Restricts a route to this scope and the local shards, without the groups already `served`.
     fn part(&self, route: &Route, served: &[u64], shards: usize) -> Route {
         let near = |set: &ShardSet| {
             let set = set.iter().filter(|shard| shard.index() < shards);

@@ -10,10 +10,11 @@ use crate::key::ConnectionKey;
 use crate::routing::{PinnedRoute, Request, Resolving, RouteWaiter};
 
 impl Engine {
-    /// Asks the owners of a topic's keys for its route; `waiter` is told when all have answered.
+    /// Queries the owners of a topic's keys for its route, and notifies `waiter` when all have
+    /// replied.
     ///
-    /// `fresh` forbids to join a question that is already under way. If there is nobody to ask,
-    /// `waiter` is told at once.
+    /// With `fresh`, a query in progress is not joined. Without remote owners, `waiter` is notified
+    /// immediately.
     pub(crate) fn ask_route(
         &mut self,
         topic: &TopicName,
@@ -62,7 +63,7 @@ impl Engine {
         }
     }
 
-    /// An owner's part of a route has come.
+    /// Merges one owner's reply into a route query.
     pub(crate) fn route_answered(
         &mut self,
         from: ShardId,
@@ -79,7 +80,7 @@ impl Engine {
         }
     }
 
-    /// All owners have answered: keeps the route and tells who waited for it.
+    /// Caches a resolved route and notifies its waiters.
     fn resolved(&mut self, resolving: Resolving, out: &mut Outputs) {
         let Resolving {
             topic,

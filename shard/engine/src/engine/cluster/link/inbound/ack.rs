@@ -8,16 +8,16 @@ use crate::limits::UNTOLD_BYTES_MAX;
 /// The frames of a link that may be acknowledged.
 #[derive(Debug)]
 pub(crate) struct Progress {
-    /// The last of them.
+    /// The highest frame number that may be acknowledged.
     pub(super) due: u64,
-    /// The last that has come.
+    /// The highest frame number received.
     last: u64,
     /// Bytes between the two.
     bytes: usize,
 }
 
 impl Progress {
-    /// That of a link whose frames up to `settled` are done with.
+    /// Starts with all frames up to `settled` acknowledged.
     pub(crate) const fn new(settled: u64) -> Self {
         Self {
             due: settled,
@@ -26,7 +26,7 @@ impl Progress {
         }
     }
 
-    /// A frame of so many bytes has come; whether the word on it is put off until [`Self::release`].
+    /// Records a frame. Returns whether its acknowledgement is delayed until [`Self::release`].
     pub(crate) const fn puts_off(&mut self, number: u64, bytes: usize, is_patient: bool) -> bool {
         (self.last, self.bytes) = (number, self.bytes + bytes);
         let is_put_off = is_patient && self.bytes < UNTOLD_BYTES_MAX;
@@ -36,7 +36,7 @@ impl Progress {
         is_put_off
     }
 
-    /// The node may be told of all that have come.
+    /// Allows all received frames to be acknowledged.
     pub(crate) const fn release(&mut self) {
         *self = Self::new(self.last);
     }

@@ -12,35 +12,35 @@ use crate::interface::SpoolRef;
 /// A frame that the node has not acknowledged.
 #[derive(Debug)]
 pub(super) struct Frame {
-    /// The entry that it is of.
+    /// The number of its ring entry.
     pub(super) entry: u64,
-    /// Where it is on the disk, too.
+    /// The position of its spooled copy.
     pub(super) copy: Option<SpoolRef>,
-    /// Whether it was read from there: an earlier run may have sent it.
+    /// Whether it was read from the spool, so that an earlier incarnation may have sent it.
     pub(super) is_from_disk: bool,
-    /// When what it holds expires.
+    /// The expiry of its message.
     pub(super) expiry: Expiry,
 }
 
 /// A frame for a node that is away.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Offered<'a> {
-    /// Its place among all frames of the link.
+    /// Its index among all frames of the link.
     pub(crate) frame: u64,
     pub(crate) content: &'a [u8],
     pub(crate) expiry: Expiry,
-    /// Whether the node may have it, and only has not said so.
+    /// Whether the node may have received it without acknowledging it.
     pub(crate) may_have_come: bool,
 }
 
 impl OutboundLink {
-    /// What the frames hold that are kept, and when that expires.
+    /// The payload and expiry of each unacknowledged frame.
     pub(crate) fn contents(&self) -> impl Iterator<Item = (&[u8], Expiry)> {
         let expiries = self.frames.iter().map(|frame| frame.expiry);
         self.sender.contents().zip(expiries)
     }
 
-    /// The next frame whose message others may take.
+    /// The next frame to consider for shared subscription failover.
     pub(crate) fn next_offer(&mut self) -> Option<Offered<'_>> {
         self.offers.start = self.offers.start.max(self.released);
         let frame = self.offers.next().filter(|_| self.is_away())?;
@@ -54,7 +54,7 @@ impl OutboundLink {
         })
     }
 
-    /// Somebody else has taken what a frame holds for a member of a group.
+    /// Removes a group from a frame after its copy was redispatched.
     pub(crate) fn strike_out(&mut self, frame: u64, group: u64) {
         let place = frame.checked_sub(self.released);
         let place = place.and_then(|place| usize::try_from(place).ok());
@@ -68,14 +68,15 @@ impl OutboundLink {
         });
     }
 
-    /// Has frames say how long what they hold lives from now on.
+    /// Updates the remaining expiry interval in all frames.
     pub(crate) fn age(&mut self, now: Instant) {
         let frames = self.frames.iter().zip(self.sender.contents_mut());
         frames.for_each(|(frame, content)| frame.age(content, now));
         self.is_stale = false;
     }
 
-    /// There is a connection to this `run` of the node. What an earlier one was sent, it may have delivered.
+    /// Records the peer's incarnation. After a restart, voids the QoS 0 messages already sent,
+    /// which it may have delivered.
     pub(crate) fn reach(&mut self, run: Option<u64>) {
         if core::mem::replace(&mut self.run_there, run) != run {
             let sent = self.sender.settled()..self.sender.written();
@@ -87,7 +88,7 @@ impl OutboundLink {
 }
 
 impl Frame {
-    /// Has `content` say how long it lives from now on.
+    /// Updates the remaining expiry interval in `content`.
     fn age(&self, content: &mut [u8], now: Instant) {
         if let Some(left_s) = self.expiry.remaining_s(now) {
             change_message(content, |message| message.expiry_s = Some(left_s));
@@ -95,7 +96,7 @@ impl Frame {
     }
 }
 
-/// Whether somebody relies on what a frame holds: a message of QoS 1 or 2.
+/// Whether a frame contains a QoS 1 or 2 message.
 pub(super) fn is_relied_on(content: &[u8]) -> bool {
     match Freight::read(content) {
         Ok(Some(Freight::Message(message))) => message.qos > 0,
