@@ -1,11 +1,11 @@
-//! What the server's side of QUIC handshakes costs:
+//! Measures the server's cost of QUIC handshakes:
 //!
 //! ```sh
 //! cargo bench -p shard-quic
 //! ```
 //!
-//! Time is that of the processor, and the best of several batches counts. Handshakes are set in proportion to the
-//! signatures that the command `openssl speed` makes on the same machine, as `cargo bench -p shard-tls` does.
+//! Reports the CPU time of the best batch. Like `cargo bench -p shard-tls`, it also gives the
+//! handshake rate relative to the signature rate of `openssl speed` on the same machine.
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -24,7 +24,7 @@ use harness::{NAME, SERVER, TRUST, World};
 use rustls::client::Resumption;
 use shard_quic::{EndpointSettings, Output, QuicClient};
 
-/// Batches of which the quickest counts: others were disturbed.
+/// Number of batches. Only the fastest counts, to exclude noise.
 const BATCHES: usize = 20;
 
 /// Handshakes in a batch.
@@ -43,7 +43,7 @@ fn main() {
     for (kind, tls) in [("whole", whole), ("resumed", resumed)] {
         let client = QuicClient::new(&tls).unwrap();
         let mut world = World::new(1, &EndpointSettings::default());
-        // Brings the first ticket.
+        // Obtain the first session ticket.
         handshake(&mut world, &client);
         let batch = |_| {
             (0..HANDSHAKES)
@@ -57,26 +57,26 @@ fn main() {
     }
 }
 
-/// Time that the server's side of one handshake takes, with the ticket that follows it.
+/// Returns the server's CPU time for one handshake, including the session ticket.
 fn handshake(world: &mut World, client: &QuicClient) -> Duration {
-    let before = world.spent.time;
+    let before = world.usage.time;
     let key = world
         .client
         .connect(client, SERVER, NAME, world.now)
         .unwrap();
-    let server = world.served_connection();
+    let server = world.accepted_connection();
     world.run_until(|world| {
         let done = |output: &Output| matches!(output, Output::Established { .. });
-        world.told.iter().any(done)
+        world.client_outputs.iter().any(done)
     });
     world.run_for(Duration::from_millis(20));
-    let spent = world.spent.time.saturating_sub(before);
+    let usage = world.usage.time.saturating_sub(before);
     world.client.close(key, 0, b"", world.now);
     world.shards[0].close(server, 0, b"", world.now);
     world.run_for(Duration::from_secs(5));
-    world.served.clear();
-    world.told.clear();
-    spent
+    world.server_outputs.clear();
+    world.client_outputs.clear();
+    usage
 }
 
 /// Signatures in a second, from a line such as `+F4:3:256:25240.0:9320.0`: signatures, then verifications.

@@ -1,8 +1,8 @@
-//! What the server's side of QUIC does for messages that pass through it: datagrams of a publisher in, its stream read,
-//! the same bytes written to a subscriber's stream, datagrams out, and all acknowledgements.
+//! Measures the server's QUIC work per relayed message: receiving and reading from the publisher,
+//! writing and sending to the subscriber, and all acknowledgements.
 //!
-//! Made to be counted from outside, as `perf gate` does: only what happens inside of functions with names that begin
-//! with `counted_` is in its count. It prints how many messages the subscriber got, in how many datagrams.
+//! An external tool such as `perf gate` counts the work in the functions whose names start with
+//! `counted_`. The program prints the number of messages delivered and of datagrams used.
 //!
 //! ```sh
 //! cargo run --release -p shard-quic --example quic_cost -- --batch 20 --messages 20000
@@ -31,7 +31,7 @@ use wire_message::Instant;
 /// A PUBLISH of 256 bytes with its topic.
 const MESSAGE_BYTES: usize = 278;
 
-/// One way between client and server.
+/// One-way delay between client and server.
 const TRIP: Duration = Duration::from_micros(50);
 
 fn main() {
@@ -46,7 +46,7 @@ fn main() {
         }
     }
     let mut relay = Relay::new();
-    // Congestion windows grow, and buffers with them.
+    // Warm up the congestion windows and buffers.
     relay.run(2_000, batch);
     let before = relay.datagrams;
     relay.run(messages, batch);
@@ -54,8 +54,8 @@ fn main() {
     println!("{messages} messages, {came} datagrams came and {went} went");
 }
 
-/// A client's connection as both sides know it, and its stream.
-struct Line {
+/// The keys of both ends of a connection, and its stream.
+struct ConnectionPair {
     client: QuicKey,
     server: QuicKey,
     stream: StreamId,
@@ -63,10 +63,10 @@ struct Line {
 
 struct Relay {
     world: World,
-    publisher: Line,
-    subscriber: Line,
-    told: Vec<Output>,
-    /// To the server and from it.
+    publisher: ConnectionPair,
+    subscriber: ConnectionPair,
+    outputs: Vec<Output>,
+    /// Datagrams received and sent by the server.
     datagrams: [usize; 2],
 }
 
@@ -80,7 +80,7 @@ impl Relay {
             world.run_for(Duration::from_secs(1));
             let taken = world.shards[0].read(server, stream, &mut [0; 100]);
             assert_eq!(taken.unwrap().bytes, 60);
-            Line {
+            ConnectionPair {
                 client,
                 server,
                 stream,
@@ -90,19 +90,19 @@ impl Relay {
             world,
             publisher,
             subscriber,
-            told: Vec::with_capacity(1_000),
+            outputs: Vec::with_capacity(1_000),
             datagrams: [0; 2],
         }
     }
 
-    /// Has so many messages published, `batch` at a time, and each batch delivered before the next.
+    /// Publishes `messages` messages in batches, and delivers each batch before the next.
     fn run(&mut self, messages: usize, batch: usize) {
         let (mut left, mut buffer) = (messages, vec![0; 64 * 1024]);
         let payload = vec![7; batch * MESSAGE_BYTES];
         while left > 0 {
             let bytes = batch.min(left) * MESSAGE_BYTES;
             left -= batch.min(left);
-            let Line { client, stream, .. } = self.publisher;
+            let ConnectionPair { client, stream, .. } = self.publisher;
             let (mut written, mut delivered) = (0, 0);
             while delivered < bytes {
                 written += self
@@ -111,14 +111,14 @@ impl Relay {
                     .write(client, stream, &payload[written..bytes])
                     .unwrap_or_default();
                 self.turn(&mut buffer);
-                let Line { client, stream, .. } = self.subscriber;
+                let ConnectionPair { client, stream, .. } = self.subscriber;
                 let taken = self.world.client.read(client, stream, &mut buffer);
                 delivered += taken.unwrap().bytes;
             }
         }
     }
 
-    /// What the clients have to say goes to the server, then the other way round.
+    /// Transfers datagrams from the clients to the server, then back.
     fn turn(&mut self, buffer: &mut [u8]) {
         let mut sent = Vec::with_capacity(1 << 16);
         self.world.now = self.world.now + TRIP;
@@ -127,26 +127,26 @@ impl Relay {
             let packet = packet(self.world.client_address, SERVER, header, &sent);
             self.datagrams[0] += datagrams(&packet).iter().count();
             let shard = &mut self.world.shards[0];
-            counted_receive(shard, &datagrams(&packet), now, &mut self.told);
+            counted_receive(shard, &datagrams(&packet), now, &mut self.outputs);
         }
         let (from, to) = (&self.publisher, &self.subscriber);
         let shard = &mut self.world.shards[0];
         counted_pass_on(shard, from, to, buffer);
-        self.told.clear();
+        self.outputs.clear();
         self.world.now = now + TRIP;
         let now = self.world.now;
         while let Some(header) = counted_transmit(&mut self.world.shards[0], now, &mut sent) {
             let packet = packet(SERVER, self.world.client_address, header, &sent);
             self.datagrams[1] += datagrams(&packet).iter().count();
             let client = &mut self.world.client;
-            client.handle_datagrams(&datagrams(&packet), now, &mut self.told);
+            client.handle_datagrams(&datagrams(&packet), now, &mut self.outputs);
         }
-        self.world.client.handle_timeout(now, &mut self.told);
-        self.told.clear();
+        self.world.client.handle_timeout(now, &mut self.outputs);
+        self.outputs.clear();
     }
 }
 
-/// What arrives of what was sent, in one piece as the kernel hands it over.
+/// Converts a send into a received packet, coalesced as by GRO.
 fn packet(
     from: std::net::SocketAddr,
     to: std::net::SocketAddr,
@@ -183,7 +183,12 @@ fn counted_receive(
 
 /// Reads what the publisher's stream has, and writes it to the subscriber's.
 #[inline(never)]
-fn counted_pass_on(server: &mut Endpoint, from: &Line, to: &Line, buffer: &mut [u8]) {
+fn counted_pass_on(
+    server: &mut Endpoint,
+    from: &ConnectionPair,
+    to: &ConnectionPair,
+    buffer: &mut [u8],
+) {
     let taken = server.read(from.server, from.stream, buffer).unwrap();
     if taken.bytes > 0 {
         let written = server.write(to.server, to.stream, &buffer[..taken.bytes]);

@@ -1,4 +1,4 @@
-//! A QUIC server that sends back what it gets on each stream, with a certificate made for the occasion.
+//! A QUIC server that echoes each stream, with a temporary self-signed certificate.
 //!
 //! `cargo run -p shard-quic --example quic_echo -- 127.0.0.1:14567`
 #![allow(clippy::disallowed_methods, clippy::print_stdout, reason = "a program")]
@@ -55,8 +55,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         driver.take_datagrams(socket, 1000, |datagrams| {
             endpoint.handle_datagrams(&datagrams, now, &mut out);
         });
-        while endpoint.has_hellos() {
-            endpoint.answer_hello(now, &mut out);
+        while endpoint.has_incoming() {
+            endpoint.accept_next(now, &mut out);
         }
         endpoint.handle_timeout(now, &mut out);
         for output in out.drain(..) {
@@ -88,11 +88,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// What was read from a stream and is not written yet, and whether more will come.
+/// For each stream, the data still to echo and whether the client has finished.
 type Waiting = BTreeMap<(QuicKey, StreamId), (Vec<u8>, bool)>;
 
-/// Sends back what has arrived. Nothing more is read while the client does not take it, so a slow client
-/// holds itself back.
+/// Echoes received data. Reading pauses while writes are blocked, which applies backpressure to a
+/// slow client.
 fn echo(endpoint: &mut Endpoint, waiting: &mut Waiting, connection: QuicKey, stream: StreamId) {
     let (mut bytes, mut finished) = waiting.remove(&(connection, stream)).unwrap_or_default();
     loop {
@@ -121,11 +121,8 @@ fn echo(endpoint: &mut Endpoint, waiting: &mut Waiting, connection: QuicKey, str
     }
 }
 
-/// A self-signed certificate for `name`, and nobody asked for his.
-#[expect(
-    deprecated,
-    reason = "it lacks key exchange against quantum computers, which this server can do without"
-)]
+/// A TLS configuration with a self-signed certificate for `name` and no client authentication.
+#[expect(deprecated, reason = "the example needs no post-quantum key exchange")]
 fn certified(name: &str) -> Result<rustls::ServerConfig, Box<dyn Error>> {
     let made = rcgen::generate_simple_self_signed(vec![name.to_owned()])?;
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der())?;

@@ -1,4 +1,4 @@
-//! The shard's time as `quinn-proto` wants it.
+//! Adapts the shard's clock for `quinn-proto`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant as SystemInstant, SystemTime, UNIX_EPOCH};
 use quinn_proto::TimeSource;
 use wire_message::Instant;
 
-/// Converts between the two kinds of monotonic time.
+/// Converts between the shard's instants and those of the standard library.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     start: SystemInstant,
@@ -22,14 +22,15 @@ impl Clock {
         self.start + now.since(Instant::ZERO)
     }
 
-    pub(crate) fn ours(self, at: SystemInstant) -> Instant {
+    pub(crate) fn shard_time(self, at: SystemInstant) -> Instant {
         Instant::ZERO + at.saturating_duration_since(self.start)
     }
 }
 
-/// Dates tokens with the time of the latest input, for they want wall time and end with the process.
+/// Time source for address validation tokens, set from the latest input. Tokens do not outlive the
+/// process, so monotonic time can stand in for wall time.
 ///
-/// Atomic because the trait asks for it; one thread uses it.
+/// Only one thread uses it; it is atomic because the trait requires `Sync`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TokenTime(Arc<AtomicU64>);
 

@@ -1,7 +1,7 @@
-//! How much a connection may have under way.
+//! Congestion control with a minimum window.
 //!
-//! Messages are few and small, and what delays them is a window that has shrunk. It shrinks with each loss, but hardly grows while
-//! there is little to send. So on a link that loses a datagram now and then it would stay at two datagrams, and messages would wait
+//! MQTT traffic is mostly application-limited, so the congestion window shrinks on each loss but
+//! hardly grows. On a slightly lossy link it would stay at two datagrams, and messages would wait
 //! for acknowledgements.
 
 use std::any::Any;
@@ -13,28 +13,29 @@ use quinn_proto::congestion::{
     Controller, ControllerFactory, ControllerMetrics, NewReno, NewRenoConfig,
 };
 
-/// `NewReno` (RFC 9002 section 7), whose window does not fall below that of a new connection: whoever comes again may have as much.
-/// Only if nothing gets through for long, it does (persistent congestion, section 7.6), until it has grown again.
+/// `NewReno` (RFC 9002 section 7) with the initial window as a floor, which a client could also get
+/// by reconnecting. Persistent congestion (section 7.6) suspends the floor until the window has
+/// recovered.
 #[derive(Clone)]
-struct Window {
+struct FlooredNewReno {
     reno: NewReno,
-    has_collapsed: bool,
+    floor_suspended: bool,
 }
 
-/// Makes them.
+/// Creates a controller for each connection.
 #[derive(Debug, Default)]
-pub(crate) struct Windows(Arc<NewRenoConfig>);
+pub(crate) struct FlooredNewRenoFactory(Arc<NewRenoConfig>);
 
-impl ControllerFactory for Windows {
+impl ControllerFactory for FlooredNewRenoFactory {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
-        Box::new(Window {
+        Box::new(FlooredNewReno {
             reno: NewReno::new(Arc::clone(&self.0), now, current_mtu),
-            has_collapsed: false,
+            floor_suspended: false,
         })
     }
 }
 
-impl Controller for Window {
+impl Controller for FlooredNewReno {
     fn on_ack(
         &mut self,
         now: Instant,
@@ -44,7 +45,7 @@ impl Controller for Window {
         rtt: &RttEstimator,
     ) {
         self.reno.on_ack(now, sent, bytes, app_limited, rtt);
-        self.has_collapsed &= self.reno.window() < self.reno.initial_window();
+        self.floor_suspended &= self.reno.window() < self.reno.initial_window();
     }
 
     fn on_congestion_event(
@@ -56,7 +57,7 @@ impl Controller for Window {
     ) {
         self.reno
             .on_congestion_event(now, sent, is_persistent_congestion, lost_bytes);
-        self.has_collapsed |= is_persistent_congestion;
+        self.floor_suspended |= is_persistent_congestion;
     }
 
     fn on_mtu_update(&mut self, new_mtu: u16) {
@@ -64,7 +65,7 @@ impl Controller for Window {
     }
 
     fn window(&self) -> u64 {
-        if self.has_collapsed {
+        if self.floor_suspended {
             self.reno.window()
         } else {
             self.reno.window().max(self.reno.initial_window())

@@ -1,4 +1,4 @@
-//! One connection, wherever it lives.
+//! Per-connection state.
 
 use std::net::SocketAddr;
 
@@ -8,14 +8,14 @@ use wire_message::{Instant, ShardId};
 
 use crate::{LossReason, Output, QuicPeer, StreamId};
 
-/// Marks keys of QUIC connections.
+/// Marker type for [`QuicKey`].
 #[derive(Debug)]
 pub enum OfQuic {}
 
-/// A connection of one endpoint.
+/// Identifies a connection within its endpoint.
 pub type QuicKey = Key<OfQuic>;
 
-/// The endpoint that accepted a connection, and the connection's number there.
+/// The shard that accepted a connection, and the connection's handle in that shard's router.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Origin {
     pub(crate) shard: ShardId,
@@ -33,30 +33,31 @@ impl Origin {
     }
 }
 
-/// How far a connection has come, as its shard knows it.
+/// Lifecycle state of a connection, as reported to the shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Nobody was told about it.
+    /// Not reported yet.
     Handshaking,
-    /// Established before the handshake was over.
+    /// Reported as established because of 0-RTT data, while the handshake continues.
     Early,
     Established,
-    /// Lost, and its shard knows. What had arrived can be read until the protocol forgets it.
+    /// Reported as lost. Received data remains readable until the connection has drained.
     Lost,
-    /// Closed by its shard; the protocol still answers stray packets for a moment.
-    Over,
+    /// Closed by the shard, and briefly still responding to stray packets.
+    Closed,
 }
 
-/// What an endpoint keeps of a connection that lives with it.
+/// A connection that this endpoint hosts.
 pub(crate) struct Connection {
-    /// In place: on its own it would be 16 bytes too large for the allocator's next smaller size, and cost a kilobyte more.
+    /// Stored inline: boxed, it would exceed an allocator size class by 16 bytes and waste a
+    /// kilobyte.
     pub(crate) quic: quinn_proto::Connection,
     pub(crate) origin: Origin,
     pub(crate) tag: u64,
-    pub(crate) appointments: Appointments,
-    pub(crate) moving: Option<Box<Move>>,
+    pub(crate) deadlines: Deadlines,
+    pub(crate) migration: Option<Box<Migration>>,
     pub(crate) phase: Phase,
-    /// Stands in the list of those that may have something to send.
+    /// Whether the connection is in the send queue.
     pub(crate) queued: bool,
 }
 
@@ -65,25 +66,25 @@ const _: () = assert!(
     "what an idle connection costs besides quinn-proto's part"
 );
 
-/// From when the other side's packets come from another address until it has shown that it is there. Who can send its
-/// packets on can give them any address.
+/// A change of the peer's address that has not been reported yet. The new address is trusted only
+/// after path validation, because an attacker that forwards packets can spoof their source.
 ///
 /// # Specification
 ///
 /// RFC 9000 sections 8.2 and 9.3.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Move {
-    /// The address that counts until then.
+pub(crate) struct Migration {
+    /// The last validated address.
     from: SocketAddr,
-    pub(crate) is_proved: bool,
+    pub(crate) is_validated: bool,
 }
 
-/// A connection between two shards. Everything that was not read or sent is inside.
-pub struct Departed {
+/// A connection being handed over between shards, with all its unread and unsent data.
+pub struct DetachedConnection {
     pub(crate) quic: Box<quinn_proto::Connection>,
     pub(crate) origin: Origin,
     pub(crate) tag: u64,
-    pub(crate) moving: Option<Box<Move>>,
+    pub(crate) migration: Option<Box<Migration>>,
     pub(crate) phase: Phase,
 }
 
@@ -93,49 +94,55 @@ impl Connection {
             quic,
             origin,
             tag: 0,
-            appointments: Appointments::default(),
-            moving: None,
+            deadlines: Deadlines::default(),
+            migration: None,
             phase: Phase::Handshaking,
             queued: false,
         }
     }
 
-    /// Whether somebody knows its key and takes it for alive.
+    /// Whether the caller holds the key and considers the connection alive.
     pub(crate) fn is_known(&self) -> bool {
         match self.phase {
-            // Who connects has the key from the start.
+            // A client gets its key from `connect`.
             Phase::Handshaking => self.quic.side().is_client(),
             Phase::Early | Phase::Established => true,
-            Phase::Lost | Phase::Over => false,
+            Phase::Lost | Phase::Closed => false,
         }
     }
 
-    /// Whether nothing more is to be told about it.
-    pub(crate) const fn is_over(&self) -> bool {
-        matches!(self.phase, Phase::Lost | Phase::Over)
+    /// Whether the connection is lost or closed, and so produces no more outputs.
+    pub(crate) const fn has_ended(&self) -> bool {
+        matches!(self.phase, Phase::Lost | Phase::Closed)
     }
 
-    /// The last address at which the other side has shown to be.
+    /// The peer's last validated address.
     pub(crate) fn address(&self) -> SocketAddr {
-        let moving = self.moving.as_ref().filter(|moving| !moving.is_proved);
-        moving.map_or_else(|| self.quic.remote_address(), |moving| moving.from)
+        let migration = self
+            .migration
+            .as_ref()
+            .filter(|migration| !migration.is_validated);
+        migration.map_or_else(|| self.quic.remote_address(), |migration| migration.from)
     }
 
-    /// Whether the other side has shown to be at an address of which nobody was told.
-    pub(crate) fn has_moved(&self) -> bool {
-        self.moving.as_ref().is_some_and(|moving| moving.is_proved)
+    /// Whether a new peer address is validated but not yet reported.
+    pub(crate) fn has_migrated(&self) -> bool {
+        self.migration
+            .as_ref()
+            .is_some_and(|migration| migration.is_validated)
     }
 
-    /// Lets `act` happen to the connection, and watches the peer's address. Tells of a new one that was proved before.
-    pub(crate) fn observed(
+    /// Runs `act` on the connection and tracks any change of the peer's address. First reports a
+    /// migration that has been validated.
+    pub(crate) fn with_path_tracking(
         &mut self,
         key: QuicKey,
         out: &mut Vec<Output>,
         act: impl FnOnce(&mut quinn_proto::Connection),
     ) {
         let before = self.quic.remote_address();
-        if self.has_moved() {
-            self.moving = None;
+        if self.has_migrated() {
+            self.migration = None;
             if self.is_known() {
                 out.push(Output::Moved {
                     connection: key,
@@ -147,9 +154,12 @@ impl Connection {
         act(&mut self.quic);
         let address = self.quic.remote_address();
         if address != before {
-            let from = self.moving.take().map_or(before, |moving| moving.from);
-            let is_proved = false;
-            self.moving = (address != from).then(|| Box::new(Move { from, is_proved }));
+            let from = self
+                .migration
+                .take()
+                .map_or(before, |migration| migration.from);
+            let is_validated = false;
+            self.migration = (address != from).then(|| Box::new(Migration { from, is_validated }));
         }
     }
 
@@ -160,26 +170,30 @@ impl Connection {
         segments_max: usize,
         buffer: &mut Vec<u8>,
     ) -> Option<Transmit> {
-        let moving = self.moving.as_mut().filter(|moving| !moving.is_proved);
-        let Some(moving) = moving else {
+        let migration = self
+            .migration
+            .as_mut()
+            .filter(|migration| !migration.is_validated);
+        let Some(migration) = migration else {
             return self.quic.poll_transmit(now, segments_max, buffer);
         };
         let before = self.quic.stats();
         let transmit = self.quic.poll_transmit(now, segments_max, buffer)?;
         let after = self.quic.stats();
-        // `quinn-proto` asks for an answer in every packet to the new address until it has one, but for those that
-        // try out its MTU; and it goes back to the old address if none comes in time.
-        let has_asked = after.frame_tx.path_challenge > before.frame_tx.path_challenge
+        // `quinn-proto` puts a path challenge in every packet to an unvalidated address, except MTU
+        // probes, and reverts to the old address on timeout. So a packet without one implies
+        // successful validation.
+        let has_probed = after.frame_tx.path_challenge > before.frame_tx.path_challenge
             || after.path.sent_plpmtud_probes > before.path.sent_plpmtud_probes;
-        moving.is_proved = !has_asked
+        migration.is_validated = !has_probed
             && transmit.destination == self.quic.remote_address()
             && !self.quic.is_handshaking()
             && !self.quic.is_closed();
         Some(transmit)
     }
 
-    /// Tells what has happened to the connection and its streams.
-    pub(crate) fn tell(&mut self, connection: QuicKey, out: &mut Vec<Output>) {
+    /// Converts pending connection and stream events into outputs.
+    pub(crate) fn poll_events(&mut self, connection: QuicKey, out: &mut Vec<Output>) {
         let tag = self.tag;
         while let Some(event) = self.quic.poll() {
             match event {
@@ -189,9 +203,9 @@ impl Connection {
                 }
                 Event::Connected => self.establish(connection, Phase::Established, out),
                 Event::ConnectionLost { reason } => {
-                    let told = self.is_known();
+                    let is_reported = self.is_known();
                     self.phase = Phase::Lost;
-                    if told {
+                    if is_reported {
                         let reason = LossReason::of(&reason);
                         out.push(Output::Lost {
                             connection,
@@ -200,8 +214,8 @@ impl Connection {
                         });
                     }
                 }
-                Event::Stream(event) if !self.is_over() => {
-                    self.tell_stream(connection, &event, out);
+                Event::Stream(event) if !self.has_ended() => {
+                    self.report_stream_event(connection, &event, out);
                 }
                 Event::Stream(_)
                 | Event::HandshakeDataReady
@@ -223,7 +237,12 @@ impl Connection {
         });
     }
 
-    fn tell_stream(&mut self, connection: QuicKey, event: &StreamEvent, out: &mut Vec<Output>) {
+    fn report_stream_event(
+        &mut self,
+        connection: QuicKey,
+        event: &StreamEvent,
+        out: &mut Vec<Output>,
+    ) {
         let tag = self.tag;
         match event {
             StreamEvent::Opened { dir } => {
@@ -279,19 +298,19 @@ impl Connection {
     }
 }
 
-/// Times at which a connection stands in the timing wheel, which forgets nothing.
+/// Deadlines that a connection has in the timer wheel, which cannot cancel entries.
 ///
-/// A connection that talks sets a timer for milliseconds from now again and again, in front of the one
-/// for its long silence. With the two earliest remembered, the far one is not entered anew each time.
+/// An active connection repeatedly sets short timers ahead of its idle timeout. Tracking two
+/// deadlines avoids inserting the distant one again each time.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Appointments {
+pub(crate) struct Deadlines {
     near: Instant,
     far: Instant,
 }
 
 const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
-impl Default for Appointments {
+impl Default for Deadlines {
     fn default() -> Self {
         Self {
             near: NEVER,
@@ -300,9 +319,9 @@ impl Default for Appointments {
     }
 }
 
-impl Appointments {
-    /// Asks to be woken at `at`; true if the wheel must be told.
-    pub(crate) fn make(&mut self, at: Instant) -> bool {
+impl Deadlines {
+    /// Requests a wake-up by `at`. Returns whether the caller must add a wheel entry.
+    pub(crate) fn request(&mut self, at: Instant) -> bool {
         if self.near <= at {
             return false;
         }
@@ -313,8 +332,8 @@ impl Appointments {
         true
     }
 
-    /// An entry of the wheel came at `now`; false if an earlier request made it pointless.
-    pub(crate) fn keep(&mut self, now: Instant) -> bool {
+    /// Handles a wheel entry that fired at `now`. Returns `false` if the entry was superseded.
+    pub(crate) fn expire(&mut self, now: Instant) -> bool {
         if self.near > now {
             return false;
         }
@@ -329,40 +348,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_far_appointment_is_made_once_however_often_a_near_one_is() {
-        let mut appointments = Appointments::default();
+    fn a_distant_deadline_is_scheduled_only_once() {
+        let mut deadlines = Deadlines::default();
         let far = Instant::from_secs(60);
-        assert!(appointments.make(far));
+        assert!(deadlines.request(far));
         for second in 1..50 {
             let near = Instant::from_secs(second);
-            assert!(appointments.make(near), "sooner than what stands");
-            assert!(!appointments.make(near + core::time::Duration::from_nanos(1)));
-            assert!(appointments.keep(near));
-            assert!(!appointments.make(far), "it stands already");
-            assert!(!appointments.keep(near), "nothing else is due");
+            assert!(deadlines.request(near), "it is the earliest deadline");
+            assert!(!deadlines.request(near + core::time::Duration::from_nanos(1)));
+            assert!(deadlines.expire(near));
+            assert!(!deadlines.request(far), "it is already scheduled");
+            assert!(!deadlines.expire(near), "nothing else is due");
         }
-        assert!(appointments.keep(far));
-        assert!(appointments.make(far));
+        assert!(deadlines.expire(far));
+        assert!(deadlines.request(far));
     }
 
     #[test]
     fn no_request_is_forgotten() {
-        // Whatever is asked for, something comes no later than that.
-        let mut appointments = Appointments::default();
+        // For every request, some entry fires no later than the requested time.
+        let mut deadlines = Deadlines::default();
         let mut wheel = std::collections::BTreeSet::new();
         for at in [50, 20, 90, 10, 30, 5, 70] {
             let at = Instant::from_secs(at);
-            if appointments.make(at) {
+            if deadlines.request(at) {
                 wheel.insert(at);
             }
             assert!(wheel.first().is_some_and(|first| *first <= at));
         }
         let mut kept = Vec::new();
         for at in wheel {
-            if appointments.keep(at) {
+            if deadlines.expire(at) {
                 kept.push(at.as_secs());
-                // The owner looks what is true now, and asks again.
-                appointments.make(Instant::from_secs(90));
+                // After each expiry the owner requests its next deadline.
+                deadlines.request(Instant::from_secs(90));
             }
         }
         assert_eq!(kept.first(), Some(&5));

@@ -1,9 +1,8 @@
-//! Connection ids that say which shard a connection was accepted by, to those who know the key.
+//! Connection IDs that encode the accepting shard, masked with a secret key.
 //!
-//! Eight bytes, `s r r r r x x x`: all but the first are random, and the first is the number of the
-//! shard XOR the top byte of `rrrr` times the key. So a few instructions of the kernel's packet filter
-//! find the shard's socket, while an id tells an onlooker neither the shard nor that two of them belong
-//! together (RFC 9000 section 5.1).
+//! An ID has eight bytes, `s r r r r x x x`. The first is the shard number XOR the top byte of
+//! `rrrr` times the key, and the rest are random. A short BPF program can thus select the shard's
+//! socket, while an observer can neither read the shard nor link two IDs (RFC 9000 section 5.1).
 
 use quinn_proto::{ConnectionId, ConnectionIdGenerator};
 use shard_uring::FilterInstruction;
@@ -11,10 +10,10 @@ use wire_message::ShardId;
 
 use crate::tls::RandomBytes;
 
-/// Length of the ids that we issue.
+/// Length of locally issued connection IDs.
 const LENGTH: usize = 8;
 
-/// The factor of a listener; odd, so that all bits of `rrrr` count.
+/// A listener's secret multiplier. It is odd, so that every bit of `rrrr` affects the product.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SteeringKey(u32);
 
@@ -25,7 +24,7 @@ impl SteeringKey {
         Self(u32::from_be_bytes(bytes) | 1)
     }
 
-    /// What hides the shard's number in an id with these random bytes.
+    /// The mask for the shard number in an ID with these random bytes.
     const fn mask(self, random: [u8; 4]) -> u8 {
         let product = u32::from_be_bytes(random).wrapping_mul(self.0);
         product.to_be_bytes()[0]
@@ -56,11 +55,11 @@ impl ConnectionIdGenerator for Generator {
     }
 }
 
-/// The packet filter that gives each datagram to the socket of the shard that accepted its connection.
+/// Returns the BPF program that steers each datagram to the shard that accepted its connection.
 ///
-/// For [`shard_uring::DatagramSettings::open_group`], with one socket per shard in the shards' order.
-/// `seed` is [`crate::EndpointIdentity::seed`]. Packets of a handshake (long headers) are left to the
-/// hash of the addresses: those of one client agree in it.
+/// Pass it to [`shard_uring::DatagramSettings::open_group`], with one socket per shard in shard
+/// order. `seed` is [`crate::EndpointIdentity::seed`]. Handshake packets (long headers) fall back
+/// to the address hash, which is stable for one client.
 #[must_use]
 pub fn steering(seed: &[u8; 32]) -> [FilterInstruction; 10] {
     const LOAD_BYTE: u16 = 0x30;
@@ -86,7 +85,7 @@ pub fn steering(seed: &[u8; 32]) -> [FilterInstruction; 10] {
     [
         plain(LOAD_BYTE, 0),
         long_header,
-        // The id begins behind the first byte of a short header.
+        // In a short header, the connection ID starts at offset 1.
         plain(LOAD_WORD, 2),
         plain(MULTIPLY, key),
         plain(SHIFT_RIGHT, 24),
@@ -94,7 +93,7 @@ pub fn steering(seed: &[u8; 32]) -> [FilterInstruction; 10] {
         plain(LOAD_BYTE, 1),
         plain(XOR_X, 0),
         plain(RETURN, 0),
-        // No such socket: the kernel goes by the hash.
+        // An index out of range makes the kernel use the address hash.
         plain(RETURN_CONSTANT, u32::MAX),
     ]
 }

@@ -1,4 +1,4 @@
-//! One listener's part of one shard.
+//! The QUIC endpoint of one listener on one shard.
 
 mod accept;
 mod connect;
@@ -22,12 +22,12 @@ use shard_uring::DatagramHeader;
 use wire_message::{Instant, Map, Seed, ShardId};
 
 use crate::clock::{Clock, TokenTime};
-use crate::congestion::Windows;
+use crate::congestion::FlooredNewRenoFactory;
 use crate::connection::{Connection, OfQuic, Origin, QuicKey};
 use crate::connection_id::{Generator, SteeringKey};
 use crate::limits::{
-    HELLO_BYTES_MAX, HELLOS_BYTES_MAX, PACKETS_PER_ACKNOWLEDGEMENT, RECEIVED_BYTES_MAX,
-    RESET_INTERVAL, RETRY_TOKEN_TIME, STREAMS_AT_FIRST, TIMERS_PER_CALL_MAX,
+    INCOMING_BYTES_MAX, INCOMING_TOTAL_BYTES_MAX, INITIAL_STREAMS_MAX, PACKETS_PER_ACKNOWLEDGEMENT,
+    RECEIVED_BYTES_MAX, RESET_INTERVAL, RETRY_TOKEN_LIFETIME, TIMERS_PER_CALL_MAX,
 };
 use crate::tls::version::{VERSION_1, VERSION_2};
 use crate::tls::{RandomBytes, ServerTls, reset_key, token_key};
@@ -35,9 +35,9 @@ use crate::{EndpointCounts, EndpointIdentity, EndpointSettings, Output};
 
 pub use connect::{ConnectError, QuicClient};
 pub use home::EndpointMessage;
-pub use streams::{ReadError, Taken, WriteError};
+pub use streams::{ReadError, StreamRead, WriteError};
 
-use accept::Door;
+use accept::ServerConfigs;
 use home::Home;
 
 /// The TLS configuration has no TLS 1.3 with AES-128-GCM, which QUIC needs.
@@ -45,29 +45,29 @@ use home::Home;
 #[error("QUIC needs TLS 1.3 with the suite TLS_AES_128_GCM_SHA256")]
 pub struct UnsuitableTls;
 
-/// Connections that one shard accepts or houses for one listener.
+/// The connections that one shard accepts or hosts for one listener.
 pub struct Endpoint {
     shard: ShardId,
     settings: EndpointSettings,
-    /// Accepts connections, and tells whose a datagram is.
+    /// Accepts connections and maps datagrams to them.
     router: quinn_proto::Endpoint,
-    /// What `router` goes by with first packets; `None`: nobody connects to it.
-    door: Option<Door>,
-    /// Where the connections live that were accepted here, by their number in `router`.
+    /// Server configurations for `router`; `None` for a client-only endpoint.
+    server_configs: Option<ServerConfigs>,
+    /// Location of each connection accepted here, indexed by its handle in `router`.
     homes: Vec<Home>,
     connections: Slab<Connection, OfQuic>,
-    /// Connections accepted elsewhere that live here.
-    arrived: Map<Origin, QuicKey>,
+    /// Connections handed over by other shards.
+    attached: Map<Origin, QuicKey>,
     timers: Wheel,
-    /// Connections that may have something to send, each once.
-    sending: VecDeque<QuicKey>,
-    /// First packets of clients whose handshakes have not begun.
-    hellos: VecDeque<Incoming>,
-    /// Answers that belong to no connection.
+    /// Connections that may have data to send, without duplicates.
+    send_queue: VecDeque<QuicKey>,
+    /// Connection attempts whose handshake has not started.
+    accept_queue: VecDeque<Incoming>,
+    /// Stateless responses waiting to be sent.
     replies: VecDeque<(DatagramHeader, Vec<u8>)>,
     handshakes: usize,
-    takes_clients: bool,
-    is_leaving: bool,
+    is_accepting: bool,
+    is_shutting_down: bool,
     transport: Arc<TransportConfig>,
     token_time: TokenTime,
     token_seed: [u8; 32],
@@ -76,8 +76,8 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// An endpoint without connections that has come to `now`. With `tls` it accepts clients; of that
-    /// configuration certificates and rules count, and the protocol is `mqtt` whatever it says.
+    /// Creates an endpoint at time `now`. It accepts clients if `tls` is given, using its
+    /// certificates and policies; the ALPN protocol is always `mqtt`.
     ///
     /// # Errors
     ///
@@ -85,7 +85,7 @@ impl Endpoint {
     ///
     /// # Panics
     ///
-    /// Never: peers may be allowed datagrams of any size.
+    /// Never: the maximum UDP payload size is a valid constant.
     pub fn new(
         settings: EndpointSettings,
         identity: &EndpointIdentity,
@@ -99,7 +99,7 @@ impl Endpoint {
         let mut config = EndpointConfig::new(reset_key(&identity.reset_secret));
         config
             .max_udp_payload_size(RECEIVED_BYTES_MAX)
-            .expect("peers may be allowed any size")
+            .expect("the maximum UDP payload size is valid")
             .supported_versions(vec![VERSION_1, VERSION_2])
             .min_reset_interval(RESET_INTERVAL)
             .rng_seed(Some(router_seed))
@@ -115,17 +115,17 @@ impl Endpoint {
             shard,
             settings,
             router: quinn_proto::Endpoint::new(Arc::new(config), None, true, None),
-            door: None,
+            server_configs: None,
             homes: Vec::new(),
             connections: Slab::new(),
-            arrived: Map::with_hasher(Seed::default()),
+            attached: Map::with_hasher(Seed::default()),
             timers: Wheel::new(now),
-            sending: VecDeque::new(),
-            hellos: VecDeque::new(),
+            send_queue: VecDeque::new(),
+            accept_queue: VecDeque::new(),
             replies: VecDeque::new(),
             handshakes: 0,
-            takes_clients: true,
-            is_leaving: false,
+            is_accepting: true,
+            is_shutting_down: false,
             transport,
             token_time: TokenTime::default(),
             token_seed: identity.seed,
@@ -138,36 +138,36 @@ impl Endpoint {
         Ok(endpoint)
     }
 
-    /// Uses other certificates and rules for the clients that come from now on.
+    /// Replaces the TLS configuration for new connections.
     ///
     /// # Errors
     ///
-    /// [`UnsuitableTls`]; the endpoint goes on with what it had.
+    /// [`UnsuitableTls`]; the current configuration stays in effect.
     pub fn replace_tls(&mut self, tls: &rustls::ServerConfig) -> Result<(), UnsuitableTls> {
         let tls = ServerTls::new(tls, self.settings.early_data)?;
         let mut config = ServerConfig::new(Arc::new(tls), token_key(&self.token_seed));
         let mut tokens = ValidationTokenConfig::default();
-        // Retry proves an address when it must be proved; clients get no tokens for later.
+        // Addresses are validated by Retry when needed, so send no `NEW_TOKEN` frames.
         tokens.sent(0);
         config
             .transport_config(Arc::clone(&self.transport))
             .migration(self.settings.migration)
-            .incoming_buffer_size(HELLO_BYTES_MAX)
-            .incoming_buffer_size_total(HELLOS_BYTES_MAX)
-            .retry_token_lifetime(RETRY_TOKEN_TIME)
+            .incoming_buffer_size(INCOMING_BYTES_MAX)
+            .incoming_buffer_size_total(INCOMING_TOTAL_BYTES_MAX)
+            .retry_token_lifetime(RETRY_TOKEN_LIFETIME)
             .validation_token_config(tokens)
             .time_source(Arc::new(self.token_time.clone()));
-        self.door = Some(Door::new(config));
-        self.mind_door();
+        self.server_configs = Some(ServerConfigs::new(config));
+        self.select_server_config();
         Ok(())
     }
 
-    /// Follows other settings: those of handshakes at once, the others with connections that come from now on.
+    /// Replaces the settings. Handshake limits apply immediately, and the rest to new connections.
     ///
     /// # Errors
     ///
     /// As with [`Self::replace_tls`].
-    pub fn retune(
+    pub fn reconfigure(
         &mut self,
         settings: EndpointSettings,
         tls: &rustls::ServerConfig,
@@ -177,63 +177,65 @@ impl Endpoint {
         self.replace_tls(tls)
     }
 
-    /// Whether clients that come from now on are taken, as they are at first, or refused.
-    pub const fn take_clients(&mut self, yes: bool) {
-        self.takes_clients = yes;
+    /// Sets whether new clients are accepted (the default) or refused.
+    pub const fn set_accepting(&mut self, accepting: bool) {
+        self.is_accepting = accepting;
     }
 
-    /// The process is about to end: tells nobody any more that his connection is unknown. Sockets of a group close
-    /// one after the other, and the kernel gives what was for one that is closed to another, whose endpoint does not
-    /// know the client; it would cut him off before his own shard has said goodbye.
-    pub const fn take_leave(&mut self) {
-        self.is_leaving = true;
+    /// Stops sending stateless resets, in preparation for process exit.
+    ///
+    /// The sockets of a group close one by one, and the kernel redirects a closed socket's
+    /// datagrams to another endpoint. A reset from there would disconnect the client before its own
+    /// shard's close reaches it.
+    pub const fn begin_shutdown(&mut self) {
+        self.is_shutting_down = true;
     }
 
-    /// Whether [`Self::replace_tls`] would take `tls`.
+    /// Whether [`Self::replace_tls`] would accept `tls`.
     #[must_use]
-    pub fn suits(tls: &rustls::ServerConfig) -> bool {
+    pub fn supports_tls(tls: &rustls::ServerConfig) -> bool {
         ServerTls::new(tls, false).is_ok()
     }
 
-    /// Number of connections that live here, those that are being closed included.
+    /// Number of connections hosted here, including closing ones.
     #[must_use]
     pub const fn connections(&self) -> usize {
         self.connections.len()
     }
 
-    /// What has been counted so far.
+    /// Returns the endpoint's counters.
     #[must_use]
     pub const fn counts(&self) -> EndpointCounts {
         self.counts
     }
 
-    /// The last address at which the other side has shown to be; `None` if the key is void.
+    /// The peer's last validated address; `None` for a stale key.
     #[must_use]
     pub fn peer_address(&self, connection: QuicKey) -> Option<SocketAddr> {
         Some(self.connections.get(connection)?.address())
     }
 
-    /// What the connection was tagged with last, which outputs made earlier do not carry; `None` if the key
-    /// is void.
+    /// The connection's current tag, which may differ from that in earlier outputs; `None` for a
+    /// stale key.
     #[must_use]
     pub fn tag(&self, connection: QuicKey) -> Option<u64> {
         Some(self.connections.get(connection)?.tag)
     }
 
-    /// Replaces what outputs about the connection carry.
+    /// Sets the tag that the connection's outputs carry.
     pub fn retag(&mut self, connection: QuicKey, tag: u64) {
         if let Some(connection) = self.connections.get_mut(connection) {
             connection.tag = tag;
         }
     }
 
-    /// When to call [`Self::handle_timeout`]; ask again after every other call.
+    /// When to call [`Self::handle_timeout`]. Any other call may change the deadline.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         self.timers.next_due()
     }
 
-    /// Does what is due at `now`. Early or repeated calls are harmless.
+    /// Processes expired timers. Early or repeated calls are harmless.
     pub fn handle_timeout(&mut self, now: Instant, out: &mut Vec<Output>) {
         let mut budget = TIMERS_PER_CALL_MAX;
         while let Some(token) = self.timers.poll(now, &mut budget) {
@@ -241,20 +243,20 @@ impl Endpoint {
             if token & HANDSHAKE_TIMER != 0 {
                 self.handshake_timeout(key, now, out);
             } else if let Some(connection) = self.connections.get_mut(key)
-                && connection.appointments.keep(now)
+                && connection.deadlines.expire(now)
             {
                 let system_now = self.clock.system(now);
-                connection.observed(key, out, |quic| quic.handle_timeout(system_now));
-                self.settle(key, out);
+                connection.with_path_tracking(key, out, |quic| quic.handle_timeout(system_now));
+                self.process_events(key, out);
             }
         }
     }
 }
 
-/// Marks timers that end handshakes. Keys leave the top bits free.
+/// Token flag for handshake timeouts. Keys do not use the top bits.
 const HANDSHAKE_TIMER: u64 = 1 << 63;
 
-/// What `quinn-proto` is to do, with its memory for an idle connection kept small.
+/// Builds a transport configuration that keeps idle connections small.
 fn transport(settings: &EndpointSettings) -> TransportConfig {
     let mut transport = TransportConfig::default();
     let mut acknowledgements = AckFrequencyConfig::default();
@@ -266,12 +268,12 @@ fn transport(settings: &EndpointSettings) -> TransportConfig {
     let mtu_discovery = settings.datagram_bytes_max.map(|bytes| {
         let mut discovery = MtuDiscoveryConfig::default();
         discovery.upper_bound(bytes);
-        // Looking again would wake devices that sleep.
+        // Frequent MTU probes would wake sleeping devices.
         discovery.interval(Duration::from_hours(24));
         discovery
     });
     transport
-        .max_concurrent_bidi_streams(VarInt::from(settings.streams_max.min(STREAMS_AT_FIRST)))
+        .max_concurrent_bidi_streams(VarInt::from(settings.streams_max.min(INITIAL_STREAMS_MAX)))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .max_idle_timeout(idle_timeout)
         .keep_alive_interval(settings.keep_alive)
@@ -283,6 +285,6 @@ fn transport(settings: &EndpointSettings) -> TransportConfig {
         .ack_frequency_config(Some(acknowledgements))
         // No unreliable datagrams (RFC 9221).
         .datagram_receive_buffer_size(None)
-        .congestion_controller_factory(Arc::new(Windows::default()));
+        .congestion_controller_factory(Arc::new(FlooredNewRenoFactory::default()));
     transport
 }

@@ -1,17 +1,16 @@
-//! QUIC below MQTT: datagrams in and out, streams in between.
+//! A sans-I/O QUIC transport for MQTT.
 //!
-//! An [`Endpoint`] is one listener's part of one shard. It is given the datagrams that the shard's
-//! socket received and the time, and tells what follows as [`Output`]s; it writes the datagrams to send
-//! into buffers of the caller's. It opens no socket and reads no clock. The protocol itself is
-//! `quinn-proto`'s; TLS is rustls'.
+//! Each listener has one [`Endpoint`] per shard. It takes received datagrams and the current time,
+//! reports [`Output`]s, and writes outgoing datagrams to the caller's buffers. It opens no socket
+//! and reads no clock. `quinn-proto` implements the protocol, and rustls implements TLS.
 //!
-//! A connection belongs to the endpoint that accepted it, which alone can tell whose a datagram is. It
-//! may live with another shard: it [departs](Endpoint::depart), [arrives](Endpoint::arrive) there, and
-//! what the two endpoints must tell each other about it travels as [`EndpointMessage`]s.
+//! Only the endpoint that accepted a connection can route its datagrams. The connection itself can
+//! be [detached](Endpoint::detach) and [attached](Endpoint::attach) on another shard, after which
+//! the two endpoints exchange [`EndpointMessage`]s.
 //!
-//! Invariants: a client is not mentioned before [`Output::Established`], nor a connection after
-//! [`Output::Lost`]; a key never names another connection; who does not read a stream is sent no more
-//! than its window; nothing that a peer sends makes an endpoint panic.
+//! Invariants: no output refers to a client before [`Output::Established`], or to a connection
+//! after [`Output::Lost`]; a stale key never refers to another connection; an unread stream
+//! receives no more than its window; no input from a peer causes a panic.
 //!
 //! Start with [`Endpoint::handle_datagrams`], or with `examples/quic_echo.rs`, which has the whole loop.
 
@@ -25,10 +24,10 @@ mod output;
 mod settings;
 mod tls;
 
-pub use connection::{Departed, OfQuic, QuicKey};
+pub use connection::{DetachedConnection, OfQuic, QuicKey};
 pub use connection_id::steering;
 pub use endpoint::{
-    ConnectError, Endpoint, EndpointMessage, QuicClient, ReadError, Taken, UnsuitableTls,
+    ConnectError, Endpoint, EndpointMessage, QuicClient, ReadError, StreamRead, UnsuitableTls,
     WriteError,
 };
 pub use output::{LossReason, Output, QuicPeer, StreamId};

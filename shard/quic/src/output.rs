@@ -1,4 +1,4 @@
-//! What an endpoint tells its shard.
+//! Outputs from an endpoint to its shard.
 
 use core::fmt;
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use wire_message::ShardId;
 
 use crate::{EndpointMessage, QuicKey};
 
-/// Names a stream of a connection, as QUIC does (RFC 9000 section 2.1).
+/// A QUIC stream ID (RFC 9000 section 2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub(crate) VarInt);
 
@@ -26,28 +26,28 @@ impl fmt::Display for StreamId {
     }
 }
 
-/// What the handshake told about the other side.
+/// Peer information from the TLS handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuicPeer {
-    /// The server's name that the client asked for (SNI).
+    /// The server name that the client requested (SNI).
     pub server_name: Option<Box<str>>,
-    /// The certificate that the other side showed, verified, as DER.
+    /// The peer's verified certificate (DER).
     pub certificate: Option<Box<[u8]>>,
-    /// Those that had come with it, if it was verified in an earlier handshake only, from which the client has a
-    /// ticket: it may have expired since.
-    pub issuers_before: Option<Box<[Box<[u8]>]>>,
+    /// The certificate's issuer chain, only for a resumed session. It was verified in the original
+    /// handshake and may have expired since.
+    pub resumed_issuers: Option<Box<[Box<[u8]>]>>,
 }
 
-/// Why a connection is over.
+/// Why a connection was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossReason {
-    /// The other side's application closed it, with this code.
+    /// The peer's application closed it with this code.
     Closed(u64),
-    /// One of the two implementations closed it, with this error code (RFC 9000 section 20.1).
+    /// Either side closed it with this transport error code (RFC 9000 section 20.1).
     Failed(u64),
-    /// The other side does not know it any more, having restarted most likely.
+    /// The peer sent a stateless reset, most likely after a restart.
     Reset,
-    /// Nothing was heard for longer than the idle timeout.
+    /// The idle timeout or the handshake timeout expired.
     TimedOut,
 }
 
@@ -61,7 +61,7 @@ impl LossReason {
             ConnectionError::TransportError(error) => Self::Failed(error.code.into()),
             ConnectionError::Reset => Self::Reset,
             ConnectionError::TimedOut => Self::TimedOut,
-            // Errors of making a connection; none exists yet that could be lost.
+            // These errors are not reported for an established connection.
             ConnectionError::VersionMismatch
             | ConnectionError::LocallyClosed
             | ConnectionError::CidsExhausted => Self::Failed(0),
@@ -69,31 +69,30 @@ impl LossReason {
     }
 }
 
-/// Something that happened to a connection, which the shard should know or do.
+/// A connection event, or a message that the shard must forward.
 ///
-/// `tag` is what the connection was [tagged](crate::Endpoint::retag) with, 0 at first.
+/// `tag` is the value set by [`crate::Endpoint::retag`], initially 0.
 #[derive(Debug)]
 pub enum Output {
-    /// The handshake with a client, or with a server, is done. The first output about a connection.
+    /// The connection is ready for use. This is its first output.
     Established {
         /// The connection.
         connection: QuicKey,
         /// Its tag.
         tag: u64,
-        /// Who is there.
+        /// Peer information from the handshake.
         peer: QuicPeer,
-        /// The client speaks before the handshake has ended (0-RTT). Somebody may be repeating what it
-        /// said earlier, until [`Output::Confirmed`].
+        /// The client sent 0-RTT data, which may be a replay until [`Output::Confirmed`].
         early: bool,
     },
-    /// A connection established early is with the client itself.
+    /// The handshake of a 0-RTT connection completed, so it is not a replay.
     Confirmed {
         /// The connection.
         connection: QuicKey,
         /// Its tag.
         tag: u64,
     },
-    /// The other side opened a stream; there is something to read.
+    /// The peer opened a stream, which is readable.
     Opened {
         /// The connection.
         connection: QuicKey,
@@ -102,7 +101,8 @@ pub enum Output {
         /// The stream.
         stream: StreamId,
     },
-    /// Bytes, the end or a reset can be read. Told once per arrival: who stops early must remember it.
+    /// Data, the end of the stream or a reset is ready. Edge-triggered: a caller that does not
+    /// drain the stream must remember to read again.
     Readable {
         /// The connection.
         connection: QuicKey,
@@ -111,7 +111,7 @@ pub enum Output {
         /// The stream.
         stream: StreamId,
     },
-    /// A stream that was full takes bytes again.
+    /// A blocked stream is writable again.
     Writable {
         /// The connection.
         connection: QuicKey,
@@ -120,7 +120,7 @@ pub enum Output {
         /// The stream.
         stream: StreamId,
     },
-    /// The other side has all that was written to a stream that was finished.
+    /// The peer acknowledged all data of a finished stream.
     Delivered {
         /// The connection.
         connection: QuicKey,
@@ -129,7 +129,7 @@ pub enum Output {
         /// The stream.
         stream: StreamId,
     },
-    /// The other side does not want what is written to the stream.
+    /// The peer sent `STOP_SENDING` for the stream.
     Stopped {
         /// The connection.
         connection: QuicKey,
@@ -137,33 +137,33 @@ pub enum Output {
         tag: u64,
         /// The stream.
         stream: StreamId,
-        /// The other side's code.
+        /// The peer's error code.
         code: u64,
     },
-    /// The other side has shown to be at another address: it moved, or a gateway between forgot it.
+    /// A new peer address was validated, after migration or NAT rebinding.
     Moved {
         /// The connection.
         connection: QuicKey,
         /// Its tag.
         tag: u64,
-        /// Where it is now.
+        /// The new address.
         address: SocketAddr,
     },
-    /// The connection is over and its key void. The last output about it, unless it was closed or has
-    /// departed: then there is none.
+    /// The connection ended and its key is stale. This is its last output; it is not reported after
+    /// a local close or detach.
     Lost {
         /// The connection, no longer valid.
         connection: QuicKey,
         /// Its tag.
         tag: u64,
-        /// Why.
+        /// The cause.
         reason: LossReason,
     },
-    /// To be given to the same listener's endpoint on another shard, in this order.
+    /// A message to deliver, in order, to this listener's endpoint on another shard.
     Forward {
-        /// The other shard.
+        /// The destination shard.
         shard: ShardId,
-        /// What to give to its [`crate::Endpoint::handle_message`].
+        /// The argument for [`crate::Endpoint::handle_message`].
         message: EndpointMessage,
     },
 }

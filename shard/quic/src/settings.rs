@@ -1,41 +1,41 @@
-//! What an endpoint is made with, and what it counts.
+//! Settings, identity and counters of an endpoint.
 
 use std::time::Duration;
 
 use wire_message::ShardId;
 
-/// What the connections of a listener may use, and for how long.
+/// Limits and timeouts for the connections of a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndpointSettings {
-    /// Connections at once, those that are being closed included. Full: more are refused.
+    /// Maximum number of connections, including closing ones. Full: new ones are refused.
     pub connections_max: usize,
-    /// Handshakes under way at once, those included that wait to begin. Full: first packets are ignored, and clients send them again.
+    /// Maximum number of concurrent handshakes, including queued ones. Full: Initial packets are
+    /// ignored, and clients retransmit.
     pub handshakes_max: usize,
-    /// Handshakes under way from which on a client must prove its address first, at the price of one
-    /// round trip (Retry). 0: always.
+    /// Number of concurrent handshakes at which address validation (Retry) starts, costing one
+    /// round trip. 0 always validates.
     pub retry_from: usize,
     /// Time from a client's first packet to the end of the handshake.
     pub handshake_timeout: Duration,
-    /// Silence after which a connection is lost, the shorter of this and the client's; whole
-    /// milliseconds. `None` leaves it to the client and to MQTT's keep alive.
+    /// Idle timeout, in whole milliseconds; the shorter of this and the client's applies. `None`
+    /// relies on the client's timeout and the MQTT keep alive.
     pub idle_timeout: Option<Duration>,
-    /// Silence after which this side sends something, so that addresses stay mapped on the way.
+    /// Idle time after which a keep-alive packet is sent, to preserve NAT bindings.
     pub keep_alive: Option<Duration>,
     /// Streams that a client may have open at once; all are bidirectional.
     pub streams_max: u16,
-    /// Bytes of one stream that a client may send before they are read.
+    /// Flow control receive window per stream, in bytes.
     pub stream_window_bytes: u32,
-    /// Bytes of all streams of a connection that a client may send before they are read.
+    /// Flow control receive window per connection, in bytes.
     pub connection_window_bytes: u32,
     /// Bytes written to a connection and not acknowledged yet. Full: [`crate::WriteError::Full`].
     pub send_window_bytes: u32,
-    /// Whether a client's address may change, as it does behind many gateways and when a device moves.
+    /// Whether a client's address may change, through migration or NAT rebinding.
     pub migration: bool,
-    /// Whether data that a returning client sends along with its first packet is taken (0-RTT). It may
-    /// have been recorded and sent again by somebody else.
+    /// Whether to accept 0-RTT data from resuming clients. An attacker may replay such data.
     pub early_data: bool,
-    /// Largest datagram, bytes of UDP's payload, up to which is tried what a path carries; that takes a
-    /// few packets for each connection. `None`: nothing is tried, all have at most 1,200.
+    /// Upper bound for path MTU discovery, in bytes of UDP payload. Discovery costs a few packets
+    /// per connection. `None` disables it, which limits datagrams to 1,200 bytes.
     pub datagram_bytes_max: Option<u16>,
 }
 
@@ -59,34 +59,35 @@ impl Default for EndpointSettings {
     }
 }
 
-/// Who an endpoint is among those that share its address.
+/// An endpoint's shard, and the values that it shares with the listener's other endpoints.
 #[derive(Clone, Copy)]
 pub struct EndpointIdentity {
     /// The shard that it belongs to.
     pub shard: ShardId,
-    /// What [`wire_message::Instant::ZERO`] stands for, the same on all shards.
+    /// The instant that [`wire_message::Instant::ZERO`] represents, equal on all shards.
     pub clock_start: std::time::Instant,
-    /// Random and secret; the same for all endpoints of a listener, another one at each start.
+    /// A random secret shared by the endpoints of a listener, regenerated at each start.
     pub seed: [u8; 32],
-    /// Random and secret; the same for all endpoints of a listener. Kept over a restart, it lets clients
-    /// of the old process learn at once that their connections are gone (stateless reset).
+    /// The random stateless reset secret, shared by the endpoints of a listener. If it survives a
+    /// restart, clients of the old process learn immediately that their connections are gone.
     pub reset_secret: [u8; 32],
 }
 
-/// What an endpoint did besides keeping connections.
+/// Admission and handshake counters of an endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EndpointCounts {
-    /// Connections accepted, whether or not their handshake ended well.
+    /// Connections accepted, whether or not the handshake succeeded.
     pub accepted: u64,
-    /// First packets answered with a refusal, because there were too many connections or none are taken.
+    /// Attempts refused at the connection limit, or while accepting was disabled.
     pub refused: u64,
-    /// First packets that got no answer while too many handshakes were under way; clients that wait repeat theirs, too.
+    /// Initial packets ignored at the handshake limit, including retransmissions from queued
+    /// clients.
     pub ignored: u64,
-    /// First packets answered with Retry.
+    /// Attempts answered with Retry.
     pub retried: u64,
     /// Handshakes that failed or took too long.
     pub handshake_failures: u64,
-    /// Answers without a connection (refusals, retries, resets, versions) that were dropped because too
-    /// many waited.
+    /// Stateless responses (refusal, Retry, reset, version negotiation) dropped because the queue
+    /// was full.
     pub replies_dropped: u64,
 }

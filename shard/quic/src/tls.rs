@@ -1,8 +1,8 @@
 //! TLS 1.3 and keys for `quinn-proto`.
 //!
-//! `quinn-proto` has an adapter to rustls of its own. This one differs in three things: it lets go of the
-//! TLS state once the handshake is over, several kilobytes for each connection; it speaks version 2
-//! of QUIC; and it chooses the cipher suite for clients to whom that is all the same.
+//! This differs from the rustls adapter in `quinn-proto` in three ways: it frees the TLS state
+//! after the handshake, saving several kilobytes per connection; it supports QUIC version 2; and it
+//! uses the server's cipher suite order for clients that prefer AES.
 
 mod client;
 mod keys;
@@ -13,7 +13,7 @@ mod server;
 mod session;
 pub(crate) mod version;
 
-// The library behind all cryptography that rustls does not do for us.
+// Provides the cryptography that is used outside rustls.
 use ring as provider;
 
 use std::sync::Arc;
@@ -28,20 +28,21 @@ pub(crate) use client::ClientTls;
 pub(crate) use random::RandomBytes;
 pub(crate) use server::ServerTls;
 
-/// The only protocol spoken here (ALPN).
+/// The only supported ALPN protocol.
 const PROTOCOL: &[u8] = b"mqtt";
 
-/// Makes the tokens that let a client recognise a stateless reset.
+/// The key from which stateless reset tokens are derived.
 pub(crate) fn reset_key(secret: &[u8; 32]) -> Arc<dyn HmacKey> {
     Arc::new(hmac::Key::new(hmac::HMAC_SHA256, secret))
 }
 
-/// Seals the tokens that prove a client's address.
+/// The key that encrypts address validation tokens.
 pub(crate) fn token_key(seed: &[u8; 32]) -> Arc<dyn HandshakeTokenKey> {
     Arc::new(hkdf::Salt::new(hkdf::HKDF_SHA256, b"address tokens").extract(seed))
 }
 
-/// The suite that protects first packets, whatever is agreed on later (RFC 9001 section 5).
+/// The cipher suite for Initial packets, regardless of the one negotiated later (RFC 9001 section
+/// 5).
 fn initial_suite(provider: &CryptoProvider) -> Option<Suite> {
     let mut suites = provider.cipher_suites.iter();
     suites.find_map(|suite| {

@@ -1,4 +1,4 @@
-//! How connections begin, change and end.
+//! Connection establishment, migration and termination.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -15,14 +15,14 @@ use std::time::Duration;
 use crate::harness::{NAME, Packet, SERVER, TRUST, World, endpoint};
 use rustls::client::Resumption;
 use shard_quic::{
-    EndpointSettings, LossReason, Output, QuicClient, QuicKey, ReadError, StreamId, Taken,
+    EndpointSettings, LossReason, Output, QuicClient, QuicKey, ReadError, StreamId, StreamRead,
     WriteError,
 };
 use shard_uring::Datagrams;
 use wire_message::{Instant, ShardId};
 
-/// A client that speaks in its first packet once it has a ticket. Each has tickets of its own: a ticket is used
-/// up by whoever takes it first.
+/// A client that sends 0-RTT data once it has a ticket. Tickets are single-use, so each client has
+/// its own cache.
 fn returning_client() -> QuicClient {
     let mut tls = TRUST.client.clone();
     tls.enable_early_data = true;
@@ -50,11 +50,11 @@ fn again(world: &mut World, client: QuicKey, stream: StreamId, bytes: &[u8]) {
     assert_eq!(back, bytes);
 }
 
-/// Runs until the client is told that its connection is over.
+/// Runs until the client loses its connection, and returns the reason.
 fn loss(world: &mut World) -> LossReason {
     let mut lost = None;
     world.run_until(|world| {
-        for output in world.told.drain(..) {
+        for output in world.client_outputs.drain(..) {
             if let Output::Lost { reason, .. } = output {
                 lost = Some(reason);
             }
@@ -65,7 +65,7 @@ fn loss(world: &mut World) -> LossReason {
 }
 
 #[test]
-fn a_client_that_must_prove_its_address_does() {
+fn retry_validates_the_client_address() {
     for version_2 in [false, true] {
         let settings = EndpointSettings {
             retry_from: 0,
@@ -80,7 +80,7 @@ fn a_client_that_must_prove_its_address_does() {
             .client
             .connect(&client, SERVER, NAME, world.now)
             .unwrap();
-        world.served_connection();
+        world.accepted_connection();
         echoed(&mut world, key, b"proved");
         let counts = world.shards[0].counts();
         assert_eq!((counts.retried, counts.accepted), (1, 1));
@@ -88,7 +88,7 @@ fn a_client_that_must_prove_its_address_does() {
 }
 
 #[test]
-fn version_2_of_quic_is_spoken_too() {
+fn quic_version_2_is_supported() {
     let mut world = World::new(2, &EndpointSettings::default());
     let client = QuicClient::new(&TRUST.client).unwrap().version_2();
     let key = world
@@ -96,55 +96,55 @@ fn version_2_of_quic_is_spoken_too() {
         .connect(&client, SERVER, NAME, world.now)
         .unwrap();
     world.send();
-    let first = world.flying.values().next().unwrap();
+    let first = world.in_flight.values().next().unwrap();
     assert_eq!(first.bytes[1..5], 0x6b33_43cf_u32.to_be_bytes());
     assert_eq!(
         first.bytes[0] & 0b1111_0000,
         0b1101_0000,
         "an Initial packet of version 2"
     );
-    world.served_connection();
+    world.accepted_connection();
     echoed(&mut world, key, b"two");
 }
 
 #[test]
-fn the_server_learns_whom_the_client_wanted() {
+fn the_server_name_is_reported() {
     let mut world = World::new(3, &EndpointSettings::default());
     world.connect();
-    world.run_until(|world| !world.served.is_empty());
-    let Output::Established { peer, early, .. } = &world.served[0].1 else {
-        panic!("{:?}", world.served);
+    world.run_until(|world| !world.server_outputs.is_empty());
+    let Output::Established { peer, early, .. } = &world.server_outputs[0].1 else {
+        panic!("{:?}", world.server_outputs);
     };
     assert_eq!((peer.server_name.as_deref(), early), (Some(NAME), &false));
 }
 
 #[test]
-fn a_connection_survives_a_new_address_and_its_shard_is_told() {
+fn nat_rebinding_is_reported_after_validation() {
     let mut world = World::new(4, &EndpointSettings::default());
     let (client, server) = world.established();
     world.shards[0].retag(server, 77);
     let stream = echoed(&mut world, client, b"before");
-    // A gateway forgot the client, and gives it another port.
+    // Simulate NAT rebinding.
     world.client_address.set_port(50_000);
     assert_eq!(world.client.write(client, stream, b"after"), Ok(5));
     let mut buffer = [0; 9];
-    world.run_until(|world| !world.served.is_empty());
-    assert_eq!(moves(&world), [], "it has not answered there");
+    world.run_until(|world| !world.server_outputs.is_empty());
+    assert_eq!(moves(&world), [], "the path is not validated yet");
     world.run_until(|world| !moves(world).is_empty());
     assert_eq!(moves(&world), [(server, 77, world.client_address)]);
     world.run_until(|world| {
         world.echo();
         let back = world.client.read(client, stream, &mut buffer);
-        back == Ok(Taken {
+        back == Ok(StreamRead {
             bytes: 5,
             finished: false,
         })
     });
     world.run_for(Duration::from_mins(1));
-    assert_eq!(moves(&world), [], "it is told once");
+    assert_eq!(moves(&world), [], "the migration is reported once");
 }
 
-/// Where connections of the server have moved, with their tags.
+/// The key, tag and new address of each migration that the server reported.
 fn moves(world: &World) -> Vec<(QuicKey, u64, SocketAddr)> {
     let moved = |output: &Output| match output {
         Output::Moved {
@@ -154,20 +154,20 @@ fn moves(world: &World) -> Vec<(QuicKey, u64, SocketAddr)> {
         } => Some((*connection, *tag, *address)),
         _ => None,
     };
-    let told = world.served.iter();
-    told.filter_map(|(_, output)| moved(output)).collect()
+    let outputs = world.server_outputs.iter();
+    outputs.filter_map(|(_, output)| moved(output)).collect()
 }
 
 /// RFC 9000 sections 9.3.2 and 9.3.3.
 #[test]
-fn an_address_at_which_the_client_does_not_answer_does_not_count() {
+fn an_unvalidated_address_is_not_reported() {
     let mut world = World::new(20, &EndpointSettings::default());
     let (client, server) = world.established();
     let stream = echoed(&mut world, client, b"before");
     world.client.write(client, stream, b"stolen").unwrap();
     world.send();
-    // Somebody on the way has what the client says come from where he likes.
-    for mut packet in std::mem::take(&mut world.flying).into_values() {
+    // An on-path attacker spoofs the source address.
+    for mut packet in std::mem::take(&mut world.in_flight).into_values() {
         if packet.to_server {
             packet.header.peer = ([203, 0, 113, 9], 50_000).into();
         }
@@ -179,7 +179,7 @@ fn an_address_at_which_the_client_does_not_answer_does_not_count() {
     world.run_until(|world| {
         world.echo();
         let back = world.client.read(client, stream, &mut buffer);
-        back == Ok(Taken {
+        back == Ok(StreamRead {
             bytes: 6,
             finished: false,
         })
@@ -191,7 +191,7 @@ fn an_address_at_which_the_client_does_not_answer_does_not_count() {
 }
 
 #[test]
-fn silence_ends_a_connection_on_both_sides_unless_it_is_kept_alive() {
+fn an_idle_connection_times_out_without_keep_alive() {
     for keep_alive in [None, Some(Duration::from_secs(10))] {
         let settings = EndpointSettings {
             idle_timeout: Some(Duration::from_secs(30)),
@@ -209,9 +209,9 @@ fn silence_ends_a_connection_on_both_sides_unless_it_is_kept_alive() {
                 Output::Lost {
                     connection, reason, ..
                 },
-            )) = world.served.pop()
+            )) = world.server_outputs.pop()
             else {
-                panic!("nobody was told");
+                panic!("the loss was not reported");
             };
             assert_eq!((connection, reason), (server, LossReason::TimedOut));
         }
@@ -219,7 +219,7 @@ fn silence_ends_a_connection_on_both_sides_unless_it_is_kept_alive() {
 }
 
 #[test]
-fn an_idle_connection_without_timeouts_wakes_nobody() {
+fn an_idle_connection_without_timeouts_has_no_timer() {
     let mut world = World::new(6, &EndpointSettings::default());
     let (client, _) = world.established();
     echoed(&mut world, client, b"once");
@@ -229,7 +229,7 @@ fn an_idle_connection_without_timeouts_wakes_nobody() {
 }
 
 #[test]
-fn clients_of_a_process_that_was_restarted_learn_it_at_once() {
+fn a_restarted_server_sends_stateless_resets() {
     let mut world = World::new(7, &EndpointSettings::default());
     let (client, _) = world.established();
     let stream = echoed(&mut world, client, b"before");
@@ -241,19 +241,20 @@ fn clients_of_a_process_that_was_restarted_learn_it_at_once() {
 }
 
 #[test]
-fn nobody_is_cut_off_by_another_shard_when_the_process_ends() {
-    for is_leaving in [false, true] {
+fn shutdown_suppresses_stateless_resets() {
+    for is_shutting_down in [false, true] {
         let mut world = World::new(18, &EndpointSettings::default());
         let (client, server) = world.established();
         let stream = echoed(&mut world, client, b"before");
-        // The socket of the client's shard is closed, and the kernel gives its place to another one.
+        // The socket of the client's shard closes, and the kernel steers its datagrams to another
+        // shard.
         world.shards.swap(0, 1);
-        if is_leaving {
-            world.shards[0].take_leave();
+        if is_shutting_down {
+            world.shards[0].begin_shutdown();
         }
         world.client.write(client, stream, &[0; 100]).unwrap();
         world.run_for(Duration::from_millis(100));
-        if is_leaving {
+        if is_shutting_down {
             world.shards[1].close(server, 0, b"", world.now);
             assert_eq!(loss(&mut world), LossReason::Closed(0));
         } else {
@@ -263,7 +264,7 @@ fn nobody_is_cut_off_by_another_shard_when_the_process_ends() {
 }
 
 #[test]
-fn each_side_is_told_how_the_other_closes() {
+fn close_codes_reach_the_peer() {
     let mut world = World::new(8, &EndpointSettings::default());
     let (client, server) = world.established();
     world.shards[0].close(server, 0x97, b"full", world.now);
@@ -272,12 +273,12 @@ fn each_side_is_told_how_the_other_closes() {
 
     let (client, server) = world.established();
     world.client.close(client, 3, b"", world.now);
-    world.run_until(|world| !world.served.is_empty());
+    world.run_until(|world| !world.server_outputs.is_empty());
     let Output::Lost {
         connection, reason, ..
-    } = world.served[0].1
+    } = world.server_outputs[0].1
     else {
-        panic!("{:?}", world.served);
+        panic!("{:?}", world.server_outputs);
     };
     assert_eq!((connection, reason), (server, LossReason::Closed(3)));
     world.run_for(Duration::from_secs(10));
@@ -285,11 +286,11 @@ fn each_side_is_told_how_the_other_closes() {
         (world.shards[0].connections(), world.client.connections()),
         (0, 0)
     );
-    assert_eq!(world.served.len(), 1, "nothing is told about what is gone");
+    assert_eq!(world.server_outputs.len(), 1, "no output follows the loss");
 }
 
 #[test]
-fn streams_are_given_up_by_either_side() {
+fn stream_reset_and_stop_reach_the_peer() {
     let mut world = World::new(10, &EndpointSettings::default());
     let (client, server) = world.established();
     let stream = echoed(&mut world, client, b"x");
@@ -333,7 +334,7 @@ fn too_many_connections_are_refused_and_too_many_handshakes_wait() {
 }
 
 #[test]
-fn the_proof_of_an_address_is_good_while_a_crowd_comes_in_and_not_for_ever() {
+fn a_retry_token_survives_overload_until_it_expires() {
     for (seconds, is_good) in [(40, true), (100, false)] {
         let open = EndpointSettings {
             retry_from: 0,
@@ -351,12 +352,12 @@ fn the_proof_of_an_address_is_good_while_a_crowd_comes_in_and_not_for_ever() {
         world.client = endpoint(patient, 0, 2, false);
         world.connect();
         world.run_until(|world| world.shards[0].counts().retried == 1);
-        world.shards[0].retune(full, &TRUST.server).unwrap();
+        world.shards[0].reconfigure(full, &TRUST.server).unwrap();
         world.run_for(Duration::from_secs(seconds));
         assert!(world.shards[0].counts().ignored > 3);
-        world.shards[0].retune(open, &TRUST.server).unwrap();
+        world.shards[0].reconfigure(open, &TRUST.server).unwrap();
         if is_good {
-            world.served_connection();
+            world.accepted_connection();
         } else {
             // INVALID_TOKEN, [RFC 9000 section 20.1].
             assert_eq!(loss(&mut world), LossReason::Failed(0xb));
@@ -376,7 +377,7 @@ fn new_clients_wait_while_others_are_served() {
     world.send();
     let (now, mut out) = (world.now, Vec::new());
     let endpoint = &mut world.shards[0];
-    for packet in std::mem::take(&mut world.flying).into_values() {
+    for packet in std::mem::take(&mut world.in_flight).into_values() {
         let datagrams = Datagrams {
             header: packet.header,
             bytes: &packet.bytes,
@@ -388,32 +389,35 @@ fn new_clients_wait_while_others_are_served() {
     assert_eq!(&buffer[..taken.bytes], b"now");
     for begun in 1..=4 {
         assert_eq!(
-            (endpoint.connections(), endpoint.has_hellos()),
+            (endpoint.connections(), endpoint.has_incoming()),
             (begun, begun < 4)
         );
-        endpoint.answer_hello(now, &mut out);
+        endpoint.accept_next(now, &mut out);
     }
     assert_eq!(endpoint.counts().accepted, 4);
 }
 
 #[test]
-fn a_client_that_begins_and_says_no_more_is_forgotten() {
+fn an_abandoned_handshake_times_out() {
     let mut world = World::new(14, &EndpointSettings::default());
     world.connect();
     world.send();
-    let first = world.flying.pop_first().unwrap().1;
-    world.flying.clear();
+    let first = world.in_flight.pop_first().unwrap().1;
+    world.in_flight.clear();
     world.arrive(&first);
     world.client = endpoint(EndpointSettings::default(), 0, 3, false);
     assert_eq!(world.shards[0].connections(), 1);
     world.run_for(Duration::from_secs(30));
     assert_eq!(world.shards[0].connections(), 0);
     assert_eq!(world.shards[0].counts().handshake_failures, 1);
-    assert!(world.served.is_empty(), "nobody was told about it");
+    assert!(
+        world.server_outputs.is_empty(),
+        "the connection was never reported"
+    );
 }
 
 #[test]
-fn what_a_returning_client_says_first_is_taken_if_allowed() {
+fn early_data_is_accepted_only_if_enabled() {
     for early_data in [false, true] {
         let settings = EndpointSettings {
             early_data,
@@ -425,11 +429,11 @@ fn what_a_returning_client_says_first_is_taken_if_allowed() {
             .client
             .connect(&client, SERVER, NAME, world.now)
             .unwrap();
-        world.served_connection();
-        // The ticket comes behind the handshake.
+        world.accepted_connection();
+        // The session ticket follows the handshake.
         echoed(&mut world, first, b"hello");
-        world.served.clear();
-        world.told.clear();
+        world.server_outputs.clear();
+        world.client_outputs.clear();
 
         let key = world
             .client
@@ -444,12 +448,16 @@ fn what_a_returning_client_says_first_is_taken_if_allowed() {
         if let Some(stream) = stream {
             world.client.write(key, stream, b"early").unwrap();
             let asked = world.now;
-            world.run_until(|world| !world.served.is_empty());
+            world.run_until(|world| !world.server_outputs.is_empty());
             assert!(
                 world.now.since(asked) < Duration::from_millis(15),
                 "half a round trip"
             );
-            let told: Vec<_> = world.served.drain(..).map(|(_, output)| output).collect();
+            let outputs: Vec<_> = world
+                .server_outputs
+                .drain(..)
+                .map(|(_, output)| output)
+                .collect();
             let [
                 Output::Established {
                     early: true,
@@ -457,9 +465,9 @@ fn what_a_returning_client_says_first_is_taken_if_allowed() {
                     ..
                 },
                 Output::Opened { .. },
-            ] = told[..]
+            ] = outputs[..]
             else {
-                panic!("{told:?}");
+                panic!("{outputs:?}");
             };
             let mut buffer = [0; 9];
             let taken = world.shards[0]
@@ -468,16 +476,19 @@ fn what_a_returning_client_says_first_is_taken_if_allowed() {
             assert_eq!(&buffer[..taken.bytes], b"early");
             world.run_until(|world| {
                 let confirmed = |output: &Output| matches!(output, Output::Confirmed { .. });
-                world.served.iter().any(|(_, output)| confirmed(output))
+                world
+                    .server_outputs
+                    .iter()
+                    .any(|(_, output)| confirmed(output))
             });
         }
     }
 }
 
-/// Also if it was taken to another shard by what it says.
+/// This also holds after a handover to another shard.
 #[test]
-fn a_recording_of_early_data_is_forgotten_like_a_slow_handshake() {
-    for departs in [false, true] {
+fn replayed_early_data_hits_the_handshake_timeout() {
+    for detaches in [false, true] {
         let settings = EndpointSettings {
             early_data: true,
             ..EndpointSettings::default()
@@ -489,7 +500,7 @@ fn a_recording_of_early_data_is_forgotten_like_a_slow_handshake() {
             world.client.connect(&client, SERVER, NAME, now).unwrap()
         };
         let first = connect(&mut world);
-        world.served_connection();
+        world.accepted_connection();
         echoed(&mut world, first, b"hello");
         world.client.close(first, 0, b"", world.now);
         world.run_for(Duration::from_secs(9));
@@ -497,30 +508,34 @@ fn a_recording_of_early_data_is_forgotten_like_a_slow_handshake() {
         let stream = world.client.open_stream(key).unwrap();
         world.client.write(key, stream, b"early").unwrap();
         world.send();
-        let recorded: Vec<_> = std::mem::take(&mut world.flying).into_values().collect();
+        let recorded: Vec<_> = std::mem::take(&mut world.in_flight).into_values().collect();
         world.client = endpoint(EndpointSettings::default(), 0, 3, false);
-        world.served.clear();
+        world.server_outputs.clear();
         for packet in &recorded {
             world.arrive(packet);
         }
-        if departs {
-            let Output::Established { connection, .. } = world.served[0].1 else {
-                panic!("{:?}", world.served);
+        if detaches {
+            let Output::Established { connection, .. } = world.server_outputs[0].1 else {
+                panic!("{:?}", world.server_outputs);
             };
-            let departed = world.shards[0].depart(connection, ShardId(1)).unwrap();
+            let detached = world.shards[0].detach(connection, ShardId(1)).unwrap();
             let mut out = Vec::new();
-            world.shards[1].arrive(departed, world.now, &mut out);
+            world.shards[1].attach(detached, world.now, &mut out);
             world.serve(1, out);
         }
         world.run_for(Duration::from_mins(1));
-        let told: Vec<_> = world.served.drain(..).map(|(_, output)| output).collect();
+        let outputs: Vec<_> = world
+            .server_outputs
+            .drain(..)
+            .map(|(_, output)| output)
+            .collect();
         let [
             Output::Established { early: true, .. },
             Output::Opened { .. },
             Output::Lost { reason, .. },
-        ] = &told[..]
+        ] = &outputs[..]
         else {
-            panic!("{told:?}");
+            panic!("{outputs:?}");
         };
         assert_eq!(*reason, LossReason::TimedOut);
 
@@ -528,18 +543,18 @@ fn a_recording_of_early_data_is_forgotten_like_a_slow_handshake() {
             world.arrive(packet);
         }
         world.run_for(Duration::from_mins(1));
-        assert!(world.served.is_empty(), "its ticket was good for one time");
+        assert!(world.server_outputs.is_empty(), "the ticket is single-use");
     }
 }
 
 #[test]
-fn nonsense_changes_nothing() {
+fn corrupt_datagrams_are_ignored() {
     let mut world = World::new(16, &EndpointSettings::default());
     let (client, _) = world.established();
     let stream = echoed(&mut world, client, b"before");
     world.client.write(client, stream, b"real").unwrap();
     world.send();
-    let real = world.flying.pop_first().unwrap().1;
+    let real = world.in_flight.pop_first().unwrap().1;
     for round in 0..5000 {
         let mut bytes = real.bytes.clone();
         match round % 3 {
@@ -560,8 +575,12 @@ fn nonsense_changes_nothing() {
             world.arrive(&Packet { bytes, ..real });
         }
     }
-    assert!(world.served.is_empty(), "{:?}", world.served);
-    world.flying.clear();
+    assert!(
+        world.server_outputs.is_empty(),
+        "{:?}",
+        world.server_outputs
+    );
+    world.in_flight.clear();
     world.arrive(&real);
     let mut buffer = [0; 9];
     world.run_until(|world| {

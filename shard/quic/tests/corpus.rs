@@ -1,4 +1,4 @@
-//! Plays the corpus of the fuzz target.
+//! Replays the corpus of the fuzz target.
 #![allow(
     clippy::disallowed_methods,
     reason = "the corpus is files, and the clock needs a start"

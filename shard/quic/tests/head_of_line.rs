@@ -1,4 +1,4 @@
-//! What a lost datagram holds up: all that comes behind it in its stream, as in TCP, and nothing in others.
+//! Head-of-line blocking: a lost datagram delays its own stream, as in TCP, but no other.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::Duration;
@@ -9,13 +9,13 @@ use shard_quic::{EndpointSettings, QuicKey, StreamId};
 const MESSAGES: usize = 2000;
 const MESSAGE_BYTES: usize = 300;
 
-/// Time between two looks at what has arrived.
-const LOOK: Duration = Duration::from_millis(5);
+/// Interval between reads on the server.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Looks from one message to the next.
-const LOOKS_PER_MESSAGE: usize = 2;
+/// Poll intervals between two messages.
+const POLLS_PER_MESSAGE: usize = 2;
 
-/// One way, without loss.
+/// One-way delay of the link.
 const DELAY: Duration = Duration::from_millis(50);
 
 /// A client's streams, each open on both sides and empty.
@@ -39,7 +39,7 @@ fn open(world: &mut World, client: QuicKey, server: QuicKey, count: usize) -> Ve
     streams
 }
 
-/// Times from writing to reading of messages that take so many streams in turn, on a link that loses 2 %.
+/// Write-to-read latencies of messages sent round-robin over `streams` streams, with 2% loss.
 fn latencies(streams: usize) -> Vec<Duration> {
     let mut world = World::new(1, &EndpointSettings::default());
     let (client, server) = world.established();
@@ -53,17 +53,17 @@ fn latencies(streams: usize) -> Vec<Duration> {
     let mut sent = Vec::new();
     let (mut latencies, mut arrived) = (Vec::new(), vec![0; streams.len()]);
     let mut buffer = vec![0; 64 * 1024];
-    for look in 0.. {
+    for poll in 0.. {
         if latencies.len() == MESSAGES {
             break;
         }
-        if sent.len() < MESSAGES && look % LOOKS_PER_MESSAGE == 0 {
+        if sent.len() < MESSAGES && poll % POLLS_PER_MESSAGE == 0 {
             let stream = streams[sent.len() % streams.len()];
             let written = world.client.write(client, stream, &[7; MESSAGE_BYTES]);
             assert_eq!(written, Ok(MESSAGE_BYTES));
             sent.push(world.now);
         }
-        world.run_for(LOOK);
+        world.run_for(POLL_INTERVAL);
         for (number, stream) in streams.iter().enumerate() {
             let before = arrived[number] / MESSAGE_BYTES;
             let taken = world.shards[0].read(server, *stream, &mut buffer);
@@ -77,7 +77,7 @@ fn latencies(streams: usize) -> Vec<Duration> {
     latencies
 }
 
-/// Parts of a thousand of the latencies, by steps of 25 ms.
+/// The latency distribution per mille, in 25 ms buckets.
 fn histogram(latencies: &[Duration]) -> Vec<usize> {
     let mut steps = [0; 12];
     for latency in latencies {
@@ -89,14 +89,16 @@ fn histogram(latencies: &[Duration]) -> Vec<usize> {
 }
 
 #[test]
-fn what_is_lost_on_one_stream_does_not_delay_the_others() {
+fn loss_on_one_stream_does_not_delay_the_others() {
     let [one, eight] = [1, 8].map(latencies);
     println!("from ms  1 stream  8 streams (of a thousand messages)");
     for (step, (one, eight)) in histogram(&one).iter().zip(histogram(&eight)).enumerate() {
         println!("{:7}  {one:8}  {eight:9}", step * 25);
     }
     let late = |latencies: &[Duration]| {
-        let late = latencies.iter().filter(|it| **it > DELAY + 2 * LOOK);
+        let late = latencies
+            .iter()
+            .filter(|it| **it > DELAY + 2 * POLL_INTERVAL);
         late.count() * 100 / latencies.len()
     };
     let (one, eight) = (late(&one), late(&eight));
@@ -105,7 +107,7 @@ fn what_is_lost_on_one_stream_does_not_delay_the_others() {
 }
 
 #[test]
-fn a_stream_goes_on_while_another_waits_for_what_was_lost() {
+fn a_stream_progresses_while_another_awaits_retransmission() {
     let mut world = World::new(2, &EndpointSettings::default());
     let (client, server) = world.established();
     let [first, second] = open(&mut world, client, server, 2)[..] else {
@@ -113,7 +115,7 @@ fn a_stream_goes_on_while_another_waits_for_what_was_lost() {
     };
     world.client.write(client, first, b"lost").unwrap();
     world.send();
-    world.flying.clear();
+    world.in_flight.clear();
     world.client.write(client, first, b", behind it").unwrap();
     world.client.write(client, second, b"beside it").unwrap();
     world.run_for(Duration::from_millis(6));

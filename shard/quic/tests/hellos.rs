@@ -1,15 +1,15 @@
-//! What first packets cost that are not answered at once.
+//! Memory cost of queued and ignored connection attempts.
 
 use crate::harness::World;
 use shard_quic::EndpointSettings;
 use shard_uring::Datagrams;
 
 #[test]
-fn little_is_kept_of_a_client_whose_hello_waits() {
+fn a_queued_connection_attempt_has_bounded_memory() {
     let mut world = World::new(19, &EndpointSettings::default());
     world.connect();
     world.send();
-    let first = world.flying.pop_first().unwrap().1;
+    let first = world.in_flight.pop_first().unwrap().1;
     let datagrams = Datagrams {
         header: first.header,
         bytes: &first.bytes,
@@ -21,9 +21,9 @@ fn little_is_kept_of_a_client_whose_hello_waits() {
             endpoint.handle_datagrams(&datagrams, now, &mut out);
         }
     });
-    assert!(endpoint.has_hellos() && endpoint.connections() == 0);
+    assert!(endpoint.has_incoming() && endpoint.connections() == 0);
     assert!(used.bytes_current < 32 * 1024, "{}", used.bytes_current);
-    endpoint.answer_hello(now, &mut out);
+    endpoint.accept_next(now, &mut out);
     assert_eq!(endpoint.connections(), 1);
 }
 
@@ -37,7 +37,7 @@ fn no_keys_are_made_for_a_client_that_is_ignored() {
     world.connect();
     world.connect();
     world.send();
-    let packets = std::mem::take(&mut world.flying);
+    let packets = std::mem::take(&mut world.in_flight);
     let (now, mut out) = (world.now, Vec::new());
     let endpoint = &mut world.shards[0];
     let allocations = packets.values().map(|packet| {
@@ -51,11 +51,11 @@ fn no_keys_are_made_for_a_client_that_is_ignored() {
     let [taken, ignored] = allocations.collect::<Vec<_>>()[..] else {
         panic!("each has sent one packet");
     };
-    // Keys are four, each in a box or two; the datagram is copied.
+    // Each of the four keys takes one or two allocations. An ignored datagram is only copied.
     assert!(taken > 4 && ignored <= 2, "{taken}, {ignored}");
     assert_eq!(endpoint.counts().ignored, 1);
-    // Who is not welcome anyway is told so.
-    endpoint.take_clients(false);
+    // A refusal is sent even at the handshake limit.
+    endpoint.set_accepting(false);
     world.arrive(packets.values().next_back().unwrap());
     assert_eq!(world.shards[0].counts().refused, 1);
 }

@@ -48,7 +48,7 @@ impl Exchange {
     }
 }
 
-/// Opens three streams and sends something else on each.
+/// Opens three streams and sends different data on each.
 fn begin(world: &mut World, connection: QuicKey) -> BTreeMap<StreamId, Exchange> {
     let mut exchanges = BTreeMap::new();
     for number in 3..6 {
@@ -70,7 +70,7 @@ fn begin(world: &mut World, connection: QuicKey) -> BTreeMap<StreamId, Exchange>
 /// Moves the connection to shard 1 as soon as there is a stream; true if it did.
 fn relocate(world: &mut World, connection: QuicKey) -> bool {
     let mut streams = Vec::new();
-    for (_, output) in &world.served {
+    for (_, output) in &world.server_outputs {
         if let Output::Opened { stream, .. } = output {
             streams.push(*stream);
         }
@@ -78,11 +78,11 @@ fn relocate(world: &mut World, connection: QuicKey) -> bool {
     if streams.is_empty() {
         return false;
     }
-    world.served.clear();
-    let departed = world.shards[0].depart(connection, ShardId(1)).unwrap();
+    world.server_outputs.clear();
+    let detached = world.shards[0].detach(connection, ShardId(1)).unwrap();
     let mut out = Vec::new();
-    let arrived = world.shards[1].arrive(departed, world.now, &mut out);
-    // Nobody says again what has arrived there before.
+    let arrived = world.shards[1].attach(detached, world.now, &mut out);
+    // Data received before the handover is not reported again.
     for stream in streams {
         harness::echo_stream(&mut world.shards[1], arrived, stream);
     }
@@ -90,7 +90,7 @@ fn relocate(world: &mut World, connection: QuicKey) -> bool {
     true
 }
 
-/// Sends on several streams at once over a bad link; the server's connection moves if told so.
+/// Echoes several streams over a lossy link, with a shard handover if `moving` is set.
 fn exchange(seed: u64, moving: bool) {
     let mut world = World::new(seed, &EndpointSettings::default());
     world.link = Link {
@@ -104,7 +104,7 @@ fn exchange(seed: u64, moving: bool) {
     world.run_until(|world| {
         settled = settled || relocate(world, server);
         world.echo();
-        for output in std::mem::take(&mut world.told) {
+        for output in std::mem::take(&mut world.client_outputs) {
             if let Output::Writable { stream, .. } = output {
                 let exchange = exchanges.get_mut(&stream).unwrap();
                 exchange.send(world, client, stream);
@@ -121,14 +121,14 @@ fn exchange(seed: u64, moving: bool) {
         let same = exchange.bytes == exchange.back;
         assert!(same, "bytes differ with seed {seed}");
     }
-    let housed = world.shards.iter().map(Endpoint::connections);
+    let hosted = world.shards.iter().map(Endpoint::connections);
     assert_eq!(
-        housed.collect::<Vec<_>>(),
+        hosted.collect::<Vec<_>>(),
         [usize::from(!moving), usize::from(moving)]
     );
-    // Nobody repeats a farewell, so this one must not be lost.
+    // The close is not retransmitted, so the link must not lose it.
     world.link = Link::default();
-    // The end of a connection that moved is known to both shards, and its number is free again.
+    // After a handover, both shards learn of the close, and the handle can be reused.
     world.client.close(client, 0, b"", world.now);
     world.run_until(|world| world.shards.iter().all(|shard| shard.connections() == 0));
     world.established();

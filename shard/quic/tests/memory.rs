@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::harness::World;
 use shard_quic::EndpointSettings;
 
-/// Connections are kept in pages of so many.
+/// Connections per slab page.
 const PAGE: usize = 256;
 
 const CONNECTIONS: usize = 4 * PAGE;
@@ -14,11 +14,11 @@ const CONNECTIONS: usize = 4 * PAGE;
 #[test]
 fn an_idle_connection_costs_at_most_13_kib() {
     let mut world = World::new(1, &EndpointSettings::default());
-    // What the first ones bring with them is not the price of the others.
+    // Warm up, to exclude one-time allocations.
     for _ in 0..PAGE {
         world.established();
     }
-    let before = world.spent.bytes;
+    let before = world.usage.bytes;
     let mut streams = Vec::new();
     for _ in 0..CONNECTIONS {
         let (client, _) = world.established();
@@ -38,7 +38,7 @@ fn an_idle_connection_costs_at_most_13_kib() {
         });
     }
     world.run_for(Duration::from_mins(1));
-    let each = (world.spent.bytes - before) / i64::try_from(CONNECTIONS).unwrap();
+    let each = (world.usage.bytes - before) / i64::try_from(CONNECTIONS).unwrap();
     println!("{each} bytes per idle connection");
     assert!(each <= 13 * 1024, "{each} bytes");
     assert!(each > 6000, "{each} bytes are too few to be true");

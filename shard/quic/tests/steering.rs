@@ -24,7 +24,7 @@ struct Machine {
 }
 
 impl Machine {
-    /// Moves datagrams once; returns the shards that were sent some, and what was told.
+    /// Runs one turn, and returns the shards that received datagrams, and the outputs.
     fn turn(&mut self) -> (BTreeSet<usize>, Vec<Output>) {
         let wait = Duration::from_millis(5);
         self.driver.submit_and_wait(Some(wait)).unwrap();
@@ -41,8 +41,8 @@ impl Machine {
             if taken > 0 {
                 asked.insert(shard);
             }
-            while endpoint.has_hellos() {
-                endpoint.answer_hello(self.now, &mut out);
+            while endpoint.has_incoming() {
+                endpoint.accept_next(self.now, &mut out);
             }
         }
         let (socket, endpoint) = &mut self.client;
@@ -99,7 +99,7 @@ fn a_client_with_a_new_address_still_reaches_its_shard() {
                 accepted = asked;
             }
         }
-        // What is left of the handshake.
+        // Drain the rest of the handshake.
         while !machine.turn().0.is_empty() {}
         machine.driver.close_datagrams(machine.client.0);
         machine.client.0 = bind(&mut machine.driver);

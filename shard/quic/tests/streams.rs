@@ -1,4 +1,4 @@
-//! How much streams carry, and how they end.
+//! Flow control, stream limits and large writes.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use crate::harness::{World, endpoint};
-use shard_quic::{EndpointSettings, Output, Taken, WriteError};
+use shard_quic::{EndpointSettings, Output, StreamRead, WriteError};
 
 #[test]
-fn whoever_does_not_read_holds_the_other_side_back() {
+fn an_unread_stream_applies_backpressure() {
     let mut world = World::new(9, &EndpointSettings::default());
     let (client, server) = world.established();
     let stream = world.client.open_stream(client).unwrap();
@@ -29,19 +29,19 @@ fn whoever_does_not_read_holds_the_other_side_back() {
         world.client.write(client, stream, &[1]),
         Err(WriteError::Full)
     );
-    world.told.clear();
+    world.client_outputs.clear();
     let mut buffer = vec![0; window];
     let taken = world.shards[0].read(server, stream, &mut buffer);
     assert_eq!(
         taken,
-        Ok(Taken {
+        Ok(StreamRead {
             bytes: window,
             finished: false
         })
     );
     world.run_until(|world| {
         world
-            .told
+            .client_outputs
             .iter()
             .any(|output| matches!(output, Output::Writable { .. }))
     });
@@ -58,7 +58,7 @@ fn as_many_streams_as_allowed_are_open_at_once() {
         let mut world = World::new(11, &settings);
         let (client, _) = world.established();
         let mut streams = 0;
-        // The rest is allowed when the first ones have been used.
+        // The limit is raised once the initial streams are in use.
         for _ in 0..2 {
             while let Some(stream) = world.client.open_stream(client) {
                 world.client.write(client, stream, b"x").unwrap();
@@ -71,7 +71,7 @@ fn as_many_streams_as_allowed_are_open_at_once() {
 }
 
 #[test]
-fn what_fills_large_packets_and_windows_arrives_whole() {
+fn large_writes_arrive_intact_with_a_large_mtu() {
     let settings = EndpointSettings {
         datagram_bytes_max: Some(9000),
         ..EndpointSettings::default()
@@ -79,7 +79,7 @@ fn what_fills_large_packets_and_windows_arrives_whole() {
     let mut world = World::new(1, &settings);
     world.client = endpoint(settings, 0, 2, false);
     let (client, server) = world.established();
-    // Until it is known what the path carries.
+    // Wait for path MTU discovery.
     world.run_for(Duration::from_secs(5));
     let bytes = (0..=250).cycle().take(200_000).collect::<Vec<u8>>();
     let stream = world.client.open_stream(client).unwrap();
@@ -93,7 +93,7 @@ fn what_fills_large_packets_and_windows_arrives_whole() {
                 .unwrap_or(0);
         }
         world.send();
-        let sizes = world.flying.values().map(|packet| packet.bytes.len());
+        let sizes = world.in_flight.values().map(|packet| packet.bytes.len());
         largest = largest.max(sizes.max().unwrap_or(0));
         world.run_for(Duration::from_secs(1));
         let taken = world.shards[0].read(server, stream, &mut buffer).unwrap();

@@ -1,114 +1,117 @@
-//! What waits for one stream.
+//! Outbound state of one stream.
 
 use std::collections::VecDeque;
 
 use wire_message::Instant;
 use wire_mqtt::PacketId;
 
-use crate::limits::PATIENCE;
+use crate::limits::STALL_TIMEOUT;
 
-/// Packets on their way to one stream.
+/// The send queue, byte accounting and stall detection of one stream.
 #[derive(Debug, Default)]
 pub(crate) struct Flow {
-    /// Bytes given to the stream that it has not taken.
-    pub(crate) left: usize,
-    /// Bytes, of these and of the line's, that the engine counts as unsent.
+    /// Bytes handed to the caller that the stream has not accepted yet.
+    pub(crate) unwritten: usize,
+    /// The part of `unwritten` and `queue_bytes` that the engine counts as unsent.
     pub(crate) counted: usize,
-    /// Messages that wait for room in the client's window, and what came after them. Bounded by what the engine gives out
-    /// before it is told that something was sent; once the stream is unread, by the limits of [`crate::Streams`].
-    pub(crate) line: VecDeque<Waiting>,
-    /// Bytes of packets in line.
-    pub(crate) line_bytes: usize,
-    /// Messages in line that were put aside.
-    pub(crate) aside: usize,
+    /// Messages waiting for room in the client's in-flight window, and those behind them. Bounded
+    /// by the engine's limit on unsent bytes or, while the stream is blocked, by the limits of
+    /// [`crate::Streams`].
+    pub(crate) queue: VecDeque<QueuedMessage>,
+    /// Bytes of the packets stored in `queue`.
+    pub(crate) queue_bytes: usize,
+    /// Entries of `queue` that are parked: the engine holds their message.
+    pub(crate) parked: usize,
     /// Deliveries sent and not acknowledged.
-    pub(crate) under_way: usize,
-    /// Since when it takes nothing although something waits for it.
-    stalled: Option<Instant>,
-    /// Something on it was acknowledged since it was last looked at.
-    moved: bool,
-    /// Whether it holds up nothing any more, until it has all.
-    pub(crate) is_unread: bool,
+    pub(crate) in_flight: usize,
+    /// When the stream stopped making progress with data pending.
+    stalled_since: Option<Instant>,
+    /// Whether a delivery was acknowledged since the last progress check.
+    progressed: bool,
+    /// Whether the stream has stalled for too long. It then applies no backpressure until it has
+    /// caught up.
+    pub(crate) is_blocked: bool,
 }
 
-/// A message in line.
+/// A queued message.
 #[derive(Debug)]
-pub(crate) struct Waiting {
-    /// None at quality of service 0.
+pub(crate) struct QueuedMessage {
+    /// `None` for QoS 0.
     pub(crate) id: Option<PacketId>,
-    /// None if it was put aside, and is to be recalled from the engine.
+    /// `None` if the message is parked and must be recalled from the engine.
     pub(crate) packet: Option<Box<[u8]>>,
-    /// How long the packet is.
+    /// Size of the packet.
     pub(crate) bytes: usize,
-    /// Whether it may have been sent before.
+    /// The packet's original DUP flag.
     pub(crate) dup: bool,
 }
 
 impl Flow {
-    /// Bytes that it has in memory.
+    /// Bytes buffered for the stream.
     pub(crate) const fn bytes(&self) -> usize {
-        self.left + self.line_bytes
+        self.unwritten + self.queue_bytes
     }
 
-    /// Whether nothing is to be remembered of it.
-    pub(crate) fn is_over(&self) -> bool {
-        self.bytes() == 0 && self.counted == 0 && self.under_way == 0 && self.line.is_empty()
+    /// Whether nothing is pending, so that the state can be dropped.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.bytes() == 0 && self.counted == 0 && self.in_flight == 0 && self.queue.is_empty()
     }
 
-    pub(crate) fn push(&mut self, waiting: Waiting) {
-        self.line_bytes += waiting.packet.as_ref().map_or(0, |packet| packet.len());
-        self.aside += usize::from(waiting.packet.is_none());
-        self.line.push_back(waiting);
+    pub(crate) fn push(&mut self, message: QueuedMessage) {
+        self.queue_bytes += message.packet.as_ref().map_or(0, |packet| packet.len());
+        self.parked += usize::from(message.packet.is_none());
+        self.queue.push_back(message);
     }
 
-    pub(crate) fn pop(&mut self) -> Option<Waiting> {
+    pub(crate) fn pop(&mut self) -> Option<QueuedMessage> {
         self.remove(0)
     }
 
-    /// Takes out the oldest message that was put aside.
-    pub(crate) fn drop_oldest(&mut self) -> Option<Waiting> {
-        let oldest = self.line.iter().position(|it| it.packet.is_none())?;
+    /// Removes the oldest parked message.
+    pub(crate) fn drop_oldest(&mut self) -> Option<QueuedMessage> {
+        let oldest = self.queue.iter().position(|it| it.packet.is_none())?;
         self.remove(oldest)
     }
 
-    /// Takes out the newest message.
-    pub(crate) fn drop_newest(&mut self) -> Option<Waiting> {
-        self.remove(self.line.len().checked_sub(1)?)
+    /// Removes the newest message.
+    pub(crate) fn drop_newest(&mut self) -> Option<QueuedMessage> {
+        self.remove(self.queue.len().checked_sub(1)?)
     }
 
-    fn remove(&mut self, place: usize) -> Option<Waiting> {
-        let waiting = self.line.remove(place)?;
-        self.line_bytes -= waiting.packet.as_ref().map_or(0, |packet| packet.len());
-        self.aside -= usize::from(waiting.packet.is_none());
-        Some(waiting)
+    fn remove(&mut self, index: usize) -> Option<QueuedMessage> {
+        let message = self.queue.remove(index)?;
+        self.queue_bytes -= message.packet.as_ref().map_or(0, |packet| packet.len());
+        self.parked -= usize::from(message.packet.is_none());
+        Some(message)
     }
 
-    /// One delivery less is under way.
+    /// Records the acknowledgement of an in-flight delivery.
     pub(crate) const fn acknowledged(&mut self) {
-        self.under_way -= 1;
-        self.moved = true;
+        self.in_flight -= 1;
+        self.progressed = true;
     }
 
-    /// The stream has taken all but `left` bytes; whether it has taken nothing for too long.
-    pub(crate) fn look(&mut self, left: usize, now: Instant) -> bool {
-        let moved = core::mem::take(&mut self.moved) || left < self.left;
-        self.left = left;
-        if left == 0 && self.line.is_empty() {
-            (self.stalled, self.is_unread) = (None, false);
+    /// Records that `unwritten` bytes remain. Returns whether a stream that is not yet blocked has
+    /// reached the stall timeout.
+    pub(crate) fn check_progress(&mut self, unwritten: usize, now: Instant) -> bool {
+        let progressed = core::mem::take(&mut self.progressed) || unwritten < self.unwritten;
+        self.unwritten = unwritten;
+        if unwritten == 0 && self.queue.is_empty() {
+            (self.stalled_since, self.is_blocked) = (None, false);
             return false;
         }
-        let since = self.stalled.filter(|_| !moved).unwrap_or(now);
-        self.stalled = Some(since);
-        !self.is_unread && now >= since + PATIENCE
+        let since = self.stalled_since.filter(|_| !progressed).unwrap_or(now);
+        self.stalled_since = Some(since);
+        !self.is_blocked && now >= since + STALL_TIMEOUT
     }
 
-    /// Whether it is to be looked at again after [`PATIENCE`].
-    pub(crate) const fn is_suspect(&self) -> bool {
-        self.stalled.is_some() && !self.is_unread
+    /// Whether the stream needs another progress check after [`STALL_TIMEOUT`].
+    pub(crate) const fn is_stalled(&self) -> bool {
+        self.stalled_since.is_some() && !self.is_blocked
     }
 
-    /// What the engine need not count any more: bytes that are not there, or, of an unread stream, all.
-    pub(crate) fn settle(&mut self) -> usize {
+    /// Deducts from `counted` the bytes that have left the buffers, and returns their number.
+    pub(crate) fn take_sent(&mut self) -> usize {
         let gone = self.counted.saturating_sub(self.bytes());
         self.counted -= gone;
         gone

@@ -1,32 +1,32 @@
-//! Several streams of one client as one MQTT connection, and back.
+//! Multiplexes the QUIC streams of a client onto one MQTT connection.
 //!
-//! A client of QUIC has one stream for everything that MQTT has, and may open others for messages and
-//! subscriptions. The engine knows of none of this: it gets whole packets of all streams one after the
-//! other, and what it sends is dealt out again. [`Streams`] does both, for one client, without I/O.
+//! The client's first stream is the *control stream*, which carries any packet. It may open *data
+//! streams* for messages and subscriptions. The engine sees one connection: [`Streams`] merges the
+//! complete inbound packets of one client and routes the outbound ones, without I/O.
 //!
-//! Invariants: an answer goes where its question came from; a message goes to the stream that subscribed;
-//! two streams may use the same packet id; what belonged to a stream that is lost belongs to the first one
-//! from then on; what is kept for a client is bounded by what the engine keeps for it. A client may ask for
-//! streams that the broker opens; whether it gets them is the caller's [`Wish`] to grant.
+//! Invariants: a response uses the stream of its request; a message uses the stream that
+//! subscribed; two streams may use the same packet ID; the control stream inherits the state of a
+//! lost stream; the state per client is bounded by the engine's state for it. A client may ask the
+//! broker to open a stream, and the caller decides whether to grant that [`StreamRequest`].
 //!
-//! A stream that the client does not read holds up the others for [`PATIENCE`] at the most: what it was to get then
-//! waits for it, in order and within [`shard_session::AsideLimits`].
+//! An unread stream delays the others for at most [`STALL_TIMEOUT`]. It is then *blocked*, and its
+//! deliveries are *parked* in the engine, in order and within [`shard_session::AsideLimits`].
 //!
-//! Start with [`Streams::receive`] and [`Streams::deal`].
+//! Start with [`Streams::receive`] and [`Streams::route`].
 
-mod deal;
 mod flow;
 mod flows;
 mod limits;
 mod packet_ids;
 mod receive;
+mod route;
+mod stream_request;
 mod streams;
 mod subscriptions;
-mod wish;
 
-pub use deal::Dealt;
-pub use limits::PATIENCE;
+pub use limits::STALL_TIMEOUT;
 pub use receive::Refused;
+pub use route::Routed;
 pub use shard_session::{Aside, AsideLimits};
+pub use stream_request::StreamRequest;
 pub use streams::{Stream, Streams};
-pub use wish::Wish;

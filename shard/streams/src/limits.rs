@@ -2,10 +2,10 @@
 
 use core::time::Duration;
 
-/// Time for which a stream may take nothing, although something waits for it, before it counts as unread. So long it may
-/// hold up the client's others.
-pub const PATIENCE: Duration = Duration::from_millis(500);
+/// How long a stream with pending data may make no progress before it is marked as blocked. Until
+/// then it can delay the client's other streams.
+pub const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What may wait for all unread streams of a client together, in parts of what may wait for one. Full: a further stream
-/// holds up the others.
-pub(crate) const UNREAD_FULL_MAX: usize = 4;
+/// Bytes buffered for all blocked streams of a client, as a multiple of the limit per stream.
+/// Full: another stalled stream delays the others.
+pub(crate) const BLOCKED_BYTES_FACTOR: usize = 4;

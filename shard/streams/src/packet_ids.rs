@@ -1,4 +1,4 @@
-//! Packet ids that a client gives, which its streams may use alike.
+//! Maps the client's per-stream packet IDs to the engine's single ID space.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,135 +6,143 @@ use wire_mqtt::PacketId;
 
 use crate::Stream;
 
-/// What the client has sent and is not answered: by the ids that the client gave, and by those that the engine
-/// sees. They are the same unless another stream, or an unfinished message of an earlier connection, has the id.
+/// A two-way map between the client's and the engine's IDs of outstanding requests. The two are
+/// equal unless another stream, or an incomplete exchange of an earlier connection, uses the ID.
 #[derive(Debug, Default)]
 pub(crate) struct PacketIds {
-    seen: BTreeMap<(Stream, PacketId), Seen>,
-    given: BTreeMap<PacketId, (Stream, PacketId)>,
-    /// Streams on which the client says no more, as long as answers are to come there.
+    by_client: BTreeMap<(Stream, PacketId), Mapping>,
+    by_engine: BTreeMap<PacketId, (Stream, PacketId)>,
+    /// Streams that the client has finished and that still have responses pending.
     finished: BTreeSet<Stream>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Seen {
-    /// What the engine sees.
+struct Mapping {
+    /// The ID that the engine sees.
     id: PacketId,
-    /// The stream on which it was given, if the first one has inherited it.
+    /// The original stream, if the control stream inherited the ID.
     from: Option<Stream>,
-    /// A message of QoS 2 whose PUBREC the client was sent, and whose PUBREL has not come.
-    is_received: bool,
+    /// For QoS 2: PUBREC was sent, and PUBREL has not arrived.
+    awaits_pubrel: bool,
 }
 
 impl PacketIds {
-    /// What the engine sees for a packet of the client's. A packet that comes `again` is known by its id, if not
-    /// on this connection then from one before. `is_taken` tells of ids that the engine still knows from there.
+    /// Returns the engine's ID for an inbound packet. A retransmission keeps its ID, which may date
+    /// from an earlier connection. `is_taken` reports IDs that the engine still holds.
     ///
-    /// `None` if there is no free id, which no client manages that keeps to its Receive Maximum.
-    pub(crate) fn take(
+    /// Returns `None` if no ID is free, which cannot happen to a client that respects the Receive
+    /// Maximum.
+    pub(crate) fn map(
         &mut self,
         (stream, id): (Stream, PacketId),
-        again: bool,
+        is_retransmission: bool,
         is_taken: impl Fn(PacketId) -> bool,
     ) -> Option<PacketId> {
-        if let Some(seen) = self.seen.get(&(stream, id)) {
-            return Some(seen.id);
+        if let Some(mapped) = self.by_client.get(&(stream, id)) {
+            return Some(mapped.id);
         }
-        let is_free = |id: &PacketId| !self.given.contains_key(id) && !is_taken(*id);
-        let seen = if is_free(&id) || (again && !self.given.contains_key(&id)) {
+        let is_free = |id: &PacketId| !self.by_engine.contains_key(id) && !is_taken(*id);
+        let mapped = if is_free(&id) || (is_retransmission && !self.by_engine.contains_key(&id)) {
             id
         } else {
-            // From the top, because most clients begin at the bottom.
+            // Search downwards, because most clients allocate upwards from 1.
             let mut others = (1..=u16::MAX).rev().filter_map(PacketId::new);
             others.find(is_free)?
         };
-        let place = Seen {
-            id: seen,
+        let mapping = Mapping {
+            id: mapped,
             from: None,
-            is_received: false,
+            awaits_pubrel: false,
         };
-        self.seen.insert((stream, id), place);
-        self.given.insert(seen, (stream, id));
-        Some(seen)
+        self.by_client.insert((stream, id), mapping);
+        self.by_engine.insert(mapped, (stream, id));
+        Some(mapped)
     }
 
-    /// The client gives an id to something new. If the first stream has inherited it, what had it before is over for
-    /// the client, and answers to that have nowhere to go. Returns what the engine sees for it if that waits for PUBREL.
-    pub(crate) fn disown(&mut self, given: (Stream, PacketId)) -> Option<PacketId> {
-        let seen = *self.seen.get(&given)?;
-        self.given.insert(seen.id, (seen.from?, given.1));
-        self.seen.remove(&given);
-        seen.is_received.then_some(seen.id)
+    /// Handles the reuse of an ID that the control stream inherited. The client has abandoned the
+    /// old exchange, so its responses become undeliverable. Returns that exchange's engine ID if it
+    /// awaits PUBREL.
+    pub(crate) fn unmap_inherited(&mut self, client_key: (Stream, PacketId)) -> Option<PacketId> {
+        let mapped = *self.by_client.get(&client_key)?;
+        self.by_engine
+            .insert(mapped.id, (mapped.from?, client_key.1));
+        self.by_client.remove(&client_key);
+        mapped.awaits_pubrel.then_some(mapped.id)
     }
 
-    /// The client sends PUBREL. Returns what the engine sees for its id, if the client has given that before.
+    /// Records a PUBREL, and returns the engine's ID if the client's is mapped.
     pub(crate) fn release(&mut self, stream: Stream, id: PacketId) -> Option<PacketId> {
-        let seen = self.seen.get_mut(&(stream, id))?;
-        seen.is_received = false;
-        Some(seen.id)
+        let mapped = self.by_client.get_mut(&(stream, id))?;
+        mapped.awaits_pubrel = false;
+        Some(mapped.id)
     }
 
-    /// Who gave an id, for an answer; `last` if there is none after it.
-    pub(crate) fn answer(&mut self, seen: PacketId, last: bool) -> Option<(Stream, PacketId)> {
-        let given = *self.given.get(&seen)?;
+    /// Returns the stream and the client's ID for a response. `last` ends the exchange and frees
+    /// the ID.
+    pub(crate) fn map_response(
+        &mut self,
+        mapped: PacketId,
+        last: bool,
+    ) -> Option<(Stream, PacketId)> {
+        let client_key = *self.by_engine.get(&mapped)?;
         if last {
-            self.given.remove(&seen);
-            self.seen.remove(&given);
-        } else if let Some(place) = self.seen.get_mut(&given) {
-            place.is_received = true;
-            if self.finished.contains(&given.0) {
-                // The client can send PUBREL on the first stream only.
-                self.pass_on(given);
+            self.by_engine.remove(&mapped);
+            self.by_client.remove(&client_key);
+        } else if let Some(mapping) = self.by_client.get_mut(&client_key) {
+            mapping.awaits_pubrel = true;
+            if self.finished.contains(&client_key.0) {
+                // The client can send the PUBREL only on the control stream.
+                self.move_to_control(client_key);
             }
         }
-        if !self.owes(given.0) {
-            self.finished.remove(&given.0);
+        if !self.has_pending_responses(client_key.0) {
+            self.finished.remove(&client_key.0);
         }
-        Some(given)
+        Some(client_key)
     }
 
-    /// Whether something that was said on a stream is to be answered there.
-    pub(crate) fn owes(&self, stream: Stream) -> bool {
-        self.under_way(stream).next().is_some()
+    /// Whether a request from the stream still awaits its response there.
+    pub(crate) fn has_pending_responses(&self, stream: Stream) -> bool {
+        self.in_flight(stream).next().is_some()
     }
 
-    /// The client says no more on a stream, and waits there for its answers.
+    /// Handles the client finishing a stream, on which it still expects its responses.
     pub(crate) fn finish(&mut self, stream: Stream) {
-        // These have had their answer, and go on with a PUBREL on the first stream.
+        // These exchanges have had their PUBREC, and continue on the control stream.
         let received = self
-            .under_way(stream)
-            .filter(|id| self.seen[id].is_received);
-        for given in received.collect::<Vec<_>>() {
-            self.pass_on(given);
+            .in_flight(stream)
+            .filter(|id| self.by_client[id].awaits_pubrel);
+        for client_key in received.collect::<Vec<_>>() {
+            self.move_to_control(client_key);
         }
-        if self.owes(stream) {
+        if self.has_pending_responses(stream) {
             self.finished.insert(stream);
         }
     }
 
-    /// Gives what a stream has under way to the first one, unless that uses the same id. Answers to the rest
-    /// have nowhere to go.
+    /// Moves a lost stream's exchanges to the control stream. If an ID is already in use there, its
+    /// response is undeliverable.
     pub(crate) fn lose(&mut self, stream: Stream) {
         self.finished.remove(&stream);
-        let lost: Vec<_> = self.under_way(stream).collect();
-        for given in lost {
-            self.pass_on(given);
+        let lost: Vec<_> = self.in_flight(stream).collect();
+        for client_key in lost {
+            self.move_to_control(client_key);
         }
     }
 
-    fn under_way(&self, stream: Stream) -> impl Iterator<Item = (Stream, PacketId)> {
+    fn in_flight(&self, stream: Stream) -> impl Iterator<Item = (Stream, PacketId)> {
         let ids = (stream, PacketId::MIN)..=(stream, PacketId::MAX);
-        self.seen.range(ids).map(|(given, _)| *given)
+        self.by_client.range(ids).map(|(client_key, _)| *client_key)
     }
 
-    fn pass_on(&mut self, given: (Stream, PacketId)) {
-        let heir = (Stream::CONTROL, given.1);
-        if let Some(seen) = self.seen.remove(&given)
-            && !self.seen.contains_key(&heir)
+    fn move_to_control(&mut self, client_key: (Stream, PacketId)) {
+        let inherited = (Stream::CONTROL, client_key.1);
+        if let Some(mapped) = self.by_client.remove(&client_key)
+            && !self.by_client.contains_key(&inherited)
         {
-            let from = Some(given.0);
-            self.seen.insert(heir, Seen { from, ..seen });
-            self.given.insert(seen.id, heir);
+            let from = Some(client_key.0);
+            self.by_client.insert(inherited, Mapping { from, ..mapped });
+            self.by_engine.insert(mapped.id, inherited);
         }
     }
 }

@@ -1,36 +1,37 @@
-//! From the client: packets of one stream on their way to the engine.
+//! Inbound path: rewrites the packets of each stream for the engine.
 
 use wire_message::TopicName;
 use wire_mqtt::{Ack, DecodeError, Packet, PacketId, Publish, PublishProperties, ReasonCode, Side};
 
 use crate::{Stream, Streams};
 
-/// A packet that ends its stream, while the client's others go on. Nothing of it has been taken.
+/// Why a packet was rejected without being processed. Its stream ends, and the others continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The alias stands for no topic on this stream, or may not be given.
+    /// The topic alias is out of range or undefined on this stream.
     #[error("a topic alias is wrong: {0:?}")]
     Alias(ReasonCode),
-    /// The client has 65,535 packets under way.
+    /// All 65,535 packet IDs are in use.
     #[error("there is no free packet id")]
     Ids,
-    /// The packet breaks a rule of the standard.
+    /// The packet violates the MQTT specification.
     #[error(transparent)]
     Malformed(#[from] DecodeError),
-    /// The packet belongs on the client's first stream.
+    /// The packet is allowed only on the control stream.
     #[error("the packet belongs on the first stream")]
     Misplaced,
 }
 
 impl Streams {
-    /// Takes a whole packet of a stream, and appends it to `out` as the engine is to see it.
+    /// Rewrites a complete packet from `stream` for the engine, and appends it to `out`.
     ///
-    /// `is_taken` tells whether the engine knows a message by an id, from this connection or one before.
-    /// Malformed packets of the first stream are passed on, so that the engine tells the client what is wrong.
+    /// `is_taken` reports whether the engine holds a packet ID, from this connection or an earlier
+    /// one. Malformed packets on the control stream pass through, so that the engine reports the
+    /// error to the client.
     ///
     /// # Errors
     ///
-    /// [`Refused`], for other streams than the first.
+    /// [`Refused`], for data streams.
     pub fn receive(
         &mut self,
         stream: Stream,
@@ -51,28 +52,30 @@ impl Streams {
                 return self.publish(stream, publish, packet, is_taken, out);
             }
             Packet::Subscribe(mut subscribe) => {
-                let given = (stream, subscribe.packet_id);
-                self.give_anew(given, out);
-                let seen = self.ids.take(given, false, is_taken).ok_or(Refused::Ids)?;
-                self.subscriptions.ask(stream, seen, &subscribe);
-                subscribe.packet_id = seen;
+                let key = (stream, subscribe.packet_id);
+                self.reuse_id(key, out);
+                let mapped = self.ids.map(key, false, is_taken).ok_or(Refused::Ids)?;
+                self.subscriptions.subscribe(stream, mapped, &subscribe);
+                subscribe.packet_id = mapped;
                 Packet::Subscribe(subscribe)
             }
             Packet::Unsubscribe(mut unsubscribe) => {
-                let given = (stream, unsubscribe.packet_id);
-                self.give_anew(given, out);
-                let seen = self.ids.take(given, false, is_taken).ok_or(Refused::Ids)?;
+                let key = (stream, unsubscribe.packet_id);
+                self.reuse_id(key, out);
+                let mapped = self.ids.map(key, false, is_taken).ok_or(Refused::Ids)?;
                 for filter in unsubscribe.filters {
-                    self.subscriptions.end(filter);
+                    self.subscriptions.unsubscribe(filter);
                 }
-                unsubscribe.packet_id = seen;
+                unsubscribe.packet_id = mapped;
                 Packet::Unsubscribe(unsubscribe)
             }
             Packet::Pubrel(mut ack) => {
-                let seen = self.ids.release(stream, ack.packet_id);
-                // Of a message from an earlier connection, perhaps: the answer must find the way back.
-                let seen = seen.or_else(|| self.ids.take((stream, ack.packet_id), true, is_taken));
-                ack.packet_id = seen.ok_or(Refused::Ids)?;
+                let mapped = self.ids.release(stream, ack.packet_id);
+                // The PUBLISH may date from an earlier connection. Map the ID so that the PUBCOMP
+                // can be routed.
+                let mapped =
+                    mapped.or_else(|| self.ids.map((stream, ack.packet_id), true, is_taken));
+                ack.packet_id = mapped.ok_or(Refused::Ids)?;
                 Packet::Pubrel(ack)
             }
             Packet::Puback(ack) | Packet::Pubcomp(ack) => {
@@ -80,11 +83,11 @@ impl Streams {
                 decoded
             }
             Packet::Pubrec(ack) => {
-                // PUBREL goes where this came from.
+                // The PUBREL must use the stream of this PUBREC.
                 if ack.reason.is_error() {
                     self.flows.acknowledged(ack.packet_id);
                 } else {
-                    self.flows.taken_over(stream, ack.packet_id);
+                    self.flows.handle_pubrec(stream, ack.packet_id);
                 }
                 decoded
             }
@@ -118,7 +121,7 @@ impl Streams {
         is_taken: impl Fn(PacketId) -> bool,
         out: &mut Vec<u8>,
     ) -> Result<(), Refused> {
-        let mut named: Option<TopicName> = None;
+        let mut resolved: Option<TopicName> = None;
         if let Some(alias) = publish.properties.topic_alias
             && stream != Stream::CONTROL
         {
@@ -128,19 +131,19 @@ impl Streams {
                 Some(topic) => aliases.set(alias.get(), topic, maximum).map(|()| topic),
                 None => aliases.get(alias.get(), maximum),
             };
-            named = Some(topic.map_err(Refused::Alias)?.to_owned());
+            resolved = Some(topic.map_err(Refused::Alias)?.to_owned());
         }
         let packet_id = match publish.packet_id {
             None => None,
             Some(id) => {
                 if !publish.dup {
-                    self.give_anew((stream, id), out);
+                    self.reuse_id((stream, id), out);
                 }
-                let seen = self.ids.take((stream, id), publish.dup, is_taken);
-                Some(seen.ok_or(Refused::Ids)?)
+                let mapped = self.ids.map((stream, id), publish.dup, is_taken);
+                Some(mapped.ok_or(Refused::Ids)?)
             }
         };
-        if named.is_none() && packet_id == publish.packet_id {
+        if resolved.is_none() && packet_id == publish.packet_id {
             out.extend_from_slice(packet);
             return Ok(());
         }
@@ -148,7 +151,7 @@ impl Streams {
             packet_id,
             ..publish
         };
-        if let Some(topic) = &named {
+        if let Some(topic) = &resolved {
             changed.topic = Some(topic.as_ref());
             changed.properties = PublishProperties {
                 topic_alias: None,
@@ -159,10 +162,10 @@ impl Streams {
         Ok(())
     }
 
-    /// The client gives an id to something new: the engine hears that a message is over which had it before, on a
-    /// stream that is lost.
-    fn give_anew(&mut self, given: (Stream, PacketId), out: &mut Vec<u8>) {
-        if let Some(over) = self.ids.disown(given) {
+    /// Frees an inherited ID that the client reuses. If an exchange from a lost stream still awaits
+    /// PUBREL, synthesizes one for the engine.
+    fn reuse_id(&mut self, key: (Stream, PacketId), out: &mut Vec<u8>) {
+        if let Some(over) = self.ids.unmap_inherited(key) {
             let release = Ack::new(over, ReasonCode::Success);
             self.encode(&Packet::Pubrel(release), out);
         }

@@ -1,4 +1,4 @@
-//! What is known about the streams of one client.
+//! Multiplexing state of one client.
 
 use std::collections::BTreeMap;
 
@@ -6,39 +6,39 @@ use shard_session::{Aside, AsideLimits, InboundAliases};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, Version};
 
-use crate::Wish;
+use crate::StreamRequest;
 use crate::flows::Flows;
 use crate::packet_ids::PacketIds;
 use crate::subscriptions::Subscriptions;
 
-/// Names a stream of a client, by its number in QUIC.
+/// Identifies a client's stream by its QUIC stream ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stream(pub u64);
 
 impl Stream {
-    /// The first stream of a client, on which everything but messages and subscriptions happens.
+    /// The client's first stream, the only one that carries more than messages and subscriptions.
     pub const CONTROL: Self = Self(0);
 }
 
-/// Makes one stream of packets out of several, and several out of one.
+/// Merges the inbound packets of a client's streams, and routes outbound packets to them.
 #[derive(Debug)]
 pub struct Streams {
     pub(crate) version: Version,
-    /// Highest alias that a client may give to a topic.
+    /// The Topic Alias Maximum for inbound packets.
     pub(crate) topic_alias_max: u16,
-    /// Of what the client has sent and is not answered.
+    /// Packet IDs of the client's outstanding requests.
     pub(crate) ids: PacketIds,
-    /// What is under way to the client, or waits for one of its streams.
+    /// Outbound flow control.
     pub(crate) flows: Flows,
     pub(crate) subscriptions: Subscriptions,
-    /// Of the SUBACK that is being dealt out.
-    pub(crate) wish: Option<Wish>,
-    /// Topics behind the aliases of other streams than the first, whose are the engine's.
+    /// Stream options for the SUBACK that is being routed.
+    pub(crate) stream_request: Option<StreamRequest>,
+    /// Topic aliases of each data stream. The engine holds those of the control stream.
     pub(crate) aliases: BTreeMap<Stream, InboundAliases>,
 }
 
 impl Streams {
-    /// The streams of a client that has used one so far, and speaks `version`.
+    /// Creates the state for a client that has used only the control stream so far.
     #[must_use]
     pub fn new(version: Version, topic_alias_max: u16, limits: AsideLimits) -> Self {
         Self {
@@ -47,65 +47,66 @@ impl Streams {
             ids: PacketIds::default(),
             flows: Flows::new(limits),
             subscriptions: Subscriptions::default(),
-            wish: None,
+            stream_request: None,
             aliases: BTreeMap::new(),
         }
     }
 
-    /// Has the messages that a wish is about come on `stream`, which was opened for them.
-    pub fn grant(&mut self, wish: &Wish, stream: Stream) {
-        self.subscriptions.open(wish, stream);
+    /// Routes the request's subscriptions to `stream`, which the broker opened for them.
+    pub fn grant(&mut self, stream_request: &StreamRequest, stream: Stream) {
+        self.subscriptions.open(stream_request, stream);
     }
 
-    /// A stream that was opened for subscriptions which have all ended: close it. Each is told once.
-    pub fn take_spent(&mut self) -> Option<Stream> {
+    /// Returns a broker-opened stream that has no subscriptions left, for the caller to close. Each
+    /// is returned once.
+    pub fn take_unused(&mut self) -> Option<Stream> {
         let is_busy = |stream| self.flows.is_busy(stream);
-        let spent = self.subscriptions.spent(is_busy)?;
-        self.subscriptions.forget(spent);
-        Some(spent)
+        let unused = self.subscriptions.unused(is_busy)?;
+        self.subscriptions.forget(unused);
+        Some(unused)
     }
 
-    /// The client says no more on a stream, and still listens there: what it has said is answered there, and
-    /// everything else goes on with the first one.
+    /// Handles the client finishing its side of a stream. Pending responses still use that stream,
+    /// and everything else moves to the control stream.
     pub fn finish(&mut self, stream: Stream) {
         self.ids.finish(stream);
-        self.pass_on(stream);
+        self.move_to_control(stream);
     }
 
-    /// Whether something that the client has said on a stream is to be answered there.
+    /// Whether a request from the stream still awaits its response there.
     #[must_use]
-    pub fn owes(&self, stream: Stream) -> bool {
-        self.ids.owes(stream)
+    pub fn has_pending_responses(&self, stream: Stream) -> bool {
+        self.ids.has_pending_responses(stream)
     }
 
-    /// Gives what belongs to a stream that is lost to the first one, subscriptions and messages under way.
-    /// Returns the ids of the deliveries that may be lost with it, which are to be sent again.
+    /// Moves the subscriptions and messages of a lost stream to the control stream. Returns the IDs
+    /// of its in-flight deliveries, which must be resent.
     pub fn lose(&mut self, stream: Stream) -> Vec<PacketId> {
         self.ids.lose(stream);
-        let lost = self.pass_on(stream);
+        let lost = self.move_to_control(stream);
         self.flows.lose(stream);
         lost
     }
 
-    fn pass_on(&mut self, stream: Stream) -> Vec<PacketId> {
+    fn move_to_control(&mut self, stream: Stream) -> Vec<PacketId> {
         self.subscriptions.lose(stream);
         self.aliases.remove(&stream);
-        self.flows.pass_on(stream)
+        self.flows.move_to_control(stream)
     }
 
-    /// The first stream has bytes to write from before there were others.
-    pub fn begin(&mut self, left: usize) {
-        self.flows.begin(left);
+    /// Records the control stream's unwritten bytes at the switch to multiple streams.
+    pub fn begin(&mut self, unwritten: usize) {
+        self.flows.begin(unwritten);
     }
 
-    /// A stream has taken all but `left` bytes of the packets that were dealt and released to it. To be told after each
-    /// attempt to write, also of a stream that is no more, which has none.
-    pub fn written(&mut self, stream: Stream, left: usize, now: Instant) {
-        self.flows.written(stream, left, now);
+    /// Records that `unwritten` bytes of a stream's routed and released packets remain. Call it
+    /// after every write attempt, with 0 for a stream that is gone.
+    pub fn written(&mut self, stream: Stream, unwritten: usize, now: Instant) {
+        self.flows.written(stream, unwritten, now);
     }
 
-    /// The next packet that has waited and can be written now, and where; call until there is none. For messages that were
-    /// put aside, `recall` has the engine deal them again, and tells whether it will.
+    /// Dequeues the next writable packet with its stream; call it until it returns `None`. `recall`
+    /// asks the engine to resend a parked message, and returns whether it will.
     pub fn release(
         &mut self,
         recall: &mut dyn FnMut(PacketId) -> bool,
@@ -113,25 +114,27 @@ impl Streams {
         self.flows.release(recall)
     }
 
-    /// Whether something waits that an acknowledgement may release.
+    /// Whether any message is queued, which an acknowledgement might release.
     #[must_use]
-    pub fn has_lines(&self) -> bool {
-        self.flows.has_lines()
+    pub fn has_queued(&self) -> bool {
+        self.flows.has_queued()
     }
 
-    /// Whether a stream takes nothing, and [`Self::written`] is to be told after [`crate::PATIENCE`] again.
+    /// Whether a stream is stalled, so that [`Self::written`] must be called again after
+    /// [`crate::STALL_TIMEOUT`].
     #[must_use]
-    pub fn has_suspects(&self) -> bool {
-        self.flows.has_suspects()
+    pub fn has_stalled(&self) -> bool {
+        self.flows.has_stalled()
     }
 
-    /// Bytes that the engine is to count as sent since the last call.
+    /// Takes the number of bytes to report to the engine as sent.
     pub const fn take_sent(&mut self) -> usize {
         self.flows.take_sent()
     }
 
-    /// What the engine is to know of deliveries since the last call; before it is told of bytes.
-    pub fn take_news(&mut self) -> Option<Aside> {
-        self.flows.take_news()
+    /// Takes the report of parked, recalled and dropped deliveries. Pass it to the engine before
+    /// the sent bytes.
+    pub fn take_report(&mut self) -> Option<Aside> {
+        self.flows.take_report()
     }
 }

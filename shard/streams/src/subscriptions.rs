@@ -1,119 +1,120 @@
-//! Which stream wanted what.
+//! Maps subscriptions to streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::{FilterRef, FilterTarget, TopicFilter, TopicRef};
 use wire_mqtt::{PacketId, Publish, Subscribe};
 
-use crate::wish::Wanted;
-use crate::{Stream, Wish};
+use crate::stream_request::StreamOptions;
+use crate::{Stream, StreamRequest};
 
-/// What a stream has subscribed to. Its order has the subscriptions of a filter together, the plain one in front.
+/// Identifies a subscription. Keys sort by filter, with the non-shared subscription first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Subscribed {
+pub(crate) struct SubscriptionKey {
     filter: TopicFilter,
-    /// Who shares it; empty: nobody.
+    /// The share name; empty for a non-shared subscription.
     group: Box<str>,
 }
 
-/// Subscriptions of other streams than the first, for whose messages a stream must be found.
+/// The subscriptions of data streams, indexed for routing outbound messages.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
-    exact: BTreeMap<Subscribed, Stream>,
-    wildcard: BTreeMap<Subscribed, Stream>,
-    by_number: BTreeMap<u32, Stream>,
-    /// What was asked for and is not answered, by the id that the engine sees.
-    asked: BTreeMap<PacketId, Asked>,
+    exact: BTreeMap<SubscriptionKey, Stream>,
+    wildcard: BTreeMap<SubscriptionKey, Stream>,
+    by_identifier: BTreeMap<u32, Stream>,
+    /// SUBSCRIBE packets that await their SUBACK, by the engine's packet ID.
+    pending: BTreeMap<PacketId, PendingSubscribe>,
     /// Streams that the broker has opened for subscriptions.
     opened: BTreeSet<Stream>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct PendingSubscribe {
     stream: Stream,
-    /// In the order of the answers; none for what is no filter.
-    filters: Vec<Option<Subscribed>>,
-    number: Option<u32>,
-    wanted: Wanted,
+    /// In the order of the SUBACK's reason codes; `None` for an invalid filter.
+    filters: Vec<Option<SubscriptionKey>>,
+    subscription_id: Option<u32>,
+    options: StreamOptions,
 }
 
 impl Subscriptions {
-    /// A stream subscribes; nothing holds before the engine says so.
-    pub(crate) fn ask(&mut self, stream: Stream, id: PacketId, subscribe: &Subscribe<'_>) {
+    /// Records a SUBSCRIBE, which takes effect with the engine's SUBACK.
+    pub(crate) fn subscribe(&mut self, stream: Stream, id: PacketId, subscribe: &Subscribe<'_>) {
         let filters = subscribe.requests.iter();
-        let filters = filters.map(|request| Subscribed::parse(request.filter));
-        let asked = Asked {
+        let filters = filters.map(|request| SubscriptionKey::parse(request.filter));
+        let pending = PendingSubscribe {
             stream,
             filters: filters.collect(),
-            number: subscribe.properties.subscription_id,
-            wanted: Wanted::read(subscribe.properties.user_properties),
+            subscription_id: subscribe.properties.subscription_id,
+            options: StreamOptions::read(subscribe.properties.user_properties),
         };
-        self.asked.insert(id, asked);
+        self.pending.insert(id, pending);
     }
 
-    /// The answer to a SUBSCRIBE, whether each filter was taken. Returns what the client wants beside, if anything.
-    pub(crate) fn answer(
+    /// Applies a SUBACK, given whether each filter was granted. Returns the client's stream
+    /// request, if any.
+    pub(crate) fn handle_suback(
         &mut self,
         id: PacketId,
-        taken: impl Iterator<Item = bool>,
-    ) -> Option<Wish> {
-        let Asked {
+        granted: impl Iterator<Item = bool>,
+    ) -> Option<StreamRequest> {
+        let PendingSubscribe {
             stream,
             filters,
-            number,
-            wanted,
-        } = self.asked.remove(&id)?;
-        let filters = filters.into_iter().zip(taken);
+            subscription_id,
+            options,
+        } = self.pending.remove(&id)?;
+        let filters = filters.into_iter().zip(granted);
         let filters: Vec<_> = filters
-            .filter_map(|(filter, taken)| filter.filter(|_| taken))
+            .filter_map(|(filter, granted)| filter.filter(|_| granted))
             .collect();
         if filters.is_empty() {
             return None;
         }
-        // Messages that come on a stream of their own already go on there.
-        let opened = wanted.own.then(|| self.opened_for(&filters)).flatten();
-        let wish = Wish {
+        // A subscription that already has a dedicated stream keeps it.
+        let opened = options.own.then(|| self.opened_for(&filters)).flatten();
+        let stream_request = StreamRequest {
             stream: opened.unwrap_or(stream),
-            opens: wanted.own && opened.is_none(),
-            priority: wanted.priority,
+            opens: options.own && opened.is_none(),
+            priority: options.priority,
             filters,
-            number,
+            subscription_id,
         };
-        self.assign(&wish, wish.stream);
-        (wish.opens || wish.priority.is_some()).then_some(wish)
+        self.assign(&stream_request, stream_request.stream);
+        (stream_request.opens || stream_request.priority.is_some()).then_some(stream_request)
     }
 
-    fn opened_for(&mut self, filters: &[Subscribed]) -> Option<Stream> {
+    fn opened_for(&mut self, filters: &[SubscriptionKey]) -> Option<Stream> {
         let mut streams = filters
             .iter()
-            .filter_map(|filter| self.of(filter).get(filter).copied())
+            .filter_map(|filter| self.map_for(filter).get(filter).copied())
             .collect::<Vec<_>>()
             .into_iter();
         streams.find(|stream| self.opened.contains(stream))
     }
 
-    /// Has the messages of the wish's subscriptions come on `stream`.
-    fn assign(&mut self, wish: &Wish, stream: Stream) {
-        for filter in &wish.filters {
+    /// Routes the request's subscriptions to `stream`.
+    fn assign(&mut self, stream_request: &StreamRequest, stream: Stream) {
+        for filter in &stream_request.filters {
             self.set(filter.clone(), stream);
         }
-        match wish.number {
-            Some(number) if stream == Stream::CONTROL => {
-                self.by_number.remove(&number);
+        match stream_request.subscription_id {
+            Some(subscription_id) if stream == Stream::CONTROL => {
+                self.by_identifier.remove(&subscription_id);
             }
-            Some(number) => _ = self.by_number.insert(number, stream),
+            Some(subscription_id) => _ = self.by_identifier.insert(subscription_id, stream),
             None => {}
         }
     }
 
-    /// The same, on a stream that was opened for them.
-    pub(crate) fn open(&mut self, wish: &Wish, stream: Stream) {
+    /// Records `stream` as opened by the broker, and routes the request's subscriptions to it.
+    pub(crate) fn open(&mut self, stream_request: &StreamRequest, stream: Stream) {
         self.opened.insert(stream);
-        self.assign(wish, stream);
+        self.assign(stream_request, stream);
     }
 
-    fn set(&mut self, filter: Subscribed, stream: Stream) {
-        let filters = self.of(&filter);
+    fn set(&mut self, filter: SubscriptionKey, stream: Stream) {
+        let filters = self.map_for(&filter);
         if stream == Stream::CONTROL {
             filters.remove(&filter);
         } else {
@@ -121,33 +122,34 @@ impl Subscriptions {
         }
     }
 
-    pub(crate) fn end(&mut self, text: &str) {
-        if let Some(filter) = Subscribed::parse(text) {
-            self.of(&filter).remove(&filter);
+    pub(crate) fn unsubscribe(&mut self, text: &str) {
+        if let Some(filter) = SubscriptionKey::parse(text) {
+            self.map_for(&filter).remove(&filter);
         }
     }
 
-    fn of(&mut self, subscribed: &Subscribed) -> &mut BTreeMap<Subscribed, Stream> {
-        if subscribed.filter.as_ref().is_wildcard() {
+    fn map_for(&mut self, key: &SubscriptionKey) -> &mut BTreeMap<SubscriptionKey, Stream> {
+        if key.filter.as_ref().is_wildcard() {
             &mut self.wildcard
         } else {
             &mut self.exact
         }
     }
 
-    /// The stream for a message: that which gave one of its subscription identifiers, or subscribed to its
-    /// topic, or has a filter that matches it; else the first one.
+    /// Selects a message's stream by subscription identifier, then by exact filter, then by
+    /// wildcard filter. Defaults to the control stream.
     pub(crate) fn find(&self, publish: &Publish<'_>) -> Stream {
-        let mut numbers = publish.properties.subscription_ids.iter();
-        let by_number = numbers.find_map(|number| self.by_number.get(&number));
-        let found = by_number.or_else(|| self.matching(publish.topic?));
+        let mut identifiers = publish.properties.subscription_ids.iter();
+        let by_identifier =
+            identifiers.find_map(|subscription_id| self.by_identifier.get(&subscription_id));
+        let found = by_identifier.or_else(|| self.matching(publish.topic?));
         found.copied().unwrap_or(Stream::CONTROL)
     }
 
     fn matching(&self, topic: TopicRef<'_>) -> Option<&Stream> {
         let exact = (!self.exact.is_empty()).then(|| {
             let filter = FilterRef::new(topic.as_str()).ok()?;
-            let plain = Subscribed::new(filter, "");
+            let plain = SubscriptionKey::new(filter, "");
             let (found, stream) = self.exact.range(&plain..).next()?;
             (found.filter == plain.filter).then_some(stream)
         });
@@ -158,38 +160,38 @@ impl Subscriptions {
         })
     }
 
-    /// Gives the subscriptions of a stream to the first one.
+    /// Moves a stream's subscriptions to the control stream.
     pub(crate) fn lose(&mut self, stream: Stream) {
         self.forget(stream);
         self.exact.retain(|_, of| *of != stream);
         self.wildcard.retain(|_, of| *of != stream);
-        for asked in self
-            .asked
+        for pending in self
+            .pending
             .values_mut()
-            .filter(|asked| asked.stream == stream)
+            .filter(|pending| pending.stream == stream)
         {
-            asked.stream = Stream::CONTROL;
+            pending.stream = Stream::CONTROL;
         }
     }
 
-    /// A stream that was opened for subscriptions of which none is left, and on which nothing is under way.
-    pub(crate) fn spent(&self, is_busy: impl Fn(Stream) -> bool) -> Option<Stream> {
+    /// Finds a broker-opened stream without subscriptions or pending messages.
+    pub(crate) fn unused(&self, is_busy: impl Fn(Stream) -> bool) -> Option<Stream> {
         let is_wanted = |stream: Stream| {
-            let mut wanted = self.exact.values().chain(self.wildcard.values());
-            wanted.any(|of| *of == stream)
+            let mut targets = self.exact.values().chain(self.wildcard.values());
+            targets.any(|of| *of == stream)
         };
         let mut opened = self.opened.iter().copied();
         opened.find(|stream| !is_wanted(*stream) && !is_busy(*stream))
     }
 
-    /// A stream is no more that has no subscription.
+    /// Removes the remaining records of a stream that has no subscriptions.
     pub(crate) fn forget(&mut self, stream: Stream) {
         self.opened.remove(&stream);
-        self.by_number.retain(|_, of| *of != stream);
+        self.by_identifier.retain(|_, of| *of != stream);
     }
 }
 
-impl Subscribed {
+impl SubscriptionKey {
     fn new(filter: FilterRef<'_>, group: &str) -> Self {
         Self {
             filter: filter.to_owned(),
@@ -197,7 +199,7 @@ impl Subscribed {
         }
     }
 
-    /// Reads the text of a subscription; `None`: it is no filter.
+    /// Parses a subscription's filter; `None` if it is invalid.
     fn parse(text: &str) -> Option<Self> {
         Some(match FilterTarget::parse(text).ok()? {
             FilterTarget::Exclusive(filter) | FilterTarget::Plain(filter) => Self::new(filter, ""),

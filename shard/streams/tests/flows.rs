@@ -1,4 +1,4 @@
-//! Streams that their client does not read, in front of an engine with a window.
+//! Flow control of unread streams, against a model engine with an in-flight window.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use shard_streams::{AsideLimits, PATIENCE, Stream, Streams};
+use shard_streams::{AsideLimits, STALL_TIMEOUT, Stream, Streams};
 use wire_message::{Instant, Qos, TopicRef};
 use wire_mqtt::{
     Ack, FilterRequest, FilterRequests, Packet, PacketId, Publish, ReasonCode, ReasonCodes,
@@ -17,7 +17,7 @@ use wire_mqtt::{
 };
 
 const WINDOW: usize = 8;
-/// Bytes that the engine gives out before it hears that some were taken.
+/// The engine's limit on unsent bytes.
 const UNSENT_MAX: usize = 2_000;
 const TOPICS: [&str; 2] = ["a", "b"];
 const STREAMS: [Stream; 2] = [Stream(4), Stream(8)];
@@ -30,27 +30,27 @@ const LIMITS: AsideLimits = AsideLimits {
     drops_oldest: true,
 };
 
-/// Where a delivery stands with the engine.
+/// State of a delivery in the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum DeliveryState {
     Open,
-    Aside,
+    Parked,
     Recalled,
 }
 
 type Message = (usize, Qos, u32);
 
-/// A client with two streams besides the first, and as much of an engine as it takes.
+/// A client with two data streams, and a minimal model of the engine.
 struct World {
     streams: Streams,
     now: Instant,
     queue: VecDeque<Message>,
-    flight: BTreeMap<PacketId, (Message, Place)>,
+    flight: BTreeMap<PacketId, (Message, DeliveryState)>,
     resends: VecDeque<PacketId>,
     next_id: u16,
     unsent: usize,
-    /// Packets given to the streams.
-    lanes: [VecDeque<Vec<u8>>; 2],
+    /// Packets written to each stream and not yet read.
+    buffers: [VecDeque<Vec<u8>>; 2],
     is_read: [bool; 2],
     got: [Vec<(Qos, u32)>; 2],
     dropped: usize,
@@ -80,7 +80,7 @@ impl World {
                 properties: ReasonProperties::default(),
                 codes: ReasonCodes::new(&[ReasonCode::GrantedQos1]),
             }));
-            assert!(streams.deal(&mut suback).unwrap().goes);
+            assert!(streams.route(&mut suback).unwrap().write_now);
             streams.written(stream, 0, Instant::ZERO);
         }
         streams.take_sent();
@@ -92,7 +92,7 @@ impl World {
             resends: VecDeque::new(),
             next_id: 1,
             unsent: 0,
-            lanes: Default::default(),
+            buffers: Default::default(),
             is_read: [true; 2],
             got: Default::default(),
             dropped: 0,
@@ -101,11 +101,11 @@ impl World {
     }
 
     fn open(&self) -> usize {
-        let places = self.flight.values().map(|(_, place)| *place);
-        places.filter(|place| *place == Place::Open).count()
+        let states = self.flight.values().map(|(_, state)| *state);
+        states.filter(|state| *state == DeliveryState::Open).count()
     }
 
-    /// What the engine sends in one go.
+    /// Returns the engine's next batch of packets.
     fn pump(&mut self) -> Vec<u8> {
         let (mut out, mut open) = (Vec::new(), self.open());
         while self.unsent <= UNSENT_MAX {
@@ -115,10 +115,10 @@ impl World {
                     break;
                 }
                 self.resends.pop_front();
-                let Some((message, place)) = self.flight.get_mut(&id) else {
+                let Some((message, state)) = self.flight.get_mut(&id) else {
                     continue;
                 };
-                *place = Place::Open;
+                *state = DeliveryState::Open;
                 (*message, Some(id), true)
             } else {
                 let Some(next) = self.queue.front().copied() else {
@@ -129,7 +129,7 @@ impl World {
                 } else if has_room {
                     let id = PacketId::new(self.next_id).unwrap();
                     self.next_id += 1;
-                    self.flight.insert(id, (next, Place::Open));
+                    self.flight.insert(id, (next, DeliveryState::Open));
                     Some(id)
                 } else {
                     break;
@@ -158,55 +158,55 @@ impl World {
     fn turn(&mut self) {
         let mut packets = self.pump();
         let mut rest = &mut packets[..];
-        while let Some(dealt) = self.streams.deal(rest) {
-            let lane = STREAMS.iter().position(|it| *it == dealt.stream).unwrap();
-            if dealt.goes {
-                self.lanes[lane].push_back(dealt.packet.to_vec());
+        while let Some(routed) = self.streams.route(rest) {
+            let index = STREAMS.iter().position(|it| *it == routed.stream).unwrap();
+            if routed.write_now {
+                self.buffers[index].push_back(routed.packet.to_vec());
             }
-            rest = dealt.rest;
+            rest = routed.rest;
         }
         let mut is_done = false;
         while !is_done {
-            for (lane, stream) in STREAMS.into_iter().enumerate() {
-                self.read(lane);
-                let left = self.lanes[lane].iter().map(Vec::len).sum();
+            for (index, stream) in STREAMS.into_iter().enumerate() {
+                self.read(index);
+                let left = self.buffers[index].iter().map(Vec::len).sum();
                 self.streams.written(stream, left, self.now);
             }
             is_done = true;
             let (flight, resends) = (&mut self.flight, &mut self.resends);
             let mut recall = |id: PacketId| {
-                let (_, place) = flight.get_mut(&id).unwrap();
-                assert_ne!(*place, Place::Recalled);
-                *place = Place::Recalled;
+                let (_, state) = flight.get_mut(&id).unwrap();
+                assert_ne!(*state, DeliveryState::Recalled);
+                *state = DeliveryState::Recalled;
                 resends.push_back(id);
                 true
             };
             while let Some((stream, packet)) = self.streams.release(&mut recall) {
-                let lane = STREAMS.iter().position(|it| *it == stream).unwrap();
-                self.lanes[lane].push_back(packet.into());
+                let index = STREAMS.iter().position(|it| *it == stream).unwrap();
+                self.buffers[index].push_back(packet.into());
                 is_done = false;
             }
         }
-        if let Some(news) = self.streams.take_news() {
-            for id in news.put {
-                let (_, place) = self.flight.get_mut(&id).unwrap();
-                assert_eq!(*place, Place::Open);
-                *place = Place::Aside;
+        if let Some(report) = self.streams.take_report() {
+            for id in report.put {
+                let (_, state) = self.flight.get_mut(&id).unwrap();
+                assert_eq!(*state, DeliveryState::Open);
+                *state = DeliveryState::Parked;
             }
-            for id in news.dropped {
+            for id in report.dropped {
                 self.flight.remove(&id).unwrap();
                 self.dropped += 1;
             }
-            self.dropped_once += news.dropped_once;
+            self.dropped_once += report.dropped_once;
         }
         let sent = self.streams.take_sent();
         self.unsent = self.unsent.checked_sub(sent).unwrap();
     }
 
-    /// The client reads a stream, if it does, and acknowledges what it gets.
-    fn read(&mut self, lane: usize) {
-        while self.is_read[lane]
-            && let Some(packet) = self.lanes[lane].pop_front()
+    /// Reads and acknowledges a stream's packets, if the client is reading that stream.
+    fn read(&mut self, index: usize) {
+        while self.is_read[index]
+            && let Some(packet) = self.buffers[index].pop_front()
         {
             let Packet::Publish(publish) =
                 Packet::decode(&packet, Version::V5, Side::Client).unwrap()
@@ -215,23 +215,23 @@ impl World {
             };
             assert!(!publish.dup, "nothing is sent twice");
             let number = str::from_utf8(publish.payload).unwrap().parse().unwrap();
-            self.got[lane].push((publish.qos, number));
+            self.got[index].push((publish.qos, number));
             if let Some(id) = publish.packet_id {
                 let ack = encoded(&Packet::Puback(Ack::new(id, ReasonCode::Success)));
                 let taken = self
                     .streams
-                    .receive(STREAMS[lane], &ack, |_| false, &mut Vec::new());
+                    .receive(STREAMS[index], &ack, |_| false, &mut Vec::new());
                 assert_eq!(taken, Ok(()));
                 self.flight.remove(&id).unwrap();
             }
         }
     }
 
-    fn publish(&mut self, lane: usize, qos: Qos, number: u32) {
-        self.queue.push_back((lane, qos, number));
+    fn publish(&mut self, index: usize, qos: Qos, number: u32) {
+        self.queue.push_back((index, qos, number));
     }
 
-    /// Turns for a while.
+    /// Runs turns until `time` has passed.
     fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
@@ -246,21 +246,21 @@ fn numbers(got: &[(Qos, u32)]) -> Vec<u32> {
 }
 
 #[test]
-fn a_stream_that_is_not_read_takes_half_of_the_window_and_holds_up_nobody() {
+fn an_unread_stream_takes_half_the_window_and_blocks_no_other() {
     let mut world = World::new(LIMITS);
     world.is_read[0] = false;
     for number in 0..1_000 {
         world.publish(0, Qos::AtLeastOnce, number);
     }
     world.turn();
-    assert_eq!(world.lanes[0].len(), WINDOW / 2);
+    assert_eq!(world.buffers[0].len(), WINDOW / 2);
     world.pass(Duration::from_secs(30));
     for number in 0..1_000 {
         world.publish(1, Qos::AtLeastOnce, number);
         world.turn();
         assert_eq!(world.got[1].len(), number as usize + 1, "at once");
     }
-    assert_eq!(world.lanes[0].len(), WINDOW / 2);
+    assert_eq!(world.buffers[0].len(), WINDOW / 2);
     world.is_read[0] = true;
     world.pass(Duration::from_mins(1));
     assert_eq!(numbers(&world.got[0]), (0..1_000).collect::<Vec<_>>());
@@ -274,11 +274,11 @@ fn messages_of_qos_0_beyond_the_bound_of_an_unread_stream_are_dropped_and_counte
     for number in 0..1_000 {
         world.publish(0, Qos::AtMostOnce, number);
     }
-    world.pass(PATIENCE * 3);
+    world.pass(STALL_TIMEOUT * 3);
     world.publish(1, Qos::AtMostOnce, 0);
     world.turn();
     assert_eq!(world.got[1].len(), 1);
-    let bytes: usize = world.lanes[0].iter().map(Vec::len).sum();
+    let bytes: usize = world.buffers[0].iter().map(Vec::len).sum();
     assert!(bytes <= 2 * UNSENT_MAX, "{bytes}");
     world.is_read[0] = true;
     world.turn();
@@ -288,7 +288,7 @@ fn messages_of_qos_0_beyond_the_bound_of_an_unread_stream_are_dropped_and_counte
 }
 
 #[test]
-fn of_too_many_that_wait_for_an_unread_stream_the_oldest_are_dropped() {
+fn parked_messages_over_the_limit_are_dropped_by_policy() {
     for (drops_oldest, last) in [(true, 99), (false, 13)] {
         let mut world = World::new(AsideLimits {
             messages_max: 10,
@@ -309,7 +309,7 @@ fn of_too_many_that_wait_for_an_unread_stream_the_oldest_are_dropped() {
 }
 
 #[test]
-fn what_waits_for_a_stream_that_is_lost_goes_to_the_first() {
+fn the_queue_of_a_lost_stream_moves_to_the_control_stream() {
     let mut world = World::new(LIMITS);
     world.is_read[0] = false;
     for number in 0..20 {
@@ -328,7 +328,8 @@ fn what_waits_for_a_stream_that_is_lost_goes_to_the_first() {
 }
 
 proptest! {
-    /// Whatever the client reads when: at the end it has all, each stream's in order, and nothing is counted as unsent.
+    /// For any read pattern, all messages eventually arrive, in order per stream, and no bytes
+    /// remain unsent.
     #[test]
     fn a_client_that_reads_again_gets_all_in_order(
         steps in prop::collection::vec((0..8_u8, 0..40_u32), 0..60),
@@ -336,15 +337,15 @@ proptest! {
         let mut world = World::new(AsideLimits { unsent_bytes_max: 1 << 20, ..LIMITS });
         let (mut count, mut expected) = (0, [Vec::new(), Vec::new()]);
         for (step, amount) in steps {
-            let lane = usize::from(step % 2);
+            let index = usize::from(step % 2);
             match step / 2 {
-                0 => world.is_read[lane] ^= true,
+                0 => world.is_read[index] ^= true,
                 1 => world.pass(Duration::from_millis(50) * amount),
                 kind => for _ in 0..amount {
                     count += 1;
                     let qos = if kind == 2 { Qos::AtMostOnce } else { Qos::AtLeastOnce };
-                    world.publish(lane, qos, count);
-                    expected[lane].push((qos, count));
+                    world.publish(index, qos, count);
+                    expected[index].push((qos, count));
                 },
             }
         }

@@ -1,4 +1,4 @@
-//! Clients with several streams in front of an engine that sees one.
+//! Packet routing, ID mapping and stream requests of multi-stream clients.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use shard_streams::{AsideLimits, Refused, Stream, Streams, Wish};
+use shard_streams::{AsideLimits, Refused, Stream, StreamRequest, Streams};
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
     Ack, FilterRequest, FilterRequests, Filters, Packet, PacketId, Publish, PublishProperties,
@@ -51,14 +51,14 @@ fn publish(name: &str, number: u16, qos: Qos) -> Vec<u8> {
 }
 
 fn subscribe(number: u16, filters: &[&str], identifier: Option<u32>) -> Vec<u8> {
-    subscribe_asking(number, filters, identifier, &[])
+    subscribe_with_options(number, filters, identifier, &[])
 }
 
-fn subscribe_asking(
+fn subscribe_with_options(
     number: u16,
     filters: &[&str],
     identifier: Option<u32>,
-    asking: &[(&str, &str)],
+    user_options: &[(&str, &str)],
 ) -> Vec<u8> {
     let requests: Vec<_> = filters
         .iter()
@@ -68,7 +68,7 @@ fn subscribe_asking(
         packet_id: id(number),
         properties: SubscribeProperties {
             subscription_id: identifier,
-            user_properties: UserProperties::new(asking),
+            user_properties: UserProperties::new(user_options),
         },
         requests: FilterRequests::new(&requests),
     }))
@@ -82,8 +82,8 @@ fn suback(number: PacketId, codes: &[ReasonCode]) -> Vec<u8> {
     }))
 }
 
-/// What the engine sees of a packet.
-fn seen(streams: &mut Streams, stream: Stream, packet: &[u8]) -> Vec<u8> {
+/// Returns an inbound packet as rewritten for the engine.
+fn to_engine(streams: &mut Streams, stream: Stream, packet: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     streams
         .receive(stream, packet, |_| false, &mut out)
@@ -104,18 +104,18 @@ fn packet_id(packet: &[u8]) -> PacketId {
     }
 }
 
-/// Where packets of the engine's go, and how they look there.
-fn dealt(streams: &mut Streams, mut packets: Vec<u8>) -> Vec<(Stream, Vec<u8>)> {
-    let (size, mut dealt) = (packets.len(), Vec::new());
+/// Routes outbound packets, and returns the stream and rewritten bytes of each.
+fn routed(streams: &mut Streams, mut packets: Vec<u8>) -> Vec<(Stream, Vec<u8>)> {
+    let (size, mut routed) = (packets.len(), Vec::new());
     let mut rest = &mut packets[..];
-    while let Some(next) = streams.deal(rest) {
-        assert_eq!(next.wish, None);
-        dealt.push((next.stream, next.packet.to_vec()));
+    while let Some(next) = streams.route(rest) {
+        assert_eq!(next.stream_request, None);
+        routed.push((next.stream, next.packet.to_vec()));
         rest = next.rest;
     }
-    let bytes = dealt.iter().map(|(_, packet)| packet.len());
+    let bytes = routed.iter().map(|(_, packet)| packet.len());
     assert_eq!(bytes.sum::<usize>(), size);
-    dealt
+    routed
 }
 
 fn ack(make: fn(Ack<'static>) -> Packet<'static>, id: PacketId) -> Vec<u8> {
@@ -127,7 +127,7 @@ fn streams_may_use_the_same_id_and_each_gets_its_answer() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
     let given = [FIRST, SECOND, THIRD];
     let ids = given.map(|stream| {
-        packet_id(&seen(
+        packet_id(&to_engine(
             &mut streams,
             stream,
             &publish("t", 7, Qos::AtLeastOnce),
@@ -136,39 +136,39 @@ fn streams_may_use_the_same_id_and_each_gets_its_answer() {
     assert_eq!(ids[0], id(7), "an id that is free stays as it is");
     assert_eq!(BTreeSet::from(ids).len(), 3);
     for (stream, id_seen) in given.into_iter().zip(ids).rev() {
-        let answers = dealt(&mut streams, ack(Packet::Puback, id_seen));
+        let answers = routed(&mut streams, ack(Packet::Puback, id_seen));
         assert_eq!(answers, [(stream, ack(Packet::Puback, id(7)))]);
     }
     // All ids are free again.
-    let again = seen(&mut streams, THIRD, &publish("t", 7, Qos::AtLeastOnce));
+    let again = to_engine(&mut streams, THIRD, &publish("t", 7, Qos::AtLeastOnce));
     assert_eq!(packet_id(&again), id(7));
 }
 
 #[test]
 fn a_message_of_qos_2_is_one_message_until_pubcomp() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
-    seen(&mut streams, FIRST, &publish("t", 1, Qos::ExactlyOnce));
-    let first = packet_id(&seen(
+    to_engine(&mut streams, FIRST, &publish("t", 1, Qos::ExactlyOnce));
+    let first = packet_id(&to_engine(
         &mut streams,
         SECOND,
         &publish("t", 1, Qos::ExactlyOnce),
     ));
-    let again = packet_id(&seen(
+    let again = packet_id(&to_engine(
         &mut streams,
         SECOND,
         &publish("t", 1, Qos::ExactlyOnce),
     ));
     assert_eq!(first, again);
-    let received = dealt(&mut streams, ack(Packet::Pubrec, first));
+    let received = routed(&mut streams, ack(Packet::Pubrec, first));
     assert_eq!(received, [(SECOND, ack(Packet::Pubrec, id(1)))]);
-    let release = seen(&mut streams, SECOND, &ack(Packet::Pubrel, id(1)));
+    let release = to_engine(&mut streams, SECOND, &ack(Packet::Pubrel, id(1)));
     assert_eq!(packet_id(&release), first);
-    let complete = dealt(&mut streams, ack(Packet::Pubcomp, first));
+    let complete = routed(&mut streams, ack(Packet::Pubcomp, first));
     assert_eq!(complete, [(SECOND, ack(Packet::Pubcomp, id(1)))]);
 }
 
 #[test]
-fn an_id_that_an_earlier_connection_left_is_taken_only_by_what_comes_again() {
+fn only_a_retransmission_reuses_an_id_of_an_earlier_connection() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
     let mut out = Vec::new();
     let awaited = |number| number == id(3);
@@ -187,9 +187,9 @@ fn an_id_that_an_earlier_connection_left_is_taken_only_by_what_comes_again() {
 }
 
 fn take_subscription(streams: &mut Streams, stream: Stream, filters: &[&str], number: Option<u32>) {
-    let asked = packet_id(&seen(streams, stream, &subscribe(1, filters, number)));
+    let asked = packet_id(&to_engine(streams, stream, &subscribe(1, filters, number)));
     let codes = vec![ReasonCode::GrantedQos1; filters.len()];
-    let answers = dealt(streams, suback(asked, &codes));
+    let answers = routed(streams, suback(asked, &codes));
     assert_eq!(answers, [(stream, suback(id(1), &codes))]);
 }
 
@@ -209,7 +209,7 @@ fn messages_go_to_the_stream_that_subscribed() {
     for (name, stream) in expected {
         let message = publish(name, 9, Qos::AtLeastOnce);
         assert_eq!(
-            dealt(&mut streams, message.clone()),
+            routed(&mut streams, message.clone()),
             [(stream, message)],
             "{name}"
         );
@@ -226,15 +226,15 @@ fn a_shared_subscription_that_ends_leaves_the_plain_one_where_it_is() {
         user_properties: UserProperties::NONE,
         filters: Filters::new(&["$share/g/a", "$share/g/b/+"]),
     }));
-    seen(&mut streams, THIRD, &end);
+    to_engine(&mut streams, THIRD, &end);
     for name in ["a", "b/x"] {
         let message = publish(name, 9, Qos::AtLeastOnce);
-        assert_eq!(dealt(&mut streams, message)[0].0, SECOND, "{name}");
+        assert_eq!(routed(&mut streams, message)[0].0, SECOND, "{name}");
     }
 }
 
 #[test]
-fn a_subscription_identifier_says_more_than_a_topic() {
+fn a_subscription_identifier_takes_precedence_over_the_topic() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
     take_subscription(&mut streams, SECOND, &["a/#"], Some(2));
     take_subscription(&mut streams, THIRD, &["a/+"], Some(3));
@@ -247,82 +247,82 @@ fn a_subscription_identifier_says_more_than_a_topic() {
             },
             ..Publish::new(topic("a/b"), b"")
         }));
-        assert_eq!(dealt(&mut streams, message)[0].0, stream);
+        assert_eq!(routed(&mut streams, message)[0].0, stream);
     }
 }
 
 #[test]
-fn what_was_refused_is_not_subscribed() {
+fn a_refused_filter_is_not_routed() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
-    let asked = packet_id(&seen(
+    let asked = packet_id(&to_engine(
         &mut streams,
         SECOND,
         &subscribe(1, &["a", "b"], None),
     ));
-    dealt(
+    routed(
         &mut streams,
         suback(asked, &[ReasonCode::NotAuthorized, ReasonCode::Success]),
     );
     let stream =
-        |streams: &mut Streams, name| dealt(streams, publish(name, 1, Qos::AtLeastOnce))[0].0;
+        |streams: &mut Streams, name| routed(streams, publish(name, 1, Qos::AtLeastOnce))[0].0;
     assert_eq!(stream(&mut streams, "a"), FIRST);
     assert_eq!(stream(&mut streams, "b"), SECOND);
 }
 
 #[test]
-fn what_a_lost_stream_had_belongs_to_the_first() {
+fn the_control_stream_inherits_the_state_of_a_lost_stream() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
     take_subscription(&mut streams, SECOND, &["a"], None);
-    let sent = packet_id(&seen(
+    let sent = packet_id(&to_engine(
         &mut streams,
         SECOND,
         &publish("t", 5, Qos::ExactlyOnce),
     ));
-    dealt(&mut streams, publish("a", 70, Qos::AtLeastOnce));
-    dealt(&mut streams, publish("a", 71, Qos::ExactlyOnce));
-    dealt(&mut streams, publish("other", 72, Qos::ExactlyOnce));
+    routed(&mut streams, publish("a", 70, Qos::AtLeastOnce));
+    routed(&mut streams, publish("a", 71, Qos::ExactlyOnce));
+    routed(&mut streams, publish("other", 72, Qos::ExactlyOnce));
     assert_eq!(
         streams.lose(SECOND),
         [id(70), id(71)],
         "may not have arrived"
     );
     assert_eq!(
-        dealt(&mut streams, publish("a", 73, Qos::AtLeastOnce))[0].0,
+        routed(&mut streams, publish("a", 73, Qos::AtLeastOnce))[0].0,
         FIRST
     );
-    let answer = dealt(&mut streams, ack(Packet::Pubrec, sent));
+    let answer = routed(&mut streams, ack(Packet::Pubrec, sent));
     assert_eq!(answer, [(FIRST, ack(Packet::Pubrec, id(5)))]);
-    let release = seen(&mut streams, FIRST, &ack(Packet::Pubrel, id(5)));
+    let release = to_engine(&mut streams, FIRST, &ack(Packet::Pubrel, id(5)));
     assert_eq!(packet_id(&release), sent);
 }
 
 #[test]
-fn a_new_message_is_none_that_a_lost_stream_has_left_unfinished() {
+fn reusing_an_inherited_id_starts_a_new_exchange() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
     let left = publish("t", 5, Qos::ExactlyOnce);
-    let before = packet_id(&seen(&mut streams, SECOND, &left));
-    dealt(&mut streams, ack(Packet::Pubrec, before));
+    let before = packet_id(&to_engine(&mut streams, SECOND, &left));
+    routed(&mut streams, ack(Packet::Pubrec, before));
     streams.lose(SECOND);
     let mut again = left.clone();
     again[0] |= 0b1000;
-    let again = seen(&mut streams, FIRST, &again);
-    assert_eq!(packet_id(&again), before, "what comes again is no new one");
-    let new = seen(&mut streams, FIRST, &left);
+    let again = to_engine(&mut streams, FIRST, &again);
+    assert_eq!(packet_id(&again), before, "a retransmission keeps its ID");
+    let new = to_engine(&mut streams, FIRST, &left);
     let release = ack(Packet::Pubrel, before);
     let (first, second) = new.split_at(release.len());
-    assert_eq!(first, release, "what the client has forgotten is over");
+    assert_eq!(first, release, "the abandoned exchange is released");
     let after = packet_id(second);
     assert_ne!(after, before);
-    let complete = dealt(&mut streams, ack(Packet::Pubcomp, before));
-    assert_eq!(complete[0].0, SECOND, "nobody listens there");
-    let received = dealt(&mut streams, ack(Packet::Pubrec, after));
+    let complete = routed(&mut streams, ack(Packet::Pubcomp, before));
+    assert_eq!(complete[0].0, SECOND, "it is routed to the lost stream");
+    let received = routed(&mut streams, ack(Packet::Pubrec, after));
     assert_eq!(received, [(FIRST, ack(Packet::Pubrec, id(5)))]);
 }
 
 #[test]
-fn a_client_that_has_said_all_on_a_stream_gets_its_answers_there() {
+fn a_finished_stream_still_gets_its_responses() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
-    let mut ask = |packet: &[u8]| packet_id(&seen(&mut streams, SECOND, packet));
+    let mut ask = |packet: &[u8]| packet_id(&to_engine(&mut streams, SECOND, packet));
     let once = ask(&publish("t", 1, Qos::AtLeastOnce));
     let exactly = ask(&publish("t", 2, Qos::ExactlyOnce));
     let wanted = ask(&subscribe(3, &["a"], None));
@@ -333,16 +333,16 @@ fn a_client_that_has_said_all_on_a_stream_gets_its_answers_there() {
         (suback(wanted, &granted), suback(id(3), &granted)),
         (ack(Packet::Pubrec, exactly), ack(Packet::Pubrec, id(2))),
     ] {
-        assert!(streams.owes(SECOND));
-        assert_eq!(dealt(&mut streams, answer), [(SECOND, expected)]);
+        assert!(streams.has_pending_responses(SECOND));
+        assert_eq!(routed(&mut streams, answer), [(SECOND, expected)]);
     }
-    assert!(!streams.owes(SECOND), "it can be closed");
-    // The client can't go on there, so all else is on the first.
-    let release = seen(&mut streams, FIRST, &ack(Packet::Pubrel, id(2)));
+    assert!(!streams.has_pending_responses(SECOND), "it can be closed");
+    // The stream is finished, so the rest uses the control stream.
+    let release = to_engine(&mut streams, FIRST, &ack(Packet::Pubrel, id(2)));
     assert_eq!(packet_id(&release), exactly);
-    let complete = dealt(&mut streams, ack(Packet::Pubcomp, exactly));
+    let complete = routed(&mut streams, ack(Packet::Pubcomp, exactly));
     assert_eq!(complete, [(FIRST, ack(Packet::Pubcomp, id(2)))]);
-    let message = dealt(&mut streams, publish("a", 9, Qos::AtLeastOnce));
+    let message = routed(&mut streams, publish("a", 9, Qos::AtLeastOnce));
     assert_eq!(message[0].0, FIRST);
 }
 
@@ -351,18 +351,18 @@ fn a_stream_that_is_finished_after_pubrec_waits_for_no_pubrel() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
     let [released, left] = [1, 2].map(|number| {
         let sent = publish("t", number, Qos::ExactlyOnce);
-        let known = packet_id(&seen(&mut streams, SECOND, &sent));
-        dealt(&mut streams, ack(Packet::Pubrec, known));
+        let known = packet_id(&to_engine(&mut streams, SECOND, &sent));
+        routed(&mut streams, ack(Packet::Pubrec, known));
         known
     });
-    seen(&mut streams, SECOND, &ack(Packet::Pubrel, id(1)));
+    to_engine(&mut streams, SECOND, &ack(Packet::Pubrel, id(1)));
     streams.finish(SECOND);
-    let complete = dealt(&mut streams, ack(Packet::Pubcomp, released));
+    let complete = routed(&mut streams, ack(Packet::Pubcomp, released));
     assert_eq!(complete, [(SECOND, ack(Packet::Pubcomp, id(1)))]);
-    assert!(!streams.owes(SECOND), "it can be closed");
-    let release = seen(&mut streams, FIRST, &ack(Packet::Pubrel, id(2)));
+    assert!(!streams.has_pending_responses(SECOND), "it can be closed");
+    let release = to_engine(&mut streams, FIRST, &ack(Packet::Pubrel, id(2)));
     assert_eq!(packet_id(&release), left);
-    let complete = dealt(&mut streams, ack(Packet::Pubcomp, left));
+    let complete = routed(&mut streams, ack(Packet::Pubcomp, left));
     assert_eq!(complete, [(FIRST, ack(Packet::Pubcomp, id(2)))]);
 }
 
@@ -370,10 +370,13 @@ fn a_stream_that_is_finished_after_pubrec_waits_for_no_pubrel() {
 fn pubrel_goes_where_pubrec_came_from() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
     take_subscription(&mut streams, SECOND, &["a"], None);
-    dealt(&mut streams, publish("a", 70, Qos::ExactlyOnce));
-    seen(&mut streams, THIRD, &ack(Packet::Pubrec, id(70)));
-    assert_eq!(dealt(&mut streams, ack(Packet::Pubrel, id(70)))[0].0, THIRD);
-    seen(&mut streams, THIRD, &ack(Packet::Pubcomp, id(70)));
+    routed(&mut streams, publish("a", 70, Qos::ExactlyOnce));
+    to_engine(&mut streams, THIRD, &ack(Packet::Pubrec, id(70)));
+    assert_eq!(
+        routed(&mut streams, ack(Packet::Pubrel, id(70)))[0].0,
+        THIRD
+    );
+    to_engine(&mut streams, THIRD, &ack(Packet::Pubcomp, id(70)));
     assert_eq!(streams.lose(THIRD), []);
 }
 
@@ -393,15 +396,21 @@ fn each_stream_has_its_own_aliases() {
     let plain = |name| encoded(&Packet::Publish(Publish::new(topic(name), b"")));
     for (stream, name) in [(SECOND, "two"), (THIRD, "three")] {
         assert_eq!(
-            seen(&mut streams, stream, &aliased(Some(name), 1)),
+            to_engine(&mut streams, stream, &aliased(Some(name), 1)),
             plain(name)
         );
     }
-    assert_eq!(seen(&mut streams, SECOND, &aliased(None, 1)), plain("two"));
-    assert_eq!(seen(&mut streams, THIRD, &aliased(None, 1)), plain("three"));
-    // Those of the first are the engine's.
     assert_eq!(
-        seen(&mut streams, FIRST, &aliased(None, 1)),
+        to_engine(&mut streams, SECOND, &aliased(None, 1)),
+        plain("two")
+    );
+    assert_eq!(
+        to_engine(&mut streams, THIRD, &aliased(None, 1)),
+        plain("three")
+    );
+    // The engine resolves the aliases of the control stream.
+    assert_eq!(
+        to_engine(&mut streams, FIRST, &aliased(None, 1)),
         aliased(None, 1)
     );
     let mut out = Vec::new();
@@ -423,34 +432,38 @@ fn other_packets_belong_on_the_first_stream() {
     let refused = streams.receive(SECOND, &malformed, |_| false, &mut out);
     assert!(matches!(refused, Err(Refused::Malformed(_))));
     assert_eq!(out, []);
-    assert_eq!(seen(&mut streams, FIRST, &ping), ping);
-    assert_eq!(seen(&mut streams, FIRST, &malformed), malformed);
+    assert_eq!(to_engine(&mut streams, FIRST, &ping), ping);
+    assert_eq!(to_engine(&mut streams, FIRST, &malformed), malformed);
     let answer = encoded(&Packet::Pingresp);
-    assert_eq!(dealt(&mut streams, answer.clone()), [(FIRST, answer)]);
+    assert_eq!(routed(&mut streams, answer.clone()), [(FIRST, answer)]);
 }
 
-/// Subscribes on the second stream, and returns what is wanted beside when that is confirmed.
-fn wish(streams: &mut Streams, filters: &[&str], asking: &[(&str, &str)]) -> Option<Wish> {
-    let packet = subscribe_asking(1, filters, Some(9), asking);
-    let asked = packet_id(&seen(streams, SECOND, &packet));
+/// Subscribes on the second stream, and returns the stream request that comes with the SUBACK.
+fn stream_request(
+    streams: &mut Streams,
+    filters: &[&str],
+    user_options: &[(&str, &str)],
+) -> Option<StreamRequest> {
+    let packet = subscribe_with_options(1, filters, Some(9), user_options);
+    let asked = packet_id(&to_engine(streams, SECOND, &packet));
     let mut answer = suback(asked, &vec![ReasonCode::GrantedQos1; filters.len()]);
-    let dealt = streams.deal(&mut answer).unwrap();
-    assert_eq!(dealt.stream, SECOND);
-    dealt.wish
+    let routed = streams.route(&mut answer).unwrap();
+    assert_eq!(routed.stream, SECOND);
+    routed.stream_request
 }
 
 #[test]
-fn a_client_may_want_a_stream_for_a_subscription_until_that_ends() {
+fn a_dedicated_stream_lasts_as_long_as_its_subscription() {
     const OPENED: Stream = Stream(1);
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
-    let asking = [("quic-stream", "own"), ("quic-priority", "-5")];
-    let wanted = wish(&mut streams, &["video/+"], &asking).unwrap();
+    let user_options = [("quic-stream", "own"), ("quic-priority", "-5")];
+    let wanted = stream_request(&mut streams, &["video/+"], &user_options).unwrap();
     assert_eq!(
         (wanted.opens, wanted.stream, wanted.priority),
         (true, SECOND, Some(-5))
     );
     let stream = |streams: &mut Streams, name, number| {
-        dealt(streams, publish(name, number, Qos::AtLeastOnce))[0].0
+        routed(streams, publish(name, number, Qos::AtLeastOnce))[0].0
     };
     assert_eq!(
         stream(&mut streams, "video/1", 1),
@@ -459,53 +472,57 @@ fn a_client_may_want_a_stream_for_a_subscription_until_that_ends() {
     );
     streams.grant(&wanted, OPENED);
     assert_eq!(stream(&mut streams, "video/1", 2), OPENED);
-    // The same again does not want another one.
-    let again = wish(&mut streams, &["video/+"], &asking).unwrap();
+    // Resubscribing reuses the stream.
+    let again = stream_request(&mut streams, &["video/+"], &user_options).unwrap();
     assert_eq!((again.opens, again.stream), (false, OPENED));
     assert_eq!(stream(&mut streams, "video/1", 3), OPENED);
-    assert_eq!(streams.take_spent(), None);
+    assert_eq!(streams.take_unused(), None);
     let end = encoded(&Packet::Unsubscribe(Unsubscribe {
         packet_id: id(2),
         user_properties: UserProperties::NONE,
         filters: Filters::new(&["video/+"]),
     }));
-    seen(&mut streams, SECOND, &end);
+    to_engine(&mut streams, SECOND, &end);
     assert_eq!(
-        streams.take_spent(),
+        streams.take_unused(),
         None,
-        "two messages are under way there"
+        "two messages are still in flight"
     );
     for number in [2, 3] {
-        seen(&mut streams, OPENED, &ack(Packet::Puback, id(number)));
+        to_engine(&mut streams, OPENED, &ack(Packet::Puback, id(number)));
     }
-    assert_eq!(streams.take_spent(), Some(OPENED));
-    assert_eq!(streams.take_spent(), None);
+    assert_eq!(streams.take_unused(), Some(OPENED));
+    assert_eq!(streams.take_unused(), None);
     assert_eq!(stream(&mut streams, "video/1", 4), FIRST);
 }
 
 #[test]
-fn wishes_that_make_no_sense_are_none() {
+fn invalid_stream_options_are_ignored() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
-    for asking in [
+    for user_options in [
         &[("quic-stream", "two")][..],
         &[("quic-priority", "101")],
         &[("quic-priority", "high")],
         &[("stream", "own")],
         &[],
     ] {
-        assert_eq!(wish(&mut streams, &["t"], asking), None, "{asking:?}");
+        assert_eq!(
+            stream_request(&mut streams, &["t"], user_options),
+            None,
+            "{user_options:?}"
+        );
     }
 }
 
 #[test]
-fn what_comes_on_an_opened_stream_that_is_lost_comes_on_the_first() {
+fn a_lost_dedicated_stream_falls_back_to_the_control_stream() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
-    let wanted = wish(&mut streams, &["t"], &[("quic-stream", "own")]).unwrap();
+    let wanted = stream_request(&mut streams, &["t"], &[("quic-stream", "own")]).unwrap();
     streams.grant(&wanted, THIRD);
-    dealt(&mut streams, publish("t", 5, Qos::AtLeastOnce));
+    routed(&mut streams, publish("t", 5, Qos::AtLeastOnce));
     assert_eq!(streams.lose(THIRD), [id(5)]);
-    assert_eq!(streams.take_spent(), None);
-    let answer = dealt(&mut streams, publish("t", 6, Qos::AtLeastOnce));
+    assert_eq!(streams.take_unused(), None);
+    let answer = routed(&mut streams, publish("t", 6, Qos::AtLeastOnce));
     assert_eq!(answer[0].0, FIRST);
 }
 
@@ -522,33 +539,33 @@ proptest! {
             let before = out.len();
             let taken = streams.receive(Stream(stream * 4), &packet, |_| false, &mut out);
             prop_assert_eq!(taken.is_ok(), out.len() > before);
-            // The engine's answers may be just as strange, but they are packets.
+            // Routing also accepts arbitrary packets, provided that they are framed correctly.
             let is_packet = frame(&packet, u32::MAX).is_ok();
             let mut answer = packet;
             let size = answer.len();
-            let dealt = streams.deal(&mut answer).map(|dealt| dealt.packet.len());
-            prop_assert_eq!(dealt, is_packet.then_some(size));
+            let routed = streams.route(&mut answer).map(|routed| routed.packet.len());
+            prop_assert_eq!(routed, is_packet.then_some(size));
         }
     }
 
-    /// Whatever ids the streams use, no two packets under way look alike to the engine, and each answer comes
-    /// to the stream and the id that asked.
+    /// In-flight packets have distinct engine IDs, and each response returns to the stream and ID
+    /// of its request.
     #[test]
-    fn answers_find_their_way(
+    fn responses_return_to_the_requesting_stream(
         steps in prop::collection::vec((0_u64..4, 1_u16..6, any::<prop::sample::Index>()), 1..200),
     ) {
         let mut streams = Streams::new(Version::V5, 0, LIMITS);
-        let mut under_way: Vec<(Stream, PacketId, PacketId)> = Vec::new();
+        let mut in_flight: Vec<(Stream, PacketId, PacketId)> = Vec::new();
         for (stream, number, answered) in steps {
             let stream = Stream(stream * 4);
-            if under_way.iter().any(|(of, given, _)| (*of, *given) == (stream, id(number))) {
-                let (stream, given, engine) = under_way.remove(answered.index(under_way.len()));
-                let answers = dealt(&mut streams, ack(Packet::Puback, engine));
+            if in_flight.iter().any(|(of, given, _)| (*of, *given) == (stream, id(number))) {
+                let (stream, given, engine) = in_flight.remove(answered.index(in_flight.len()));
+                let answers = routed(&mut streams, ack(Packet::Puback, engine));
                 prop_assert_eq!(answers, [(stream, ack(Packet::Puback, given))]);
             } else {
-                let engine = packet_id(&seen(&mut streams, stream, &publish("t", number, Qos::AtLeastOnce)));
-                prop_assert!(under_way.iter().all(|(_, _, other)| *other != engine));
-                under_way.push((stream, id(number), engine));
+                let engine = packet_id(&to_engine(&mut streams, stream, &publish("t", number, Qos::AtLeastOnce)));
+                prop_assert!(in_flight.iter().all(|(_, _, other)| *other != engine));
+                in_flight.push((stream, id(number), engine));
             }
         }
     }

@@ -1,7 +1,7 @@
-//! What it costs to receive datagrams and send them back: the driver against plain system calls.
+//! Compares the cost of a UDP echo through the driver with that of plain system calls.
 //!
-//! One thread echoes, another asks and waits for all answers of a round. CPU time is the echoing thread's
-//! own, and so are the system calls, which are counted where they are made.
+//! One thread echoes, while another sends a round of requests and waits for all replies. CPU time
+//! and system calls, counted at their call sites, are those of the echo thread.
 //!
 //! `cargo bench -p shard-uring --bench datagrams`
 #![allow(
@@ -23,25 +23,25 @@ type Failure = Box<dyn Error + Send + Sync>;
 const LOOPBACK: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 const DATAGRAMS: u32 = 200_000;
-/// Datagrams under way at once.
+/// Datagrams in flight per round.
 const ROUND: u32 = 50;
 
-/// Who asks.
+/// The client workload.
 #[derive(Clone, Copy, Debug)]
 enum Peers {
     /// Fifty clients with 200 bytes each.
     Many,
-    /// One with fifty times 1,200 bytes, which it lets the kernel cut.
+    /// One client that sends fifty 1,200-byte segments with GSO.
     One,
 }
 
-/// What the echoing thread used.
+/// Resource usage of the echo thread.
 struct Cost {
     cpu: Duration,
     calls: u32,
 }
 
-/// Echoes [`DATAGRAMS`] datagrams, having told where.
+/// Reports its address, then echoes [`DATAGRAMS`] datagrams.
 type Echo = fn(&mpsc::Sender<SocketAddr>) -> Result<Cost, Failure>;
 
 fn main() -> Result<(), Failure> {
@@ -51,7 +51,7 @@ fn main() -> Result<(), Failure> {
             for (name, echo) in servers {
                 let (address, addressed) = mpsc::channel();
                 let server = std::thread::spawn(move || echo(&address));
-                ask(addressed.recv()?, peers)?;
+                run_clients(addressed.recv()?, peers)?;
                 let cost = server.join().map_err(|_| "the echoing thread panicked")??;
                 println!(
                     "{peers:?} {name}: {:.2} us CPU and {:.2} system calls per datagram",
@@ -64,7 +64,7 @@ fn main() -> Result<(), Failure> {
     Ok(())
 }
 
-fn ask(server: SocketAddr, peers: Peers) -> Result<(), Failure> {
+fn run_clients(server: SocketAddr, peers: Peers) -> Result<(), Failure> {
     let mut buffer = [0; 2000];
     match peers {
         Peers::Many => {

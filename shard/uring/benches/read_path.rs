@@ -33,7 +33,7 @@ const BUFFERS: u16 = 256;
 const BUFFER_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum ReadPath {
     PollThenReceive,
     MultishotReceive,
 }
@@ -43,7 +43,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 fn main() -> Result<(), Failure> {
     for (connections, batch) in [(50, 1), (1000, 1), (1000, 16)] {
         for round in 0..3 {
-            for way in [Way::PollThenReceive, Way::MultishotReceive] {
+            for way in [ReadPath::PollThenReceive, ReadPath::MultishotReceive] {
                 let (cost, rate) = measure(way, connections, batch)?;
                 if round > 0 {
                     println!(
@@ -57,7 +57,7 @@ fn main() -> Result<(), Failure> {
 }
 
 /// CPU time of the server per message, microseconds, and messages per second.
-fn measure(way: Way, connections: usize, batch: usize) -> Result<(f64, f64), Failure> {
+fn measure(way: ReadPath, connections: usize, batch: usize) -> Result<(f64, f64), Failure> {
     let (listener, address) = ListenerSettings::new(([127, 0, 0, 1], 0).into()).open()?;
     let listener = TcpListener::from(listener);
     let server = std::thread::spawn(move || serve(way, &listener, connections));
@@ -71,7 +71,7 @@ fn measure(way: Way, connections: usize, batch: usize) -> Result<(f64, f64), Fai
     ))
 }
 
-/// Clients that send again when the echo has come; how many messages in which time.
+/// Runs closed-loop clients, and returns the message count and the elapsed time.
 fn drive(
     address: SocketAddr,
     connections: usize,
@@ -119,7 +119,7 @@ fn send_batch(driver: &mut Driver, socket: SocketKey, batch: usize) {
     }
 }
 
-fn serve(way: Way, listener: &TcpListener, connections: usize) -> Result<Duration, Failure> {
+fn serve(way: ReadPath, listener: &TcpListener, connections: usize) -> Result<Duration, Failure> {
     let mut ring: IoUring = IoUring::builder()
         .setup_single_issuer()
         .setup_defer_taskrun()
@@ -146,23 +146,23 @@ fn serve(way: Way, listener: &TcpListener, connections: usize) -> Result<Duratio
             let index = usize::try_from(user_data)?;
             let stream = &streams[index];
             let ended = match way {
-                Way::PollThenReceive => {
+                ReadPath::PollThenReceive => {
                     match recv(stream.as_raw_fd(), &mut scratch, MsgFlags::MSG_DONTWAIT) {
                         Ok(received) => {
                             echo(stream, &scratch[..received]);
                             // The end may be reported together with the last bytes.
                             received == 0 || result & i32::from(libc::POLLRDHUP) != 0
                         }
-                        // A reset is an end, too: clients leave with echoes unread.
+                        // Clients close with echoes unread, so a reset also ends the connection.
                         Err(errno) => errno != Errno::EAGAIN,
                     }
                 }
-                Way::MultishotReceive => {
+                ReadPath::MultishotReceive => {
                     if let (Some(buffer), Ok(length)) =
                         (cqueue::buffer_select(flags), usize::try_from(result))
                     {
                         echo(stream, buffers.bytes(buffer, length));
-                        buffers.give_back(buffer);
+                        buffers.recycle(buffer);
                     }
                     result == 0 || result == -libc::ECONNRESET
                 }
@@ -178,23 +178,23 @@ fn serve(way: Way, listener: &TcpListener, connections: usize) -> Result<Duratio
 }
 
 fn echo(stream: &TcpStream, bytes: &[u8]) {
-    // The clients are gone at the end, and their last echoes with them.
+    // The last echoes fail because the clients have disconnected.
     _ = send(stream.as_raw_fd(), bytes, MsgFlags::MSG_NOSIGNAL);
 }
 
-fn arm(ring: &mut IoUring, way: Way, streams: &[TcpStream], index: usize) {
+fn arm(ring: &mut IoUring, way: ReadPath, streams: &[TcpStream], index: usize) {
     let descriptor = Fd(streams[index].as_raw_fd());
     let entry = match way {
-        Way::PollThenReceive => {
+        ReadPath::PollThenReceive => {
             let events = (libc::POLLIN | libc::POLLRDHUP).cast_unsigned();
             opcode::PollAdd::new(descriptor, events.into())
                 .multi(true)
                 .build()
         }
-        Way::MultishotReceive => opcode::RecvMulti::new(descriptor, 0).build(),
+        ReadPath::MultishotReceive => opcode::RecvMulti::new(descriptor, 0).build(),
     };
     let entry = entry.user_data(index as u64);
-    // SAFETY: the entry points at nothing; the buffers it selects live as long as the ring.
+    // SAFETY: the entry holds no pointers, and the buffers that it selects outlive the ring.
     while unsafe { ring.submission().push(&entry) }.is_err() {
         _ = ring.submit();
     }
@@ -229,7 +229,7 @@ impl Buffers {
             memory,
             tail: 0,
         };
-        (0..BUFFERS).for_each(|buffer| buffers.give_back(buffer));
+        (0..BUFFERS).for_each(|buffer| buffers.recycle(buffer));
         Ok(buffers)
     }
 
@@ -241,7 +241,7 @@ impl Buffers {
         }
     }
 
-    fn give_back(&mut self, buffer: u16) {
+    fn recycle(&mut self, buffer: u16) {
         let place = usize::from(self.tail % BUFFERS);
         // SAFETY: `place` is one of the entries, and the kernel reads only those below the tail.
         unsafe {

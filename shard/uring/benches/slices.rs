@@ -1,5 +1,4 @@
-//! How long a thread that waits for the disk is away while others are busy on all processors, with and
-//! without short slices.
+//! Measures disk sync latency while all CPUs are busy, with and without short time slices.
 //!
 //! `cargo bench -p shard-uring --bench slices -- [FOLDER]`
 #![allow(
@@ -41,7 +40,7 @@ fn main() -> Result<(), Failure> {
         let mut measured = Ok(());
         for _ in 0..ROUNDS {
             for is_short in [false, true] {
-                // A thread of its own for each, because a slice stays with its thread.
+                // The time slice is a thread attribute, so each run needs a new thread.
                 let sync = scope.spawn(move || measure(folder, is_short));
                 measured = measured.and(sync.join().unwrap_or_else(|_| Err("it panicked".into())));
             }

@@ -1,7 +1,7 @@
-//! What it costs one sleeping driver to wake another: a ring message against an event descriptor.
+//! Compares the cost of waking a driver by ring message and by eventfd.
 //!
-//! Two threads wake each other in turns and sleep in between. CPU time is the whole process's, so it
-//! is divided by all wakes of both.
+//! Two threads wake each other alternately and sleep in between. The CPU time of the process is
+//! divided by the wake-ups of both.
 //!
 //! `cargo bench -p shard-uring --bench wake`
 #![allow(

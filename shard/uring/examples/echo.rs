@@ -1,4 +1,4 @@
-//! The least server: sends back what it gets. `cargo run --example echo -- 127.0.0.1:7777`
+//! A minimal TCP echo server: `cargo run --example echo -- 127.0.0.1:7777`
 #![allow(clippy::disallowed_methods, clippy::print_stdout, reason = "a program")]
 
 use std::error::Error;

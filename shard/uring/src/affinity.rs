@@ -1,15 +1,15 @@
-//! The processors that threads run on.
+//! CPU affinity of threads.
 
 use std::io;
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 
-/// Stands for the calling thread.
+/// PID 0 selects the calling thread.
 const THIS_THREAD: Pid = Pid::from_raw(0);
 
-/// Processors that this process may run on, in ascending order; at least one. They are those of its first thread, which should
-/// never [choose](stay_at).
+/// Returns the CPUs that this process may use, in ascending order; never empty. This is the
+/// affinity of the main thread, which should therefore never be [pinned](set_affinity).
 #[must_use]
 pub fn available_cores() -> Vec<usize> {
     let allowed = sched_getaffinity(Pid::this()).unwrap_or_default();
@@ -18,12 +18,12 @@ pub fn available_cores() -> Vec<usize> {
     if cores.is_empty() { vec![0] } else { cores }
 }
 
-/// Has the calling thread run at these processors only, and threads that it starts from here on.
+/// Restricts the calling thread, and threads that it spawns later, to `processors`.
 ///
 /// # Errors
 ///
-/// What the kernel says: the process may use none of them, or there are none. Nothing has changed then.
-pub fn stay_at(processors: &[usize]) -> io::Result<()> {
+/// Fails, leaving the affinity unchanged, if the list has no CPU that the process may use.
+pub fn set_affinity(processors: &[usize]) -> io::Result<()> {
     let mut chosen = CpuSet::new();
     for processor in processors {
         chosen.set(*processor)?;
@@ -38,11 +38,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_stays_where_it_was_told_to_and_the_process_keeps_its_processors() {
+    fn pinning_a_thread_keeps_the_process_affinity() {
         let available = available_cores();
         let last = available[available.len() - 1];
         let chosen = thread::spawn(move || {
-            stay_at(&[last]).and_then(|()| {
+            set_affinity(&[last]).and_then(|()| {
                 let here = sched_getaffinity(THIS_THREAD)?;
                 Ok((0..CpuSet::count())
                     .filter(|core| here.is_set(*core) == Ok(true))
@@ -51,6 +51,6 @@ mod tests {
         });
         assert_eq!(chosen.join().unwrap().unwrap(), [last]);
         assert_eq!(available_cores(), available);
-        assert!(stay_at(&[]).is_err(), "somewhere it must run");
+        assert!(set_affinity(&[]).is_err(), "an empty CPU set is invalid");
     }
 }

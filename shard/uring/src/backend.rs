@@ -90,7 +90,7 @@ impl Backend {
     pub(crate) unsafe fn push(&mut self, entry: &squeue::Entry) {
         match self {
             Self::Epoll(_) => unreachable!("only the io_uring backend makes entries"),
-            // SAFETY: passed on to the caller.
+            // SAFETY: the caller upholds the same contract.
             Self::Ring(ring) => unsafe { ring.push(entry) },
         }
     }

@@ -1,4 +1,4 @@
-//! Datagrams as their sender and receiver see them.
+//! UDP datagrams and their metadata.
 
 pub(crate) mod batch;
 pub(crate) mod buffers;
@@ -8,17 +8,17 @@ pub(crate) mod settings;
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Names a datagram socket of one driver until the driver is dropped.
+/// Identifies a UDP socket for the lifetime of its driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct DatagramKey(pub(crate) u32);
 
-/// What stands around the bytes of one or more datagrams between the same two addresses.
+/// Metadata of one or more datagrams between the same two addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DatagramHeader {
-    /// The other side.
+    /// Remote address.
     pub peer: SocketAddr,
-    /// This side's address: where received ones arrived, from where others are to leave. `None`
-    /// leaves the choice to the kernel.
+    /// Local address: the destination of received datagrams, or the source of sent ones. With
+    /// `None` the kernel chooses.
     pub local: Option<IpAddr>,
     /// The two bits of Explicit Congestion Notification, as in the IP header (RFC 3168).
     pub ecn: u8,
@@ -26,17 +26,17 @@ pub struct DatagramHeader {
     pub segment_bytes: Option<u16>,
 }
 
-/// Datagrams of one peer that arrived together, in a buffer that the driver wants back.
+/// Datagrams from one peer, coalesced by GRO and borrowed from a receive buffer of the driver.
 #[derive(Clone, Copy, Debug)]
 pub struct Datagrams<'a> {
-    /// Where they came from, and how.
+    /// Addresses, ECN bits and segment size.
     pub header: DatagramHeader,
-    /// Their bytes, one behind the other.
+    /// The concatenated payloads.
     pub bytes: &'a [u8],
 }
 
 impl<'a> Datagrams<'a> {
-    /// The datagrams one by one, in the order of their arrival.
+    /// Iterates over the payloads in arrival order.
     pub fn iter(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let segment = self.header.segment_bytes.map_or(0, usize::from);
         let size = if segment == 0 {
@@ -48,14 +48,14 @@ impl<'a> Datagrams<'a> {
     }
 }
 
-/// What happened to datagrams of one socket besides being received and sent.
+/// Error counters of one UDP socket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DatagramCounts {
-    /// Times that all buffers were full when datagrams came. They wait in the socket's own buffer,
-    /// and the kernel drops what that cannot hold. Always 0 with epoll, where all of them wait there.
+    /// Receives that found no free buffer. The datagrams stay in the socket buffer, and the kernel
+    /// drops any overflow. Always 0 with epoll, which reads directly from the socket buffer.
     pub starved: u64,
-    /// Received ones dropped because the kernel cut them or said too little about them.
+    /// Receives discarded because of truncation or missing metadata.
     pub dropped: u64,
-    /// Sends that the kernel refused; their datagrams are gone.
+    /// Failed sends, whose datagrams are lost.
     pub send_failures: u64,
 }

@@ -1,4 +1,4 @@
-//! One thread's sockets.
+//! The per-thread socket driver.
 
 mod accept;
 mod close;
@@ -23,7 +23,7 @@ use socket2::SockRef;
 use crate::backend::Backend;
 use crate::pool::Pool;
 use crate::ring::{Completion, Wait};
-use crate::slots::{Slots, Watch};
+use crate::slots::{PollState, Slots};
 use crate::token::{Operation, Token};
 use crate::{DriverSettings, Event, ProbeError, SendPath, SocketKey, Waker};
 
@@ -34,10 +34,10 @@ pub use wake::PeerId;
 use accept::Listener;
 use datagrams::DatagramSockets;
 
-/// All sockets of one thread, on one ring or epoll instance.
+/// Owns all sockets of one thread, on one ring or epoll instance.
 ///
-/// Calls queue operations; [`Self::submit`] or [`Self::submit_and_wait`] hands them to the kernel and
-/// [`Self::reap`] reports what came of them.
+/// Methods queue operations, [`Self::submit`] or [`Self::submit_and_wait`] submits them, and
+/// [`Self::reap`] collects the resulting events.
 ///
 /// ```
 /// use shard_uring::{Driver, DriverSettings, Event, ListenerSettings};
@@ -59,30 +59,31 @@ pub struct Driver {
     backend: Backend,
     slots: Slots,
     listeners: Vec<Option<Listener>>,
-    /// Whether reserved descriptors are so near that listeners accept only a few connections per turn.
+    /// Whether descriptors are close to the reserved range, so that listeners accept only a few
+    /// connections per turn.
     accepts_singly: bool,
     datagrams: DatagramSockets,
     pool: Pool,
-    /// Indices of sockets with something to flush, each once.
+    /// Indices of sockets that need a flush, without duplicates.
     dirty: Vec<u32>,
     completions: Vec<Completion>,
-    /// What happened without a completion; reported by the next reap.
+    /// Events for the next reap, including those raised without a completion.
     events: Vec<Event>,
     waker: Waker,
     peers: Vec<Waker>,
     settings: DriverSettings,
-    /// Operations that the kernel has memory of ours for.
-    busy: usize,
-    /// A ring has one issuing thread.
+    /// Number of in-flight operations that reference this driver's memory.
+    in_flight: usize,
+    /// Makes the driver `!Send`, because the ring is single-issuer.
     _thread: PhantomData<*const ()>,
 }
 
 impl Driver {
-    /// Makes a driver for the calling thread, the only one that may use it.
+    /// Creates a driver that only the calling thread may use.
     ///
     /// # Errors
     ///
-    /// A [`ProbeError`] that says why the kernel refused the backend.
+    /// A [`ProbeError`] if the backend cannot be set up.
     pub fn new(mut settings: DriverSettings) -> Result<Self, ProbeError> {
         let backend = Backend::new(&settings)?;
         let waker = wake::waker(&backend)?;
@@ -102,7 +103,7 @@ impl Driver {
             waker,
             peers: Vec::new(),
             settings,
-            busy: 0,
+            in_flight: 0,
             _thread: PhantomData,
         };
         if !driver.backend.is_epoll() {
@@ -111,55 +112,56 @@ impl Driver {
         Ok(driver)
     }
 
-    /// Number of sockets, closing ones included, listeners not.
+    /// Number of stream sockets, including closing ones and excluding listeners.
     #[must_use]
     pub fn sockets(&self) -> usize {
         self.slots.len()
     }
 
-    /// Takes over a connected stream socket in blocking mode, and watches it for bytes to receive.
+    /// Takes ownership of a connected, blocking stream socket and polls it for readability.
     ///
     /// # Errors
     ///
-    /// Gives the socket back if the table is full, at 2^24 sockets.
+    /// Returns the socket if the table is full (2^24 sockets).
     pub fn attach(&mut self, socket: OwnedFd, tag: u64) -> Result<SocketKey, OwnedFd> {
         let key = self.slots.insert(socket, tag)?;
         self.watch(key);
         Ok(key)
     }
 
-    /// The same for a socket whose first bytes have arrived, most likely: [`Self::receive`] them first,
-    /// then [`Self::watch`] it. A socket that is detached before was never known to the kernel's ring.
+    /// Like [`Self::attach`] without the poll, for a socket that probably has data already. Call
+    /// [`Self::receive`] first, then [`Self::watch`]. A socket that is detached in between never
+    /// touches the ring.
     ///
     /// # Errors
     ///
-    /// As [`Self::attach`].
+    /// As for [`Self::attach`].
     pub fn attach_unwatched(&mut self, socket: OwnedFd, tag: u64) -> Result<SocketKey, OwnedFd> {
         self.slots.insert(socket, tag)
     }
 
-    /// Watches the socket for bytes to receive, unless it is watched already.
+    /// Starts polling the socket for readability. Idempotent.
     pub fn watch(&mut self, socket: SocketKey) {
         if let Some(slot) = self.slots.open(socket)
-            && slot.watch == Watch::No
+            && slot.watch == PollState::No
         {
-            slot.watch = Watch::Asked;
+            slot.watch = PollState::Queued;
             self.arm_poll(socket);
         }
     }
 
-    /// Replaces what events about the socket carry.
+    /// Sets the tag that the socket's events carry.
     pub fn retag(&mut self, socket: SocketKey, tag: u64) {
         if let Some(slot) = self.slots.open(socket) {
             slot.tag = tag;
         }
     }
 
-    /// The address of the peer; one system call.
+    /// Returns the peer address; one system call.
     ///
     /// # Errors
     ///
-    /// The kernel's, mostly because the peer has gone, or `NotFound` for a key that is void.
+    /// The OS error, usually because the peer disconnected, or `NotFound` for a stale key.
     pub fn peer_address(&mut self, socket: SocketKey) -> io::Result<SocketAddr> {
         let descriptor = self
             .slots
@@ -168,30 +170,31 @@ impl Driver {
         peer_address(descriptor.ok_or(io::ErrorKind::NotFound)?)
     }
 
-    /// The processor at which the socket's last packet has arrived; one system call. `None` if the kernel does not say.
+    /// Returns the CPU that received the socket's last packet (`SO_INCOMING_CPU`), if known; one
+    /// system call.
     pub fn incoming_processor(&mut self, socket: SocketKey) -> Option<usize> {
         let slot = self.slots.open(socket)?;
         SockRef::from(slot.descriptor.as_ref()?).cpu_affinity().ok()
     }
 
-    /// Hands everything queued to the kernel and lets it post completions; does not wait.
+    /// Submits all queued operations and lets the kernel post completions, without blocking.
     ///
     /// # Errors
     ///
-    /// Only if the backend itself is broken.
+    /// Only if the backend itself fails.
     pub fn submit(&mut self) -> io::Result<()> {
         self.enter(Wait::No)
     }
 
-    /// Hands everything queued to the kernel and sleeps until something completes or `time_out`
-    /// (`None`: however long) has passed. Returns early if a signal arrives, at once if there are
-    /// events to reap, datagrams to take or bytes to flush.
+    /// Submits all queued operations, then blocks until a completion, a signal or `timeout`
+    /// (`None`: no limit). Does not block while there are events to reap, datagrams to take or
+    /// bytes to flush.
     ///
     /// # Errors
     ///
-    /// Only if the backend itself is broken.
-    pub fn submit_and_wait(&mut self, time_out: Option<Duration>) -> io::Result<()> {
-        self.enter(match time_out {
+    /// Only if the backend itself fails.
+    pub fn submit_and_wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
+        self.enter(match timeout {
             _ if !self.events.is_empty() || !self.dirty.is_empty() => Wait::No,
             _ if self.datagrams.waiting > 0 => Wait::No,
             None => Wait::Forever,
@@ -227,19 +230,19 @@ impl Driver {
         );
     }
 
-    /// Queues an entry without pointers.
+    /// Queues an entry that references no memory.
     fn push_plain(&mut self, entry: squeue::Entry, token: Token) {
-        // SAFETY: the entry points at nothing. Its descriptor is closed only by an entry behind this one
-        // or, when the driver is dropped, after all entries have been submitted.
+        // SAFETY: the entry holds no pointers. Its descriptor is closed only by a later entry or,
+        // when the driver is dropped, after all entries have been submitted.
         unsafe { self.backend.push(&entry.user_data(token.encode())) };
     }
 }
 
-/// The address of the peer of a socket that is not attached; one system call.
+/// Returns the peer address of an unattached socket; one system call.
 ///
 /// # Errors
 ///
-/// The kernel's, mostly because the peer has gone.
+/// The OS error, usually because the peer disconnected.
 pub fn peer_address(socket: &OwnedFd) -> io::Result<SocketAddr> {
     let address = SockRef::from(socket).peer_addr()?;
     address

@@ -1,4 +1,4 @@
-//! What a driver reports.
+//! Events that a driver reports.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -10,85 +10,85 @@ use crate::{ListenerKey, SocketKey};
 pub struct SendFailure(pub(crate) i32);
 
 impl SendFailure {
-    /// The kernel's reason.
+    /// The OS error.
     #[must_use]
     pub fn error(self) -> io::Error {
         io::Error::from_raw_os_error(self.0)
     }
 }
 
-/// Something that happened since the last reap. `tag` is what the socket was attached with.
+/// An I/O event since the last reap. `tag` is the caller's value for the socket.
 #[derive(Debug)]
 pub enum Event {
-    /// A listener took a connection; it has the listener's socket options.
+    /// A connection was accepted. It inherits the listener's socket options.
     Accepted {
         /// The listener.
         listener: ListenerKey,
         /// The connection, to attach here or to send elsewhere; dropping it closes it.
         socket: OwnedFd,
     },
-    /// A listener could not accept (out of descriptors, mostly) and rests until
+    /// An accept failed, usually for lack of descriptors. The listener is paused until
     /// [`crate::Driver::rearm_listeners`].
     AcceptFailed {
         /// The listener.
         listener: ListenerKey,
-        /// The kernel's reason.
+        /// The OS error.
         error: io::Error,
     },
-    /// The socket is closed and its key is void. The last event of a socket.
+    /// The socket is closed and its key is stale. This is its last event.
     Closed {
         /// The socket, no longer valid.
         socket: SocketKey,
         /// Its tag.
         tag: u64,
     },
-    /// The connection that was asked for stands.
+    /// An outbound connection is established.
     Connected {
         /// The socket.
         socket: SocketKey,
         /// Its tag.
         tag: u64,
     },
-    /// The connection that was asked for failed; close the socket.
+    /// An outbound connection attempt failed; close the socket.
     ConnectFailed {
         /// The socket.
         socket: SocketKey,
         /// Its tag.
         tag: u64,
-        /// The kernel's reason.
+        /// The OS error.
         error: io::Error,
     },
-    /// Bytes, the end of the stream or an error wait to be received. Reported once per arrival, not
-    /// as long as bytes are left: who stops early must remember it.
+    /// Data, the end of the stream or an error is ready. Edge-triggered: a caller that does not
+    /// drain the socket must remember to read again.
     Readable {
         /// The socket.
         socket: SocketKey,
         /// Its tag.
         tag: u64,
-        /// The end of the stream or an error is among what waits: receive until told so, for it is
-        /// not reported again.
+        /// The end of the stream or an error is pending. Receive until it is returned, because no
+        /// further event follows.
         ended: bool,
     },
-    /// Sending failed and what was queued is gone; close the socket.
+    /// A send failed and queued data was discarded; close the socket.
     SendFailed {
         /// The socket.
         socket: SocketKey,
         /// Its tag.
         tag: u64,
-        /// The kernel's reason.
+        /// The OS error.
         failure: SendFailure,
     },
-    /// The kernel took bytes.
+    /// The kernel accepted data for sending.
     Sent {
         /// The socket.
         socket: SocketKey,
         /// Its tag.
         tag: u64,
-        /// Bytes that it took.
+        /// Bytes accepted.
         bytes: usize,
         /// Bytes still queued.
         left: usize,
     },
-    /// Another thread asked for attention.
+    /// Another thread woke the driver.
     Woken,
 }

@@ -1,19 +1,19 @@
-//! Threads for which there is time when nobody else wants it.
+//! Idle scheduling priority for background threads.
 
 use std::io;
 
-/// Has the calling thread run only while no other one wants its processor: whoever wakes there goes on at once. On a machine
-/// that is busy all the time it gets next to nothing. Threads that it starts inherit this.
+/// Switches the calling thread to `SCHED_IDLE`, so that any other thread preempts it immediately.
+/// On a saturated machine it gets almost no CPU time. Threads that it spawns inherit the policy.
 ///
-/// Needs no rights, but there may be no way back without them.
+/// Needs no privileges, but switching back may.
 ///
 /// # Errors
 ///
-/// What the kernel says; nothing has changed then.
+/// The OS error; the policy is then unchanged.
 pub fn run_when_idle() -> io::Result<()> {
-    let usual = libc::sched_param { sched_priority: 0 };
+    let parameters = libc::sched_param { sched_priority: 0 };
     // SAFETY: the kernel reads the structure, which outlives the call; 0 is the calling thread.
-    let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const usual) };
+    let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters) };
     if result != 0 {
         return Err(io::Error::last_os_error());
     }
@@ -27,8 +27,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_can_step_back_and_others_stay_as_they_are() {
-        // SAFETY: nothing is passed but the number of the calling thread.
+    fn the_idle_policy_affects_only_the_calling_thread() {
+        // SAFETY: the call takes no pointers.
         let policy = || unsafe { libc::sched_getscheduler(0) };
         let before = policy();
         let other = thread::spawn(move || run_when_idle().map(|()| policy()));

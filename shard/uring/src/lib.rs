@@ -1,16 +1,17 @@
 //! Sockets on a private `io_uring` or epoll instance, for a thread that owns many of them.
 //!
-//! A [`Driver`] belongs to one thread. It accepts and connects sockets, reports which are readable,
-//! sends what was put into their [`Outbox`]es with at most one send in flight per socket, and sleeps
-//! in its ring until something happens or a time-out passes. Everything that the thread waits for is
-//! an [`Event`], wakes from other threads ([`Waker`]) included.
+//! A [`Driver`] belongs to one thread. It accepts and connects sockets, reports readability, sends
+//! each socket's [`Outbox`] with at most one send in flight, and blocks until an event or a
+//! timeout. Everything that the thread waits for is an [`Event`], including wake-ups from other
+//! threads ([`Waker`]).
 //!
-//! It is no runtime: no futures, no tasks, no timers, no protocol. Calls queue work; the kernel sees
-//! it at the next [`Driver::submit`] or [`Driver::submit_and_wait`], all of a turn in one system call.
+//! This is not an async runtime: it has no futures, tasks, timers or protocols. Methods queue
+//! operations, and [`Driver::submit`] or [`Driver::submit_and_wait`] submits those of a whole turn
+//! in one system call.
 //!
-//! Invariants: a socket that is idle owns one table entry of at most 48 bytes and no buffer; bytes
-//! given to the kernel live until their completion; a [`SocketKey`] that has been closed never names
-//! the socket that took its place; this crate is the only one with unsafe code.
+//! Invariants: an idle socket owns one table entry of at most 48 bytes and no buffer; memory passed
+//! to the kernel lives until the operation completes; a stale [`SocketKey`] never refers to a
+//! socket that reuses its slot; this is the broker's only crate with unsafe code.
 //!
 //! Start with [`IoBackend::select`], then [`Driver::new`], then the loop of `examples/echo.rs`.
 #![allow(
@@ -41,7 +42,7 @@ mod token;
 mod tunnel;
 mod waker;
 
-pub use affinity::{available_cores, stay_at};
+pub use affinity::{available_cores, set_affinity};
 pub use backend::IoBackend;
 pub use datagram::settings::{DatagramSettings, FilterInstruction};
 pub use datagram::{DatagramCounts, DatagramHeader, DatagramKey, Datagrams};

@@ -3,47 +3,49 @@
 /// Sockets of one driver. Full: [`crate::Driver::attach`] gives the socket back.
 pub(crate) const SOCKETS_MAX: u32 = 1 << 24;
 
-/// Bytes that a send buffer starts with. Full: it grows.
+/// Initial capacity of a send buffer. Full: it grows.
 pub(crate) const OUTBOX_START_BYTES: usize = 512;
 
-/// Send buffers up to this size are kept apart, so that small writes do not occupy large buffers.
+/// Upper bound of the pool's small size class, which keeps small writes out of large buffers.
 /// Full: the buffer counts as large.
 pub(crate) const OUTBOX_SMALL_BYTES: usize = 4 * 1024;
 
-/// Larger send buffers are kept apart again, so that those who write much at once find one. Full: the buffer counts as huge.
+/// Upper bound of the large size class. Bigger buffers are reserved for bulk writes. Full: the
+/// buffer counts as huge.
 pub(crate) const OUTBOX_HUGE_BYTES: usize = 64 * 1024;
 
 /// Largest send buffer that the pool keeps. Full: a larger one is freed once it is sent.
 pub(crate) const OUTBOX_KEPT_BYTES: usize = 1024 * 1024;
 
-/// Places for shared bytes that a send buffer in the pool keeps. Full: the rest is freed.
+/// Splice capacity that a pooled outbox retains. Full: the excess is freed.
 pub(crate) const SPLICES_KEPT: usize = 16;
 
-/// Pieces of memory handed to the kernel in one send. Full: the rest follows in the next send.
-pub(crate) const PIECES_PER_SEND_MAX: usize = 64;
+/// Number of iovecs in one send. Full: the rest follows in the next send.
+pub(crate) const IOVECS_PER_SEND_MAX: usize = 64;
 
-/// Sockets up to which a flush sends by system calls if it may choose. Full: all of them are served by
-/// entries in the ring.
+/// Sockets per flush for which [`crate::SendPath::Either`] uses direct system calls. Full: all of
+/// them use ring entries.
 pub(crate) const CALLS_PER_FLUSH_MAX: usize = 8;
 
-/// Buffers in which the kernel puts datagrams, a power of two. Full: datagrams wait in the socket's
-/// own buffer, and it is counted.
+/// Number of UDP receive buffers, a power of two. Full: datagrams wait in the socket buffer, and a
+/// counter is incremented.
 pub(crate) const DATAGRAM_BUFFERS: u16 = 128;
 
-/// Bytes of such a buffer: the most that the kernel puts together, with address and control messages
-/// in front, to a whole page. Only touched pages cost memory. Full: the datagrams are dropped.
+/// Size of a UDP receive buffer: the largest GRO batch plus address and control messages, rounded
+/// up to a page. Only touched pages are resident. Full: the datagrams are dropped.
 pub(crate) const DATAGRAM_BUFFER_BYTES: usize = 68 * 1024;
 
-/// Sends of datagrams under way. Full: nobody is asked for more until one of them completes.
+/// UDP sends in flight. Full: further sends are refused until one completes.
 pub(crate) const DATAGRAM_SENDS_MAX: u32 = 256;
 
 /// Datagrams in one send (`UDP_MAX_SEGMENTS` of Linux). Full: the rest takes another send.
 pub(crate) const DATAGRAM_SEGMENTS_MAX: usize = 64;
 
-/// Bytes of all datagrams of one send: the kernel cuts them out of one packet of IP. Full: the rest takes another send.
+/// Total payload of one GSO send, which must fit in one IP packet. Full: the rest takes another
+/// send.
 const DATAGRAM_SEND_BYTES_MAX: usize = 65_487;
 
-/// How many datagrams of so many bytes go in one send; at least one.
+/// Returns how many datagrams of `bytes` bytes fit in one send; at least one.
 #[must_use]
 pub const fn datagrams_per_send(bytes: usize) -> usize {
     if bytes == 0 || bytes > DATAGRAM_SEND_BYTES_MAX {
@@ -52,15 +54,15 @@ pub const fn datagrams_per_send(bytes: usize) -> usize {
     DATAGRAM_SEND_BYTES_MAX / bytes
 }
 
-/// Bytes that a buffer for sending datagrams keeps. Full: the rest is freed after the send.
+/// Capacity that a UDP send buffer retains. Full: the buffer is freed after the send.
 pub(crate) const DATAGRAM_BUFFER_KEPT_BYTES: usize = 16 * 1024;
 
-/// Times that a closing driver waits for the kernel to let go of its send buffers. Full: it leaks
-/// them, because the kernel may still read them.
+/// Rounds for which a dropped driver waits for in-flight operations. Full: it leaks their buffers,
+/// which the kernel may still read.
 pub(crate) const CLOSE_ROUNDS_MAX: u32 = 100;
 
-/// Memory that is locked to see whether it may be. Full: the rest is believed; one buffer of a ring has
-/// at most a gibibyte.
+/// Memory locked to test the limit; a registered buffer holds at most 1 GiB. Full: the remainder is
+/// assumed to be available.
 pub(crate) const LOCK_TRIAL_BYTES_MAX: usize = 1 << 30;
 
 const _: () = assert!(OUTBOX_START_BYTES <= OUTBOX_SMALL_BYTES);
@@ -70,10 +72,11 @@ const _: () = assert!(DATAGRAM_BUFFERS.is_power_of_two());
 const _: () = assert!(
     DATAGRAM_BUFFER_BYTES > u16::MAX as usize + 256 && DATAGRAM_BUFFER_BYTES.is_multiple_of(4096)
 );
-const _: () = assert!(PIECES_PER_SEND_MAX <= 1024, "IOV_MAX of Linux");
+const _: () = assert!(IOVECS_PER_SEND_MAX <= 1024, "IOV_MAX of Linux");
 
-/// Open files for which the kernel's table has room from the start, 8 bytes each. Full: it doubles, which takes some milliseconds.
-pub(crate) const OPEN_FILES_AT_ONCE: u64 = 256 * 1024;
+/// Preallocated entries of the kernel's descriptor table, 8 bytes each. Full: the table doubles,
+/// which takes milliseconds.
+pub(crate) const PREALLOCATED_DESCRIPTORS: u64 = 256 * 1024;
 
 /// Free descriptors below the reserved ones that multishot accepts need: the kernel accepts a whole backlog before the
 /// driver sees any of it. Full: the driver switches to single accepts for good.
@@ -92,5 +95,5 @@ pub(crate) const EPOLL_EVENTS_MAX: usize = 1024;
 /// descriptors. Full: the rest wait in the backlog for the next turn.
 pub(crate) const EPOLL_ACCEPTS_MAX: u32 = 256;
 
-/// Arrivals that the epoll backend receives with one system call. Full: it makes another.
+/// Messages per `recvmmsg` call with epoll. Full: the driver makes another call.
 pub(crate) const DATAGRAM_BATCH: usize = 16;

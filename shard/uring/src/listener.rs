@@ -9,7 +9,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use crate::socket_option;
 
-/// Names a listener of one driver.
+/// Identifies a listener within its driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ListenerKey(pub(crate) u32);
 
@@ -21,10 +21,10 @@ impl ListenerKey {
     }
 }
 
-/// When the kernel looks whether a silent peer still exists.
+/// TCP keepalive settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeepAlive {
-    /// Silence before the first probe; whole seconds.
+    /// Idle time before the first probe, in whole seconds.
     pub idle: Duration,
     /// Time between probes; whole seconds.
     pub interval: Duration,
@@ -46,23 +46,23 @@ pub struct ListenerSettings {
     pub backlog: u32,
     /// Whether other sockets may listen on the same address; the kernel spreads connections over them.
     pub reuse_port: bool,
-    /// Whether an IPv6 wildcard address takes IPv6 only.
+    /// Whether an IPv6 wildcard address excludes IPv4 (`IPV6_V6ONLY`).
     pub ipv6_only: bool,
-    /// Whether small writes leave at once.
+    /// Whether to disable Nagle's algorithm (`TCP_NODELAY`).
     pub no_delay: bool,
-    /// Send buffer in the kernel, bytes; `None` leaves it to the kernel's tuning.
+    /// `SO_SNDBUF` in bytes; `None` keeps the kernel's autotuning.
     pub send_buffer_bytes: Option<u32>,
-    /// Receive buffer in the kernel, bytes; `None` leaves it to the kernel's tuning.
+    /// `SO_RCVBUF` in bytes; `None` keeps the kernel's autotuning.
     pub receive_buffer_bytes: Option<u32>,
-    /// Probes for dead peers, if any.
+    /// TCP keepalive; `None` disables it.
     pub keep_alive: Option<KeepAlive>,
-    /// Whether a connection is accepted when its first bytes have come, or a second later if none do:
-    /// for protocols in which the client speaks first.
+    /// Whether to defer the accept until data arrives, for up to a second (`TCP_DEFER_ACCEPT`).
+    /// Suits protocols in which the client sends first.
     pub deferred: bool,
 }
 
 impl ListenerSettings {
-    /// The usual listener on `address`: shared port, no delay, a backlog of 4,096.
+    /// Default settings for `address`: `SO_REUSEPORT`, `TCP_NODELAY` and a backlog of 4,096.
     #[must_use]
     pub const fn new(address: SocketAddr) -> Self {
         Self {
@@ -78,11 +78,11 @@ impl ListenerSettings {
         }
     }
 
-    /// Opens, binds and listens; returns the socket and the address it got.
+    /// Opens a listening socket, and returns it with its bound address.
     ///
     /// # Errors
     ///
-    /// The kernel's: the address is taken, not ours, or not permitted.
+    /// Fails if the address is in use, not local, or not permitted.
     pub fn open(&self) -> io::Result<(OwnedFd, SocketAddr)> {
         let socket = self.bind()?;
         socket.listen(i32::try_from(self.backlog).unwrap_or(i32::MAX))?;
@@ -93,21 +93,22 @@ impl ListenerSettings {
         Ok((socket.into(), address))
     }
 
-    /// Sees whether nobody else has the address. No client can connect meanwhile.
+    /// Checks that the address is free, without letting any client connect.
     ///
     /// # Errors
     ///
-    /// The kernel's, if somebody has it or it is not one of this machine.
+    /// Fails if the address is in use or not local.
     pub fn check(&self) -> io::Result<()> {
-        // A shared port can be taken twice by the same user without anybody noticing.
-        let alone = Self {
+        // Bind exclusively: `SO_REUSEPORT` would hide a conflict with another socket of the same
+        // user.
+        let exclusive = Self {
             reuse_port: false,
             ..self.clone()
         };
-        alone.bind().map(drop)
+        exclusive.bind().map(drop)
     }
 
-    /// A socket that has the address and does not listen.
+    /// Creates a bound socket that is not yet listening.
     fn bind(&self) -> io::Result<Socket> {
         let domain = Domain::for_address(self.address);
         let socket = Socket::new(domain, Type::STREAM.cloexec(), Some(Protocol::TCP))?;
@@ -121,20 +122,20 @@ impl ListenerSettings {
         Ok(socket)
     }
 
-    /// Has a socket that listens already, and connections that it takes from now on, follow these settings in
-    /// everything but the address. A buffer size that was set stays if none is given.
+    /// Applies these settings, except the address, to a listening socket and its future
+    /// connections. A buffer size of `None` keeps the current size.
     ///
     /// # Errors
     ///
-    /// The kernel's; some of the options may be set then.
+    /// The OS error; some options may already have been applied.
     pub fn tune(&self, listening: &impl AsFd) -> io::Result<()> {
         let socket = SockRef::from(listening);
         self.set_options(&socket)?;
-        // Linux takes a new backlog at any time.
+        // On Linux, calling `listen` again updates the backlog.
         socket.listen(i32::try_from(self.backlog).unwrap_or(i32::MAX))
     }
 
-    /// The options that connections inherit.
+    /// Sets the options that accepted connections inherit.
     fn set_options(&self, socket: &Socket) -> io::Result<()> {
         socket.set_tcp_nodelay(self.no_delay)?;
         if let Some(bytes) = self.send_buffer_bytes {
@@ -153,7 +154,7 @@ impl ListenerSettings {
             socket.set_keepalive(false)?;
         }
         if self.deferred {
-            // The kernel keeps connections to itself until bytes come, for a second at the most.
+            // The value is the timeout in seconds.
             let option = (libc::IPPROTO_TCP, libc::TCP_DEFER_ACCEPT);
             socket_option::set(socket.as_fd(), option.0, option.1, &1)?;
         }
@@ -166,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_free_until_somebody_listens_there() {
+    fn check_fails_only_while_the_address_is_in_use() {
         let any = ListenerSettings::new(([127, 0, 0, 1], 0).into());
         let (listening, address) = any.open().expect("there is a free port");
         let same = ListenerSettings::new(address);
@@ -174,21 +175,27 @@ mod tests {
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         drop(listening);
         assert!(same.check().is_ok());
-        // Nobody was let in meanwhile, and the address is still free.
+        // The check leaves no listener behind.
         assert!(std::net::TcpStream::connect(address).is_err());
         assert!(same.open().is_ok());
     }
 
     #[test]
-    fn a_listening_socket_passes_on_changed_options() {
+    fn accepted_sockets_inherit_updated_options() {
         let mut settings = ListenerSettings::new(([127, 0, 0, 1], 0).into());
         let (listening, address) = settings.open().expect("there is a free port");
         let accepted = || {
             let client = std::net::TcpStream::connect(address).expect("it listens");
-            let socket = SockRef::from(&listening).accept().expect("somebody came").0;
+            let socket = SockRef::from(&listening)
+                .accept()
+                .expect("a client connected")
+                .0;
             let options = (socket.tcp_nodelay(), socket.keepalive());
             drop(client);
-            (options.0.expect("it tells"), options.1.expect("it tells"))
+            (
+                options.0.expect("getsockopt succeeds"),
+                options.1.expect("getsockopt succeeds"),
+            )
         };
         assert_eq!(accepted(), (true, false));
         settings.no_delay = false;

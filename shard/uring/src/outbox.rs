@@ -1,35 +1,35 @@
-//! The bytes that wait to leave one socket, in order.
+//! The send queue of one socket.
 
 use crate::SharedBytes;
-use crate::limits::{OUTBOX_START_BYTES, PIECES_PER_SEND_MAX, SPLICES_KEPT};
+use crate::limits::{IOVECS_PER_SEND_MAX, OUTBOX_START_BYTES, SPLICES_KEPT};
 
-/// Bytes to send: copied ones, with shared ones spliced in where they belong.
+/// Data to send: a buffer of copied bytes, interleaved with shared zero-copy slices.
 pub struct Outbox {
     copied: Vec<u8>,
     splices: Vec<Splice>,
     spliced_bytes: usize,
-    /// Bytes that the kernel has taken, or that were never to be sent.
+    /// Length of the prefix that has been sent or skipped.
     sent: usize,
     gather: Option<Box<Gather>>,
 }
 
-/// Shared bytes that follow the first `at` copied ones.
+/// A shared slice inserted at offset `at` of the copied bytes.
 struct Splice {
     at: usize,
     bytes: SharedBytes,
 }
 
-/// What a vectored send points at; it must not move while the send is in flight.
+/// The `msghdr` and iovecs of a vectored send, which must not move while it is in flight.
 struct Gather {
     header: libc::msghdr,
     pieces: Vec<libc::iovec>,
 }
 
-/// What remains to be sent, as the kernel wants it.
+/// The unsent data, as arguments for a send.
 pub(crate) enum Remaining {
-    /// One piece: address and length.
+    /// Address and length, for `send`.
     Contiguous(*const u8, usize),
-    /// Many pieces.
+    /// A header for `sendmsg`.
     Vectored(*const libc::msghdr),
 }
 
@@ -44,26 +44,26 @@ impl Outbox {
         }
     }
 
-    /// Appends a copy of `bytes`; returns the place of the first one for [`Self::patch`].
+    /// Appends a copy of `bytes`, and returns its offset for [`Self::patch`].
     pub fn push(&mut self, bytes: &[u8]) -> usize {
-        let place = self.copied.len();
+        let offset = self.copied.len();
         self.copied.extend_from_slice(bytes);
-        place
+        offset
     }
 
-    /// Appends all `bytes` and leaves their vector empty: without copying if nothing waits here, because
-    /// then the two exchange their memory.
+    /// Appends `bytes` and leaves the vector empty. An empty outbox swaps buffers instead of
+    /// copying.
     pub fn push_vec(&mut self, bytes: &mut Vec<u8>) {
         self.push_from(bytes, 0);
     }
 
-    /// The same for those from `start` on: what stands before them is forgotten.
+    /// Like [`Self::push_vec`], but discards the bytes before `start`.
     ///
     /// # Panics
     ///
-    /// If there are fewer bytes.
+    /// If `start` exceeds the length of `bytes`.
     pub fn push_from(&mut self, bytes: &mut Vec<u8>, start: usize) {
-        assert!(start <= bytes.len(), "bytes begin where there are some");
+        assert!(start <= bytes.len(), "the start offset is in bounds");
         if self.copied.is_empty() && self.splices.is_empty() {
             core::mem::swap(&mut self.copied, bytes);
             self.sent = start;
@@ -73,7 +73,7 @@ impl Outbox {
         bytes.clear();
     }
 
-    /// Has `write` append bytes where they wait.
+    /// Lets `write` append directly to the buffer.
     pub fn push_with<T>(&mut self, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         write(&mut self.copied)
     }
@@ -87,28 +87,28 @@ impl Outbox {
         });
     }
 
-    /// Overwrites two copied bytes at `place`.
+    /// Overwrites two copied bytes at `offset`.
     ///
     /// # Panics
     ///
-    /// If `place` and the byte after it have not been pushed.
-    pub fn patch(&mut self, place: usize, bytes: [u8; 2]) {
-        self.copied[place..place + 2].copy_from_slice(&bytes);
+    /// If either byte is out of bounds.
+    pub fn patch(&mut self, offset: usize, bytes: [u8; 2]) {
+        self.copied[offset..offset + 2].copy_from_slice(&bytes);
     }
 
-    /// Bytes not yet taken by the kernel.
+    /// Number of unsent bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.copied.len() + self.spliced_bytes - self.sent
     }
 
-    /// Whether nothing waits.
+    /// Whether there is nothing to send.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.bytes() == 0
     }
 
-    /// Makes room for `bytes` more copied ones.
+    /// Reserves capacity for `bytes` more copied bytes.
     pub fn reserve(&mut self, bytes: usize) {
         self.copied.reserve(bytes);
     }
@@ -123,11 +123,11 @@ impl Outbox {
         self.splices.shrink_to(SPLICES_KEPT);
         self.spliced_bytes = 0;
         self.sent = 0;
-        // Rare and large next to the rest: an outbox in the pool is a buffer and nothing else.
+        // Rarely needed and comparatively large, so a pooled outbox does not keep it.
         self.gather = None;
     }
 
-    /// Records that the kernel took `bytes` more.
+    /// Marks `bytes` more bytes as sent.
     pub(crate) fn advance(&mut self, bytes: usize) {
         assert!(
             bytes <= self.bytes(),
@@ -136,7 +136,8 @@ impl Outbox {
         self.sent += bytes;
     }
 
-    /// What is left, for one send. The addresses hold until the outbox is changed or dropped.
+    /// Describes the data for the next send. The pointers are valid until the outbox is modified or
+    /// dropped.
     pub(crate) fn remaining(&mut self) -> Remaining {
         if self.splices.is_empty() {
             let rest = &self.copied[self.sent..];
@@ -147,8 +148,8 @@ impl Outbox {
             .take()
             .map_or_else(Vec::new, |gather| gather.pieces);
         pieces.clear();
-        self.each_piece(|piece| {
-            if pieces.len() < PIECES_PER_SEND_MAX {
+        self.for_each_slice(|piece| {
+            if pieces.len() < IOVECS_PER_SEND_MAX {
                 let base = piece.as_ptr().cast_mut().cast();
                 pieces.push(libc::iovec {
                     iov_base: base,
@@ -164,10 +165,10 @@ impl Outbox {
         Remaining::Vectored(&raw const gather.header)
     }
 
-    /// Shows `each` the pieces that are left, in order, none of them empty.
-    fn each_piece<'a>(&'a self, mut each: impl FnMut(&'a [u8])) {
+    /// Calls `each` with every non-empty unsent slice, in order.
+    fn for_each_slice<'a>(&'a self, mut each: impl FnMut(&'a [u8])) {
         let mut skip = self.sent;
-        let mut show = |piece: &'a [u8]| {
+        let mut visit = |piece: &'a [u8]| {
             let skipped = skip.min(piece.len());
             skip -= skipped;
             if skipped < piece.len() {
@@ -176,11 +177,11 @@ impl Outbox {
         };
         let mut copied = 0;
         for splice in &self.splices {
-            show(&self.copied[copied..splice.at]);
-            show(splice.bytes.as_slice());
+            visit(&self.copied[copied..splice.at]);
+            visit(splice.bytes.as_slice());
             copied = splice.at;
         }
-        show(&self.copied[copied..]);
+        visit(&self.copied[copied..]);
     }
 }
 
@@ -191,17 +192,17 @@ mod tests {
 
     fn pieces(outbox: &Outbox) -> Vec<Vec<u8>> {
         let mut pieces = Vec::new();
-        outbox.each_piece(|piece| pieces.push(piece.to_vec()));
+        outbox.for_each_slice(|piece| pieces.push(piece.to_vec()));
         pieces
     }
 
     #[test]
-    fn shared_bytes_stand_between_the_copied_ones_they_were_pushed_between() {
+    fn shared_and_copied_bytes_keep_their_order() {
         let mut outbox = Outbox::new();
         outbox.push(b"ab");
         outbox.push_shared(SharedBytes::new(Arc::new(b"SHARED".to_vec()), |vec| vec));
-        let place = outbox.push(b"cd");
-        outbox.patch(place, *b"xy");
+        let offset = outbox.push(b"cd");
+        outbox.patch(offset, *b"xy");
         assert_eq!(outbox.bytes(), 10);
         assert_eq!(pieces(&outbox), [&b"ab"[..], b"SHARED", b"xy"]);
         outbox.advance(3);
@@ -213,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vector_is_taken_over_or_copied_behind_what_waits() {
+    fn a_vector_is_swapped_in_or_appended() {
         let mut outbox = Outbox::new();
         let mut bytes = b"first".to_vec();
         let memory = bytes.as_ptr();
@@ -228,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_before_the_start_of_a_vector_is_not_sent() {
+    fn bytes_before_the_start_offset_are_not_sent() {
         let mut outbox = Outbox::new();
         outbox.push_from(&mut b"--first".to_vec(), 2);
         outbox.push_from(&mut b"--- second".to_vec(), 3);

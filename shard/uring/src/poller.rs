@@ -77,9 +77,8 @@ impl Poller {
         })
     }
 
-    fn wait_coarsely(&mut self, time_out: EpollTimeout) -> nix::Result<usize> {
-        self.epoll
-            .wait(&mut self.events[self.ready.end..], time_out)
+    fn wait_coarsely(&mut self, timeout: EpollTimeout) -> nix::Result<usize> {
+        self.epoll.wait(&mut self.events[self.ready.end..], timeout)
     }
 
     fn wait_up_to(&mut self, duration: Duration) -> nix::Result<usize> {
@@ -95,18 +94,18 @@ impl Poller {
     }
 
     fn wait_precisely(&mut self, duration: Duration) -> nix::Result<usize> {
-        let time_out = TimeSpec::from_duration(duration.min(Duration::from_secs(u32::MAX.into())));
-        let time_out: &libc::timespec = time_out.as_ref();
+        let timeout = TimeSpec::from_duration(duration.min(Duration::from_secs(u32::MAX.into())));
+        let timeout: &libc::timespec = timeout.as_ref();
         let room = &mut self.events[self.ready.end..];
         // SAFETY: the kernel writes at most `room.len()` events to `room`, whose elements wrap
-        // `epoll_event` transparently, and reads `time_out`. There is no signal mask.
+        // `epoll_event` transparently, and reads `timeout`. There is no signal mask.
         let result = unsafe {
             libc::syscall(
                 libc::SYS_epoll_pwait2,
                 self.epoll.0.as_raw_fd(),
                 room.as_mut_ptr(),
                 room.len(),
-                core::ptr::from_ref(time_out),
+                core::ptr::from_ref(timeout),
                 core::ptr::null::<libc::sigset_t>(),
                 0_usize,
             )

@@ -1,16 +1,16 @@
-//! Send buffers between two uses.
+//! A pool of reusable send buffers.
 #![allow(
     clippy::vec_box,
     clippy::unnecessary_box_returns,
-    reason = "a use allocates nothing"
+    reason = "reusing a box avoids an allocation"
 )]
 
 use crate::Outbox;
 use crate::limits::{OUTBOX_HUGE_BYTES, OUTBOX_KEPT_BYTES, OUTBOX_SMALL_BYTES};
 
-/// Outboxes that nobody uses, small, large and huge ones apart, the last used first because it is warm.
+/// Free outboxes in three size classes, reused in LIFO order for cache locality.
 ///
-/// They are boxed where they are used, so they stay boxed here.
+/// Slots hold outboxes in boxes, so the pool keeps the boxes too.
 pub(crate) struct Pool {
     small: Vec<Box<Outbox>>,
     large: Vec<Box<Outbox>>,
@@ -30,8 +30,8 @@ impl Pool {
         }
     }
 
-    /// An empty outbox, one that has room for `bytes` if there is one. Huge ones are left for huge writes: whose buffer
-    /// must grow each time writes to memory that is far from the processor.
+    /// Returns an empty outbox, preferably of the size class of `bytes`. Huge ones are reserved for
+    /// huge writes, which would otherwise grow a buffer into cold memory each time.
     pub(crate) fn take(&mut self, bytes: usize) -> Box<Outbox> {
         let pooled = if bytes > OUTBOX_HUGE_BYTES {
             self.huge.pop()
@@ -47,8 +47,8 @@ impl Pool {
         outbox
     }
 
-    /// Takes back an outbox; frees it if it is very large or the pool is full.
-    pub(crate) fn give(&mut self, mut outbox: Box<Outbox>) {
+    /// Returns an outbox to the pool, or frees it if it is oversized or the pool is full.
+    pub(crate) fn recycle(&mut self, mut outbox: Box<Outbox>) {
         let cost = cost(&outbox);
         if outbox.capacity() > OUTBOX_KEPT_BYTES || !self.make_room(cost) {
             return;
@@ -65,8 +65,9 @@ impl Pool {
         list.push(outbox);
     }
 
-    /// Whether there is room for `bytes` more. A huge outbox gives way to a smaller one: ordinary writes never take it, so
-    /// what one burst left behind would keep theirs out for good.
+    /// Returns whether `bytes` more fit, evicting a bigger huge outbox if necessary. Ordinary
+    /// writes never take huge outboxes, so those left by one burst could otherwise fill the pool
+    /// permanently.
     fn make_room(&mut self, bytes: usize) -> bool {
         if self.bytes + bytes > self.bytes_max
             && let Some(freed) = self.huge.pop_if(|huge| cost(huge) > bytes)
@@ -86,14 +87,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pool_keeps_no_more_than_it_may() {
+    fn the_pool_respects_its_byte_limit() {
         let mut pool = Pool::new(3000);
         let mut boxes: Vec<_> = (0..10).map(|_| pool.take(0)).collect();
         for outbox in &mut boxes {
             outbox.push(&[0; 900]);
         }
         for outbox in boxes {
-            pool.give(outbox);
+            pool.recycle(outbox);
         }
         assert!(
             pool.bytes <= 3000 && pool.small.len() == 2,
@@ -112,18 +113,18 @@ mod tests {
         let (mut large, mut small) = (pool.take(0), pool.take(0));
         large.push(&[0; 10_000]);
         small.push(&[0; 10]);
-        pool.give(large);
-        pool.give(small);
+        pool.recycle(large);
+        pool.recycle(small);
         assert!(pool.take(8000).capacity() >= 10_000);
         assert!(pool.take(10).capacity() < 10_000);
     }
 
     #[test]
-    fn a_huge_buffer_stays_for_those_who_need_it() {
+    fn huge_buffers_are_reserved_for_huge_writes() {
         let mut pool = Pool::new(1 << 20);
         let mut huge = pool.take(0);
         huge.push(&vec![0; 100_000]);
-        pool.give(huge);
+        pool.recycle(huge);
         let (small, large) = (pool.take(10), pool.take(50_000));
         assert!(small.capacity().max(large.capacity()) < 100_000);
         assert!(pool.take(100_000).capacity() >= 100_000);
@@ -134,11 +135,11 @@ mod tests {
         let mut huge = Box::new(Outbox::new());
         huge.push(&vec![0; 100_000]);
         let mut pool = Pool::new(cost(&huge));
-        pool.give(huge);
+        pool.recycle(huge);
         let mut small = pool.take(10);
         small.push(&[0; 10]);
         let bytes = cost(&small);
-        pool.give(small);
+        pool.recycle(small);
         assert_eq!((pool.small.len(), pool.huge.len()), (1, 0));
         assert_eq!(pool.bytes, bytes);
     }

@@ -1,4 +1,4 @@
-//! Whether this machine lets a driver run, said in one sentence if it does not.
+//! Checks of kernel support and resource limits.
 
 use std::io;
 
@@ -8,12 +8,12 @@ use nix::sys::eventfd::EventFd;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::close;
 
-use crate::limits::{DESCRIPTOR_RESERVE_MAX, LOCK_TRIAL_BYTES_MAX, OPEN_FILES_AT_ONCE};
+use crate::limits::{DESCRIPTOR_RESERVE_MAX, LOCK_TRIAL_BYTES_MAX, PREALLOCATED_DESCRIPTORS};
 
 /// Descriptors kept back for listeners, rings, logs and files.
 const DESCRIPTORS_RESERVED: u64 = 256;
 
-/// Why a driver can't run here. The text says what is wrong and how to mend it.
+/// Why a driver cannot run on this machine. The message gives the cause and the fix.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProbeError {
@@ -29,23 +29,23 @@ pub enum ProbeError {
     /// The epoll backend can't be set up.
     #[error("the kernel refused an epoll instance: {0}")]
     Epoll(#[source] io::Error),
-    /// A filter forbids the system calls, as container runtimes do by default.
+    /// A seccomp filter denies the system calls, which is the default in container runtimes.
     #[error(
         "io_uring is forbidden by a seccomp filter: allow io_uring_setup, io_uring_enter and \
          io_uring_register in the container's profile (Docker: --security-opt seccomp=unconfined \
          or a profile of your own)"
     )]
     Forbidden,
-    /// The kernel has no `io_uring` at all, or a filter pretends so.
+    /// The kernel lacks `io_uring`, or a seccomp filter returns `ENOSYS`.
     #[error(
         "the system call io_uring_setup does not exist here: use Linux 6.1 or newer, and if the \
          kernel is newer, allow the call in the container's seccomp profile"
     )]
     Missing,
-    /// The kernel knows `io_uring` but not what is needed of it.
+    /// The kernel's `io_uring` lacks a required feature.
     #[error("this kernel's io_uring lacks {feature}: use Linux 6.1 or newer")]
     KernelTooOld {
-        /// What is missing.
+        /// The missing feature.
         feature: &'static str,
     },
     /// The limit on locked memory is too low for the rings.
@@ -56,7 +56,7 @@ pub enum ProbeError {
     LockedMemory {
         /// The hard limit.
         limit_bytes: u64,
-        /// What the shards need.
+        /// The amount that the shards require.
         needed_bytes: u64,
     },
     /// The kernel has no memory for the rings, or this user's locked memory is used up.
@@ -141,7 +141,7 @@ pub fn probe() -> Result<(), ProbeError> {
         (opcode::PollAdd::CODE, "POLL_ADD"),
         (opcode::Send::CODE, "SEND"),
         (opcode::SendMsg::CODE, "SENDMSG"),
-        // Not used here, but it came with the kernel that has multishot operations without bugs.
+        // Unused, but it identifies kernels whose multishot operations are reliable.
         (opcode::SendZc::CODE, "what came with Linux 6.0"),
     ];
     match needed
@@ -153,7 +153,7 @@ pub fn probe() -> Result<(), ProbeError> {
     }
 }
 
-/// What the limit on open files allows.
+/// The open file limit and the number of connections that it allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenFiles {
     /// The limit now in force.
@@ -163,7 +163,8 @@ pub struct OpenFiles {
 }
 
 impl OpenFiles {
-    /// What is left for connections when a third of the limit, and at most 1,024, is reserved for files and other sockets.
+    /// Recomputes `connections` with a third of the limit, at most 1,024, reserved for files and
+    /// other sockets.
     #[must_use]
     pub fn with_reserve(self) -> Self {
         let connections = self.limit - (self.limit / 3).min(DESCRIPTOR_RESERVE_MAX);
@@ -174,35 +175,35 @@ impl OpenFiles {
     }
 }
 
-/// Raises the limit on open files as far as this process may, and says how many connections it allows. Has room made for many
-/// of them at once.
+/// Raises the open file limit as far as permitted, and preallocates the descriptor table.
 ///
 /// # Errors
 ///
-/// [`ProbeError::OpenFiles`] if not even a handful of connections fit.
+/// [`ProbeError::OpenFiles`] if the limit leaves no descriptors for connections.
 pub fn raise_open_files() -> Result<OpenFiles, ProbeError> {
     let limit = raise(Resource::RLIMIT_NOFILE)?;
     match limit.checked_sub(DESCRIPTORS_RESERVED) {
         None | Some(0) => Err(ProbeError::OpenFiles { limit }),
         Some(connections) => {
-            // Without, it costs time later.
-            _ = make_room(limit.min(OPEN_FILES_AT_ONCE));
+            // Best effort: a failure only costs latency later.
+            _ = grow_descriptor_table(limit.min(PREALLOCATED_DESCRIPTORS));
             Ok(OpenFiles { limit, connections })
         }
     }
 }
 
-/// Has the kernel's table of this process's open files have so many places. It doubles when it is full, and whoever has opened
-/// the file too many waits until all processors have seen the new one: 4 ms and more, in which a thread of connections stands still.
-fn make_room(files: u64) -> nix::Result<()> {
+/// Grows the process's descriptor table to `files` entries. A full table doubles on demand, which
+/// stalls the thread that opens the next file for 4 ms or more, until all CPUs have seen the new
+/// table.
+fn grow_descriptor_table(files: u64) -> nix::Result<()> {
     let last = i32::try_from(files).map_or(i32::MAX, |files| files - 1);
     let any = EventFd::new()?;
     close(fcntl(&any, FcntlArg::F_DUPFD_CLOEXEC(last))?)
 }
 
-/// Raises the limit on locked memory as far as this process may; a privileged one may go beyond the hard
-/// limit, up to `needed_bytes`. Then locks that much for a moment: the limit counts what all processes
-/// of the user hold.
+/// Raises the locked memory limit as far as permitted; a privileged process may exceed the hard
+/// limit, up to `needed_bytes`. Then briefly locks that amount as a test, because all processes of
+/// the user share the limit.
 ///
 /// # Errors
 ///
@@ -219,11 +220,11 @@ pub fn raise_memory_lock(needed_bytes: u64) -> Result<(), ProbeError> {
         });
     }
     let bytes = usize::try_from(needed_bytes).map_err(|_| ProbeError::Memory)?;
-    lock_for_a_moment(bytes.clamp(1, LOCK_TRIAL_BYTES_MAX))
+    probe_memory_lock(bytes.clamp(1, LOCK_TRIAL_BYTES_MAX))
 }
 
-/// Registers a buffer of this size with a ring, as an executor does, and gives it back.
-fn lock_for_a_moment(bytes: usize) -> Result<(), ProbeError> {
+/// Locks `bytes` by registering a buffer with a ring, as an executor does, then releases them.
+fn probe_memory_lock(bytes: usize) -> Result<(), ProbeError> {
     let ring = IoUring::new(2).map_err(ProbeError::from_setup)?;
     let mut buffer = vec![0_u8; bytes];
     let whole = libc::iovec {
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn each_refusal_says_how_to_mend_it() {
+    fn each_error_suggests_a_fix() {
         let text = |number, disabled| explain(errno(number), disabled).to_string();
         assert!(text(libc::EPERM, 2).contains("kernel.io_uring_disabled=2"));
         assert!(text(libc::EPERM, 0).contains("seccomp"));
@@ -292,8 +293,11 @@ mod tests {
         assert_eq!(files.limit, hard);
         assert_eq!(files.connections, hard - DESCRIPTORS_RESERVED);
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
-        let places = status.lines().find_map(|line| line.strip_prefix("FDSize:"));
-        let places: u64 = places.unwrap().trim().parse().unwrap();
-        assert!(places >= hard.min(OPEN_FILES_AT_ONCE), "{places}");
+        let table_size = status.lines().find_map(|line| line.strip_prefix("FDSize:"));
+        let table_size: u64 = table_size.unwrap().trim().parse().unwrap();
+        assert!(
+            table_size >= hard.min(PREALLOCATED_DESCRIPTORS),
+            "{table_size}"
+        );
     }
 }

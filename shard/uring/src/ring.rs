@@ -1,4 +1,4 @@
-//! The ring itself: entries in, completions out, one system call for both.
+//! The `io_uring` instance, which submits entries and collects completions in one system call.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
@@ -11,7 +11,7 @@ use crate::DriverSettings;
 use crate::datagram::buffers::Buffers;
 use crate::limits::DATAGRAM_BUFFERS;
 
-/// How long to stay in the kernel.
+/// How long a submission may block.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Wait {
     /// Until there is a completion.
@@ -24,24 +24,24 @@ pub(crate) enum Wait {
 
 pub(crate) struct Ring {
     uring: IoUring,
-    /// Number of the ring in the thread's own table, which spares a look-up in each call.
+    /// Index of the registered ring descriptor, which saves a lookup per system call.
     registered: Option<i32>,
-    /// Completions that had to be taken to make room for entries.
+    /// Completions reaped early to unblock a full submission queue.
     early: Vec<Completion>,
 }
 
-/// One completion, decoded no further than the kernel's layout.
+/// A raw completion queue entry.
 pub(crate) struct Completion {
     pub(crate) user_data: u64,
     pub(crate) result: i32,
-    /// The operation goes on and will complete again.
+    /// The multishot operation is still active.
     pub(crate) more: bool,
-    /// The buffer that the kernel took for it.
+    /// ID of the provided buffer that the kernel selected.
     pub(crate) buffer: Option<u16>,
 }
 
 impl Ring {
-    /// The best ring that this kernel offers: flags it does not know are left out.
+    /// Creates a ring, falling back to fewer setup flags on older kernels.
     pub(crate) fn new(settings: &DriverSettings) -> io::Result<Self> {
         let mut refused = None;
         for level in 0..FLAG_LEVELS {
@@ -69,12 +69,12 @@ impl Ring {
     /// its last completion; its descriptor must be open until it is submitted.
     pub(crate) unsafe fn push(&mut self, entry: &squeue::Entry) {
         loop {
-            // SAFETY: passed on to the caller.
+            // SAFETY: the caller upholds the same contract.
             if unsafe { self.uring.submission().push(entry) }.is_ok() {
                 return;
             }
-            // This empties the queue unless the kernel is short of memory, or wants its completions taken
-            // first. Both pass, and the entry must not be lost.
+            // Submitting drains the queue unless the kernel is low on memory or needs completions
+            // reaped first. Both are transient, so retry rather than lose the entry.
             _ = self.enter(Wait::No);
             if self.uring.submission().is_full() {
                 let mut early = core::mem::take(&mut self.early);
@@ -89,28 +89,32 @@ impl Ring {
         let queue = self.uring.submission();
         let queued = u32::try_from(queue.len()).expect("queues are shorter than 2^32");
         drop(queue);
-        let time_out;
-        let (least, args) = match wait {
+        let timeout;
+        let (min_complete, args) = match wait {
             Wait::No => (0, None),
             Wait::Forever | Wait::UpTo(_) if !self.early.is_empty() => (0, None),
             Wait::Forever => (1, Some(SubmitArgs::new())),
             Wait::UpTo(duration) => {
-                time_out = Timespec::from(duration);
-                (1, Some(SubmitArgs::new().timespec(&time_out)))
+                timeout = Timespec::from(duration);
+                (1, Some(SubmitArgs::new().timespec(&timeout)))
             }
         };
-        match self.call(queued, least, args.as_ref()) {
+        match self.call(queued, min_complete, args.as_ref()) {
             Ok(()) => Ok(()),
             Err(error) => match error.raw_os_error() {
-                // Time is up, a signal came, or completions must be taken first: all of them are reasons to
-                // go and reap.
+                // A timeout, a signal or a completion backlog: in each case the caller should reap.
                 Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN) => Ok(()),
                 _ => Err(error),
             },
         }
     }
 
-    fn call(&self, queued: u32, least: u32, args: Option<&SubmitArgs<'_, '_>>) -> io::Result<()> {
+    fn call(
+        &self,
+        queued: u32,
+        min_complete: u32,
+        args: Option<&SubmitArgs<'_, '_>>,
+    ) -> io::Result<()> {
         let mut flags = EnterFlags::GETEVENTS;
         let (pointer, size) = args.map_or((core::ptr::null(), 0), |args| {
             flags |= EnterFlags::EXT_ARG;
@@ -130,7 +134,7 @@ impl Ring {
                 libc::SYS_io_uring_enter,
                 descriptor,
                 queued,
-                least,
+                min_complete,
                 flags.bits(),
                 pointer,
                 size,
@@ -143,10 +147,10 @@ impl Ring {
         }
     }
 
-    /// Lets operations take their buffers from `buffers`, which must outlive them all.
+    /// Registers a provided buffer ring, which must outlive all operations that use it.
     pub(crate) fn register_buffers(&self, buffers: &Buffers) -> io::Result<()> {
-        // SAFETY: the address is that of as many entries, which the driver keeps until the kernel has
-        // completed all operations, or for ever.
+        // SAFETY: the address points to `DATAGRAM_BUFFERS` entries, which the driver keeps until
+        // all operations have completed, or else leaks.
         unsafe {
             self.uring.submitter().register_buf_ring_with_flags(
                 buffers.address(),
@@ -157,7 +161,7 @@ impl Ring {
         }
     }
 
-    /// Moves all completions that are there into `into`.
+    /// Appends all available completions to `into`.
     pub(crate) fn reap(&mut self, into: &mut Vec<Completion>) {
         into.append(&mut self.early);
         self.take_completions(into);
@@ -182,7 +186,8 @@ impl AsFd for Ring {
 
 const FLAG_LEVELS: u32 = 4;
 
-/// Level 0 asks for everything (Linux 6.6), each further level for less, the last for nothing.
+/// Builds a ring. Level 0 sets all optional flags (Linux 6.6), higher levels fewer, and the last
+/// none.
 fn build(settings: &DriverSettings, level: u32) -> io::Result<IoUring> {
     let mut builder = IoUring::builder();
     builder.setup_cqsize(settings.completions);

@@ -1,4 +1,4 @@
-//! What a driver is made with.
+//! Driver settings.
 
 use crate::IoBackend;
 
@@ -7,9 +7,9 @@ use crate::IoBackend;
 pub enum SendPath {
     /// `send(2)` at the flush; a SEND entry only for what the socket's buffer did not take.
     Call,
-    /// [`Self::Call`] if a flush has few sockets to serve, [`Self::Entry`] if it has many: what is
-    /// sent by a call is done when the flush is, so that the thread can go to sleep at once; what
-    /// is sent by entries takes one system call in all. With epoll, always [`Self::Call`].
+    /// [`Self::Call`] for a flush of few sockets, [`Self::Entry`] for many. Direct calls finish
+    /// within the flush, so the thread can sleep immediately; entries need only one system call in
+    /// total. With epoll, always [`Self::Call`].
     Either,
     /// A SEND entry in the ring; with epoll, a send in the next reap.
     Entry,
@@ -18,20 +18,20 @@ pub enum SendPath {
 /// How one driver wakes another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WakePath {
-    /// A write to the other's event descriptor: one system call.
+    /// A write to the peer's eventfd: one system call.
     EventDescriptor,
-    /// An entry in one's own ring, sent with the rest of the turn. Only between two rings.
+    /// A `MSG_RING` entry, submitted with the rest of the turn. Both drivers must use `io_uring`.
     RingMessage,
 }
 
-/// Sizes and choices of a [`crate::Driver`].
+/// Settings of a [`crate::Driver`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DriverSettings {
     /// The kernel interface, see [`IoBackend::select`].
     pub backend: IoBackend,
     /// Submission entries, a power of two. Full: queued entries are submitted at once.
     pub submissions: u32,
-    /// Completion entries, a power of two. Full: the kernel keeps the rest, at a cost.
+    /// Completion entries, a power of two. Full: the kernel uses its slower overflow list.
     pub completions: u32,
     /// Bytes of send buffers kept for reuse. Full: buffers are freed.
     pub pooled_bytes_max: usize,

@@ -1,13 +1,13 @@
-//! Bytes that many sockets send and nobody copies.
+//! Reference-counted bytes that many sockets can send without copying.
 
 use core::any::Any;
 use core::fmt;
 use std::sync::Arc;
 
-/// Immutable bytes inside something that is shared.
+/// An immutable slice that keeps its shared owner alive.
 #[derive(Clone)]
 pub struct SharedBytes {
-    /// Keeps `bytes` where they are.
+    /// Keeps `bytes` valid.
     _owner: Arc<dyn Any + Send + Sync>,
     bytes: *const [u8],
 }
@@ -18,7 +18,7 @@ unsafe impl Send for SharedBytes {}
 unsafe impl Sync for SharedBytes {}
 
 impl SharedBytes {
-    /// The part of `owner` that `part` chooses.
+    /// Shares the slice of `owner` that `part` returns.
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -37,9 +37,9 @@ impl SharedBytes {
     /// The bytes.
     #[must_use]
     pub fn as_slice(&self) -> &[u8] {
-        // SAFETY: `part` got the slice from a shared borrow of the owner (or it is `'static`). The owner
-        // stays where it is because `_owner` holds a count of it, and nobody gets it mutably while that
-        // count exists, so the slice stays valid and unchanged as long as `self`.
+        // SAFETY: the slice is `'static` or comes from a shared borrow of the owner. `_owner` is a
+        // strong reference, which prevents moves and mutable access, so the slice stays valid and
+        // unchanged as long as `self`.
         unsafe { &*self.bytes }
     }
 }

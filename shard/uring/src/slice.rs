@@ -1,49 +1,48 @@
-//! How soon a thread gets a processor when it wakes.
+//! Short scheduler time slices, which lower a thread's wake-up latency.
 
 use std::io;
 
-/// The shortest slice that the kernel grants, nanoseconds.
+/// The shortest time slice that the kernel allows, in nanoseconds.
 const SLICE_NS: u64 = 100_000;
 
-/// Bytes of the structure that the kernel is told about, as in its first version.
-const WISH_BYTES: libc::c_uint = 48;
+/// Size of the first version of `sched_attr`.
+const SCHED_ATTR_BYTES: libc::c_uint = 48;
 
-const _: () = assert!(size_of::<libc::sched_attr>() == WISH_BYTES as usize);
+const _: () = assert!(size_of::<libc::sched_attr>() == SCHED_ATTR_BYTES as usize);
 
 const THIS_THREAD: libc::pid_t = 0;
 
 const NO_FLAGS: libc::c_uint = 0;
 
-/// Has the kernel let the calling thread run soon after it wakes, although others are busy on all
-/// processors: by a short slice, for which a thread may push aside one with a longer one. It gets no
-/// more time than others, and threads that it starts inherit this.
+/// Requests a short time slice, so that the calling thread can preempt busy threads when it wakes.
+/// Its CPU share is unchanged, and threads that it spawns inherit the setting.
 ///
-/// Without that a thread that waits for a disk or a socket may stand behind a busy one until the next
-/// tick, which is up to 4 ms. Kernels before 6.12 take the wish and ignore it. Needs no rights.
+/// Otherwise a thread woken by I/O may wait for the next scheduler tick, up to 4 ms. The request
+/// needs no privileges. It has no effect before Linux 6.12, or under a policy other than
+/// `SCHED_OTHER`.
 ///
 /// # Errors
 ///
-/// What the kernel says; nothing has changed then. A thread under a policy other than the usual one is
-/// left as it is.
+/// The OS error; the time slice is then unchanged.
 pub fn take_short_slices() -> io::Result<()> {
     let (get, set) = (libc::SYS_sched_getattr, libc::SYS_sched_setattr);
-    // SAFETY: the structure is plain numbers, for all of which zero is valid.
-    let mut wish: libc::sched_attr = unsafe { core::mem::zeroed() };
-    let place = &raw mut wish;
-    // SAFETY: the kernel writes at most so many bytes to the structure, which has them and outlives
+    // SAFETY: all fields are integers, for which zero is valid.
+    let mut attributes: libc::sched_attr = unsafe { core::mem::zeroed() };
+    let pointer = &raw mut attributes;
+    // SAFETY: the kernel writes at most `SCHED_ATTR_BYTES`, the size of the struct, which outlives
     // the call.
-    let result = unsafe { libc::syscall(get, THIS_THREAD, place, WISH_BYTES, NO_FLAGS) };
+    let result = unsafe { libc::syscall(get, THIS_THREAD, pointer, SCHED_ATTR_BYTES, NO_FLAGS) };
     if result != 0 {
         return Err(io::Error::last_os_error());
     }
-    if wish.sched_policy != libc::SCHED_OTHER.unsigned_abs() {
+    if attributes.sched_policy != libc::SCHED_OTHER.unsigned_abs() {
         return Ok(());
     }
-    // The rest, the thread's nice value for one, stays as it is.
-    wish.sched_runtime = SLICE_NS;
-    let place = &raw const wish;
-    // SAFETY: the kernel reads as many bytes of the structure as it says that it has.
-    let result = unsafe { libc::syscall(set, THIS_THREAD, place, NO_FLAGS) };
+    // Preserve the other attributes, such as the nice value.
+    attributes.sched_runtime = SLICE_NS;
+    let pointer = &raw const attributes;
+    // SAFETY: the kernel reads only as many bytes as the struct's `size` field, which it set above.
+    let result = unsafe { libc::syscall(set, THIS_THREAD, pointer, NO_FLAGS) };
     if result != 0 {
         return Err(io::Error::last_os_error());
     }
@@ -57,8 +56,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_thread_may_wish_for_short_slices() {
-        let wished = thread::spawn(|| take_short_slices().and_then(|()| take_short_slices()));
-        wished.join().unwrap().unwrap();
+    fn any_thread_can_request_short_slices() {
+        let requested = thread::spawn(|| take_short_slices().and_then(|()| take_short_slices()));
+        requested.join().unwrap().unwrap();
     }
 }

@@ -6,7 +6,7 @@ use crate::Outbox;
 use crate::limits::SOCKETS_MAX;
 use crate::token::GENERATION_MASK;
 
-/// Names a socket of one driver until it is closed, and nothing afterwards.
+/// A generational key for a socket of one driver. It becomes stale when the socket is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SocketKey {
     pub(crate) index: u32,
@@ -14,59 +14,59 @@ pub struct SocketKey {
 }
 
 impl SocketKey {
-    /// Names no socket of any driver, for connections that have none of their own.
+    /// A key that is never valid, for connections without a socket of their own.
     pub const VOID: Self = Self {
         index: u32::MAX,
         generation: 0,
     };
 }
 
-const _: () = assert!(SOCKETS_MAX < u32::MAX, "the last index is no socket's");
+const _: () = assert!(SOCKETS_MAX < u32::MAX, "the last index is reserved");
 
-/// The one operation of a socket, besides its poll, that the kernel may hold memory for.
+/// A socket's in-flight connect or send, with the memory that the kernel references.
 #[derive(Default)]
-pub(crate) enum Busy {
+pub(crate) enum InFlight {
     Connecting(Box<socket2::SockAddr>),
     #[default]
-    Nothing,
+    Idle,
     Sending(Box<Outbox>),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Waits for the completion of CLOSE and of what [`Busy`] names.
+    /// Waiting for CLOSE and any [`InFlight`] operation to complete.
     Closing,
     #[default]
     Free,
     Open,
 }
 
-/// Whether a poll is under way.
+/// State of a socket's readability poll.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Watch {
-    /// Its entry is queued, at least.
-    Asked,
+pub(crate) enum PollState {
+    /// The entry is queued, and may not have been submitted yet.
+    Queued,
     #[default]
     No,
-    /// The kernel has its entry, for it has completed once.
-    Seen,
+    /// The poll has completed at least once, so it has been submitted.
+    Submitted,
 }
 
-/// One socket. This is all that an idle one costs here.
+/// Per-socket state, which is all the memory that an idle socket needs in this crate.
 #[derive(Default)]
 pub(crate) struct Slot {
-    /// The owner's word for the socket; the next free slot while free.
+    /// The caller's tag or, in a free slot, the index of the next free slot.
     pub(crate) tag: u64,
-    /// What goes with the next send.
-    pub(crate) open: Option<Box<Outbox>>,
-    pub(crate) busy: Busy,
+    /// Data queued for the next send.
+    pub(crate) queued: Option<Box<Outbox>>,
+    pub(crate) in_flight: InFlight,
     pub(crate) descriptor: Option<OwnedFd>,
     pub(crate) generation: u32,
     pub(crate) phase: Phase,
-    /// Stands in the list of sockets to flush.
+    /// Whether the socket is in the flush list.
     pub(crate) dirty: bool,
-    /// Whether the socket is watched for bytes to receive.
-    pub(crate) watch: Watch,
+    /// Whether the socket is polled for readability.
+    pub(crate) watch: PollState,
     /// CLOSE has not completed.
     pub(crate) close_pending: bool,
     /// The socket is in the epoll set.
@@ -134,19 +134,19 @@ impl Slots {
         Ok(SocketKey { index, generation })
     }
 
-    /// Frees the slot; completions and keys of its past are stale from here on.
+    /// Frees the slot, which makes its existing keys and completions stale.
     pub(crate) fn remove(&mut self, index: u32) {
         let free = self.free;
         let slot = self.at(index).expect("only slots that exist are freed");
         assert!(slot.phase != Phase::Free, "a slot is freed once");
         assert!(
-            matches!(slot.busy, Busy::Nothing),
+            matches!(slot.in_flight, InFlight::Idle),
             "a slot is freed when the kernel is done"
         );
         slot.phase = Phase::Free;
         slot.generation = (slot.generation + 1) & GENERATION_MASK;
         slot.tag = free;
-        slot.open = None;
+        slot.queued = None;
         slot.descriptor = None;
         self.free = u64::from(index);
         self.used -= 1;
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_does_not_name_the_next_tenant() {
+    fn a_stale_key_does_not_match_a_reused_slot() {
         let mut slots = Slots::new();
         let first = slots.insert(descriptor(), 1).unwrap();
         slots.remove(first.index);

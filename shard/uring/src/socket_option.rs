@@ -1,4 +1,4 @@
-//! Socket options that the crates for sockets do not know.
+//! Raw `setsockopt`, for options that the socket crates do not expose.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};

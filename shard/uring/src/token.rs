@@ -1,6 +1,6 @@
-//! The number that travels through the kernel with each operation.
+//! The `user_data` value that links a completion to its operation.
 
-/// What a completion completes.
+/// The kind of operation that completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Operation {
@@ -12,9 +12,9 @@ pub(crate) enum Operation {
     ReceiveDatagrams,
     Send,
     SendDatagrams,
-    /// The index is the peer's.
+    /// The token's index is the peer ID.
     WakePeer,
-    /// Another thread wrote to the event descriptor.
+    /// Another thread wrote to the eventfd.
     WokenByDescriptor,
     /// Another driver's ring message.
     WokenByRing,
@@ -34,7 +34,8 @@ const OPERATIONS: [Operation; 11] = [
     Operation::WokenByRing,
 ];
 
-/// Generations count modulo 2^24: a stale completion is mistaken only if it outlives that many reuses.
+/// Generations wrap at 2^24, so a stale completion is misattributed only after that many reuses of
+/// its slot.
 pub(crate) const GENERATION_MASK: u32 = 0x00ff_ffff;
 
 /// Operation (8 bits), generation (24 bits) and table index (32 bits) in one `user_data`.
@@ -58,7 +59,7 @@ impl Token {
         (self.operation as u64) << 56 | (self.generation as u64) << 32 | self.index as u64
     }
 
-    /// `None` for a number that no driver made.
+    /// Decodes `user_data`; `None` if the operation is unknown.
     pub(crate) fn decode(user_data: u64) -> Option<Self> {
         let bytes = user_data.to_be_bytes();
         let operation = *OPERATIONS.get(usize::from(bytes[0]).checked_sub(1)?)?;
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_operation_survives_the_kernel() {
+    fn tokens_round_trip() {
         for operation in OPERATIONS {
             let token = Token::new(operation, u32::MAX - 1, 0x01ab_cdef);
             assert_eq!(token.generation, 0x00ab_cdef);

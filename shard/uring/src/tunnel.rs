@@ -1,18 +1,18 @@
-//! A network device whose other end is a program (TUN): for links that do what tests want.
+//! TUN devices, for emulating network links in tests.
 
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
 
-/// Makes the device `name`, or takes it over if nobody has it open, and opens its other end: a read gives
-/// one IP packet that was routed to the device, a write lets one arrive there. The device goes when the
-/// file is closed. Takes the right to administer networks.
+/// Creates the TUN device `name`, or attaches to it if it is unused. Each read returns one IP
+/// packet routed to the device, and each write injects one. Closing the file removes the device.
+/// Requires `CAP_NET_ADMIN`.
 ///
 /// # Errors
 ///
-/// The kernel's; `InvalidInput` for a name that is empty or longer than 15 bytes.
+/// The OS error, or `InvalidInput` if `name` is empty or longer than 15 bytes.
 pub fn open_tunnel(name: &str) -> io::Result<File> {
-    // SAFETY: integers and unions of such, for which zero is a value.
+    // SAFETY: zero is valid for every field of `ifreq`, including its union.
     let mut request: libc::ifreq = unsafe { core::mem::zeroed() };
     if name.is_empty() || name.len() >= request.ifr_name.len() {
         return Err(io::ErrorKind::InvalidInput.into());
@@ -27,7 +27,7 @@ pub fn open_tunnel(name: &str) -> io::Result<File> {
         .read(true)
         .write(true)
         .open("/dev/net/tun")?;
-    // SAFETY: the request outlives the call, and is what this number of the device takes.
+    // SAFETY: `TUNSETIFF` takes an `ifreq`, and `request` outlives the call.
     let result = unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, &raw const request) };
     if result < 0 {
         return Err(io::Error::last_os_error());

@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use nix::sys::eventfd::EventFd;
 
-/// Makes a sleeping driver return from its wait. Cheap to clone, may go to any thread.
+/// Wakes a blocked driver from any thread. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Waker {
     pub(crate) descriptor: Arc<EventFd>,
-    /// The driver's ring, for wakes from other rings; kept open by this. `None` with epoll.
+    /// A duplicate of the driver's ring descriptor, for ring messages. `None` with epoll.
     pub(crate) ring: Option<Arc<OwnedFd>>,
 }
 
 impl Waker {
     /// Wakes the driver; one system call. The driver reports [`crate::Event::Woken`], once or more.
     ///
-    /// A driver that is gone is not woken, without harm.
+    /// Has no effect if the driver has been dropped.
     pub fn wake(&self) {
-        // Fails only if the counter is full, which means that the driver has been told 2^64 times.
+        // Fails only if the eventfd counter overflows, after 2^64 wake-ups.
         _ = self.descriptor.write(1);
     }
 }

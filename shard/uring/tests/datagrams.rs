@@ -24,7 +24,7 @@ fn bound(driver: &mut Driver, address: SocketAddr) -> (DatagramKey, SocketAddr) 
     (driver.attach_datagrams(socket).unwrap(), address)
 }
 
-/// Turns `driver` until `done` has seen enough of what `socket` received.
+/// Runs `driver` and passes the datagrams of `socket` to `done`, until it returns `true`.
 fn receive_until(
     driver: &mut Driver,
     socket: DatagramKey,
@@ -58,8 +58,8 @@ fn send(driver: &mut Driver, socket: DatagramKey, header: &DatagramHeader, bytes
     assert!(sent);
 }
 
-/// Three datagrams in one send, from one address of this machine to another, and back.
-fn cut_and_joined(first: SocketAddr, second: SocketAddr) {
+/// Sends three segments in one GSO send between two local addresses, and checks what arrives.
+fn check_segmentation(first: SocketAddr, second: SocketAddr) {
     let mut driver = driver();
     let (here, here_address) = bound(&mut driver, first);
     let (there, there_address) = bound(&mut driver, second);
@@ -85,19 +85,19 @@ fn cut_and_joined(first: SocketAddr, second: SocketAddr) {
 }
 
 #[test]
-fn datagrams_travel_together_and_arrive_apart_over_ipv4() {
+fn a_segmented_send_arrives_as_datagrams_over_ipv4() {
     let address = |last| SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 0, last)), 0);
-    cut_and_joined(address(1), address(2));
+    check_segmentation(address(1), address(2));
 }
 
 #[test]
-fn datagrams_travel_together_and_arrive_apart_over_ipv6() {
+fn a_segmented_send_arrives_as_datagrams_over_ipv6() {
     let address = SocketAddr::new(IpAddr::V6(Ipv6Addr::LOCALHOST), 0);
-    cut_and_joined(address, address);
+    check_segmentation(address, address);
 }
 
 #[test]
-fn a_socket_for_both_kinds_answers_an_ipv4_peer_from_where_it_was_asked() {
+fn a_dual_stack_socket_replies_from_the_destination_address() {
     let mut driver = driver();
     let any = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
     let (socket, address) = bound(&mut driver, any);
@@ -137,7 +137,7 @@ fn more_datagrams_than_buffers_wait_in_the_socket() {
     let (socket, address) = settings.open().unwrap();
     let socket = driver.attach_datagrams(socket).unwrap();
     driver.submit().unwrap();
-    // Each from another port, so that the kernel does not join them.
+    // Distinct source ports prevent GRO from coalescing the datagrams.
     for number in 0..200_u32 {
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         peer.send_to(&number.to_le_bytes(), address).unwrap();
@@ -195,7 +195,7 @@ fn sends_wait_for_earlier_ones() {
 }
 
 #[test]
-fn what_the_kernel_refuses_is_counted() {
+fn failed_sends_are_counted() {
     let mut driver = driver();
     let (socket, address) = bound(&mut driver, ([127, 0, 0, 1], 0).into());
     let header = DatagramHeader {
@@ -204,12 +204,12 @@ fn what_the_kernel_refuses_is_counted() {
         ecn: 0,
         segment_bytes: None,
     };
-    // No datagram is that long.
+    // Exceeds the maximum UDP payload.
     send(&mut driver, socket, &header, &vec![0; 70_000]);
     send(&mut driver, socket, &header, b"short");
     receive_until(&mut driver, socket, |_, datagrams| datagrams == [b"short"]);
     assert_eq!(driver.datagram_counts(socket).send_failures, 1);
-    // Cutting was not asked for, so the next one may be cut still.
+    // The failed send did not use GSO, so GSO stays enabled.
     send(&mut driver, socket, &header, b"last");
 }
 
@@ -260,7 +260,7 @@ fn a_program_chooses_the_socket_of_a_group() {
         assert_eq!(socket.recv(&mut buffer).unwrap(), 1);
         assert_eq!(buffer[0], number);
     }
-    // There is no such socket, so the hash decides: somebody gets it.
+    // The index is out of range, so the address hash selects a socket.
     peer.send_to(&[200], address).unwrap();
     let got = group.iter().filter(|socket| {
         socket.set_nonblocking(true).unwrap();

@@ -1,4 +1,4 @@
-//! Running out of descriptors. Alone in its file, because the limit is the process's.
+//! Descriptor exhaustion. These tests are kept apart because the limit is process-wide.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -15,7 +15,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use shard_uring::{Driver, DriverSettings, Event, ListenerSettings};
 
 #[test]
-fn a_listener_without_descriptors_rests_until_it_is_armed_again() {
+fn a_listener_without_descriptors_pauses_until_rearmed() {
     let mut driver = Driver::new(driver_settings()).unwrap();
     let (listener, address) = driver.listen(&ListenerSettings::new(LOOPBACK)).unwrap();
     let clients = [

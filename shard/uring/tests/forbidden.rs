@@ -1,4 +1,4 @@
-//! What is said where `io_uring` is forbidden.
+//! Errors and fallbacks when seccomp denies a system call.
 #![allow(unsafe_code, reason = "installs a seccomp filter, for one thread")]
 #![allow(
     clippy::unwrap_used,
@@ -64,14 +64,14 @@ fn a_seccomp_filter_is_named() {
 }
 
 #[test]
-fn a_kernel_without_it_is_named() {
+fn missing_io_uring_is_reported() {
     for error in errors_with(libc::ENOSYS) {
         assert!(matches!(error, ProbeError::Missing), "{error}");
     }
 }
 
 #[test]
-fn this_machine_will_do() {
+fn the_probe_succeeds_without_a_filter() {
     probe().unwrap();
 }
 

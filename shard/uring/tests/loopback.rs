@@ -168,7 +168,7 @@ fn short_writes(send_path: SendPath) {
         "the small buffer must cut the bytes, {sends} sends"
     );
     assert!(reader.join().unwrap() == expected);
-    assert_eq!(Arc::strong_count(&shared), 1, "sent bytes are let go");
+    assert_eq!(Arc::strong_count(&shared), 1, "sent bytes are released");
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn bytes_queued_during_a_send_follow_it() {
             .count();
         matches!(events.last(), Some(Event::Sent { left: 0, .. }))
     });
-    assert_eq!(sends, 2, "all that waits leaves with one send");
+    assert_eq!(sends, 2, "queued data is coalesced into one send");
     let mut bytes = [0; 13];
     client.read_exact(&mut bytes).unwrap();
     assert_eq!(&bytes, b"one two three");
@@ -246,7 +246,10 @@ fn a_socket_closed_during_a_send_is_freed_once_and_its_bytes_first() {
     });
     driver.close(key);
     driver.close(key);
-    assert!(driver.outbox(key, 0).is_none(), "the key is void at once");
+    assert!(
+        driver.outbox(key, 0).is_none(),
+        "the key is stale immediately"
+    );
     let mut closed = 0;
     turn_until(&mut driver, |_, events| {
         for event in events.iter() {
@@ -257,13 +260,13 @@ fn a_socket_closed_during_a_send_is_freed_once_and_its_bytes_first() {
     });
     assert_eq!((closed, driver.sockets()), (1, 0));
     assert_eq!(Arc::strong_count(&shared), 1);
-    // The peer sees the end, after what had left already.
+    // The peer reads the data that was already sent, then the end of the stream.
     let end = client.read_to_end(&mut Vec::new());
     assert!(end.is_ok_and(|bytes| bytes < 32 << 20));
 }
 
 #[test]
-fn a_dropped_driver_lets_go_of_its_bytes_and_sockets() {
+fn a_dropped_driver_releases_its_buffers_and_sockets() {
     let mut driver = driver();
     let (mut client, key) = pair(&mut driver);
     let shared = Arc::new(vec![1_u8; 32 << 20]);
@@ -401,7 +404,7 @@ fn after_a_failed_send_nothing_is_queued() {
             .any(|event| matches!(event, Event::Sent { left: 1.., .. }))
     });
     driver.outbox(key, 0).unwrap().push(b"behind");
-    // Gone with bytes unread: a reset.
+    // Closing with unread data sends a reset.
     drop(client);
     turn_until(&mut driver, |_, events| {
         events
@@ -429,7 +432,7 @@ fn a_reset_breaks_the_connection_where_a_close_ends_it() {
 }
 
 #[test]
-fn arrivals_survive_many_submissions_and_exceed_one_batch() {
+fn readiness_survives_many_submissions_and_exceeds_one_batch() {
     let mut driver = driver();
     let peers: Vec<_> = (0..1500)
         .map(|tag| {

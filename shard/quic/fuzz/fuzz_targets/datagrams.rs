@@ -1,5 +1,5 @@
-//! Any datagrams and pauses: an endpoint never panics, nor sends much to those who have proved nothing,
-//! see `tests/corpus`.
+//! Fuzzes an endpoint with datagrams and pauses. It must not panic or exceed the anti-amplification
+//! limit; see `tests/corpus`.
 #![no_main]
 
 #[path = "../../tests/corpus/play.rs"]

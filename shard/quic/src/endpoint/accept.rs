@@ -1,4 +1,4 @@
-//! New clients.
+//! Admission of new connections, handshake timeouts and closing.
 
 use std::sync::Arc;
 
@@ -10,17 +10,17 @@ use super::{Endpoint, HANDSHAKE_TIMER};
 use crate::connection::{Connection, Origin, Phase, QuicKey};
 use crate::{LossReason, Output};
 
-/// Settings for first packets, twice.
+/// The server configuration, in a normal and a load-shedding variant.
 ///
-/// A crowd asks again and again. To derive the keys of each such packet, only to ignore it, would take the time that those
-/// need whose handshakes are under way.
-pub(super) struct Door {
+/// During a connection storm, clients keep retransmitting Initial packets. Deriving keys for each,
+/// only to ignore it, would starve the handshakes in progress.
+pub(super) struct ServerConfigs {
     open: Arc<ServerConfig>,
-    /// With these the router drops the first packet of a new client when it has read the header.
+    /// Makes the router drop a new client's Initial packet right after parsing the header.
     closed: Arc<ServerConfig>,
 }
 
-impl Door {
+impl ServerConfigs {
     pub(super) fn new(open: ServerConfig) -> Self {
         let mut closed = open.clone();
         closed.max_incoming(0);
@@ -32,36 +32,41 @@ impl Door {
 }
 
 impl Endpoint {
-    /// Prepares the router for what may be a client's first packet; whether it will ignore a new client, because too many
-    /// handshakes are under way. Those who would be refused are told so all the same.
-    pub(super) fn mind_door(&mut self) -> bool {
-        let Some(door) = &self.door else {
+    /// Selects the router's configuration for an Initial packet. Returns whether new clients are
+    /// ignored because of the handshake limit. Clients that would be refused still get their
+    /// refusal.
+    pub(super) fn select_server_config(&mut self) -> bool {
+        let Some(server_configs) = &self.server_configs else {
             return false;
         };
-        let is_closed =
-            self.handshakes + self.hellos.len() >= self.settings.handshakes_max && !self.refuses();
-        let config = if is_closed { &door.closed } else { &door.open };
+        let is_closed = self.handshakes + self.accept_queue.len() >= self.settings.handshakes_max
+            && !self.refuses();
+        let config = if is_closed {
+            &server_configs.closed
+        } else {
+            &server_configs.open
+        };
         self.router.set_server_config(Some(Arc::clone(config)));
         is_closed
     }
 
     fn refuses(&self) -> bool {
-        let connections = self.router.open_connections() + self.hellos.len();
-        connections >= self.settings.connections_max || !self.takes_clients
+        let connections = self.router.open_connections() + self.accept_queue.len();
+        connections >= self.settings.connections_max || !self.is_accepting
     }
 
-    /// Takes in a client's first packet: it waits for [`Self::answer_hello`], unless the answer is a short one.
-    pub(super) fn greet(&mut self, incoming: Incoming) {
+    /// Refuses a connection attempt, responds with Retry, or queues it for [`Self::accept_next`].
+    pub(super) fn handle_incoming(&mut self, incoming: Incoming) {
         let mut reply = Vec::new();
         if self.refuses() {
             self.counts.refused += 1;
             let transmit = self.router.refuse(incoming, &mut reply);
             return self.reply(&transmit, reply);
         }
-        let handshakes = self.handshakes + self.hellos.len();
-        let proved = incoming.remote_address_validated();
-        if proved || handshakes < self.settings.retry_from {
-            return self.hellos.push_back(incoming);
+        let handshakes = self.handshakes + self.accept_queue.len();
+        let validated = incoming.remote_address_validated();
+        if validated || handshakes < self.settings.retry_from {
+            return self.accept_queue.push_back(incoming);
         }
         self.counts.retried += 1;
         match self.router.retry(incoming, &mut reply) {
@@ -70,24 +75,24 @@ impl Endpoint {
         }
     }
 
-    /// Whether a client waits for [`Self::answer_hello`].
+    /// Whether a connection attempt is waiting for [`Self::accept_next`].
     #[must_use]
-    pub fn has_hellos(&self) -> bool {
-        !self.hellos.is_empty()
+    pub fn has_incoming(&self) -> bool {
+        !self.accept_queue.is_empty()
     }
 
-    /// Begins the handshake of the client that has waited longest, which takes up to a millisecond. Until then nothing is
-    /// signed and nothing sent. Without such a client it does nothing.
-    pub fn answer_hello(&mut self, now: Instant, out: &mut Vec<Output>) {
-        let Some(incoming) = self.hellos.pop_front() else {
+    /// Starts the handshake of the oldest waiting client, if any, which takes up to a millisecond.
+    /// Nothing is signed or sent for a queued client before this call.
+    pub fn accept_next(&mut self, now: Instant, out: &mut Vec<Output>) {
+        let Some(incoming) = self.accept_queue.pop_front() else {
             return;
         };
         self.counts.accepted += 1;
         let (system_now, mut reply) = (self.clock.system(now), Vec::new());
         match self.router.accept(incoming, system_now, &mut reply, None) {
             Ok((handle, quic)) => {
-                let key = self.house(handle, quic, now);
-                self.settle(key, out);
+                let key = self.insert_connection(handle, quic, now);
+                self.process_events(key, out);
             }
             Err(error) => {
                 self.counts.handshake_failures += 1;
@@ -98,8 +103,8 @@ impl Endpoint {
         }
     }
 
-    /// Takes in a connection of the router whose handshake has begun.
-    pub(super) fn house(
+    /// Stores a new connection and starts its handshake timer.
+    pub(super) fn insert_connection(
         &mut self,
         handle: ConnectionHandle,
         quic: QuicConnection,
@@ -108,16 +113,16 @@ impl Endpoint {
         let origin = Origin::new(self.shard, handle);
         let key = self.connections.insert(Connection::new(quic, origin));
         if self.homes.len() <= handle.0 {
-            self.homes.resize(handle.0 + 1, Home::Nowhere);
+            self.homes.resize(handle.0 + 1, Home::Vacant);
         }
-        self.homes[handle.0] = Home::Here(key);
+        self.homes[handle.0] = Home::Local(key);
         self.handshakes += 1;
-        self.limit_handshake(key, now);
+        self.start_handshake_timer(key, now);
         key
     }
 
-    /// Has a handshake end in time that is under way.
-    pub(super) fn limit_handshake(&mut self, key: QuicKey, now: Instant) {
+    /// Starts the handshake timer of a connection.
+    pub(super) fn start_handshake_timer(&mut self, key: QuicKey, now: Instant) {
         let end = now + self.settings.handshake_timeout;
         self.timers.schedule(end, key.to_bits() | HANDSHAKE_TIMER);
     }
@@ -125,7 +130,7 @@ impl Endpoint {
     /// Ends a handshake that took too long.
     pub(super) fn handshake_timeout(&mut self, key: QuicKey, now: Instant, out: &mut Vec<Output>) {
         let slow = self.connections.get(key);
-        // An early one may be a recording that somebody plays, and then it never gets further.
+        // A 0-RTT connection may be a replay, whose handshake never completes.
         let unconfirmed = |phase| matches!(phase, Phase::Handshaking | Phase::Early);
         let Some(slow) = slow.filter(|slow| unconfirmed(slow.phase)) else {
             return;
@@ -141,8 +146,8 @@ impl Endpoint {
         self.close(key, 0, &[], now);
     }
 
-    /// Closes the connection; the other side is told `code` and `reason`. Its key is void, and no output
-    /// follows. What has been written and not sent is dropped.
+    /// Closes the connection, sending `code` and `reason` to the peer. Unsent data is discarded,
+    /// the key becomes stale, and no output follows.
     pub fn close(&mut self, connection: QuicKey, code: u32, reason: &[u8], now: Instant) {
         let code = VarInt::from_u32(code);
         let Some(closed) = self.connections.get_mut(connection) else {
@@ -151,7 +156,7 @@ impl Endpoint {
         if closed.phase == Phase::Handshaking {
             self.handshakes -= 1;
         }
-        closed.phase = Phase::Over;
+        closed.phase = Phase::Closed;
         closed
             .quic
             .close(self.clock.system(now), code, reason.to_vec().into());
@@ -161,8 +166,8 @@ impl Endpoint {
 
 impl Drop for Endpoint {
     fn drop(&mut self) {
-        // `quinn-proto` wants to be told what becomes of each.
-        for incoming in self.hellos.drain(..) {
+        // `quinn-proto` requires an explicit decision for every `Incoming`.
+        for incoming in self.accept_queue.drain(..) {
             self.router.ignore(incoming);
         }
     }

@@ -1,4 +1,4 @@
-//! Connections to a server: for tests, load and bridges.
+//! Outbound connections, for tests, load generation and bridges.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use crate::connection::QuicKey;
 use crate::tls::ClientTls;
 use crate::tls::version::{VERSION_1, VERSION_2};
 
-/// Why no connection was begun.
+/// Why a connection attempt could not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectError {
-    /// Nobody can be reached there: port 0, or an address that means any.
+    /// The port is 0, or the IP address is unspecified.
     #[error("the address is not a valid destination")]
     Address,
-    /// The name is neither a host's nor an address.
+    /// The server name is neither a DNS name nor an IP address.
     #[error("the server's name is malformed")]
     ServerName,
 }
 
-/// Which servers to trust, and as whom to connect; shared by many connections.
+/// Client configuration (trust anchors and identity), shared by many connections.
 #[derive(Clone)]
 pub struct QuicClient(ClientConfig);
 
 impl QuicClient {
-    /// Takes over trust and certificates of `tls`; the protocol is `mqtt` whatever it says.
+    /// Uses the trust anchors and certificates of `tls`. The ALPN protocol is always `mqtt`.
     ///
     /// # Errors
     ///
@@ -38,7 +38,7 @@ impl QuicClient {
         Ok(Self(config))
     }
 
-    /// The same with version 2 of QUIC (RFC 9369) instead of 1.
+    /// Selects QUIC version 2 (RFC 9369) instead of version 1.
     #[must_use]
     pub fn version_2(mut self) -> Self {
         self.0.version(VERSION_2);
@@ -74,7 +74,7 @@ impl Endpoint {
                 unreachable!("ids are long, and both versions are known: {error}")
             }
         })?;
-        let key = self.house(handle, quic, now);
+        let key = self.insert_connection(handle, quic, now);
         self.queue(key);
         Ok(key)
     }

@@ -1,26 +1,26 @@
-//! Connections that live with another shard than the one that accepted them.
+//! Handover of a connection from the accepting shard to its home shard.
 //!
-//! `quinn-proto` splits the work in a way that fits: an endpoint routes datagrams and issues connection
-//! ids, a connection does everything else, and the two exchange events. So the connection moves, the
-//! routing stays, and the events travel between the shards.
+//! In `quinn-proto`, an endpoint routes datagrams and issues connection IDs, a connection does
+//! everything else, and the two exchange events. So only the connection moves: routing stays on the
+//! accepting shard, and the events are forwarded between the shards.
 
 use quinn_proto::{ConnectionEvent, EndpointEvent};
 use wire_message::{Instant, ShardId};
 
 use super::Endpoint;
 use crate::Output;
-use crate::connection::{Connection, Departed, Origin, Phase, QuicKey};
+use crate::connection::{Connection, DetachedConnection, Origin, Phase, QuicKey};
 
-/// Where a connection lives that was accepted here.
+/// Location of a connection that was accepted here.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Home {
-    Here(QuicKey),
+    Local(QuicKey),
     /// There is no such connection.
-    Nowhere,
+    Vacant,
     Shard(ShardId),
 }
 
-/// What two endpoints of a listener tell each other about a connection, to be handed over in order.
+/// A message about a connection between two endpoints of a listener. It must be delivered in order.
 #[derive(Debug)]
 pub struct EndpointMessage(Content);
 
@@ -29,14 +29,14 @@ const _: () = assert!(
     "four messages share a cache line of a ring"
 );
 
-/// The number is the connection's in the router of the endpoint that accepted it.
+/// The `u32` is the connection's handle in the accepting endpoint's router.
 #[derive(Debug)]
 enum Content {
-    /// To the home: a datagram arrived.
+    /// To the home shard: a received datagram.
     Datagram(u32, Box<ConnectionEvent>),
-    /// To the home: connection ids for the peer.
+    /// To the home shard: new connection IDs for the peer.
     Identifiers(u32, Box<ConnectionEvent>),
-    /// To the endpoint that accepted: ids are wanted or retired, or the connection is over.
+    /// To the accepting shard: connection IDs are needed or retired, or the connection has drained.
     Routing(u32, Box<EndpointEvent>),
 }
 
@@ -49,7 +49,8 @@ impl EndpointMessage {
         Self(Content::Routing(origin.number, Box::new(event)))
     }
 
-    /// Whether a full ring may drop it: the peer sends datagrams again, all else must arrive.
+    /// Whether a full ring may drop the message. Only datagrams qualify, because the peer
+    /// retransmits their data.
     #[must_use]
     pub const fn may_be_dropped(&self) -> bool {
         matches!(self.0, Content::Datagram(..))
@@ -57,61 +58,69 @@ impl EndpointMessage {
 }
 
 impl Endpoint {
-    /// Takes a connection out, to live with `home`: pass what is returned to [`Self::arrive`] there,
-    /// before any [`Output::Forward`] that follows. Its key here is void.
+    /// Removes a connection for handover to `home`, and invalidates its key. Pass the result to
+    /// [`Self::attach`] on that shard before any later [`Output::Forward`].
     ///
-    /// `None` if the key is void or the connection has moved before: it moves once.
-    pub fn depart(&mut self, connection: QuicKey, home: ShardId) -> Option<Departed> {
+    /// Returns `None` if the key is stale or the connection was already handed over: it moves at
+    /// most once.
+    pub fn detach(&mut self, connection: QuicKey, home: ShardId) -> Option<DetachedConnection> {
         let leaving = self.connections.get(connection)?;
-        let told = matches!(leaving.phase, Phase::Early | Phase::Established);
-        if !told || leaving.origin.shard != self.shard || home == self.shard {
+        let is_reported = matches!(leaving.phase, Phase::Early | Phase::Established);
+        if !is_reported || leaving.origin.shard != self.shard || home == self.shard {
             return None;
         }
         let leaving = self.connections.remove(connection)?;
         self.homes[leaving.origin.handle().0] = Home::Shard(home);
-        Some(Departed {
+        Some(DetachedConnection {
             quic: Box::new(leaving.quic),
             origin: leaving.origin,
             tag: leaving.tag,
-            // Of an address that was proved nobody need be told who asks for it.
-            moving: leaving.moving.filter(|moving| !moving.is_proved),
+            // A validated migration needs no output, because the new owner queries the address.
+            migration: leaving
+                .migration
+                .filter(|migration| !migration.is_validated),
             phase: leaving.phase,
         })
     }
 
-    /// Takes in a connection that another shard accepted. There may be something to read on each of its
-    /// streams, and nobody says so again. If its handshake is not over, there is time for that anew.
+    /// Attaches a connection that another shard accepted. Any stream may hold unread data, which is
+    /// not reported again. An unfinished handshake gets a fresh timeout.
     ///
     /// # Panics
     ///
-    /// If the accepting endpoint has used the connection's number twice, which means that a message that
-    /// may not be dropped was, or came out of order.
-    pub fn arrive(&mut self, departed: Departed, now: Instant, out: &mut Vec<Output>) -> QuicKey {
-        let Departed {
+    /// If the accepting endpoint reused a live connection's handle, which means that a required
+    /// message was dropped or reordered.
+    pub fn attach(
+        &mut self,
+        detached: DetachedConnection,
+        now: Instant,
+        out: &mut Vec<Output>,
+    ) -> QuicKey {
+        let DetachedConnection {
             quic,
             origin,
             tag,
-            moving,
+            migration,
             phase,
-        } = departed;
+        } = detached;
         let mut connection = Connection::new(*quic, origin);
         connection.tag = tag;
-        connection.moving = moving;
+        connection.migration = migration;
         connection.phase = phase;
         let key = self.connections.insert(connection);
-        let before = self.arrived.insert(origin, key);
+        let before = self.attached.insert(origin, key);
         assert!(
             before.is_none(),
-            "a number is given away once its connection is over"
+            "a handle is reused only after its connection has drained"
         );
         if phase == Phase::Early {
-            self.limit_handshake(key, now);
+            self.start_handshake_timer(key, now);
         }
-        self.settle(key, out);
+        self.process_events(key, out);
         key
     }
 
-    /// Takes in what the endpoint of shard `from` sent with [`Output::Forward`].
+    /// Handles an [`Output::Forward`] message from the endpoint on shard `from`.
     pub fn handle_message(
         &mut self,
         from: ShardId,
@@ -124,12 +133,12 @@ impl Endpoint {
                     shard: from,
                     number,
                 };
-                // It may have ended while the message was on its way.
-                if let Some(&key) = self.arrived.get(&origin)
+                // The connection may have ended while the message was in transit.
+                if let Some(&key) = self.attached.get(&origin)
                     && let Some(connection) = self.connections.get_mut(key)
                 {
-                    connection.observed(key, out, |quic| quic.handle_event(*event));
-                    self.settle(key, out);
+                    connection.with_path_tracking(key, out, |quic| quic.handle_event(*event));
+                    self.process_events(key, out);
                 }
             }
             Content::Routing(number, event) => {
@@ -139,7 +148,7 @@ impl Endpoint {
                 }
                 .handle();
                 if event.is_drained() {
-                    self.homes[handle.0] = Home::Nowhere;
+                    self.homes[handle.0] = Home::Vacant;
                 }
                 if let Some(answer) = self.router.handle_event(handle, *event) {
                     let message = EndpointMessage(Content::Identifiers(number, Box::new(answer)));

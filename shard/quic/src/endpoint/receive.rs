@@ -1,4 +1,4 @@
-//! Datagrams from the socket.
+//! Processing of received datagrams.
 
 use bytes::BytesMut;
 use quinn_proto::{ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, Transmit};
@@ -14,7 +14,8 @@ use crate::tls::version::{renumber_received, renumber_retry};
 use crate::{EndpointMessage, Output};
 
 impl Endpoint {
-    /// Takes in what the listener's socket received. New clients wait for [`Self::answer_hello`].
+    /// Processes datagrams from the listener's socket. New clients are queued for
+    /// [`Self::accept_next`].
     pub fn handle_datagrams(
         &mut self,
         datagrams: &Datagrams<'_>,
@@ -26,16 +27,16 @@ impl Endpoint {
         for datagram in datagrams.iter() {
             let key = self.handle_datagram(&datagrams.header, datagram, now, out);
             if let Some(before) = touched.filter(|_| touched != key) {
-                self.settle(before, out);
+                self.process_events(before, out);
             }
             touched = key;
         }
         if let Some(key) = touched {
-            self.settle(key, out);
+            self.process_events(key, out);
         }
     }
 
-    /// Returns the connection that must be looked after.
+    /// Routes one datagram, and returns the local connection whose events need processing.
     fn handle_datagram(
         &mut self,
         header: &DatagramHeader,
@@ -48,7 +49,7 @@ impl Endpoint {
         let ecn = EcnCodepoint::from_bits(header.ecn);
         let system_now = self.clock.system(now);
         let mut reply = Vec::new();
-        let is_shut_out = is_initial(&bytes) && self.mind_door();
+        let is_shedding = is_initial(&bytes) && self.select_server_config();
         let event = self.router.handle(
             system_now,
             header.peer,
@@ -57,15 +58,15 @@ impl Endpoint {
             bytes,
             &mut reply,
         );
-        self.counts.ignored += u64::from(is_shut_out && event.is_none());
+        self.counts.ignored += u64::from(is_shedding && event.is_none());
         match event? {
             DatagramEvent::ConnectionEvent(handle, event) => self.deliver(handle, event, out),
             DatagramEvent::NewConnection(incoming) => {
-                self.greet(incoming);
+                self.handle_incoming(incoming);
                 None
             }
-            // A stateless reset: all else that is answered here has a long header.
-            DatagramEvent::Response(_) if self.is_leaving && is_short(datagram) => None,
+            // Suppress stateless resets, the only response to a short-header packet.
+            DatagramEvent::Response(_) if self.is_shutting_down && is_short(datagram) => None,
             DatagramEvent::Response(transmit) => {
                 self.reply(&transmit, reply);
                 None
@@ -73,7 +74,7 @@ impl Endpoint {
         }
     }
 
-    /// Gives a datagram to its connection, wherever that lives.
+    /// Passes a datagram to its connection, or forwards it to the connection's home shard.
     fn deliver(
         &mut self,
         handle: ConnectionHandle,
@@ -81,9 +82,9 @@ impl Endpoint {
         out: &mut Vec<Output>,
     ) -> Option<QuicKey> {
         match self.homes[handle.0] {
-            Home::Here(key) => {
+            Home::Local(key) => {
                 let connection = self.connections.get_mut(key)?;
-                connection.observed(key, out, |quic| quic.handle_event(event));
+                connection.with_path_tracking(key, out, |quic| quic.handle_event(event));
                 Some(key)
             }
             Home::Shard(shard) => {
@@ -91,11 +92,11 @@ impl Endpoint {
                 out.push(Output::Forward { shard, message });
                 None
             }
-            Home::Nowhere => None,
+            Home::Vacant => None,
         }
     }
 
-    /// Queues an answer that belongs to no connection.
+    /// Queues a stateless response.
     pub(super) fn reply(&mut self, transmit: &Transmit, mut bytes: Vec<u8>) {
         if self.replies.len() >= REPLIES_MAX {
             self.counts.replies_dropped += 1;
@@ -106,9 +107,9 @@ impl Endpoint {
         self.replies.push_back((header(transmit), bytes));
     }
 
-    /// Tells what has happened to a connection, passes on what it has to say to its router, and looks
-    /// when it must be looked after again.
-    pub(super) fn settle(&mut self, key: QuicKey, out: &mut Vec<Output>) {
+    /// Passes a connection's pending events to its router and to `out`. Then queues the connection
+    /// for sending, or removes it if it has drained.
+    pub(super) fn process_events(&mut self, key: QuicKey, out: &mut Vec<Output>) {
         let Some(connection) = self.connections.get_mut(key) else {
             return;
         };
@@ -124,10 +125,10 @@ impl Endpoint {
             }
         }
         let handshaking = connection.phase == Phase::Handshaking;
-        connection.tell(key, out);
+        connection.poll_events(key, out);
         if handshaking && connection.phase != Phase::Handshaking {
             self.handshakes -= 1;
-            self.counts.handshake_failures += u64::from(connection.is_over());
+            self.counts.handshake_failures += u64::from(connection.has_ended());
         }
         let streams_max = u64::from(self.settings.streams_max);
         if connection.quic.streams().remote_open_streams(Dir::Bi) > 1
@@ -138,14 +139,14 @@ impl Endpoint {
             quic.set_max_concurrent_streams(Dir::Bi, streams_max);
         }
         if drained {
-            self.forget(key);
+            self.remove_connection(key);
         } else {
             self.queue(key);
         }
     }
 
-    /// Frees what was kept of a connection.
-    fn forget(&mut self, key: QuicKey) {
+    /// Frees the state of a drained connection.
+    fn remove_connection(&mut self, key: QuicKey) {
         let Some(connection) = self.connections.remove(key) else {
             return;
         };
@@ -153,19 +154,20 @@ impl Endpoint {
             self.handshakes -= 1;
         }
         if connection.origin.shard == self.shard {
-            self.homes[connection.origin.handle().0] = Home::Nowhere;
+            self.homes[connection.origin.handle().0] = Home::Vacant;
         } else {
-            self.arrived.remove(&connection.origin);
+            self.attached.remove(&connection.origin);
         }
     }
 }
 
-/// Whether it is a packet of a connection whose handshake is over (RFC 8999 section 5.2).
+/// Whether the packet has a short header, as used after the handshake (RFC 8999 section 5.2).
 fn is_short(datagram: &[u8]) -> bool {
     datagram.first().is_some_and(|first| first & 0x80 == 0)
 }
 
-/// Whether it begins with an Initial packet, numbered as in version 1 (RFC 9000 section 17.2.2).
+/// Whether the datagram starts with an Initial packet, by the type codes of version 1 (RFC 9000
+/// section 17.2.2).
 fn is_initial(datagram: &[u8]) -> bool {
     datagram.first().is_some_and(|first| first & 0xb0 == 0x80)
 }

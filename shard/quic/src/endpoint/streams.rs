@@ -8,27 +8,29 @@ use super::Endpoint;
 use crate::StreamId;
 use crate::connection::{Phase, QuicKey};
 
-/// Bytes of a large write that become a piece of memory by themselves.
+/// Length of the prefix of a large write that gets an allocation of its own.
 ///
-/// A large piece begins with a page, and so does a packet, where it would stand right behind the head.
-const FIRST_BYTES: usize = 64;
+/// Large allocations and packet buffers are both page-aligned. Without the split, the destination
+/// of the copy would be only a packet header ahead of the source's page offset, which makes it
+/// slow.
+const PREFIX_BYTES: usize = 64;
 
-/// What was read from a stream.
+/// The result of a successful stream read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Taken {
-    /// Bytes put into the buffer. Fewer than it holds: nothing more is there now.
+pub struct StreamRead {
+    /// Bytes read. A short read means that no more data is available yet.
     pub bytes: usize,
-    /// The other side has finished the stream, and these were its last bytes.
+    /// Whether the read reached the end of the stream.
     pub finished: bool,
 }
 
 /// Why nothing can be read from a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The connection or the stream is over, or was read to its end.
+    /// The connection or stream is closed, or the stream was read to its end.
     #[error("the stream is closed")]
     Closed,
-    /// The other side gave the stream up, with this code. Bytes may be missing.
+    /// The peer reset the stream with this code. Data may be missing.
     #[error("the peer reset the stream with code {0}")]
     Reset(u64),
 }
@@ -36,27 +38,26 @@ pub enum ReadError {
 /// Why nothing was written to a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// The connection or the stream is over, or was finished or reset.
+    /// The connection or stream is closed, or the stream was finished or reset.
     #[error("the stream is closed")]
     Closed,
-    /// A window is full; [`crate::Output::Writable`] follows.
+    /// A flow control or send window is full; [`crate::Output::Writable`] follows.
     #[error("the stream takes no more bytes now")]
     Full,
-    /// The other side does not want them, for the reason that this code gives.
+    /// The peer sent `STOP_SENDING` with this code.
     #[error("the peer stopped the stream with code {0}")]
     Stopped(u64),
 }
 
 impl Endpoint {
-    /// Opens a stream; `None` if the other side allows no more or the key is void.
+    /// Opens a bidirectional stream; `None` at the peer's stream limit or for a stale key.
     pub fn open_stream(&mut self, connection: QuicKey) -> Option<StreamId> {
         let stream = self.live(connection)?.streams().open(Dir::Bi)?;
         Some(StreamId(stream.into()))
     }
 
-    /// Reads what has arrived, in order. This is also what lets the other side send more: whoever does
-    /// not read holds it back. Of a connection whose loss was told right now, what had arrived before can
-    /// still be read.
+    /// Reads stream data in order. Reading grants flow control credit, so not reading applies
+    /// backpressure. Buffered data is still readable right after the connection is reported lost.
     ///
     /// # Errors
     ///
@@ -66,16 +67,16 @@ impl Endpoint {
         connection: QuicKey,
         stream: StreamId,
         buffer: &mut [u8],
-    ) -> Result<Taken, ReadError> {
+    ) -> Result<StreamRead, ReadError> {
         let connections = &mut self.connections;
         let found = connections.get_mut(connection);
-        let readable = found.filter(|connection| connection.phase != Phase::Over);
+        let readable = found.filter(|connection| connection.phase != Phase::Closed);
         let quic = &mut readable.ok_or(ReadError::Closed)?.quic;
         let mut stream = quic.recv_stream(stream.into());
         let mut chunks = stream.read(true).map_err(|error| match error {
             ReadableError::ClosedStream | ReadableError::IllegalOrderedRead => ReadError::Closed,
         })?;
-        let mut taken = Taken {
+        let mut taken = StreamRead {
             bytes: 0,
             finished: false,
         };
@@ -117,7 +118,7 @@ impl Endpoint {
     ) -> Result<usize, WriteError> {
         let quic = self.live(connection).ok_or(WriteError::Closed)?;
         let written = write(quic, stream, bytes);
-        // A full window is something to tell the other side, too.
+        // Queue even a blocked write, so that the peer can be notified of it.
         self.queue(connection);
         written.map_err(|error| match error {
             QuicWriteError::Blocked => WriteError::Full,
@@ -126,15 +127,15 @@ impl Endpoint {
         })
     }
 
-    /// Says that no more bytes follow on the stream; [`crate::Output::Delivered`] tells when the other
-    /// side has all. A stream or key that is void is ignored, as with the calls below.
+    /// Finishes the stream. [`crate::Output::Delivered`] follows when the peer has acknowledged all
+    /// data. Like the methods below, it ignores a stale key or stream.
     pub fn finish(&mut self, connection: QuicKey, stream: StreamId) {
         self.act(connection, |quic| {
             _ = quic.send_stream(stream.into()).finish();
         });
     }
 
-    /// Gives up writing to the stream: what was not sent is dropped, and the other side is told `code`.
+    /// Sends `RESET_STREAM` with `code`, and discards unsent data.
     pub fn reset(&mut self, connection: QuicKey, stream: StreamId, code: u32) {
         let code = VarInt::from_u32(code);
         self.act(connection, |quic| {
@@ -142,7 +143,7 @@ impl Endpoint {
         });
     }
 
-    /// Gives up reading the stream: what was not read is dropped, and the other side is told `code`.
+    /// Sends `STOP_SENDING` with `code`, and discards unread data.
     pub fn stop(&mut self, connection: QuicKey, stream: StreamId, code: u32) {
         let code = VarInt::from_u32(code);
         self.act(connection, |quic| {
@@ -150,7 +151,7 @@ impl Endpoint {
         });
     }
 
-    /// Sends the stream's bytes before those of streams with a lower `priority`; all begin with 0.
+    /// Sets the stream's send priority. Higher values go first, and the default is 0.
     pub fn prioritise(&mut self, connection: QuicKey, stream: StreamId, priority: i32) {
         self.act(connection, |quic| {
             _ = quic.send_stream(stream.into()).set_priority(priority);
@@ -166,11 +167,12 @@ impl Endpoint {
 
     fn live(&mut self, connection: QuicKey) -> Option<&mut quinn_proto::Connection> {
         let connection = self.connections.get_mut(connection)?;
-        (!connection.is_over()).then_some(&mut connection.quic)
+        (!connection.has_ended()).then_some(&mut connection.quic)
     }
 }
 
-/// Writes to a stream so that the copy into packets is quick.
+/// Writes to a stream, splitting large writes at [`PREFIX_BYTES`] to speed up the copy into
+/// packets.
 fn write(
     quic: &mut quinn_proto::Connection,
     stream: StreamId,
@@ -181,12 +183,12 @@ fn write(
     if copied_at_once <= COPIED_AT_ONCE {
         return stream.write(bytes);
     }
-    let (first, rest) = bytes.split_at(FIRST_BYTES);
+    let (first, rest) = bytes.split_at(PREFIX_BYTES);
     let written = stream.write(first)?;
     if written < first.len() {
         return Ok(written);
     }
-    // What a window is too small for now, the next write is told.
+    // If the window is full, the next write reports it.
     Ok(written + stream.write(rest).unwrap_or(0))
 }
 

@@ -9,10 +9,10 @@ use crate::connection::QuicKey;
 use crate::limits::SEGMENTS_PER_SEND_MAX;
 
 impl Endpoint {
-    /// Writes the next datagrams to `buffer`, at most `segments_max` of them, and returns where they go;
-    /// `None` if there is nothing to send at `now`. What `buffer` held is gone.
+    /// Overwrites `buffer` with up to `segments_max` datagrams and returns their header; `None` if
+    /// there is nothing to send at `now`.
     ///
-    /// Call it until then, after inputs and writes; it is also what sends acknowledgements.
+    /// After inputs and writes, call it until it returns `None`. It also produces acknowledgements.
     pub fn transmit(
         &mut self,
         segments_max: usize,
@@ -26,11 +26,11 @@ impl Endpoint {
         }
         let segments_max = segments_max.clamp(1, SEGMENTS_PER_SEND_MAX);
         let system_now = self.clock.system(now);
-        // With what most paths carry, all datagrams of a send fit.
+        // With a typical MTU, all segments fit in one send.
         let large = self.settings.datagram_bytes_max;
         let large =
             large.is_some_and(|bytes| datagrams_per_send(usize::from(bytes)) < segments_max);
-        while let Some(key) = self.sending.pop_front() {
+        while let Some(key) = self.send_queue.pop_front() {
             let Some(connection) = self.connections.get_mut(key) else {
                 continue;
             };
@@ -42,17 +42,17 @@ impl Endpoint {
                 segments_max
             };
             if let Some(transmit) = connection.transmit(system_now, segments_max, buffer) {
-                if connection.has_moved() && connection.appointments.make(now) {
+                if connection.has_migrated() && connection.deadlines.request(now) {
                     self.timers.schedule(now, key.to_bits());
                 }
-                // The others come first before it has its next turn.
-                self.sending.push_back(key);
+                // Serve connections round-robin.
+                self.send_queue.push_back(key);
                 return Some(header(&transmit));
             }
             connection.queued = false;
             if let Some(at) = connection.quic.poll_timeout() {
-                let at = self.clock.ours(at);
-                if connection.appointments.make(at) {
+                let at = self.clock.shard_time(at);
+                if connection.deadlines.request(at) {
                     self.timers.schedule(at, key.to_bits());
                 }
             }
@@ -60,13 +60,13 @@ impl Endpoint {
         None
     }
 
-    /// Has the connection looked at when datagrams are sent; its next timer is found then, too.
+    /// Queues the connection for [`Self::transmit`], which also schedules its next timer.
     pub(super) fn queue(&mut self, key: QuicKey) {
         if let Some(connection) = self.connections.get_mut(key)
             && !connection.queued
         {
             connection.queued = true;
-            self.sending.push_back(key);
+            self.send_queue.push_back(key);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The client's side of TLS, for tests, load and bridges.
+//! Client-side TLS, for tests, load generation and bridges.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use rustls::quic::{ClientConnection, Suite};
 
 use super::parameters::encode;
 use super::session::Session;
-use super::version::known;
+use super::version::rustls_version;
 use super::{PROTOCOL, initial_suite};
 use crate::UnsuitableTls;
 
@@ -38,7 +38,7 @@ impl ClientConfig for ClientTls {
         server_name: &str,
         parameters: &TransportParameters,
     ) -> Result<Box<dyn QuicSession>, ConnectError> {
-        let version = known(version).ok_or(ConnectError::UnsupportedVersion)?;
+        let version = rustls_version(version).ok_or(ConnectError::UnsupportedVersion)?;
         let invalid = || ConnectError::InvalidServerName(server_name.to_owned());
         let name = ServerName::try_from(server_name.to_owned()).map_err(|_| invalid())?;
         let parameters = encode(parameters, version);

@@ -4,12 +4,12 @@ use bytes::BytesMut;
 use quinn_proto::crypto::{CryptoError, KeyPair, Keys, PacketKey};
 use rustls::quic::{self, Version};
 
-use super::version::{is_second, renumbered};
+use super::version::{is_version_2, renumbered};
 
 /// Keys of an encryption level whose packets have long headers, or short ones if `one_rtt`.
 pub(super) fn keys(keys: quic::Keys, version: Version, one_rtt: bool) -> Keys {
     let packet = |key: Box<dyn quic::PacketKey>| -> Box<dyn PacketKey> {
-        if is_second(version) && !one_rtt {
+        if is_version_2(version) && !one_rtt {
             Box::new(Renumbering(key))
         } else {
             Box::new(key)
@@ -27,7 +27,7 @@ pub(super) fn keys(keys: quic::Keys, version: Version, one_rtt: bool) -> Keys {
     }
 }
 
-/// A key for long headers of version 2, given headers that are numbered as in version 1.
+/// A packet key that translates long-header type codes from version 1 to version 2.
 pub(super) struct Renumbering(pub(super) Box<dyn quic::PacketKey>);
 
 impl PacketKey for Renumbering {

@@ -1,4 +1,4 @@
-//! Keys for after the next key update, which a silent connection never sees.
+//! Lazy derivation of the keys for the next key update, which an idle connection never needs.
 
 use std::sync::{Arc, OnceLock};
 
@@ -6,17 +6,18 @@ use bytes::BytesMut;
 use quinn_proto::crypto::{CryptoError, KeyPair, PacketKey};
 use rustls::quic::{self, Secrets};
 
-/// The secrets of the next keys; the keys themselves, four times as large, once a packet needs them.
+/// The secrets of the next key phase. The keys are four times as large, and are derived on first
+/// use.
 ///
-/// That packet takes a few microseconds longer, which tells an onlooker no more than that the keys have changed (RFC 9001
-/// section 6.3 allows it).
+/// That delays one packet by a few microseconds, which reveals only that a key update occurred
+/// (allowed by RFC 9001 section 6.3).
 pub(super) struct NextKeys {
     secrets: Secrets,
     limits: Limits,
-    made: OnceLock<KeyPair<Box<dyn PacketKey>>>,
+    derived: OnceLock<KeyPair<Box<dyn PacketKey>>>,
 }
 
-/// What is the same for all keys of a suite.
+/// AEAD parameters shared by all keys of a cipher suite.
 #[derive(Clone, Copy)]
 struct Limits {
     tag_bytes: usize,
@@ -25,7 +26,7 @@ struct Limits {
 }
 
 impl NextKeys {
-    /// Those that follow from `secrets`, for the same suite as `current`.
+    /// Stores `secrets`, which must be for the same cipher suite as `current`.
     pub(super) fn new(secrets: Secrets, current: &dyn quic::PacketKey) -> Self {
         let limits = Limits {
             tag_bytes: current.tag_len(),
@@ -35,23 +36,24 @@ impl NextKeys {
         Self {
             secrets,
             limits,
-            made: OnceLock::new(),
+            derived: OnceLock::new(),
         }
     }
 
-    /// Those for after one more key update.
+    /// Advances to the following key phase.
     pub(super) fn following(&self) -> Self {
         let mut secrets = self.secrets.clone();
-        // To go on is part of this, and key updates are rare.
+        // Advancing the secrets also derives keys. Key updates are rare, so the waste is
+        // acceptable.
         drop(secrets.next_packet_keys());
         Self {
             secrets,
             limits: self.limits,
-            made: OnceLock::new(),
+            derived: OnceLock::new(),
         }
     }
 
-    /// Both keys, as `quinn-proto` wants them.
+    /// Returns lazy local and remote keys for `quinn-proto`.
     pub(super) fn pair(self: &Arc<Self>) -> KeyPair<Box<dyn PacketKey>> {
         KeyPair {
             local: Box::new(NextKey::Local(Arc::clone(self))),
@@ -59,8 +61,8 @@ impl NextKeys {
         }
     }
 
-    fn made(&self) -> &KeyPair<Box<dyn PacketKey>> {
-        self.made.get_or_init(|| {
+    fn derived(&self) -> &KeyPair<Box<dyn PacketKey>> {
+        self.derived.get_or_init(|| {
             let keys = self.secrets.clone().next_packet_keys();
             KeyPair {
                 local: Box::new(keys.local),
@@ -70,7 +72,7 @@ impl NextKeys {
     }
 }
 
-/// One of the two.
+/// The lazy key for one direction.
 enum NextKey {
     Local(Arc<NextKeys>),
     Remote(Arc<NextKeys>),
@@ -84,8 +86,8 @@ impl NextKey {
 
     fn key(&self) -> &dyn PacketKey {
         match self {
-            Self::Local(keys) => &*keys.made().local,
-            Self::Remote(keys) => &*keys.made().remote,
+            Self::Local(keys) => &*keys.derived().local,
+            Self::Remote(keys) => &*keys.derived().remote,
         }
     }
 }
@@ -129,9 +131,9 @@ mod tests {
     use super::super::{ClientTls, ServerTls, version::VERSION_1};
     use super::*;
 
-    /// Client and server after a handshake, with the keys that each has for its packets.
+    /// Runs a handshake, and returns the client and server sessions with their 1-RTT keys.
     fn established() -> [(Box<dyn Session>, Keys); 2] {
-        #[expect(deprecated, reason = "without key exchange against quantum computers")]
+        #[expect(deprecated, reason = "the test needs no post-quantum key exchange")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let made = rcgen::generate_simple_self_signed(vec!["broker.example".to_owned()]).unwrap();
         let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
@@ -156,8 +158,8 @@ mod tests {
         let mut sides = [(client.unwrap(), None), (server, None)];
         let mut messages = [const { VecDeque::new() }; 2];
         loop {
-            for ((session, keys), said) in sides.iter_mut().zip(&mut messages) {
-                speak(&mut **session, keys, said);
+            for ((session, keys), outgoing) in sides.iter_mut().zip(&mut messages) {
+                drain_handshake(&mut **session, keys, outgoing);
             }
             let [from_client, from_server] = &mut messages;
             let (to, message) = match (from_client.pop_front(), from_server.pop_front()) {
@@ -170,8 +172,12 @@ mod tests {
         }
     }
 
-    /// Appends the messages that a side has to `said`, and takes the keys that it gets.
-    fn speak(session: &mut dyn Session, keys: &mut Option<Keys>, said: &mut VecDeque<Vec<u8>>) {
+    /// Appends the session's pending handshake messages to `outgoing`, and stores its newest keys.
+    fn drain_handshake(
+        session: &mut dyn Session,
+        keys: &mut Option<Keys>,
+        outgoing: &mut VecDeque<Vec<u8>>,
+    ) {
         let mut bytes = Vec::new();
         while let Some(change) = session.write_handshake(&mut bytes) {
             *keys = Some(change);
@@ -179,13 +185,13 @@ mod tests {
         let mut rest = &bytes[..];
         while let [_, high, middle, low, ..] = *rest {
             let length = 4 + u32::from_be_bytes([0, high, middle, low]) as usize;
-            said.push_back(rest[..length].to_vec());
+            outgoing.push_back(rest[..length].to_vec());
             rest = &rest[length..];
         }
     }
 
     #[test]
-    fn both_sides_understand_each_other_after_every_key_update() {
+    fn keys_match_after_every_key_update() {
         let [(mut client, keys), (mut server, current)] = established();
         assert!(!client.is_handshaking() && !server.is_handshaking());
         let mut former = keys.packet;

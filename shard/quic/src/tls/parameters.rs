@@ -1,22 +1,22 @@
-//! Transport parameters (RFC 9000 section 18) on their way between `quinn-proto` and TLS.
+//! Adjusts transport parameters (RFC 9000 section 18) between `quinn-proto` and TLS.
 
 use quinn_proto::transport_parameters::TransportParameters;
 use quinn_proto::{Side, TransportError};
 use rustls::quic::Version;
 
-use super::version::{Reader, VERSION_1, VERSION_2, is_second};
+use super::version::{Reader, VERSION_1, VERSION_2, is_version_2};
 
-/// How many connection ids the other side keeps of ours. Without it: two.
-const CONNECTION_IDS_MAX: usize = 0x0e;
+/// ID of the parameter that limits the connection IDs that a peer stores. The default limit is two.
+const ACTIVE_CONNECTION_ID_LIMIT: usize = 0x0e;
 
 /// The version in use and the others on offer (RFC 9368 section 3).
 const VERSION_INFORMATION: u8 = 0x11;
 
-/// Our parameters, with the one that `quinn-proto` does not know.
+/// Encodes the local parameters and appends `version_information`, which `quinn-proto` lacks.
 pub(super) fn encode(parameters: &TransportParameters, version: Version) -> Vec<u8> {
     let mut encoded = Vec::new();
     parameters.write(&mut encoded);
-    let chosen = if is_second(version) {
+    let chosen = if is_version_2(version) {
         VERSION_2
     } else {
         VERSION_1
@@ -28,16 +28,16 @@ pub(super) fn encode(parameters: &TransportParameters, version: Version) -> Vec<
     encoded
 }
 
-/// The other side's parameters, without its wish for many connection ids.
+/// Decodes the peer's parameters, ignoring its `active_connection_id_limit`.
 ///
-/// `quinn-proto` would issue up to eight, which cost a kilobyte for each connection. Two do: one in use,
-/// one to move with, and another follows when the first is given up.
+/// `quinn-proto` would issue up to eight IDs, at a kilobyte per connection. Two suffice: one in use
+/// and one for migration, with a replacement whenever one is retired.
 pub(super) fn decode(encoded: &[u8], side: Side) -> Result<TransportParameters, TransportError> {
-    let kept = without(encoded, CONNECTION_IDS_MAX);
+    let kept = without(encoded, ACTIVE_CONNECTION_ID_LIMIT);
     Ok(TransportParameters::read(side, &mut &kept[..])?)
 }
 
-/// `encoded` without the parameter `id`. From where it makes no sense it is left as it is.
+/// Copies `encoded` without the parameter `id`. A malformed tail is copied unchanged.
 fn without(encoded: &[u8], id: usize) -> Vec<u8> {
     let mut kept = Vec::with_capacity(encoded.len());
     let mut reader = Reader {
@@ -55,9 +55,9 @@ fn without(encoded: &[u8], id: usize) -> Vec<u8> {
     kept
 }
 
-/// The next parameter's id, if it is a small one, and where it ends.
+/// Reads one parameter, and returns its ID (if it fits a `usize`) and its end offset.
 fn next(reader: &mut Reader<'_>) -> Option<(Option<usize>, usize)> {
-    let id = reader.number()?;
+    let id = reader.varint()?;
     let length = reader.length()?;
     reader.at += length;
     (reader.at <= reader.bytes.len()).then_some((usize::try_from(id).ok(), reader.at))
@@ -77,10 +77,10 @@ mod tests {
             &[0x0c, 0],
         ];
         let kept = [encoded[0], encoded[1], encoded[3]].concat();
-        assert_eq!(without(&encoded.concat(), CONNECTION_IDS_MAX), kept);
+        assert_eq!(without(&encoded.concat(), ACTIVE_CONNECTION_ID_LIMIT), kept);
         for length in 0..encoded.concat().len() {
             let cut = &encoded.concat()[..length];
-            assert!(without(cut, CONNECTION_IDS_MAX).len() <= length);
+            assert!(without(cut, ACTIVE_CONNECTION_ID_LIMIT).len() <= length);
         }
     }
 }

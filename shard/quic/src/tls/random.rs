@@ -1,9 +1,9 @@
-//! Random bytes from a secret, so that endpoints need no source of their own.
+//! A seeded random generator, so that endpoints need no entropy source.
 
 use super::provider::hmac;
 
-/// A stream of bytes that nobody can tell from random ones without the seed; the same for the same
-/// seed and purpose. HMAC-SHA-256 over a counter.
+/// A cryptographically secure generator: HMAC-SHA-256 over a counter. Deterministic for a given
+/// seed and purpose.
 pub(crate) struct RandomBytes {
     key: hmac::Key,
     counter: u64,

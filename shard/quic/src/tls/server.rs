@@ -13,46 +13,47 @@ use wire_framing::first_cipher_suite;
 use super::parameters::encode;
 use super::provider::aead;
 use super::session::Session;
-use super::version::known;
+use super::version::rustls_version;
 use super::{PROTOCOL, initial_suite, keys, version};
 use crate::UnsuitableTls;
-use crate::limits::REMEMBERED_SESSIONS_MAX;
+use crate::limits::SESSION_CACHE_MAX;
 
 pub(crate) struct ServerTls {
     config: Arc<rustls::ServerConfig>,
-    /// The same, with suites chosen in its own order, whatever the client's is.
-    own_order: Arc<rustls::ServerConfig>,
+    /// A copy of `config` that ignores the client's cipher suite order.
+    server_order: Arc<rustls::ServerConfig>,
     suite: Suite,
 }
 
-/// A handshake whose client has not said anything yet.
-pub(super) struct Unbegun {
+/// A server handshake that is waiting for the `ClientHello`.
+pub(super) struct AwaitingHello {
     tls: Arc<ServerTls>,
     /// The server's transport parameters.
     parameters: Vec<u8>,
 }
 
-impl Unbegun {
-    /// The handshake for a client whose first bytes are `hello`.
+impl AwaitingHello {
+    /// Starts the TLS connection for a client whose first bytes are `hello`.
     pub(super) fn begin(&mut self, hello: &[u8], version: Version) -> Connection {
-        // Who has no hardware for AES says so by what it puts first; to others the suites are alike.
+        // A client without AES hardware lists another suite first. For all others, the server's
+        // order applies.
         let has_aes = matches!(
             first_cipher_suite(hello).map(CipherSuite::from),
             Some(CipherSuite::TLS13_AES_128_GCM_SHA256 | CipherSuite::TLS13_AES_256_GCM_SHA384)
         );
         let config = if has_aes {
-            &self.tls.own_order
+            &self.tls.server_order
         } else {
             &self.tls.config
         };
         let parameters = core::mem::take(&mut self.parameters);
         let server = ServerConnection::new(Arc::clone(config), version, parameters);
-        Connection::Server(server.expect("the same configuration worked when it was taken over"))
+        Connection::Server(server.expect("the configuration was validated on creation"))
     }
 }
 
 impl ServerTls {
-    /// Takes over certificates and rules of `config`; protocol and early data are ours to say.
+    /// Copies `config`, overriding its ALPN and early data settings.
     pub(crate) fn new(
         config: &rustls::ServerConfig,
         early_data: bool,
@@ -65,32 +66,32 @@ impl ServerTls {
         } else {
             config.max_early_data_size = 0;
         }
-        let mut own_order = config.clone();
-        own_order.ignore_client_order = true;
+        let mut server_order = config.clone();
+        server_order.ignore_client_order = true;
         let config = Arc::new(config);
-        // Fails without TLS 1.3; later it can't.
+        // Detect missing TLS 1.3 support here, so that later handshakes cannot fail to start.
         ServerConnection::new(Arc::clone(&config), Version::V1, Vec::new())
             .map_err(|_| UnsuitableTls)?;
         Ok(Self {
             config,
-            own_order: Arc::new(own_order),
+            server_order: Arc::new(server_order),
             suite,
         })
     }
 }
 
-/// Lets clients that come back speak at once. A recording of what they say is good for nothing: each
-/// ticket is taken once, by the endpoint that gave it, which remembers them instead of sealing them.
+/// Enables 0-RTT with replay protection. Tickets are stateful instead of encrypted, so each is
+/// accepted once, and only by the endpoint that issued it.
 fn allow_early_data(config: &mut rustls::ServerConfig) {
     config.max_early_data_size = u32::MAX;
-    config.ticketer = Arc::new(NoSealedTickets);
-    config.session_storage = ServerSessionMemoryCache::new(REMEMBERED_SESSIONS_MAX);
+    config.ticketer = Arc::new(NoStatelessTickets);
+    config.session_storage = ServerSessionMemoryCache::new(SESSION_CACHE_MAX);
 }
 
 #[derive(Debug)]
-struct NoSealedTickets;
+struct NoStatelessTickets;
 
-impl ProducesTickets for NoSealedTickets {
+impl ProducesTickets for NoStatelessTickets {
     fn enabled(&self) -> bool {
         false
     }
@@ -110,7 +111,7 @@ impl ProducesTickets for NoSealedTickets {
 
 impl ServerConfig for ServerTls {
     fn initial_keys(&self, version: u32, id: &ConnectionId) -> Result<Keys, UnsupportedVersion> {
-        let version = known(version).ok_or(UnsupportedVersion)?;
+        let version = rustls_version(version).ok_or(UnsupportedVersion)?;
         Ok(initial_keys(&self.suite, version, id, Side::Server))
     }
 
@@ -125,16 +126,16 @@ impl ServerConfig for ServerTls {
     ) -> Box<dyn QuicSession> {
         let version = version_of(version);
         let suite = self.suite;
-        let unbegun = Unbegun {
+        let awaiting = AwaitingHello {
             tls: self,
             parameters: encode(parameters, version),
         };
-        Box::new(Session::server(unbegun, version, suite))
+        Box::new(Session::server(awaiting, version, suite))
     }
 }
 
 fn version_of(version: u32) -> Version {
-    known(version).expect("quinn-proto asks for initial keys first, and was refused")
+    rustls_version(version).expect("initial_keys has rejected unsupported versions")
 }
 
 pub(super) fn initial_keys(suite: &Suite, version: Version, id: &ConnectionId, side: Side) -> Keys {
@@ -145,17 +146,17 @@ pub(super) fn initial_keys(suite: &Suite, version: Version, id: &ConnectionId, s
     keys::keys(suite.keys(id, side, version), version, false)
 }
 
-/// The integrity tag of a Retry packet (RFC 9001 section 5.8, RFC 9369 section 3.3.3), which is given
-/// without it and numbered as in version 1.
+/// Computes the Retry integrity tag (RFC 9001 section 5.8, RFC 9369 section 3.3.3). `packet`
+/// excludes the tag and has the type code of version 1.
 pub(super) fn retry_tag(version: Version, original: &ConnectionId, packet: &[u8]) -> [u8; 16] {
-    let (key, nonce) = if version::is_second(version) {
+    let (key, nonce) = if version::is_version_2(version) {
         (RETRY_KEY_2, RETRY_NONCE_2)
     } else {
         (RETRY_KEY_1, RETRY_NONCE_1)
     };
     let length = u8::try_from(original.len()).expect("ids have at most 20 bytes");
     let mut pseudo_packet = [&[length][..], original, packet].concat();
-    if version::is_second(version) {
+    if version::is_version_2(version) {
         let first = 1 + original.len();
         pseudo_packet[first] = version::renumbered(pseudo_packet[first]);
     }
@@ -178,7 +179,7 @@ mod tests {
 
     /// RFC 9001 appendix A.4 and RFC 9369 appendix A.4: the same Retry packet in both versions.
     #[test]
-    fn tags_are_those_of_the_standards() {
+    fn retry_tags_match_the_rfc_test_vectors() {
         let original = ConnectionId::new(&0x8394_c8f0_3e51_5708_u64.to_be_bytes());
         let tags = [
             (

@@ -1,4 +1,4 @@
-//! One handshake, and what is left of it.
+//! TLS state of one connection, during and after the handshake.
 
 use core::any::Any;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use rustls::quic::{ClientConnection, Connection, KeyChange, Space, Suite, Versio
 
 use super::keys::{Renumbering, keys};
 use super::next_keys::NextKeys;
-use super::server::Unbegun;
+use super::server::AwaitingHello;
 use super::{parameters, server, version};
 use crate::QuicPeer;
 
@@ -22,19 +22,19 @@ pub(super) struct Session {
     version: Version,
     suite: Suite,
     state: State,
-    /// Where the other side's next TLS message comes.
+    /// The packet number space in which the peer's next TLS message is expected.
     space: Space,
-    /// The keys for after the next key update, if the handshake has got so far.
+    /// Keys of the next key phase, once 1-RTT keys exist.
     next: Option<Arc<NextKeys>>,
-    /// Whether `quinn-proto` has those, and wants the ones after them next.
+    /// Whether `next` was handed to `quinn-proto`, so that the next request must advance it.
     next_taken: bool,
 }
 
 enum State {
-    /// A server's, until its client speaks.
-    Unbegun(Box<Unbegun>),
+    /// Server only: no data has arrived yet.
+    AwaitingHello(Box<AwaitingHello>),
     Handshaking(Box<Connection>),
-    /// What is worth keeping; `None` if nothing is, which is usual.
+    /// Only the peer information remains; `None` in the usual case that it is empty.
     Done(Option<Box<QuicPeer>>),
 }
 
@@ -44,8 +44,8 @@ impl Session {
         Self::new(state, version, suite)
     }
 
-    pub(super) fn server(unbegun: Unbegun, version: Version, suite: Suite) -> Self {
-        Self::new(State::Unbegun(Box::new(unbegun)), version, suite)
+    pub(super) fn server(awaiting: AwaitingHello, version: Version, suite: Suite) -> Self {
+        Self::new(State::AwaitingHello(Box::new(awaiting)), version, suite)
     }
 
     const fn new(state: State, version: Version, suite: Suite) -> Self {
@@ -62,8 +62,8 @@ impl Session {
     fn side(&self) -> Side {
         match &self.state {
             State::Handshaking(tls) if matches!(**tls, Connection::Client(_)) => Side::Client,
-            // Clients keep their state.
-            State::Unbegun(_) | State::Handshaking(_) | State::Done(_) => Side::Server,
+            // A client stays in `Handshaking`.
+            State::AwaitingHello(_) | State::Handshaking(_) | State::Done(_) => Side::Server,
         }
     }
 }
@@ -80,7 +80,7 @@ impl QuicSession for Session {
     /// A [`QuicPeer`], once the handshake is over.
     fn peer_identity(&self) -> Option<Box<dyn Any>> {
         let peer = match &self.state {
-            State::Unbegun(_) => QuicPeer::default(),
+            State::AwaitingHello(_) => QuicPeer::default(),
             State::Handshaking(tls) => peer(tls),
             State::Done(peer) => peer.as_deref().cloned().unwrap_or_default(),
         };
@@ -92,7 +92,7 @@ impl QuicSession for Session {
             return None;
         };
         let keys = tls.zero_rtt_keys()?;
-        let packet: Box<dyn PacketKey> = if version::is_second(self.version) {
+        let packet: Box<dyn PacketKey> = if version::is_version_2(self.version) {
             Box::new(Renumbering(keys.packet))
         } else {
             Box::new(keys.packet)
@@ -106,24 +106,25 @@ impl QuicSession for Session {
                 Connection::Client(client) => Some(client.is_early_data_accepted()),
                 Connection::Server(_) => None,
             },
-            State::Unbegun(_) | State::Done(_) => None,
+            State::AwaitingHello(_) | State::Done(_) => None,
         }
     }
 
     fn is_handshaking(&self) -> bool {
         match &self.state {
-            State::Unbegun(_) => true,
+            State::AwaitingHello(_) => true,
             State::Handshaking(tls) => tls.is_handshaking(),
             State::Done(_) => false,
         }
     }
 
     fn read_handshake(&mut self, bytes: &[u8]) -> Result<bool, TransportError> {
-        if let State::Unbegun(unbegun) = &mut self.state {
-            self.state = State::Handshaking(Box::new(unbegun.begin(bytes, self.version)));
+        if let State::AwaitingHello(awaiting) = &mut self.state {
+            self.state = State::Handshaking(Box::new(awaiting.begin(bytes, self.version)));
         }
         let State::Handshaking(tls) = &mut self.state else {
-            // [RFC 9001 section 6] rules out key updates, and a client has nothing else to say.
+            // [RFC 9001 section 6] forbids TLS key updates, and no other message from a client is
+            // valid here.
             return Err(TransportError {
                 code: TransportErrorCode::crypto(UNEXPECTED_MESSAGE),
                 frame: None,
@@ -171,7 +172,7 @@ impl QuicSession for Session {
                 if tls.is_handshaking() {
                     return None;
                 }
-                // Tickets come here, which is why clients keep their state.
+                // Session tickets arrive in this space, which is why clients keep their TLS state.
                 self.space = Space::ApplicationData;
                 if matches!(**tls, Connection::Server(_)) {
                     let peer = peer(tls);
@@ -199,7 +200,7 @@ impl QuicSession for Session {
         server::retry_tag(self.version, original, &[header, token].concat()) == *tag
     }
 
-    /// Never: nobody here asks for it, and the secrets go with the handshake.
+    /// Always fails: no caller needs it, and the secrets are freed after the handshake.
     fn export_keying_material(
         &self,
         _output: &mut [u8],
@@ -219,16 +220,16 @@ fn peer(tls: &Connection) -> QuicPeer {
         Connection::Client(_) => None,
         Connection::Server(server) => server.server_name().map(Into::into),
     };
-    let (mut certificate, mut issuers_before) = (None, None);
+    let (mut certificate, mut resumed_issuers) = (None, None);
     if let Some([own, issuers @ ..]) = tls.peer_certificates() {
         certificate = Some(own.as_ref().into());
         let is_resumed = tls.handshake_kind() == Some(HandshakeKind::Resumed);
         let issuers = issuers.iter().map(|issuer| issuer.as_ref().into());
-        issuers_before = is_resumed.then(|| issuers.collect());
+        resumed_issuers = is_resumed.then(|| issuers.collect());
     }
     QuicPeer {
         server_name,
         certificate,
-        issuers_before,
+        resumed_issuers,
     }
 }

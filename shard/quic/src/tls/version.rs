@@ -1,8 +1,8 @@
 //! Versions 1 and 2 of QUIC (RFC 9000, RFC 9369).
 //!
-//! Version 2 has other salts and labels, which rustls knows, and numbers the types of long headers in
-//! another way. `quinn-proto` knows only the numbers of version 1, so received packets are renumbered
-//! before it sees them, and those to send when they are sealed ([`super::keys`]).
+//! Version 2 changes the salts and labels, which rustls handles, and the type codes of long
+//! headers. `quinn-proto` knows only the codes of version 1, so incoming packets are translated
+//! before parsing, and outgoing ones during encryption ([`super::keys`]).
 
 use rustls::quic::Version;
 
@@ -17,8 +17,8 @@ const TYPE_MASK: u8 = 0b0011_0000;
 const INITIAL: u8 = 0;
 const RETRY: u8 = 3;
 
-/// What rustls calls a version; `None` for those that are not spoken here.
-pub(super) const fn known(version: u32) -> Option<Version> {
+/// Maps a wire version to that of rustls; `None` if it is unsupported.
+pub(super) const fn rustls_version(version: u32) -> Option<Version> {
     match version {
         VERSION_1 => Some(Version::V1),
         VERSION_2 => Some(Version::V2),
@@ -26,11 +26,12 @@ pub(super) const fn known(version: u32) -> Option<Version> {
     }
 }
 
-pub(super) const fn is_second(version: Version) -> bool {
+pub(super) const fn is_version_2(version: Version) -> bool {
     matches!(version, Version::V2)
 }
 
-/// The first byte of a long header of version 1, numbered as in version 2 (RFC 9369 section 3.2).
+/// Translates the type code in a long header's first byte from version 1 to version 2 (RFC 9369
+/// section 3.2).
 pub(super) const fn renumbered(first: u8) -> u8 {
     with_type(first, ((first & TYPE_MASK) >> TYPE_SHIFT) + 1)
 }
@@ -39,7 +40,7 @@ const fn with_type(first: u8, kind: u8) -> u8 {
     (first & !TYPE_MASK) | ((kind << TYPE_SHIFT) & TYPE_MASK)
 }
 
-/// Numbers the packets of a received datagram as version 1 does.
+/// Translates the type codes of all packets in a received datagram to version 1.
 pub(crate) fn renumber_received(datagram: &mut [u8]) {
     let mut rest = datagram;
     while let Some(length) = renumber_first(rest) {
@@ -47,7 +48,7 @@ pub(crate) fn renumber_received(datagram: &mut [u8]) {
     }
 }
 
-/// Does that for the packet at the front; returns its length if another may follow.
+/// Translates the first packet, and returns its length if another packet may follow.
 fn renumber_first(packet: &mut [u8]) -> Option<usize> {
     let first = *packet.first()?;
     let version = u32::from_be_bytes(packet.get(1..5)?.try_into().ok()?);
@@ -60,7 +61,7 @@ fn renumber_first(packet: &mut [u8]) -> Option<usize> {
         bytes: packet,
         at: 5,
     };
-    // Both connection ids, then an Initial packet's token.
+    // Skip both connection IDs, and the token of an Initial packet.
     for _ in 0..2 {
         let length = reader.byte()?;
         reader.at += usize::from(length);
@@ -71,7 +72,8 @@ fn renumber_first(packet: &mut [u8]) -> Option<usize> {
     (kind != RETRY).then(|| reader.length().map(|length| reader.at + length))?
 }
 
-/// Numbers a Retry packet that `quinn-proto` wrote as its version does; others are sealed, and right.
+/// Translates an outgoing Retry packet of version 2. Other packets are translated during
+/// encryption.
 pub(crate) fn renumber_retry(packet: &mut [u8]) {
     if let [first, version @ ..] = packet
         && version.starts_with(&VERSION_2.to_be_bytes())
@@ -81,7 +83,7 @@ pub(crate) fn renumber_retry(packet: &mut [u8]) {
     }
 }
 
-/// Reads forward; positions beyond the end are found when they are read.
+/// A cursor over bytes. The position may pass the end, which makes the next read fail.
 pub(super) struct Reader<'a> {
     pub(super) bytes: &'a [u8],
     pub(super) at: usize,
@@ -95,7 +97,7 @@ impl Reader<'_> {
     }
 
     /// A variable-length integer (RFC 9000 section 16).
-    pub(super) fn number(&mut self) -> Option<u64> {
+    pub(super) fn varint(&mut self) -> Option<u64> {
         let first = self.byte()?;
         let mut value = u64::from(first & 0b0011_1111);
         for _ in 1..1 << (first >> 6) {
@@ -104,9 +106,9 @@ impl Reader<'_> {
         Some(value)
     }
 
-    /// A number that can be a length among these bytes.
+    /// Reads a variable-length integer that must not exceed the length of the buffer.
     pub(super) fn length(&mut self) -> Option<usize> {
-        let value = usize::try_from(self.number()?).ok()?;
+        let value = usize::try_from(self.varint()?).ok()?;
         (value <= self.bytes.len()).then_some(value)
     }
 }
@@ -120,7 +122,8 @@ mod tests {
         let version = VERSION_2.to_be_bytes();
         let mut datagram = vec![0b1101_0011];
         datagram.extend_from_slice(&version);
-        // Ids of 2 and 1 bytes, a token of 1, and 3 bytes behind the length, written in two bytes.
+        // Connection IDs of 2 bytes and 1 byte, a 1-byte token, a 2-byte length field and a 3-byte
+        // payload.
         datagram.extend_from_slice(&[2, 9, 9, 1, 9, 1, 9, 0x40, 3, 7, 7, 7]);
         datagram.push(0b1111_0000);
         datagram.extend_from_slice(&version);
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_both_versions_come_back() {
+    fn packet_types_round_trip_between_versions() {
         for kind in 0..4 {
             let mut packet = vec![0b1100_0101 | kind << TYPE_SHIFT];
             packet[0] = renumbered(packet[0]);
@@ -155,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_cut_anywhere_does_no_harm() {
+    fn a_truncated_datagram_does_not_panic() {
         for length in 0..coalesced().len() {
             renumber_received(&mut coalesced()[..length]);
         }

@@ -9,10 +9,7 @@ use shard_quic::{Endpoint, EndpointIdentity, EndpointSettings, Output};
 use shard_uring::{DatagramHeader, Datagrams};
 use wire_message::{Instant, ShardId};
 
-#[expect(
-    deprecated,
-    reason = "it lacks key exchange against quantum computers, which no test needs"
-)]
+#[expect(deprecated, reason = "tests need no post-quantum key exchange")]
 static TLS: LazyLock<rustls::ServerConfig> = LazyLock::new(|| {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()])
         .expect("the name is valid");
@@ -32,8 +29,8 @@ static START: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::n
 ///
 /// # Panics
 ///
-/// If the endpoint does, if it tells of a connection that nobody can have made, or if it sends an
-/// address that has proved nothing more than three times what came from there (RFC 9000 section 8.1).
+/// If the endpoint panics, reports a connection, or sends an unvalidated address more than three
+/// times the bytes received from it (RFC 9000 section 8.1).
 pub fn play(mut script: &[u8]) {
     let identity = EndpointIdentity {
         shard: ShardId(0),
@@ -65,7 +62,7 @@ pub fn play(mut script: &[u8]) {
             script = rest;
             received += bytes.len();
             endpoint.handle_datagrams(&Datagrams { header, bytes }, now, &mut out);
-            endpoint.answer_hello(now, &mut out);
+            endpoint.accept_next(now, &mut out);
         } else {
             now = now + Duration::from_millis(u64::from(step & 0x7fff));
             endpoint.handle_timeout(now, &mut out);
@@ -76,7 +73,7 @@ pub fn play(mut script: &[u8]) {
         }
         assert!(sent <= 3 * received, "{sent} bytes for {received}");
     }
-    // A script cannot answer what was sealed for it.
-    let told: Vec<Output> = out;
-    assert!(told.is_empty(), "{told:?}");
+    // A fixed script cannot complete a handshake.
+    let outputs: Vec<Output> = out;
+    assert!(outputs.is_empty(), "{outputs:?}");
 }

@@ -1,4 +1,4 @@
-//! A server of several shards and a client in one thread, with a clock and a link of their own.
+//! A multi-shard server and a client in one thread, with a simulated clock and link.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -24,16 +24,13 @@ use wire_message::{Instant, ShardId};
 
 pub const NAME: &str = "broker.example";
 
-/// A certificate, its key, and both sides' rules.
+/// Matching TLS configurations for the server and the client.
 pub struct Trust {
     pub server: rustls::ServerConfig,
     pub client: rustls::ClientConfig,
 }
 
-#[expect(
-    deprecated,
-    reason = "it lacks key exchange against quantum computers, which no test needs"
-)]
+#[expect(deprecated, reason = "tests need no post-quantum key exchange")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
@@ -59,7 +56,7 @@ pub static TRUST: LazyLock<Trust> = LazyLock::new(|| {
     }
 });
 
-/// Numbers from a seed.
+/// A seeded pseudorandom generator.
 pub struct Random(pub u64);
 
 impl Random {
@@ -73,7 +70,7 @@ impl Random {
     }
 }
 
-/// What the link does to a datagram.
+/// Loss, duplication and delay of the simulated link.
 #[derive(Clone, Debug)]
 pub struct Link {
     pub loss_percent: u64,
@@ -104,32 +101,32 @@ pub struct World {
     pub client_address: SocketAddr,
     pub link: Link,
     pub random: Random,
-    /// What the server's shards told and nobody has taken.
-    pub served: Vec<(ShardId, Output)>,
-    /// What the client's endpoint told and nobody has taken.
-    pub told: Vec<Output>,
-    pub flying: BTreeMap<(Instant, u64), Packet>,
-    /// What the server's endpoints have cost.
-    pub spent: Spent,
+    /// Unconsumed outputs of the server's shards.
+    pub server_outputs: Vec<(ShardId, Output)>,
+    /// Unconsumed outputs of the client.
+    pub client_outputs: Vec<Output>,
+    pub in_flight: BTreeMap<(Instant, u64), Packet>,
+    /// Resource usage of the server's endpoints.
+    pub usage: Usage,
     sent: u64,
 }
 
-/// What something has cost.
+/// Memory and CPU usage.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Spent {
+pub struct Usage {
     /// Bytes allocated and not freed.
     pub bytes: i64,
-    /// Time that this thread had of the processor.
+    /// Thread CPU time.
     pub time: Duration,
 }
 
-/// Does `act` and adds to `spent` what it cost.
-fn metered<T>(spent: &mut Spent, act: impl FnOnce() -> T) -> T {
+/// Runs `act` and adds its cost to `usage`.
+fn metered<T>(usage: &mut Usage, act: impl FnOnce() -> T) -> T {
     let clock = || Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).unwrap());
     let (start, mut result) = (clock(), None);
     let used = allocation_counter::measure(|| result = Some(act()));
-    spent.time += clock().saturating_sub(start);
-    spent.bytes += used.bytes_current;
+    usage.time += clock().saturating_sub(start);
+    usage.bytes += used.bytes_current;
     result.unwrap()
 }
 
@@ -154,7 +151,7 @@ pub fn endpoint(settings: EndpointSettings, shard: u8, seed: u8, serves: bool) -
 
 impl World {
     pub fn new(seed: u64, settings: &EndpointSettings) -> Self {
-        // Wide enough that the server can always send back what it gets.
+        // Windows large enough that the server's echo never blocks.
         let client = EndpointSettings {
             stream_window_bytes: 1 << 20,
             connection_window_bytes: 1 << 24,
@@ -169,10 +166,10 @@ impl World {
             client_address: ([10, 0, 0, 2], 40_000).into(),
             link: Link::default(),
             random: Random(seed),
-            served: Vec::new(),
-            told: Vec::new(),
-            flying: BTreeMap::new(),
-            spent: Spent::default(),
+            server_outputs: Vec::new(),
+            client_outputs: Vec::new(),
+            in_flight: BTreeMap::new(),
+            usage: Usage::default(),
             sent: 0,
         }
     }
@@ -187,20 +184,20 @@ impl World {
     /// Connects and returns both sides' keys.
     pub fn established(&mut self) -> (QuicKey, QuicKey) {
         let client = self.connect();
-        let server = self.served_connection();
+        let server = self.accepted_connection();
         self.run_until(|world| {
             let done = |output: &Output| matches!(output, Output::Established { .. });
-            world.told.iter().any(done)
+            world.client_outputs.iter().any(done)
         });
-        self.told.clear();
+        self.client_outputs.clear();
         (client, server)
     }
 
     /// Runs until shard 0 has a connection.
-    pub fn served_connection(&mut self) -> QuicKey {
+    pub fn accepted_connection(&mut self) -> QuicKey {
         let mut found = None;
         self.run_until(|world| {
-            for (shard, output) in world.served.drain(..) {
+            for (shard, output) in world.server_outputs.drain(..) {
                 if let Output::Established { connection, .. } = output {
                     assert_eq!(shard, ShardId(0));
                     found = Some(connection);
@@ -211,11 +208,11 @@ impl World {
         found.unwrap()
     }
 
-    /// Lets time pass until `done` says so.
+    /// Runs the simulation until `done` returns `true`.
     ///
     /// # Panics
     ///
-    /// If it has not by the time that nothing happens any more, or after an hour.
+    /// If it runs out of events first, or after a simulated hour.
     pub fn run_until(&mut self, mut done: impl FnMut(&mut Self) -> bool) {
         let end = self.now + Duration::from_hours(1);
         loop {
@@ -228,7 +225,7 @@ impl World {
         }
     }
 
-    /// Lets this much time pass.
+    /// Runs the simulation for `duration`.
     pub fn run_for(&mut self, duration: Duration) {
         let end = self.now + duration;
         self.send();
@@ -238,9 +235,9 @@ impl World {
         self.now = end;
     }
 
-    /// Does what comes next, if that is before `end`.
+    /// Advances to the next timer or packet; `false` if none is due by `end`.
     fn step(&mut self, end: Instant) -> bool {
-        let arrival = self.flying.keys().next().map(|(at, _)| *at);
+        let arrival = self.in_flight.keys().next().map(|(at, _)| *at);
         let shards = self.shards.iter().chain([&self.client]);
         let timers = shards.filter_map(Endpoint::next_timeout);
         let Some(next) = timers.chain(arrival).min().filter(|at| *at <= end) else {
@@ -250,13 +247,14 @@ impl World {
         for shard in 0..self.shards.len() {
             let mut out = Vec::with_capacity(1000);
             let (endpoint, now) = (&mut self.shards[shard], self.now);
-            metered(&mut self.spent, || {
+            metered(&mut self.usage, || {
                 endpoint.handle_timeout(now, &mut out);
             });
             self.serve(shard, out);
         }
-        self.client.handle_timeout(self.now, &mut self.told);
-        while let Some(first) = self.flying.first_entry()
+        self.client
+            .handle_timeout(self.now, &mut self.client_outputs);
+        while let Some(first) = self.in_flight.first_entry()
             && first.key().0 <= self.now
         {
             let packet = first.remove();
@@ -273,20 +271,20 @@ impl World {
         if packet.to_server {
             let mut out = Vec::with_capacity(1000);
             let (endpoint, now) = (&mut self.shards[0], self.now);
-            metered(&mut self.spent, || {
+            metered(&mut self.usage, || {
                 endpoint.handle_datagrams(&datagrams, now, &mut out);
-                while endpoint.has_hellos() {
-                    endpoint.answer_hello(now, &mut out);
+                while endpoint.has_incoming() {
+                    endpoint.accept_next(now, &mut out);
                 }
             });
             self.serve(0, out);
         } else if packet.header.local == Some(self.client_address.ip()) {
             self.client
-                .handle_datagrams(&datagrams, self.now, &mut self.told);
+                .handle_datagrams(&datagrams, self.now, &mut self.client_outputs);
         }
     }
 
-    /// Keeps what a shard told, and carries messages to the other.
+    /// Records a shard's outputs, and delivers its messages to other shards.
     pub fn serve(&mut self, shard: usize, out: Vec<Output>) {
         let from = ShardId(u8::try_from(shard).unwrap());
         for output in out {
@@ -295,16 +293,16 @@ impl World {
                 self.shards[shard.index()].handle_message(from, message, &mut out);
                 self.serve(shard.index(), out);
             } else {
-                self.served.push((from, output));
+                self.server_outputs.push((from, output));
             }
         }
     }
 
-    /// Puts on the link whatever is to be sent.
+    /// Puts all outgoing datagrams on the link.
     pub fn send(&mut self) {
         let mut buffer = Vec::with_capacity(1 << 16);
         for index in 0..self.shards.len() {
-            while let Some(header) = metered(&mut self.spent, || {
+            while let Some(header) = metered(&mut self.usage, || {
                 self.shards[index].transmit(64, self.now, &mut buffer)
             }) {
                 let back = DatagramHeader {
@@ -312,7 +310,7 @@ impl World {
                     local: Some(header.peer.ip()),
                     ..header
                 };
-                self.fly(false, back, &buffer);
+                self.enqueue(false, back, &buffer);
             }
         }
         while let Some(header) = self.client.transmit(64, self.now, &mut buffer) {
@@ -321,11 +319,11 @@ impl World {
                 local: Some(SERVER.ip()),
                 ..header
             };
-            self.fly(true, there, &buffer);
+            self.enqueue(true, there, &buffer);
         }
     }
 
-    fn fly(&mut self, to_server: bool, header: DatagramHeader, bytes: &[u8]) {
+    fn enqueue(&mut self, to_server: bool, header: DatagramHeader, bytes: &[u8]) {
         let whole = Datagrams { header, bytes };
         let header = DatagramHeader {
             segment_bytes: None,
@@ -345,14 +343,14 @@ impl World {
                     header,
                     bytes: datagram.to_vec(),
                 };
-                self.flying.insert((self.now + delay, self.sent), packet);
+                self.in_flight.insert((self.now + delay, self.sent), packet);
             }
         }
     }
 
-    /// Lets the server send back what it gets, on whichever shard.
+    /// Echoes the readable streams of all shards.
     pub fn echo(&mut self) {
-        for (shard, output) in std::mem::take(&mut self.served) {
+        for (shard, output) in std::mem::take(&mut self.server_outputs) {
             let endpoint = &mut self.shards[shard.index()];
             if let Output::Opened {
                 connection, stream, ..
@@ -361,7 +359,7 @@ impl World {
                 connection, stream, ..
             } = output
             {
-                metered(&mut self.spent, || {
+                metered(&mut self.usage, || {
                     echo_stream(endpoint, connection, stream);
                 });
             }

@@ -21,32 +21,32 @@ impl Batch {
         }
     }
 
-    /// Receives up to `wanted` arrivals without waiting, and returns how many. `take` gets `None`
-    /// for one that was truncated.
+    /// Receives up to `wanted` messages without blocking, and returns the count. `take` gets `None`
+    /// for a truncated message.
     pub(crate) fn receive(
         &mut self,
         socket: BorrowedFd<'_>,
         wanted: usize,
         mut take: impl FnMut(Option<Datagrams<'_>>),
     ) -> usize {
-        // SAFETY: integers and null pointers, for which zero is a value.
-        let (mut messages, mut pieces): ([libc::mmsghdr; Self::SIZE], [libc::iovec; Self::SIZE]) =
+        // SAFETY: all fields are integers or raw pointers, for which zero is valid.
+        let (mut messages, mut iovecs): ([libc::mmsghdr; Self::SIZE], [libc::iovec; Self::SIZE]) =
             unsafe { core::mem::zeroed() };
         let messages = &mut messages[..wanted];
         let buffers = self.memory.chunks_exact_mut(DATAGRAM_BUFFER_BYTES);
-        for ((message, piece), buffer) in messages.iter_mut().zip(&mut pieces).zip(buffers) {
+        for ((message, iovec), buffer) in messages.iter_mut().zip(&mut iovecs).zip(buffers) {
             let (control, rest) = buffer.split_at_mut(CONTROL_BYTES);
             let (address, payload) = rest.split_at_mut(ADDRESS_BYTES);
-            (piece.iov_base, piece.iov_len) = (payload.as_mut_ptr().cast(), payload.len());
+            (iovec.iov_base, iovec.iov_len) = (payload.as_mut_ptr().cast(), payload.len());
             let header = &mut message.msg_hdr;
             header.msg_name = address.as_mut_ptr().cast();
             header.msg_namelen = u32::try_from(ADDRESS_BYTES).expect("addresses are short");
             header.msg_control = control.as_mut_ptr().cast();
             header.msg_controllen = CONTROL_BYTES;
-            (header.msg_iov, header.msg_iovlen) = (core::ptr::from_mut(piece), 1);
+            (header.msg_iov, header.msg_iovlen) = (core::ptr::from_mut(iovec), 1);
         }
         let count = u32::try_from(wanted).expect("batches are small");
-        // SAFETY: `messages` has `count` elements. Each points at its own element of `pieces` and its
+        // SAFETY: `messages` has `count` elements. Each points at its own element of `iovecs` and its
         // own part of `memory`, with their true lengths; all outlive the call.
         let received = unsafe {
             libc::recvmmsg(
@@ -57,7 +57,8 @@ impl Batch {
                 core::ptr::null_mut(),
             )
         };
-        // An error is either "nothing there" or a report about an earlier send, which this call clears.
+        // The error is either `EAGAIN` or a pending error of an earlier send, which this call
+        // clears.
         let received = usize::try_from(received).unwrap_or(0);
         let buffers = self.memory.chunks_exact(DATAGRAM_BUFFER_BYTES);
         for (message, buffer) in messages[..received].iter().zip(buffers) {

@@ -1,4 +1,4 @@
-//! The buffers that the kernel fills with datagrams.
+//! The provided buffer ring from which `io_uring` receives datagrams.
 
 use core::alloc::Layout;
 use core::ptr::NonNull;
@@ -9,20 +9,20 @@ use io_uring::types::BufRingEntry;
 
 use crate::limits::{DATAGRAM_BUFFER_BYTES, DATAGRAM_BUFFERS};
 
-/// What page-aligned memory means to the kernel.
+/// Alignment that the kernel requires of a buffer ring.
 const PAGE: usize = 4096;
 
-/// A ring of empty buffers from which the kernel takes one for each arrival.
+/// A ring of free buffers, from which the kernel selects one per receive.
 ///
-/// Each buffer is the kernel's or ours: ours from the completion that names it to
-/// [`Self::give_back`].
+/// The driver owns a buffer from the completion that reports it until [`Self::recycle`]. At all
+/// other times the kernel owns it.
 pub(crate) struct Buffers {
     ring: Pages,
     memory: Pages,
     tail: u16,
 }
 
-/// Zeroed memory that starts at a page. Pages that nobody touches cost nothing.
+/// Zeroed, page-aligned memory. Untouched pages are not resident.
 struct Pages {
     start: NonNull<u8>,
     layout: Layout,
@@ -30,8 +30,9 @@ struct Pages {
 
 impl Pages {
     fn new(bytes: usize) -> Self {
-        let layout = Layout::from_size_align(bytes, PAGE).expect("a few megabytes");
-        assert!(layout.size() > 0, "nobody asks for nothing");
+        let layout =
+            Layout::from_size_align(bytes, PAGE).expect("the size is at most a few megabytes");
+        assert!(layout.size() > 0, "the allocation is not empty");
         // SAFETY: the size is not zero.
         let start = NonNull::new(unsafe { alloc_zeroed(layout) });
         let start = start.unwrap_or_else(|| handle_alloc_error(layout));
@@ -47,10 +48,10 @@ impl Drop for Pages {
 }
 
 impl Buffers {
-    /// The number under which the ring is registered.
+    /// Buffer group ID of the ring.
     pub(crate) const GROUP: u16 = 0;
 
-    /// All buffers, empty, and offered once [`Self::address`] is registered.
+    /// Allocates the buffers, which the kernel can use once [`Self::address`] is registered.
     pub(crate) fn new() -> Self {
         let mut buffers = Self {
             ring: Pages::new(usize::from(DATAGRAM_BUFFERS) * size_of::<BufRingEntry>()),
@@ -58,28 +59,22 @@ impl Buffers {
             tail: 0,
         };
         for buffer in 0..DATAGRAM_BUFFERS {
-            buffers.give_back(buffer);
+            buffers.recycle(buffer);
         }
         buffers
     }
 
-    /// Where the kernel finds the ring.
+    /// The address with which to register the ring.
     pub(crate) fn address(&self) -> u64 {
         self.ring.start.as_ptr().expose_provenance() as u64
     }
 
-    /// The first `bytes` bytes of a buffer that is ours.
+    /// The first `bytes` bytes of a buffer that the driver owns.
     pub(crate) fn filled(&self, buffer: u16, bytes: usize) -> &[u8] {
-        assert!(
-            buffer < DATAGRAM_BUFFERS,
-            "the kernel names buffers that it was given"
-        );
-        assert!(
-            bytes <= DATAGRAM_BUFFER_BYTES,
-            "and fills no more than there is"
-        );
-        // SAFETY: inside `memory`, which was zeroed. The kernel does not write to a buffer after its
-        // completion until it is given back, which takes `&mut self`.
+        assert!(buffer < DATAGRAM_BUFFERS, "the buffer ID is in range");
+        assert!(bytes <= DATAGRAM_BUFFER_BYTES, "the length fits the buffer");
+        // SAFETY: the range lies within `memory`, which is initialized. The kernel does not write
+        // to a buffer between its completion and `recycle`, which needs `&mut self`.
         unsafe {
             let start = self
                 .memory
@@ -90,26 +85,23 @@ impl Buffers {
         }
     }
 
-    /// Offers a buffer to the kernel.
-    pub(crate) fn give_back(&mut self, buffer: u16) {
-        assert!(
-            buffer < DATAGRAM_BUFFERS,
-            "the kernel names buffers that it was given"
-        );
-        let place = usize::from(self.tail % DATAGRAM_BUFFERS);
-        #[allow(clippy::cast_ptr_alignment, reason = "it starts at a page")]
+    /// Returns a buffer to the kernel.
+    pub(crate) fn recycle(&mut self, buffer: u16) {
+        assert!(buffer < DATAGRAM_BUFFERS, "the buffer ID is in range");
+        let slot = usize::from(self.tail % DATAGRAM_BUFFERS);
+        #[allow(clippy::cast_ptr_alignment, reason = "the ring is page-aligned")]
         let entries = self.ring.start.as_ptr().cast::<BufRingEntry>();
         self.tail = self.tail.wrapping_add(1);
-        // SAFETY: `place` is inside the ring, and `buffer` inside `memory`. There are as many places as
-        // buffers and each buffer is offered once, so the kernel is done with what stood in this place;
-        // it reads the new entry only after the tail, which it never writes, says so.
+        // SAFETY: `slot` lies within the ring, and `buffer` within `memory`. The ring has one slot
+        // per buffer and holds no buffer twice, so the kernel has consumed the slot's previous
+        // entry. It reads the new entry only after the tail advances, and never writes the tail.
         unsafe {
             let start = self
                 .memory
                 .start
                 .as_ptr()
                 .add(usize::from(buffer) * DATAGRAM_BUFFER_BYTES);
-            let entry = &mut *entries.add(place);
+            let entry = &mut *entries.add(slot);
             entry.set_addr(start.expose_provenance() as u64);
             entry.set_len(u32::try_from(DATAGRAM_BUFFER_BYTES).expect("buffers are small"));
             entry.set_bid(buffer);

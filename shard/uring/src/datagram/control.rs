@@ -1,18 +1,18 @@
-//! Socket addresses and control messages as the kernel lays them out (`cmsg(3)`, `ip(7)`, `udp(7)`).
+//! Encoding and decoding of socket addresses and control messages (`cmsg(3)`, `ip(7)`, `udp(7)`).
 //!
-//! Plain bytes, so that reading and writing them needs no pointer.
+//! Works on byte slices to avoid raw pointers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
 use super::DatagramHeader;
 
-/// Room for the control messages of a received datagram; the kernel cuts what does not fit.
+/// Buffer size for the control messages of one receive. The kernel truncates any excess.
 pub(crate) const CONTROL_BYTES: usize = 128;
 
 /// Size of `sockaddr_in6`, the larger of the two addresses.
 pub(crate) const ADDRESS_BYTES: usize = 28;
 
-/// Length, level and kind in front of each control message, and their alignment.
+/// Size of `cmsghdr` (length, level and type), followed by its alignment.
 const HEADER: usize = 16;
 const ALIGN: usize = 8;
 
@@ -41,7 +41,7 @@ pub(crate) fn decode_address(bytes: &[u8]) -> Option<SocketAddr> {
     }
 }
 
-/// What the control messages and the peer's address say; `None` if the address is missing.
+/// Builds a header from the peer address and control messages; `None` if the address is invalid.
 pub(crate) fn decode(address: &[u8], mut control: &[u8]) -> Option<DatagramHeader> {
     let mut header = DatagramHeader {
         peer: decode_address(address)?,
@@ -62,7 +62,8 @@ pub(crate) fn decode(address: &[u8], mut control: &[u8]) -> Option<DatagramHeade
             (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO) => {
                 header.local = array::<16>(data, 0).map(|bytes| Ipv6Addr::from(bytes).into());
             }
-            // One byte or an integer, whose low byte comes first on these machines.
+            // The value is a byte or an integer. On little-endian targets both start with the low
+            // byte.
             (libc::IPPROTO_IP, libc::IP_TOS) | (libc::IPPROTO_IPV6, libc::IPV6_TCLASS) => {
                 header.ecn = data.first().map_or(0, |bits| bits & 0b11);
             }
@@ -97,12 +98,12 @@ pub(crate) fn encode_address(address: SocketAddr, into: &mut [u8; ADDRESS_BYTES]
     }
 }
 
-/// Writes the control messages that `header` needs; `into` keeps only them.
+/// Replaces the contents of `into` with the control messages for `header`.
 pub(crate) fn encode(header: &DatagramHeader, into: &mut Vec<u8>) {
     into.clear();
     if header.ecn != 0 {
         let bits = i32::from(header.ecn & 0b11).to_ne_bytes();
-        // A socket for both kinds sends to an IPv4 peer as IPv4 does.
+        // A dual-stack socket uses the IPv4 options for an IPv4 peer.
         match header.peer.ip().to_canonical() {
             IpAddr::V4(_) => push(into, libc::IPPROTO_IP, libc::IP_TOS, &bits),
             IpAddr::V6(_) => push(into, libc::IPPROTO_IPV6, libc::IPV6_TCLASS, &bits),
@@ -153,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_come_back() {
+    fn addresses_round_trip() {
         for text in ["127.0.0.1:1883", "[fe80::1%3]:14567", "[::ffff:10.0.0.1]:1"] {
             let address: SocketAddr = text.parse().unwrap();
             let mut bytes = [0xff; ADDRESS_BYTES];
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn control_messages_are_read_to_the_last_whole_one() {
+    fn a_truncated_control_message_is_ignored() {
         let mut control = Vec::new();
         push(&mut control, libc::IPPROTO_IP, libc::IP_TOS, &[0b1110]);
         push(
@@ -190,7 +191,7 @@ mod tests {
         let local = decode(&address, &control).unwrap().local;
         assert_eq!(local, Some(Ipv6Addr::from([1; 16]).into()));
         assert!(decode(&address[..1], &control).is_none());
-        // A length of zero would stand still for ever.
+        // A zero length must not cause an infinite loop.
         assert!(decode(&address, &[0; 64]).is_some());
     }
 }

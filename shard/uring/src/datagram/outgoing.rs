@@ -1,27 +1,27 @@
-//! Datagrams on their way out.
+//! State of one UDP send.
 
 use super::DatagramHeader;
 use super::control::{self, ADDRESS_BYTES};
 
-/// One send, and all that the kernel reads for it. It must not move or change while under way.
+/// Owns all memory that the kernel reads for a send. It must not move or change while in flight.
 pub(crate) struct Outgoing {
     message: libc::msghdr,
-    piece: libc::iovec,
+    iovec: libc::iovec,
     peer: [u8; ADDRESS_BYTES],
     control: Vec<u8>,
     pub(crate) bytes: Vec<u8>,
     /// Index of the socket that sends it.
     pub(crate) socket: u32,
-    /// Whether the kernel is to cut it into datagrams.
+    /// Whether the send uses segmentation offload (GSO).
     pub(crate) segmented: bool,
 }
 
 impl Outgoing {
     pub(crate) fn new() -> Self {
         Self {
-            // SAFETY: integers and null pointers, for which zero is a value.
+            // SAFETY: all fields are integers or raw pointers, for which zero is valid.
             message: unsafe { core::mem::zeroed() },
-            piece: libc::iovec {
+            iovec: libc::iovec {
                 iov_base: core::ptr::null_mut(),
                 iov_len: 0,
             },
@@ -33,9 +33,9 @@ impl Outgoing {
         }
     }
 
-    /// Says where the bytes go, and how; returns what a SENDMSG entry points at.
-    pub(crate) fn address(&mut self, header: &DatagramHeader) -> *const libc::msghdr {
-        // One datagram is not cut, and some devices refuse to be asked.
+    /// Fills in the `msghdr` for `header` and returns it, for a SENDMSG entry.
+    pub(crate) fn prepare(&mut self, header: &DatagramHeader) -> *const libc::msghdr {
+        // A single datagram needs no GSO, which some devices reject.
         let whole = |segment: &u16| self.bytes.len() <= usize::from(*segment);
         let header = DatagramHeader {
             segment_bytes: header.segment_bytes.filter(|segment| !whole(segment)),
@@ -43,18 +43,18 @@ impl Outgoing {
         };
         self.segmented = header.segment_bytes.is_some();
         control::encode(&header, &mut self.control);
-        self.piece.iov_base = self.bytes.as_mut_ptr().cast();
-        self.piece.iov_len = self.bytes.len();
+        self.iovec.iov_base = self.bytes.as_mut_ptr().cast();
+        self.iovec.iov_len = self.bytes.len();
         self.message.msg_name = self.peer.as_mut_ptr().cast();
         self.message.msg_namelen = control::encode_address(header.peer, &mut self.peer);
-        self.message.msg_iov = &raw mut self.piece;
+        self.message.msg_iov = &raw mut self.iovec;
         self.message.msg_iovlen = 1;
         self.message.msg_control = self.control.as_mut_ptr().cast();
         self.message.msg_controllen = self.control.len();
         self.message()
     }
 
-    /// The message as [`Self::address`] left it.
+    /// The `msghdr` built by [`Self::prepare`].
     pub(crate) const fn message(&self) -> *const libc::msghdr {
         &raw const self.message
     }

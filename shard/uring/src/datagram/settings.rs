@@ -1,4 +1,4 @@
-//! Opening datagram sockets, alone or as a group that shares an address.
+//! Opens UDP sockets, singly or as an `SO_REUSEPORT` group.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,38 +13,37 @@ use crate::socket_option;
 /// One instruction of a classic BPF program, as in `struct sock_filter` of the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FilterInstruction {
-    /// What to do.
+    /// Opcode.
     pub code: u16,
-    /// Instructions to skip if a comparison holds.
+    /// Jump offset if the condition is true.
     pub jump_true: u8,
-    /// Instructions to skip if it does not.
+    /// Jump offset if the condition is false.
     pub jump_false: u8,
-    /// The constant or offset that it works with.
+    /// Immediate value or load offset.
     pub operand: u32,
 }
 
-/// Datagram sockets and their options.
+/// Address and options of a UDP socket.
 ///
-/// All of them tell the receiver where a datagram arrived and its ECN bits, take datagrams of one
-/// peer together (GRO), and by default never fragment.
+/// Every socket reports the destination address and ECN bits, and uses GRO. IP fragmentation is off
+/// by default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatagramSettings {
     /// Address to bind; port 0 lets the kernel choose.
     pub address: SocketAddr,
-    /// Whether an IPv6 wildcard address takes IPv6 only.
+    /// Whether an IPv6 wildcard address excludes IPv4 (`IPV6_V6ONLY`).
     pub ipv6_only: bool,
     /// Whether datagrams larger than the path's MTU are sent in IP fragments.
     pub fragments: bool,
-    /// Send buffer in the kernel, bytes; `None` leaves the system's default.
+    /// `SO_SNDBUF` in bytes; `None` keeps the system default.
     pub send_buffer_bytes: Option<u32>,
-    /// Receive buffer in the kernel, bytes; `None` leaves the system's default. More than
-    /// `net.core.rmem_max` is for privileged processes, others get that much. Full: datagrams are dropped by
-    /// the kernel.
+    /// `SO_RCVBUF` in bytes; `None` keeps the system default. Capped at `net.core.rmem_max` unless
+    /// the process is privileged. Full: the kernel drops datagrams.
     pub receive_buffer_bytes: Option<u32>,
 }
 
 impl DatagramSettings {
-    /// The usual socket on `address`.
+    /// Default settings for `address`.
     #[must_use]
     pub const fn new(address: SocketAddr) -> Self {
         Self {
@@ -56,33 +55,34 @@ impl DatagramSettings {
         }
     }
 
-    /// Opens one socket that has the address for itself; returns it and the address it got.
+    /// Binds one socket exclusively, and returns it with its bound address.
     ///
     /// # Errors
     ///
-    /// The kernel's: the address is taken, not ours, or not permitted.
+    /// Fails if the address is in use, not local, or not permitted.
     pub fn open(&self) -> io::Result<(OwnedFd, SocketAddr)> {
         self.bind(false)
     }
 
-    /// Opens `sockets` sockets on one address that nobody else has.
+    /// Binds a group of `sockets` sockets to one unused address.
     ///
-    /// For each datagram the kernel runs `steering` on its payload. The result is the number of the
-    /// socket that gets it, in the order returned here; a number that there is not leaves the choice
-    /// to a hash of both addresses, as does an empty program. Close them together: the kernel gives
-    /// the number of a closed one to the last.
+    /// The kernel runs `steering` on each payload, and uses the result as an index into the
+    /// returned sockets. If the index is out of range or the program is empty, it hashes both
+    /// addresses instead. Close the sockets together, because the kernel moves the last socket to
+    /// the index of a closed one.
     ///
     /// # Errors
     ///
-    /// As [`Self::open`], or the kernel refuses the program.
+    /// As for [`Self::open`], or if the kernel rejects the program.
     pub fn open_group(
         &self,
         sockets: usize,
         steering: &[FilterInstruction],
     ) -> io::Result<(Vec<OwnedFd>, SocketAddr)> {
-        // A shared port can be taken twice by the same user without anybody noticing.
-        let (alone, address) = self.bind(false)?;
-        drop(alone);
+        // Bind exclusively: `SO_REUSEPORT` would hide a conflict with another socket of the same
+        // user.
+        let (exclusive, address) = self.bind(false)?;
+        drop(exclusive);
         let shared = Self {
             address,
             ..self.clone()
@@ -90,7 +90,7 @@ impl DatagramSettings {
         let group = (0..sockets).map(|_| Ok(shared.bind(true)?.0));
         let group = group.collect::<io::Result<Vec<_>>>()?;
         if let Some(first) = group.first().filter(|_| !steering.is_empty()) {
-            steer(first, steering)?;
+            attach_filter(first, steering)?;
         }
         Ok((group, address))
     }
@@ -120,7 +120,7 @@ impl DatagramSettings {
                     libc::IPV6_MTU_DISCOVER,
                     libc::IPV6_PMTUDISC_PROBE,
                 ),
-                // For IPv4 peers of a socket for both.
+                // For IPv4 peers of a dual-stack socket.
                 (libc::IPPROTO_IP, libc::IP_RECVTOS, 1),
                 (
                     libc::IPPROTO_IP,
@@ -157,7 +157,7 @@ impl DatagramSettings {
 }
 
 /// Attaches `program` to the whole group that `socket` is in.
-fn steer(socket: &OwnedFd, program: &[FilterInstruction]) -> io::Result<()> {
+fn attach_filter(socket: &OwnedFd, program: &[FilterInstruction]) -> io::Result<()> {
     let mut filters: Vec<_> = program
         .iter()
         .map(|instruction| libc::sock_filter {

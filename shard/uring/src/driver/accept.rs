@@ -21,17 +21,17 @@ pub(super) struct Listener {
 }
 
 impl Driver {
-    /// Listens as `settings` say; returns the listener and the address it got.
+    /// Opens a listener, and returns its key and bound address.
     ///
     /// # Errors
     ///
-    /// The kernel's: the address is taken, not ours, or not permitted.
+    /// Fails if the address is in use, not local, or not permitted.
     pub fn listen(&mut self, settings: &ListenerSettings) -> io::Result<(ListenerKey, SocketAddr)> {
         let (descriptor, address) = settings.open()?;
         Ok((self.listen_on(descriptor), address))
     }
 
-    /// Accepts from a socket that listens already, as from [`ListenerSettings::open`].
+    /// Starts accepting on a listening socket, such as one from [`ListenerSettings::open`].
     ///
     /// # Panics
     ///
@@ -46,7 +46,7 @@ impl Driver {
         ListenerKey(index)
     }
 
-    /// Accepts again wherever accepting had failed.
+    /// Resumes listeners that paused after an accept error.
     pub fn rearm_listeners(&mut self) {
         for index in 0..self.listeners.len() {
             self.arm_listener(index);
@@ -81,8 +81,9 @@ impl Driver {
         }
     }
 
-    /// Whether an accepted socket has a reserved descriptor, and must be closed at once. The kernel hands out the lowest
-    /// free number, so this is the case exactly when all others are in use, by whichever thread.
+    /// Whether an accepted socket has a reserved descriptor and must be closed immediately. The
+    /// kernel allocates the lowest free number, so this happens exactly when the process uses all
+    /// unreserved descriptors.
     #[must_use]
     pub fn is_reserved(&self, socket: &OwnedFd) -> bool {
         socket.as_raw_fd().unsigned_abs() >= self.settings.first_reserved_descriptor
@@ -102,12 +103,12 @@ impl Driver {
         self.push_plain(cancel.build(), Token::new(Operation::Cancel, index, 0));
     }
 
-    /// Changes the options of a listener, and of connections that it takes from now on: see
+    /// Updates the options of a listener and its future connections; see
     /// [`ListenerSettings::tune`].
     ///
     /// # Errors
     ///
-    /// The kernel's, or `NotFound` if the listener is closed.
+    /// The OS error, or `NotFound` if the listener is closed.
     pub fn tune_listener(
         &self,
         listener: ListenerKey,
@@ -118,7 +119,7 @@ impl Driver {
         settings.tune(&listener.ok_or(io::ErrorKind::NotFound)?.descriptor)
     }
 
-    /// Stops listening. Connections that nobody has accepted yet are reset.
+    /// Closes a listener, which resets the connections in its backlog.
     pub fn close_listener(&mut self, listener: ListenerKey) {
         let Some(closed) = self
             .listeners
@@ -136,7 +137,7 @@ impl Driver {
         drop(closed);
     }
 
-    /// Stops listening altogether.
+    /// Closes all listeners.
     pub fn close_listeners(&mut self) {
         for index in (0..).take(self.listeners.len()) {
             self.close_listener(ListenerKey(index));
@@ -145,7 +146,7 @@ impl Driver {
 
     pub(super) fn accept_completed(&mut self, index: u32, completion: &Completion) {
         let accepted = (completion.result >= 0).then(|| {
-            // SAFETY: a successful ACCEPT gives a new descriptor that nobody else owns.
+            // SAFETY: a successful ACCEPT returns a new descriptor that has no other owner.
             unsafe { OwnedFd::from_raw_fd(completion.result) }
         });
         let reach = completion.result.unsigned_abs() + ACCEPT_HEADROOM;
@@ -162,7 +163,7 @@ impl Driver {
         let listener = ListenerKey(index);
         match (accepted, -completion.result) {
             (Some(socket), _) => self.events.push(Event::Accepted { listener, socket }),
-            // The peer gave up before it was accepted: its business. Or a multishot accept was cancelled.
+            // Harmless: the peer aborted before the accept, or a multishot accept was cancelled.
             (
                 None,
                 libc::ECONNABORTED | libc::ECANCELED | libc::EINTR | libc::EAGAIN | libc::EPROTO,

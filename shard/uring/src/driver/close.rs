@@ -1,4 +1,4 @@
-//! Letting sockets go.
+//! Closing and detaching sockets, and dropping the driver.
 
 use std::net::Shutdown;
 use std::os::fd::{IntoRawFd, OwnedFd};
@@ -10,25 +10,26 @@ use io_uring::types::{CancelBuilder, Fd};
 use super::Driver;
 use crate::limits::CLOSE_ROUNDS_MAX;
 use crate::ring::Wait;
-use crate::slots::{Busy, Phase, Watch};
+use crate::slots::{InFlight, Phase, PollState};
 use crate::token::{Operation, Token};
 use crate::{Event, SocketKey};
 
-/// Why a socket can't leave its driver. Nothing has changed.
+/// Why a socket cannot be detached. Its state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DetachError {
-    /// Bytes wait to be sent, or a connection is being made.
+    /// A send or connect is pending.
     #[error("the socket has operations under way")]
     Busy,
-    /// The key is void.
+    /// The key is stale.
     #[error("the socket is closed")]
     Closed,
 }
 
 impl Driver {
-    /// Closes the socket at once. What is queued is dropped, what the kernel has taken still leaves.
+    /// Closes the socket immediately. Queued data is discarded, but data in the kernel's buffer is
+    /// still sent.
     ///
-    /// [`Event::Closed`] follows when the kernel holds nothing of it any more. A void key is ignored.
+    /// [`Event::Closed`] follows once its operations have completed. A stale key is ignored.
     pub fn close(&mut self, socket: SocketKey) {
         let Some(slot) = self.slots.open(socket) else {
             return;
@@ -38,16 +39,16 @@ impl Driver {
         };
         slot.phase = Phase::Closing;
         slot.close_pending = true;
-        let under_way = [
-            (slot.watch != Watch::No).then_some(Operation::Poll),
-            match slot.busy {
-                Busy::Connecting(_) => Some(Operation::Connect),
-                Busy::Nothing => None,
-                Busy::Sending(_) => Some(Operation::Send),
+        let operations = [
+            (slot.watch != PollState::No).then_some(Operation::Poll),
+            match slot.in_flight {
+                InFlight::Connecting(_) => Some(Operation::Connect),
+                InFlight::Idle => None,
+                InFlight::Sending(_) => Some(Operation::Send),
             },
         ];
-        if let Some(outbox) = slot.open.take() {
-            self.pool.give(outbox);
+        if let Some(outbox) = slot.queued.take() {
+            self.pool.recycle(outbox);
         }
         let SocketKey { index, generation } = socket;
         if self.backend.is_epoll() {
@@ -57,9 +58,9 @@ impl Driver {
             return self.close_completed(index, generation);
         }
         let descriptor = Fd(descriptor.into_raw_fd());
-        // What is under way would keep the connection alive behind the closed descriptor. It is named by
-        // its token: to find it by the descriptor, the kernel looks at the polls of all sockets.
-        for operation in under_way.into_iter().flatten() {
+        // In-flight operations would keep the connection open after the close. Cancel them by
+        // token, because cancelling by descriptor makes the kernel scan the polls of all sockets.
+        for operation in operations.into_iter().flatten() {
             let token = Token::new(operation, index, generation).encode();
             let cancel = opcode::AsyncCancel::new(token).build();
             self.push_plain(cancel, Token::new(Operation::Cancel, index, generation));
@@ -68,23 +69,24 @@ impl Driver {
         self.push_plain(close, Token::new(Operation::Close, index, generation));
     }
 
-    /// Closes the socket at once like [`Self::close`], but breaks the connection: the peer is sent a
-    /// reset, and what the kernel has taken is dropped. One system call more.
+    /// Like [`Self::close`], but sends a TCP reset and discards the kernel's send buffer. Costs one
+    /// more system call.
     pub fn reset(&mut self, socket: SocketKey) {
         if let Some(descriptor) = self
             .slots
             .open(socket)
             .and_then(|slot| slot.descriptor.as_ref())
         {
-            // Fails if the peer has gone already, and then there is nobody to be told.
+            // Fails if the peer has disconnected, in which case no reset is needed.
             _ = socket2::SockRef::from(descriptor).set_linger(Some(Duration::ZERO));
         }
         self.close(socket);
     }
 
-    /// Tells the peer that no more bytes follow; it still may send. One system call.
+    /// Shuts down the write half, while the peer may keep sending; one system call.
     ///
-    /// Call it when [`Event::Sent`] said that nothing is left: what is queued could not leave any more.
+    /// Call it after [`Event::Sent`] reports an empty queue, because queued data cannot be sent
+    /// afterwards.
     pub fn shut_down(&mut self, socket: SocketKey) {
         if let Some(descriptor) = self
             .slots
@@ -96,24 +98,27 @@ impl Driver {
         }
     }
 
-    /// Takes the socket out of this driver, to be attached to another one. Its key is void.
+    /// Removes the socket so that another driver can attach it, and invalidates its key.
     ///
-    /// Bytes that have arrived stay in the socket; [`Event::Readable`] is reported by the new driver.
+    /// Received data stays in the socket, and the new driver reports [`Event::Readable`].
     ///
     /// # Errors
     ///
-    /// [`DetachError::Busy`] while bytes wait to be sent, [`DetachError::Closed`] if the key is void.
+    /// [`DetachError::Busy`] while data is unsent, [`DetachError::Closed`] for a stale key.
     pub fn detach(&mut self, socket: SocketKey) -> Result<OwnedFd, DetachError> {
         let slot = self.slots.open(socket).ok_or(DetachError::Closed)?;
-        if !matches!(slot.busy, Busy::Nothing)
-            || slot.open.as_ref().is_some_and(|open| !open.is_empty())
+        if !matches!(slot.in_flight, InFlight::Idle)
+            || slot
+                .queued
+                .as_ref()
+                .is_some_and(|queued| !queued.is_empty())
         {
             return Err(DetachError::Busy);
         }
         let descriptor = slot.descriptor.take().ok_or(DetachError::Closed)?;
         let watch = slot.watch;
-        if let Some(outbox) = slot.open.take() {
-            self.pool.give(outbox);
+        if let Some(outbox) = slot.queued.take() {
+            self.pool.recycle(outbox);
         }
         let SocketKey { index, generation } = socket;
         if self.backend.is_epoll() {
@@ -123,15 +128,14 @@ impl Driver {
             self.slots.remove(index);
             return Ok(descriptor);
         }
-        if watch != Watch::No {
+        if watch != PollState::No {
             let poll = Token::new(Operation::Poll, index, generation);
             let remove = opcode::PollRemove::new(poll.encode()).build();
             self.push_plain(remove, Token::new(Operation::Cancel, index, generation));
         }
         self.slots.remove(index);
-        if watch == Watch::Asked {
-            // The entry that arms the poll may still be queued: let the kernel see it while the descriptor
-            // is certainly ours.
+        if watch == PollState::Queued {
+            // The poll entry may still be queued. Submit it while this driver owns the descriptor.
             _ = self.submit();
         }
         Ok(descriptor)
@@ -144,12 +148,14 @@ impl Driver {
         }
     }
 
-    /// Frees a closing slot once neither CLOSE nor a send is under way.
+    /// Frees a closing slot once CLOSE and any send or connect have completed.
     pub(super) fn free_if_done(&mut self, index: u32) {
         let Some(slot) = self.slots.at(index) else {
             return;
         };
-        if slot.phase != Phase::Closing || slot.close_pending || !matches!(slot.busy, Busy::Nothing)
+        if slot.phase != Phase::Closing
+            || slot.close_pending
+            || !matches!(slot.in_flight, InFlight::Idle)
         {
             return;
         }
@@ -161,14 +167,14 @@ impl Driver {
         self.slots.remove(index);
     }
 
-    /// Waits until the kernel has let go of all memory that sends and connects point at.
+    /// Cancels all operations, and waits for the kernel to release the memory that they reference.
     fn quiesce(&mut self) {
         for slot in self
             .slots
             .iter_mut()
             .filter(|slot| slot.phase == Phase::Open)
         {
-            // A short write is not continued any more.
+            // Prevents a short write from being resubmitted.
             slot.phase = Phase::Closing;
             slot.close_pending = true;
         }
@@ -183,10 +189,10 @@ impl Driver {
                 Wait::UpTo(Duration::from_millis(10))
             };
             _ = self.enter(wait);
-            // Sockets accepted too late close here, too.
+            // This also closes any socket accepted in the meantime.
             self.reap(&mut events);
             events.clear();
-            if self.busy == 0 {
+            if self.in_flight == 0 {
                 return;
             }
         }
@@ -201,12 +207,12 @@ impl Drop for Driver {
             return;
         }
         self.quiesce();
-        if self.busy == 0 {
+        if self.in_flight == 0 {
             return;
         }
-        // The ring outlives this value in the kernel, and the kernel may still read these.
+        // Leak the buffers: the kernel's ring outlives the driver and may still read them.
         for slot in self.slots.iter_mut() {
-            core::mem::forget(core::mem::take(&mut slot.busy));
+            core::mem::forget(core::mem::take(&mut slot.in_flight));
         }
         core::mem::forget(core::mem::take(&mut self.datagrams));
     }

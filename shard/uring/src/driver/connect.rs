@@ -1,4 +1,4 @@
-//! Connecting, for clients.
+//! Outbound TCP connections.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,18 +11,19 @@ use nix::sys::socket::sockopt::IpBindAddressNoPort;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
 use super::Driver;
-use crate::slots::Busy;
+use crate::slots::InFlight;
 use crate::token::{Operation, Token};
 use crate::{Event, SocketKey};
 
 impl Driver {
-    /// Begins to connect to `peer`, from the address `local` if given (port 0: any port of it).
+    /// Starts connecting to `peer`, binding to `local` if given (port 0: an ephemeral port).
     ///
     /// [`Event::Connected`] or [`Event::ConnectFailed`] follows.
     ///
     /// # Errors
     ///
-    /// The kernel's: no descriptor is left, or `local` is not ours; or the table is full.
+    /// Fails if descriptors are exhausted, `local` is not a local address, or the socket table is
+    /// full.
     pub fn connect(
         &mut self,
         peer: SocketAddr,
@@ -33,7 +34,7 @@ impl Driver {
         let socket = Socket::new(domain, Type::STREAM.cloexec(), Some(Protocol::TCP))?;
         socket.set_tcp_nodelay(true)?;
         if let Some(local) = local {
-            // The kernel may then pick the port at connect, when it knows the whole pair of addresses.
+            // Defers the choice of port until the connect, when the kernel knows both addresses.
             setsockopt(&socket, IpBindAddressNoPort, &true)?;
             socket.bind(&local.into())?;
         }
@@ -47,8 +48,8 @@ impl Driver {
         let entry =
             opcode::Connect::new(Fd(number), address.as_ptr().cast(), address.len()).build();
         if let Some(slot) = self.slots.open(key) {
-            slot.busy = Busy::Connecting(address);
-            self.busy += 1;
+            slot.in_flight = InFlight::Connecting(address);
+            self.in_flight += 1;
         }
         if self.backend.is_epoll() {
             self.connect_nonblocking(key);
@@ -65,8 +66,8 @@ impl Driver {
         let Some(slot) = self.slots.current(index, generation) else {
             return;
         };
-        slot.busy = Busy::Nothing;
-        self.busy -= 1;
+        slot.in_flight = InFlight::Idle;
+        self.in_flight -= 1;
         let (socket, tag) = (slot.key(index), slot.tag);
         if self.slots.open(socket).is_none() {
             self.free_if_done(index);

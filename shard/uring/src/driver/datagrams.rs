@@ -1,4 +1,4 @@
-//! Datagrams: received into buffers that all sockets share, sent by entries.
+//! UDP sockets, which receive into shared buffers and send with SENDMSG entries.
 
 mod epoll;
 
@@ -21,47 +21,48 @@ use crate::ring::Completion;
 use crate::token::{Operation, Token};
 use crate::{DatagramCounts, DatagramHeader, DatagramKey, Datagrams};
 
-/// The datagram sockets of a driver, and what they share.
+/// The UDP sockets of a driver and their shared buffers.
 #[derive(Default)]
 pub(super) struct DatagramSockets {
     sockets: Vec<DatagramSocket>,
-    /// Made for the first socket.
+    /// Receive buffers for `io_uring`, allocated with the first socket.
     buffers: Option<Buffers>,
-    /// What epoll has instead; made for the first arrival.
+    /// Receive buffers for epoll, allocated on the first receive.
     batch: Option<Batch>,
     #[allow(clippy::vec_box, reason = "the kernel has their addresses")]
     sends: Vec<Box<Outgoing>>,
-    /// Indices of `sends` that are not under way.
+    /// Indices of unused entries of `sends`.
     free: Vec<u32>,
-    /// Arrivals that nobody has taken.
+    /// Completed receives that the caller has not taken yet.
     pub(super) waiting: usize,
 }
 
 #[allow(clippy::struct_excessive_bools, reason = "they vary independently")]
 struct DatagramSocket {
     descriptor: Option<OwnedFd>,
-    /// Says how much room addresses and control messages get; the kernel reads it while armed.
+    /// Sizes of the address and control areas. The kernel reads this while the receive is armed.
     layout: Box<libc::msghdr>,
     armed: bool,
-    /// Buffers filled for this socket, and how far.
+    /// Buffer ID and length of each completed receive.
     received: VecDeque<(u16, usize)>,
-    /// The kernel, or the device behind it, does not cut datagrams.
-    cuts_nothing: bool,
+    /// The kernel or the network device rejected segmentation offload.
+    gso_disabled: bool,
     counts: DatagramCounts,
     /// With epoll: datagrams were reported, and the socket has not been drained since.
     readable: bool,
     /// With epoll: indices of its queued sends, in order.
     unsent: VecDeque<u32>,
-    /// With epoll: those wait for room in the send buffer.
+    /// With epoll: the socket's send buffer is full.
     blocked: bool,
 }
 
 impl Driver {
-    /// Receives on a socket from [`crate::DatagramSettings`], and sends.
+    /// Attaches a socket opened by [`crate::DatagramSettings`] and starts receiving.
     ///
     /// # Errors
     ///
-    /// The kernel's, if it has no ring of buffers. The socket is closed. Linux 6.0 has all that is needed.
+    /// Fails and closes the socket if the kernel lacks provided buffer rings. Linux 6.0 is
+    /// sufficient.
     ///
     /// # Panics
     ///
@@ -81,7 +82,7 @@ impl Driver {
             }
             Backend::Ring(_) => {}
         }
-        // SAFETY: integers and null pointers, for which zero is a value.
+        // SAFETY: all fields are integers or raw pointers, for which zero is valid.
         let mut layout: Box<libc::msghdr> = Box::new(unsafe { core::mem::zeroed() });
         layout.msg_namelen = u32::try_from(ADDRESS_BYTES).expect("addresses are short");
         layout.msg_controllen = CONTROL_BYTES;
@@ -90,7 +91,7 @@ impl Driver {
             layout,
             armed: false,
             received: VecDeque::new(),
-            cuts_nothing: false,
+            gso_disabled: false,
             counts: DatagramCounts::default(),
             readable: false,
             unsent: VecDeque::new(),
@@ -102,18 +103,18 @@ impl Driver {
         Ok(DatagramKey(index))
     }
 
-    /// Hands over what has arrived, in order and at most `arrivals` times; returns how often.
+    /// Passes up to `receives_max` completed receives to `take`, in order, and returns the count.
     ///
-    /// Call it after each [`Self::reap`]: datagrams make no events, and what is left keeps the driver
-    /// from sleeping.
+    /// Call it after each [`Self::reap`]: datagrams raise no events, and the driver does not sleep
+    /// while any are pending.
     pub fn take_datagrams(
         &mut self,
         socket: DatagramKey,
-        arrivals: usize,
+        receives_max: usize,
         mut take: impl FnMut(Datagrams<'_>),
     ) -> usize {
         if self.backend.is_epoll() {
-            return self.receive_datagrams(socket, arrivals, take);
+            return self.receive_datagrams(socket, receives_max, take);
         }
         let DatagramSockets {
             sockets,
@@ -125,14 +126,14 @@ impl Driver {
             return 0;
         };
         let mut taken = 0;
-        while taken < arrivals
+        while taken < receives_max
             && let Some((buffer, bytes)) = socket.received.pop_front()
         {
             match decode(buffers.filled(buffer, bytes), &socket.layout) {
                 Some(datagrams) => take(datagrams),
                 None => socket.counts.dropped += 1,
             }
-            buffers.give_back(buffer);
+            buffers.recycle(buffer);
             taken += 1;
         }
         *waiting -= taken;
@@ -140,13 +141,15 @@ impl Driver {
         taken
     }
 
-    /// Has `write` put datagrams into an empty buffer, and sends them with the next submission to where it
-    /// says. `write` is told how many may go in one send, all of [`DatagramHeader::segment_bytes`] but the
-    /// last; `None` from it sends nothing.
+    /// Queues the datagrams that `write` produces for the next submission.
     ///
-    /// Returns whether something is on its way. `write` is not called while as many sends are under way as
-    /// may be: leave the data where it is and try again after the next reap. Nobody is told what becomes
-    /// of a datagram; those that the kernel refuses are counted.
+    /// `write` gets the maximum number of segments and an empty buffer, and returns the header, or
+    /// `None` to send nothing. Every segment but the last must have
+    /// [`DatagramHeader::segment_bytes`].
+    ///
+    /// Returns whether a send was queued. At the limit of in-flight sends `write` is not called:
+    /// keep the data and retry after the next reap. Sends raise no events, and failures are only
+    /// counted.
     pub fn send_datagrams(
         &mut self,
         socket: DatagramKey,
@@ -172,7 +175,7 @@ impl Driver {
         let Some(descriptor) = &sender.descriptor else {
             return false;
         };
-        let segments_max = if sender.cuts_nothing {
+        let segments_max = if sender.gso_disabled {
             1
         } else {
             DATAGRAM_SEGMENTS_MAX
@@ -184,28 +187,29 @@ impl Driver {
         };
         free.pop();
         outgoing.socket = socket.0;
-        let message = outgoing.address(&header);
-        self.busy += 1;
+        let message = outgoing.prepare(&header);
+        self.in_flight += 1;
         if self.backend.is_epoll() {
             sender.unsent.push_back(index);
             return true;
         }
         let entry = opcode::SendMsg::new(Fd(descriptor.as_raw_fd()), message).build();
         let token = Token::new(Operation::SendDatagrams, index, 0);
-        // SAFETY: the message and all that it points at stand in a box that is neither freed nor used
-        // again until the completion of this entry; a dropped driver waits for that or leaks it.
+        // SAFETY: a box owns the message and everything it references, and is neither freed nor
+        // reused until this entry completes. A dropped driver waits for the completion or leaks the
+        // box.
         unsafe { self.backend.push(&entry.user_data(token.encode())) };
         true
     }
 
-    /// What went wrong with datagrams of the socket so far.
+    /// Returns the socket's error counters.
     #[must_use]
     pub fn datagram_counts(&self, socket: DatagramKey) -> DatagramCounts {
         let socket = self.datagrams.sockets.get(socket.0 as usize);
         socket.map_or_else(DatagramCounts::default, |socket| socket.counts)
     }
 
-    /// Stops receiving and sending on the socket. What has arrived is dropped.
+    /// Closes a UDP socket and discards its received datagrams.
     pub fn close_datagrams(&mut self, socket: DatagramKey) {
         if self.backend.is_epoll() {
             return self.unregister_datagrams(socket);
@@ -225,20 +229,20 @@ impl Driver {
         drop(descriptor);
     }
 
-    /// Receives again wherever that has ended.
+    /// Starts a multishot receive on each open socket that has none.
     fn arm_datagrams(&mut self) {
         for (index, socket) in (0..).zip(&mut self.datagrams.sockets) {
             let Some(descriptor) = socket.descriptor.as_ref().filter(|_| !socket.armed) else {
                 continue;
             };
             socket.armed = true;
-            self.busy += 1;
+            self.in_flight += 1;
             let layout: *const libc::msghdr = &raw const *socket.layout;
             let entry =
                 opcode::RecvMsgMulti::new(Fd(descriptor.as_raw_fd()), layout, Buffers::GROUP);
             let token = Token::new(Operation::ReceiveDatagrams, index, 0);
-            // SAFETY: the layout is boxed in the socket's entry, which stays until the driver is dropped;
-            // that waits for the last completion or leaks it, with the buffers that the kernel writes.
+            // SAFETY: `layout` is boxed and lives as long as the driver. A dropped driver waits for
+            // the last completion, or leaks `layout` along with the receive buffers.
             unsafe { self.backend.push(&entry.build().user_data(token.encode())) };
         }
     }
@@ -247,39 +251,39 @@ impl Driver {
         let socket = &mut self.datagrams.sockets[index as usize];
         if !completion.more {
             socket.armed = false;
-            self.busy -= 1;
+            self.in_flight -= 1;
         }
         match (completion.buffer, usize::try_from(completion.result)) {
             (Some(buffer), Ok(bytes)) if socket.descriptor.is_some() => {
                 socket.received.push_back((buffer, bytes));
                 self.datagrams.waiting += 1;
             }
-            // For a socket that was closed meanwhile, or with an error.
+            // The socket is closed, or the receive failed.
             (Some(buffer), _) => {
                 if let Some(buffers) = &mut self.datagrams.buffers {
-                    buffers.give_back(buffer);
+                    buffers.recycle(buffer);
                 }
             }
-            // Armed again when buffers are given back.
+            // The receive is rearmed when buffers are recycled.
             (None, _) if completion.result == -libc::ENOBUFS => socket.counts.starved += 1,
-            // This kernel has no such operation (Linux 5.19); trying again would go on for ever.
+            // The kernel lacks multishot RECVMSG (Linux 5.19), so rearming would loop forever.
             (None, _) if completion.result == -libc::EINVAL => drop(socket.descriptor.take()),
             (None, _) => {}
         }
     }
 
     pub(super) fn datagrams_sent(&mut self, index: u32, result: i32) {
-        self.busy -= 1;
+        self.in_flight -= 1;
         let outgoing = &mut self.datagrams.sends[index as usize];
         let socket = &mut self.datagrams.sockets[outgoing.socket as usize];
         if result < 0 {
             socket.counts.send_failures += 1;
-            // What a device without checksums says when it is to cut datagrams.
+            // A device without checksum offload rejects GSO with these errors.
             let refused = matches!(-result, libc::EIO | libc::EINVAL);
-            socket.cuts_nothing |= outgoing.segmented && refused;
+            socket.gso_disabled |= outgoing.segmented && refused;
         }
         if outgoing.bytes.capacity() > DATAGRAM_BUFFER_KEPT_BYTES {
-            // To shrink it would copy what nobody needs, and so would the next growth.
+            // Shrinking would copy stale data, and so would the next growth.
             outgoing.bytes = Vec::new();
         } else {
             outgoing.bytes.clear();
@@ -288,7 +292,7 @@ impl Driver {
     }
 }
 
-/// What the kernel wrote into a buffer; `None` if it had to cut something.
+/// Parses a multishot RECVMSG buffer; `None` if it was truncated.
 fn decode<'a>(buffer: &'a [u8], layout: &libc::msghdr) -> Option<Datagrams<'a>> {
     let parts = RecvMsgOut::parse(buffer, layout).ok()?;
     if parts.is_payload_truncated() || parts.is_control_data_truncated() {

@@ -11,10 +11,10 @@ use nix::sys::epoll::EpollFlags;
 use socket2::{SockRef, Socket};
 
 use super::Driver;
-use super::send::call;
+use super::send::send_nonblocking;
 use crate::limits::{ACCEPT_HEADROOM, EPOLL_ACCEPTS_MAX, SINGLE_ACCEPTS};
 use crate::ring::Completion;
-use crate::slots::{Busy, Watch};
+use crate::slots::{InFlight, PollState};
 use crate::token::{Operation, Token};
 use crate::{Event, ListenerKey, SocketKey};
 
@@ -46,7 +46,7 @@ impl Driver {
         }
     }
 
-    /// Registers what the socket waits for now. The kernel checks its readiness anew, so no edge is missed.
+    /// Updates the socket's epoll interest. The kernel rechecks readiness, so no edge is missed.
     pub(super) fn register(&mut self, key: SocketKey) {
         let Some(slot) = self.slots.open(key) else {
             return;
@@ -55,8 +55,11 @@ impl Driver {
             return;
         };
         let mut flags = EpollFlags::EPOLLET;
-        flags.set(READ, slot.watch != Watch::No);
-        flags.set(EpollFlags::EPOLLOUT, !matches!(slot.busy, Busy::Nothing));
+        flags.set(READ, slot.watch != PollState::No);
+        flags.set(
+            EpollFlags::EPOLLOUT,
+            !matches!(slot.in_flight, InFlight::Idle),
+        );
         let token = Token::new(Operation::Poll, key.index, key.generation);
         let poller = self.backend.poller();
         let result = if slot.registered {
@@ -70,20 +73,24 @@ impl Driver {
         };
         // Out of memory, or of `fs.epoll.max_user_watches`: the connection ends instead of hanging.
         _ = SockRef::from(descriptor).shutdown(std::net::Shutdown::Both);
-        if slot.watch != Watch::No {
+        if slot.watch != PollState::No {
             let (socket, tag, ended) = (key, slot.tag, true);
             self.events.push(Event::Readable { socket, tag, ended });
         }
         self.fail_operation(key, errno as i32);
     }
 
-    /// Ends the send or connect that waits for the socket, if there is one.
+    /// Fails the socket's pending send or connect, if any.
     pub(super) fn fail_operation(&mut self, key: SocketKey, errno: i32) {
         let SocketKey { index, generation } = key;
-        match self.slots.current(index, generation).map(|slot| &slot.busy) {
-            Some(Busy::Connecting(_)) => self.connect_completed(index, generation, -errno),
-            Some(Busy::Sending(_)) => self.send_completed(index, generation, -errno),
-            Some(Busy::Nothing) | None => {}
+        match self
+            .slots
+            .current(index, generation)
+            .map(|slot| &slot.in_flight)
+        {
+            Some(InFlight::Connecting(_)) => self.connect_completed(index, generation, -errno),
+            Some(InFlight::Sending(_)) => self.send_completed(index, generation, -errno),
+            Some(InFlight::Idle) | None => {}
         }
     }
 
@@ -92,7 +99,8 @@ impl Driver {
         let Some(slot) = self.slots.open(key) else {
             return;
         };
-        let (Busy::Connecting(address), Some(descriptor)) = (&slot.busy, &slot.descriptor) else {
+        let (InFlight::Connecting(address), Some(descriptor)) = (&slot.in_flight, &slot.descriptor)
+        else {
             return;
         };
         let socket = SockRef::from(descriptor);
@@ -110,9 +118,9 @@ impl Driver {
         let is_watched = self
             .slots
             .open(key)
-            .is_some_and(|slot| slot.watch != Watch::No);
+            .is_some_and(|slot| slot.watch != PollState::No);
         if is_watched && flags.intersects(READ.union(ENDED)) {
-            // The bits of epoll are those of poll.
+            // epoll and poll use the same event bits.
             let completion = Completion {
                 user_data: 0,
                 result: flags.bits(),
@@ -134,21 +142,21 @@ impl Driver {
         let Some(descriptor) = &slot.descriptor else {
             return;
         };
-        match &mut slot.busy {
-            Busy::Connecting(_) => {
+        match &mut slot.in_flight {
+            InFlight::Connecting(_) => {
                 let error = SockRef::from(descriptor).take_error().unwrap_or_else(Some);
                 self.connect_completed(index, generation, error.map_or(0, |it| -errno(&it)));
             }
-            Busy::Nothing => {}
-            Busy::Sending(outbox) => {
-                let result = match call(descriptor.as_fd(), outbox) {
+            InFlight::Idle => {}
+            InFlight::Sending(outbox) => {
+                let result = match send_nonblocking(descriptor.as_fd(), outbox) {
                     Ok(bytes) => i32::try_from(bytes).expect("Linux sends less than 2 GiB at once"),
                     Err(errno) => -errno,
                 };
                 // This registers again if bytes are left.
                 self.send_completed(index, generation, result);
                 let slot = self.slots.open(key);
-                if slot.is_some_and(|slot| matches!(slot.busy, Busy::Nothing)) {
+                if slot.is_some_and(|slot| matches!(slot.in_flight, InFlight::Idle)) {
                     self.register(key);
                 }
             }

@@ -1,4 +1,4 @@
-//! From completions to events.
+//! Converts completions into events.
 
 use super::Driver;
 use crate::Event;
@@ -7,7 +7,7 @@ use crate::ring::Completion;
 use crate::token::{Operation, Token};
 
 impl Driver {
-    /// Appends what has happened to `events`, in the order in which it happened for each socket.
+    /// Appends all new events to `events`, in order for each socket.
     pub fn reap(&mut self, events: &mut Vec<Event>) {
         if let Backend::Ring(ring) = &mut self.backend {
             let mut completions = core::mem::take(&mut self.completions);
@@ -22,8 +22,8 @@ impl Driver {
         events.append(&mut self.events);
     }
 
-    /// Moves what happened without a completion to `events`: what [`Self::flush`] has sent. No
-    /// system call, and nothing that [`Self::reap`] would not report later.
+    /// Moves events that needed no completion, such as the direct sends of [`Self::flush`], to
+    /// `events`. Makes no system call. [`Self::reap`] would otherwise report them.
     pub fn take_events(&mut self, events: &mut Vec<Event>) {
         events.append(&mut self.events);
     }
@@ -39,7 +39,7 @@ impl Driver {
         } = token;
         match operation {
             Operation::Accept => self.accept_completed(index, completion),
-            // What it cancelled completes itself; what it did not find had completed already.
+            // The target operation posts its own completion, or has already done so.
             Operation::Cancel => {}
             Operation::Close => self.close_completed(index, generation),
             Operation::Connect => self.connect_completed(index, generation, completion.result),

@@ -1,4 +1,4 @@
-//! Receiving.
+//! Receiving from stream sockets.
 
 use std::os::fd::AsRawFd;
 
@@ -7,19 +7,19 @@ use nix::sys::socket::{MsgFlags, recv};
 
 use super::Driver;
 use crate::ring::Completion;
-use crate::slots::Watch;
+use crate::slots::PollState;
 use crate::{Event, SocketKey};
 
-/// Why no bytes came.
+/// Why a receive returned no data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReceiveError {
-    /// The connection broke, or the key is void; close the socket.
+    /// The connection failed or the key is stale; close the socket.
     #[error("the connection is broken: {0}")]
     Broken(Errno),
-    /// Nothing has arrived; an [`Event::Readable`] follows when something does.
+    /// The receive would block. [`Event::Readable`] follows when data arrives.
     #[error("nothing has arrived")]
     Empty,
-    /// The peer will send no more; close the socket, after sending what there is to send.
+    /// End of stream. Send any remaining data, then close the socket.
     #[error("the peer has finished")]
     Finished,
 }
@@ -27,8 +27,8 @@ pub enum ReceiveError {
 impl Driver {
     /// Receives into `buffer` without waiting; one system call. Returns the number of bytes, at least 1.
     ///
-    /// Fewer than `buffer` holds means that the socket was drained at that moment; what comes later,
-    /// the end included, is reported by another [`Event::Readable`].
+    /// A short read means that the socket was drained. Later data, or a later end of stream, raises
+    /// another [`Event::Readable`].
     ///
     /// # Errors
     ///
@@ -54,12 +54,12 @@ impl Driver {
         let Some(slot) = self.slots.current(index, generation) else {
             return;
         };
-        slot.watch = Watch::Seen;
+        slot.watch = PollState::Submitted;
         let (socket, tag) = (slot.key(index), slot.tag);
         if self.slots.open(socket).is_none() {
             return;
         }
-        // A failed poll is reported like readiness: receiving tells what is wrong.
+        // Report a failed poll as readiness, so that the next receive returns the error.
         let end: i32 = (libc::POLLRDHUP | libc::POLLHUP | libc::POLLERR).into();
         let ended = completion.result < 0 || completion.result & end != 0;
         self.events.push(Event::Readable { socket, tag, ended });

@@ -1,4 +1,4 @@
-//! Sending: one operation under way per socket.
+//! Sending on stream sockets, with at most one send in flight per socket.
 
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
@@ -8,37 +8,37 @@ use io_uring::{opcode, squeue};
 use super::Driver;
 use crate::limits::CALLS_PER_FLUSH_MAX;
 use crate::outbox::Remaining;
-use crate::slots::Busy;
+use crate::slots::InFlight;
 use crate::token::{Operation, Token};
 use crate::{Event, Outbox, SendFailure, SendPath, SocketKey};
 
 impl Driver {
-    /// Where to put bytes for `socket`; they leave after the next [`Self::flush`]. `bytes` is how many
-    /// are to come at least. `None` if the key is void.
+    /// Returns the socket's outbox, which the next [`Self::flush`] sends, or `None` for a stale
+    /// key. `bytes` is a size hint: the minimum that the caller will write.
     pub fn outbox(&mut self, socket: SocketKey, bytes: usize) -> Option<&mut Outbox> {
         let slot = self.slots.open(socket)?;
         if !slot.dirty {
             slot.dirty = true;
             self.dirty.push(socket.index);
         }
-        Some(slot.open.get_or_insert_with(|| self.pool.take(bytes)))
+        Some(slot.queued.get_or_insert_with(|| self.pool.take(bytes)))
     }
 
-    /// Bytes that wait to be sent or are being sent.
+    /// Number of bytes that are queued or in flight.
     #[must_use]
     pub fn queued_bytes(&mut self, socket: SocketKey) -> usize {
         let Some(slot) = self.slots.open(socket) else {
             return 0;
         };
-        let open = slot.open.as_ref().map_or(0, |open| open.bytes());
-        match &slot.busy {
-            Busy::Sending(outbox) => open + outbox.bytes(),
-            Busy::Connecting(_) | Busy::Nothing => open,
+        let queued = slot.queued.as_ref().map_or(0, |queued| queued.bytes());
+        match &slot.in_flight {
+            InFlight::Sending(outbox) => queued + outbox.bytes(),
+            InFlight::Connecting(_) | InFlight::Idle => queued,
         }
     }
 
-    /// Starts one send for each socket that has bytes and none under way. The others follow when
-    /// theirs completes and [`Self::flush`] is called again.
+    /// Starts a send on each socket that has queued data. A socket with a send in flight is served
+    /// by the first flush after that send completes.
     pub fn flush(&mut self) {
         let mut dirty = core::mem::take(&mut self.dirty);
         let by_call = match self.settings.send_path {
@@ -52,8 +52,8 @@ impl Driver {
         self.dirty = dirty;
     }
 
-    /// Sends what waits for one socket, as far as the kernel takes it at once: what is written in pieces then uses the same
-    /// memory for each of them. The rest follows as with [`Self::flush`].
+    /// Flushes one socket, so that a caller that writes in chunks can reuse the same buffer. Data
+    /// that the kernel does not accept immediately follows as with [`Self::flush`].
     pub fn flush_socket(&mut self, socket: SocketKey) {
         if self.slots.open(socket).is_some() {
             let by_call = self.settings.send_path != SendPath::Entry;
@@ -66,21 +66,21 @@ impl Driver {
             return;
         };
         slot.dirty = false;
-        if !matches!(slot.busy, Busy::Nothing) {
-            // The completion marks it again.
+        if !matches!(slot.in_flight, InFlight::Idle) {
+            // The completion marks the socket dirty again.
             return;
         }
-        let Some(outbox) = slot.open.take() else {
+        let Some(outbox) = slot.queued.take() else {
             return;
         };
         let Some(descriptor) = slot.descriptor.as_ref().filter(|_| !outbox.is_empty()) else {
-            self.pool.give(outbox);
+            self.pool.recycle(outbox);
             return;
         };
         let key = slot.key(index);
         let mut outbox = outbox;
         if by_call {
-            match call(descriptor.as_fd(), &mut outbox) {
+            match send_nonblocking(descriptor.as_fd(), &mut outbox) {
                 Ok(0) | Err(libc::EAGAIN | libc::EINTR | libc::ENOBUFS) => {}
                 Ok(bytes) => {
                     outbox.advance(bytes);
@@ -92,12 +92,12 @@ impl Driver {
                         left,
                     });
                     if left == 0 {
-                        self.pool.give(outbox);
+                        self.pool.recycle(outbox);
                         return;
                     }
                 }
                 Err(errno) => {
-                    self.pool.give(outbox);
+                    self.pool.recycle(outbox);
                     let (tag, failure) = (slot.tag, SendFailure(errno));
                     self.events.push(Event::SendFailed {
                         socket: key,
@@ -108,12 +108,12 @@ impl Driver {
                 }
             }
         }
-        slot.busy = Busy::Sending(outbox);
-        self.busy += 1;
+        slot.in_flight = InFlight::Sending(outbox);
+        self.in_flight += 1;
         self.push_send(key);
     }
 
-    /// Queues the send of what is left in the outbox of a socket that is being sent.
+    /// Queues a send for the remainder of the socket's in-flight outbox.
     fn push_send(&mut self, key: SocketKey) {
         if self.backend.is_epoll() {
             return self.register(key);
@@ -121,14 +121,15 @@ impl Driver {
         let Some(slot) = self.slots.open(key) else {
             return;
         };
-        let (Busy::Sending(outbox), Some(descriptor)) = (&mut slot.busy, &slot.descriptor) else {
-            unreachable!("only an open socket with an outbox under way is sent");
+        let (InFlight::Sending(outbox), Some(descriptor)) = (&mut slot.in_flight, &slot.descriptor)
+        else {
+            unreachable!("a send needs an open socket and an in-flight outbox");
         };
         let entry = entry(Fd(descriptor.as_raw_fd()), outbox);
         let token = Token::new(Operation::Send, key.index, key.generation);
-        // SAFETY: the entry points into the boxed outbox (its buffer, its shared bytes, its list of
-        // pieces), which the slot keeps unchanged until the completion of this entry; a dropped driver
-        // waits for that or leaks it.
+        // SAFETY: the entry references the boxed outbox (its buffer, shared bytes and iovecs),
+        // which the slot keeps unchanged until the entry completes. A dropped driver waits for the
+        // completion or leaks the outbox.
         unsafe { self.backend.push(&entry.user_data(token.encode())) };
     }
 
@@ -136,8 +137,8 @@ impl Driver {
         let Some(slot) = self.slots.current(index, generation) else {
             return;
         };
-        let Busy::Sending(mut outbox) = core::mem::take(&mut slot.busy) else {
-            unreachable!("a send completes while its outbox is under way");
+        let InFlight::Sending(mut outbox) = core::mem::take(&mut slot.in_flight) else {
+            unreachable!("a completed send has an in-flight outbox");
         };
         let (key, tag) = (slot.key(index), slot.tag);
         let taken = match usize::try_from(result) {
@@ -147,12 +148,12 @@ impl Driver {
         };
         outbox.advance(taken);
         if self.slots.open(key).is_none() {
-            // Closed meanwhile; what is left would have been cancelled.
-            self.send_over(index, outbox);
+            // The socket is closing, so discard the remainder.
+            self.finish_send(index, outbox);
             return;
         }
-        let slot = self.slots.open(key).expect("checked just now");
-        let left = outbox.bytes() + slot.open.as_ref().map_or(0, |open| open.bytes());
+        let slot = self.slots.open(key).expect("the socket is open");
+        let left = outbox.bytes() + slot.queued.as_ref().map_or(0, |queued| queued.bytes());
         self.events.push(Event::Sent {
             socket: key,
             tag,
@@ -160,7 +161,7 @@ impl Driver {
             left,
         });
         if !outbox.is_empty() {
-            slot.busy = Busy::Sending(outbox);
+            slot.in_flight = InFlight::Sending(outbox);
             self.push_send(key);
             return;
         }
@@ -168,14 +169,14 @@ impl Driver {
             slot.dirty = true;
             self.dirty.push(index);
         }
-        self.send_over(index, outbox);
+        self.finish_send(index, outbox);
     }
 
     fn send_failed(&mut self, key: SocketKey, tag: u64, outbox: Box<Outbox>, errno: i32) {
         if let Some(slot) = self.slots.open(key) {
-            // What would have come behind can't leave either.
-            if let Some(open) = slot.open.take() {
-                self.pool.give(open);
+            // Data queued after the failed send cannot be sent either.
+            if let Some(queued) = slot.queued.take() {
+                self.pool.recycle(queued);
             }
             self.events.push(Event::SendFailed {
                 socket: key,
@@ -183,12 +184,12 @@ impl Driver {
                 failure: SendFailure(errno),
             });
         }
-        self.send_over(key.index, outbox);
+        self.finish_send(key.index, outbox);
     }
 
-    fn send_over(&mut self, index: u32, outbox: Box<Outbox>) {
-        self.busy -= 1;
-        self.pool.give(outbox);
+    fn finish_send(&mut self, index: u32, outbox: Box<Outbox>) {
+        self.in_flight -= 1;
+        self.pool.recycle(outbox);
         self.free_if_done(index);
     }
 }
@@ -211,8 +212,11 @@ fn entry(descriptor: Fd, outbox: &mut Outbox) -> squeue::Entry {
     }
 }
 
-/// Sends what the socket takes at once.
-pub(super) fn call(descriptor: BorrowedFd<'_>, outbox: &mut Outbox) -> Result<usize, i32> {
+/// Sends with one non-blocking system call. Returns the byte count or the errno.
+pub(super) fn send_nonblocking(
+    descriptor: BorrowedFd<'_>,
+    outbox: &mut Outbox,
+) -> Result<usize, i32> {
     let flags = libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
     let descriptor = descriptor.as_raw_fd();
     let result = match outbox.remaining() {
@@ -221,7 +225,7 @@ pub(super) fn call(descriptor: BorrowedFd<'_>, outbox: &mut Outbox) -> Result<us
             unsafe { libc::send(descriptor, bytes.cast(), length, flags) }
         }
         Remaining::Vectored(header) => {
-            // SAFETY: `header` and the pieces it names are borrowed with the outbox through the call.
+            // SAFETY: `header` and its iovecs belong to the outbox, which is borrowed for the call.
             unsafe { libc::sendmsg(descriptor, header, flags) }
         }
     };

@@ -1,4 +1,4 @@
-//! Being woken and waking others.
+//! Wake-ups between threads.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -14,7 +14,7 @@ use crate::backend::Backend;
 use crate::token::{Operation, Token};
 use crate::{Event, ProbeError, WakePath, Waker};
 
-/// Names a driver that this one may wake.
+/// Identifies another driver that this one can wake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PeerId(u32);
 
@@ -25,7 +25,7 @@ pub(super) fn waker(backend: &Backend) -> Result<Waker, ProbeError> {
         let descriptor = Arc::new(EventFd::from_value_and_flags(0, flags)?);
         let ring = match backend {
             Backend::Epoll(poller) => {
-                // Each write is an edge, so nobody has to read the descriptor.
+                // Each write triggers an edge, so the eventfd never needs to be read.
                 let flags = EpollFlags::EPOLLIN | EpollFlags::EPOLLET;
                 let token = Token::new(Operation::WokenByDescriptor, 0, 0);
                 poller.add(descriptor.as_fd(), flags, token)?;
@@ -42,13 +42,13 @@ pub(super) fn waker(backend: &Backend) -> Result<Waker, ProbeError> {
 }
 
 impl Driver {
-    /// What other threads wake this driver with.
+    /// Returns a handle with which other threads can wake this driver.
     #[must_use]
     pub fn waker(&self) -> Waker {
         self.waker.clone()
     }
 
-    /// Makes another driver known, to be woken by [`Self::wake_peer`].
+    /// Registers another driver for [`Self::wake_peer`].
     ///
     /// # Panics
     ///
@@ -59,7 +59,7 @@ impl Driver {
         PeerId(number)
     }
 
-    /// Wakes the peer, with the next submission or at once, as [`WakePath`] says.
+    /// Wakes the peer, immediately or with the next submission, depending on the [`WakePath`].
     pub fn wake_peer(&mut self, peer: PeerId) {
         let Some(waker) = self.peers.get(peer.0 as usize) else {
             return;
@@ -75,7 +75,7 @@ impl Driver {
     }
 
     pub(super) fn arm_waker(&mut self) {
-        // Each write to the descriptor completes the multishot poll once more; nobody has to read it.
+        // Each write completes the multishot poll again, so the eventfd never needs to be read.
         let descriptor = Fd(self.waker.descriptor.as_fd().as_raw_fd());
         let events = u32::from(libc::POLLIN.cast_unsigned());
         let entry = opcode::PollAdd::new(descriptor, events).multi(true).build();
@@ -83,7 +83,7 @@ impl Driver {
     }
 
     pub(super) fn woken(&mut self) {
-        // Any number of wakes is one reason to look around.
+        // Coalesce consecutive wake-ups.
         if !matches!(self.events.last(), Some(Event::Woken)) {
             self.events.push(Event::Woken);
         }
@@ -93,7 +93,8 @@ impl Driver {
         if result < 0
             && let Some(waker) = self.peers.get(peer as usize)
         {
-            // The peer's completion queue is full, or its kernel can't; the other way always works.
+            // The peer's completion queue is full, or ring messages are unsupported. Fall back to
+            // the eventfd.
             waker.wake();
         }
     }

@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a loop with a deadline, and an echo server in a thread.
+//! Test harness: an event loop with a deadline, and an echo server thread.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -28,7 +28,7 @@ pub fn driver_settings() -> DriverSettings {
     }
 }
 
-/// Turns `driver` until `step` says that it is done.
+/// Runs `driver` until `step` returns `true`.
 ///
 /// # Panics
 ///
@@ -64,7 +64,7 @@ pub fn receive_all(driver: &mut Driver, socket: SocketKey, into: &mut Vec<u8>) -
     }
 }
 
-/// A thread that sends back what it gets.
+/// An echo server on its own thread.
 pub struct EchoServer {
     pub address: SocketAddr,
     stop: Arc<AtomicBool>,

@@ -24,7 +24,7 @@ impl Driver {
     pub(super) fn receive_datagrams(
         &mut self,
         key: DatagramKey,
-        arrivals: usize,
+        receives_max: usize,
         mut take: impl FnMut(Datagrams<'_>),
     ) -> usize {
         let DatagramSockets { sockets, batch, .. } = &mut self.datagrams;
@@ -35,9 +35,9 @@ impl Driver {
             return 0;
         };
         let mut taken = 0;
-        while socket.readable && taken < arrivals {
+        while socket.readable && taken < receives_max {
             let batch = batch.get_or_insert_with(Batch::new);
-            let wanted = (arrivals - taken).min(Batch::SIZE);
+            let wanted = (receives_max - taken).min(Batch::SIZE);
             let received = batch.receive(descriptor.as_fd(), wanted, |datagrams| match datagrams {
                 Some(datagrams) => take(datagrams),
                 None => socket.counts.dropped += 1,
@@ -48,7 +48,8 @@ impl Driver {
         taken
     }
 
-    /// Sends what is queued, as far as the sockets' buffers take it. Returns whether a send ended.
+    /// Sends queued datagrams until the socket buffers are full. Returns whether any send
+    /// completed.
     pub(in crate::driver) fn send_queued_datagrams(&mut self) -> bool {
         // With epoll, only queued sends occupy a buffer.
         let before = self.datagrams.free.len();
@@ -83,7 +84,7 @@ impl Driver {
         Some((send, result))
     }
 
-    /// Waits for room in the socket's send buffer, or stops waiting.
+    /// Enables or disables polling for writability.
     fn set_blocked(&mut self, index: u32, blocked: bool) {
         let socket = &mut self.datagrams.sockets[index as usize];
         let Some(descriptor) = &socket.descriptor else {
