@@ -89,7 +89,7 @@ impl Engine {
         assert!(!settings.listeners.is_empty(), "an engine has a listener");
         assert!(
             info.shard.index() < info.shards,
-            "a shard is one of the shards"
+            "the shard index is in range"
         );
         let mut engine = Self {
             router: Router::new(&info, settings.route_cache_topics),
@@ -154,7 +154,7 @@ impl Engine {
             return Err(refused);
         }
         self.clients.counters.client_connect += 1;
-        Ok(self.take_in(Connection::new(listener, peer, now), now))
+        Ok(self.insert_connection(Connection::new(listener, peer, now), now))
     }
 
     /// Whether a listener would accept another connection. This is a hint for transports with a
@@ -190,10 +190,10 @@ impl Engine {
         if let Some(granted) = &handover.granted {
             connection.pending_mut().authenticated = Some(Ok(granted.clone()));
         }
-        self.take_in(connection, now)
+        self.insert_connection(connection, now)
     }
 
-    fn take_in(&mut self, mut connection: Connection, now: Instant) -> ConnectionKey {
+    fn insert_connection(&mut self, mut connection: Connection, now: Instant) -> ConnectionKey {
         connection.zone = self.clients.listeners.of(connection.listener).zone;
         let mqtt = self.clients.settings.zone(connection.zone);
         let due = connection.accepted_at + mqtt.connect_timeout;
@@ -206,15 +206,17 @@ impl Engine {
     pub fn handle_input(&mut self, input: Input, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
         match input {
-            Input::Answer { from, answer } => self.handle_answer(from, answer, now, out),
+            Input::Answer { from, answer } => self.handle_ring_reply(from, answer, now, out),
             Input::Aside { connection, aside } => {
-                self.deliveries_aside(connection, &aside, now, out);
+                self.handle_blocked_streams(connection, &aside, now, out);
             }
             Input::Closed { connection } => self.connection_lost(connection, now, out),
             Input::Control(input) => self.handle_control(*input, now, out),
-            Input::Durable { from, through } => self.reached(from, through, now, out),
-            Input::Entry { from, entry } => self.handle_entry(from, entry, now, out),
-            Input::Moved { connection, peer } => self.moved(connection, peer, now, out),
+            Input::Durable { from, through } => self.handle_durable(from, through, now, out),
+            Input::Entry { from, entry } => self.handle_ring_message(from, entry, now, out),
+            Input::Moved { connection, peer } => {
+                self.handle_address_change(connection, peer, now, out);
+            }
             Input::Room { to, slots } => self.handle_room(to, slots, out),
             Input::Sent { connection, bytes } => self.handle_sent(connection, bytes, now, out),
             Input::StreamLost {
@@ -229,11 +231,11 @@ impl Engine {
 
     fn handle_room(&mut self, to: ShardId, slots: usize, out: &mut Outputs) {
         self.rings.set_room(to, slots, out);
-        self.go_on_towards(to, out);
+        self.resume_ring_waiters(to, out);
     }
 
     /// Resumes the publishers that were blocked on the ring to a shard, if it has free slots.
-    fn go_on_towards(&mut self, to: ShardId, out: &mut Outputs) {
+    fn resume_ring_waiters(&mut self, to: ShardId, out: &mut Outputs) {
         for connection in self.rings.take_waiting(to) {
             self.resume(connection, crate::clients::Wait::Room, out);
         }

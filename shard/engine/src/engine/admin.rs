@@ -27,7 +27,7 @@ impl Engine {
             ControlInput::Authenticated {
                 connection,
                 verdict,
-            } => self.authenticated_as(connection, verdict, out),
+            } => self.handle_authentication_reply(connection, verdict, out),
             ControlInput::Challenge {
                 connection,
                 data,
@@ -50,7 +50,9 @@ impl Engine {
                 occasion,
                 verdicts,
                 lasts,
-            } => self.authorized((connection, occasion), verdicts, now + lasts, out),
+            } => {
+                self.handle_authorization_reply((connection, occasion), verdicts, now + lasts, out);
+            }
             ControlInput::Hooked {
                 connection,
                 verdict,
@@ -97,7 +99,7 @@ impl Engine {
         });
     }
 
-    fn authenticated_as(
+    fn handle_authentication_reply(
         &mut self,
         key: ConnectionKey,
         verdict: Result<Grant, ReasonCode>,
@@ -120,7 +122,7 @@ impl Engine {
 
     /// Stores the external authorizer's reply for a packet or a session resume, and resumes the
     /// connection.
-    fn authorized(
+    fn handle_authorization_reply(
         &mut self,
         (key, occasion): (ConnectionKey, AclTrigger),
         verdicts: Vec<Permission>,

@@ -21,19 +21,19 @@ pub(crate) use self::recheck::Recheck;
 
 impl Clients {
     /// Evaluates the policy for a connected client. Also returns whether a rule matched.
-    fn judge(&self, key: SessionKey, intent: &AclAction<'_>) -> (Permission, bool) {
+    fn judge(&self, key: SessionKey, action: &AclAction<'_>) -> (Permission, bool) {
         let session = self.sessions.get(key);
         let connection = session.and_then(|session| self.connections.get(session.connection?));
         let Some((session, connection)) = session.zip(connection) else {
             return (Permission::Deny, true);
         };
-        let who = session.who(connection, &self.listeners);
-        self.authorizer.policy().judge(&who, intent)
+        let principal = session.who(connection, &self.listeners);
+        self.authorizer.policy().judge(&principal, action)
     }
 
     /// Evaluates the policy for a connected client.
-    fn permission(&self, key: SessionKey, intent: &AclAction<'_>) -> Permission {
-        self.judge(key, intent).0
+    fn permission(&self, key: SessionKey, action: &AclAction<'_>) -> Permission {
+        self.judge(key, action).0
     }
 
     /// Converts an effective topic or filter to the form that ACL rules match against.
@@ -47,7 +47,7 @@ impl Clients {
 
 impl Engine {
     /// Authorizes a PUBLISH. Also returns the decision counts for the metrics.
-    pub(super) fn rights_to_publish(
+    pub(super) fn authorize_publish(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -58,28 +58,28 @@ impl Engine {
         if !self.clients.authorizer.is_restricted() {
             return (Authorization::ALL, DecisionCounts::default());
         }
-        let intent = AclAction::Publish {
+        let action = AclAction::Publish {
             topic: self.clients.visible(session, named.as_str()),
             qos: publish.qos,
             retain: publish.retain,
         };
-        let (permission, is_matched) = self.clients.judge(session, &intent);
-        let checked = [(intent, permission)];
+        let (permission, is_matched) = self.clients.judge(session, &action);
+        let checked = [(action, permission)];
         if self.tracer.is_some() {
             self.note_acl_traces(key, |it| it.asker(session), &checked);
         }
-        let rights = if permission == Permission::Allow {
+        let authorization = if permission == Permission::Allow {
             Authorization::ALL
         } else {
-            self.rights_of(key, session, &checked, out)
+            self.authorize_actions(key, session, &checked, out)
         };
         let unmatched = u64::from(!is_matched);
-        let counts = self.decision_counts(key, session, &checked, &rights, unmatched);
-        (rights, counts)
+        let counts = self.decision_counts(key, session, &checked, &authorization, unmatched);
+        (authorization, counts)
     }
 
     /// Authorizes each filter of a SUBSCRIBE. Also returns the decision counts for the metrics.
-    pub(super) fn rights_to_subscribe(
+    pub(super) fn authorize_subscribe(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -97,7 +97,7 @@ impl Engine {
                 (named, request.qos)
             })
             .collect();
-        let intents = named.iter().map(|(named, qos)| AclAction::Subscribe {
+        let actions = named.iter().map(|(named, qos)| AclAction::Subscribe {
             filter: self.clients.visible(session, named),
             qos: *qos,
         });
@@ -107,17 +107,17 @@ impl Engine {
             unmatched += u64::from(!is_matched);
             (intent, permission)
         };
-        let checked: Vec<_> = intents.map(judge).collect();
+        let checked: Vec<_> = actions.map(judge).collect();
         if self.tracer.is_some() {
             self.note_acl_traces(key, |it| it.asker(session), &checked);
         }
-        let rights = self.rights_of(key, session, &checked, out);
-        let counts = self.decision_counts(key, session, &checked, &rights, unmatched);
-        (rights, counts)
+        let authorization = self.authorize_actions(key, session, &checked, out);
+        let counts = self.decision_counts(key, session, &checked, &authorization, unmatched);
+        (authorization, counts)
     }
 
     /// Authorizes the will of a CONNECT.
-    pub(super) fn right_to_will(
+    pub(super) fn authorize_will(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -137,7 +137,7 @@ impl Engine {
             let identity = self.identity(key, connect, (client, granted));
             topic.to_mut().insert_str(0, &identity.mount);
         }
-        let intent = AclAction::Publish {
+        let action = AclAction::Publish {
             topic: &topic,
             qos: will.qos,
             retain: will.retain,
@@ -145,53 +145,61 @@ impl Engine {
         let Some(who) = self.clients.newcomer(key, connect, client, granted) else {
             return Authorization::Forfeited;
         };
-        let permission = self.clients.authorizer.policy().permit(&who, &intent);
-        let asker = |clients: &Clients| clients.new_asker(key, connect, (client, granted));
+        let permission = self.clients.authorizer.policy().permit(&who, &action);
+        let principal = |clients: &Clients| clients.new_asker(key, connect, (client, granted));
         if self.tracer.is_some() {
-            self.note_acl_traces(key, asker, &[(intent, permission)]);
+            self.note_acl_traces(key, principal, &[(action, permission)]);
         }
         if permission == Permission::Allow {
             return Authorization::ALL;
         }
-        self.settle_rights(key, asker, &[(intent, permission)], DeniedAction::Will, out)
+        self.resolve_authorization(
+            key,
+            principal,
+            &[(action, permission)],
+            DeniedAction::Will,
+            out,
+        )
     }
 
-    fn rights_of(
+    fn authorize_actions(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
         checked: &[(AclAction<'_>, Permission)],
         out: &mut Outputs,
     ) -> Authorization {
-        let asker = |clients: &Clients| clients.asker(session);
-        self.settle_rights(key, asker, checked, DeniedAction::Wish, out)
+        let principal = |clients: &Clients| clients.asker(session);
+        self.resolve_authorization(key, principal, checked, DeniedAction::Wish, out)
     }
 
     /// Combines the policy's decisions with fresh or cached ones from the external authorizer, and
     /// reports denials. Parks the packet if a request is needed.
-    fn settle_rights(
+    fn resolve_authorization(
         &mut self,
         key: ConnectionKey,
-        asker: impl Fn(&Clients) -> Option<OwnedPrincipal>,
+        principal: impl Fn(&Clients) -> Option<OwnedPrincipal>,
         checked: &[(AclAction<'_>, Permission)],
         act: fn(AclRequest) -> DeniedAction,
         out: &mut Outputs,
     ) -> Authorization {
         if self.clients.authorizer.cache_mut().has_earlier() {
-            self.renew_decisions(key, &asker, checked);
+            self.renew_decisions(key, &principal, checked);
         }
-        let is_answered = self.is_answered(key, &asker, checked);
-        let permissions = match self.permissions(key, checked, is_answered) {
+        let has_valid_reply = self.has_valid_reply(key, &principal, checked);
+        let permissions = match self.permissions(key, checked, has_valid_reply) {
             Some(Ok(permissions)) => permissions,
-            Some(Err(wishes)) => return self.ask_for_rights(key, asker, wishes, out),
+            Some(Err(requests)) => {
+                return self.request_authorization(key, principal, requests, out);
+            }
             None => return Authorization::Forfeited,
         };
-        for ((intent, _), permission) in checked.iter().zip(&permissions) {
+        for ((action, _), permission) in checked.iter().zip(&permissions) {
             if *permission != Permission::Allow {
-                let act = act(intent.to_request());
+                let act = act(action.to_request());
                 let clients = &mut self.clients;
                 let why = (DenyReason::Access, ReasonCode::NotAuthorized);
-                clients.report_denial(&asker, act, why, out);
+                clients.report_denial(&principal, act, why, out);
             }
         }
         Authorization::of(&permissions)
@@ -201,40 +209,40 @@ impl Engine {
     fn renew_decisions(
         &mut self,
         key: ConnectionKey,
-        asker: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
+        principal: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
         checked: &[(AclAction<'_>, Permission)],
     ) {
         let clients = &mut self.clients;
         let Some(connection) = clients.connections.get(key) else {
             return;
         };
-        let whose = (key, connection.peer);
-        for (intent, _) in checked {
-            if let Some(edition) = clients.authorizer.cache_mut().earlier(whose, intent)
-                && let Some(asker) = asker(clients)
-                && let who = asker.who()
-                && clients.authorizer.policy().keeps(edition, &who, intent)
+        let cache_key = (key, connection.peer);
+        for (action, _) in checked {
+            if let Some(version) = clients.authorizer.cache_mut().earlier(cache_key, action)
+                && let Some(principal) = principal(clients)
+                && let who = principal.who()
+                && clients.authorizer.policy().keeps(version, &who, action)
             {
-                clients.authorizer.cache_mut().renew(whose, intent);
+                clients.authorizer.cache_mut().renew(cache_key, action);
             }
         }
     }
 
     /// Whether the external authorizer has replied for this packet and the reply is still valid.
-    fn is_answered(
+    fn has_valid_reply(
         &self,
         key: ConnectionKey,
-        asker: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
+        principal: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
         checked: &[(AclAction<'_>, Permission)],
     ) -> bool {
         let pending = self.clients.pending(key);
         let Some(pending) = pending.filter(|it| it.authorized.is_some()) else {
             return false;
         };
-        asker(&self.clients).is_some_and(|asker| {
-            let intents = checked.iter().map(|(intent, _)| *intent);
+        principal(&self.clients).is_some_and(|principal| {
+            let actions = checked.iter().map(|(action, _)| *action);
             let authorizer = &self.clients.authorizer;
-            authorizer.is_current(pending.asked_by, &asker.who(), intents)
+            authorizer.is_current(pending.asked_by, &principal.who(), actions)
         })
     }
 
@@ -244,44 +252,44 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         checked: &[(AclAction<'_>, Permission)],
-        is_answered: bool,
+        has_valid_reply: bool,
     ) -> Option<Result<Vec<Permission>, Vec<AclRequest>>> {
         let connection = self.clients.connections.get_mut(key)?;
         let (decisions, now) = (self.clients.authorizer.cache_mut(), self.clients.now);
-        let whose = (key, connection.peer);
+        let cache_key = (key, connection.peer);
         let mut permissions: Vec<_> = checked.iter().map(|(_, permission)| *permission).collect();
         let mut open = Vec::new();
-        for ((intent, _), permission) in checked.iter().zip(&mut permissions) {
+        for ((action, _), permission) in checked.iter().zip(&mut permissions) {
             if *permission == Permission::Undecided {
-                match decisions.find(whose, intent, now) {
+                match decisions.find(cache_key, action, now) {
                     Some(known) => *permission = known,
-                    None => open.push((intent, permission)),
+                    None => open.push((action, permission)),
                 }
             }
         }
-        let answers = connection.pending.as_mut().filter(|_| is_answered);
+        let answers = connection.pending.as_mut().filter(|_| has_valid_reply);
         let answers = answers.and_then(|it| it.authorized.take());
         // Discard a reply to a replaced policy, which may have deferred different actions.
         let answers = answers.filter(|answers| answers.verdicts.len() == open.len());
         let Some(answers) = answers else {
-            let wishes: Vec<_> = open.iter().map(|(intent, _)| intent.to_request()).collect();
-            let is_settled = wishes.is_empty() || permissions.contains(&Permission::Disconnect);
+            let requests: Vec<_> = open.iter().map(|(action, _)| action.to_request()).collect();
+            let is_settled = requests.is_empty() || permissions.contains(&Permission::Disconnect);
             return Some(if is_settled {
                 Ok(permissions)
             } else {
-                Err(wishes)
+                Err(requests)
             });
         };
-        for ((intent, permission), verdict) in open.into_iter().zip(&answers.verdicts) {
+        for ((action, permission), verdict) in open.into_iter().zip(&answers.verdicts) {
             *permission = *verdict;
-            decisions.note(whose, intent, *verdict, answers.until, now);
+            decisions.note(cache_key, action, *verdict, answers.until, now);
         }
         // Keep the reply: the packet may be parked for another reason and retried.
         connection.pending_mut().authorized = Some(answers);
         Some(Ok(permissions))
     }
 
-    fn ask_for_rights(
+    fn request_authorization(
         &mut self,
         key: ConnectionKey,
         asker: impl FnOnce(&Clients) -> Option<OwnedPrincipal>,
@@ -312,11 +320,11 @@ impl Engine {
         key: ConnectionKey,
         session: SessionKey,
         checked: &[(AclAction<'_>, Permission)],
-        rights: &Authorization,
+        authorization: &Authorization,
         unmatched: u64,
     ) -> DecisionCounts {
         let all = checked.len() as u64;
-        let (allowed, denied) = match rights {
+        let (allowed, denied) = match authorization {
             Authorization::Asked => return DecisionCounts::default(),
             Authorization::Forfeited => (0, 1),
             Authorization::Known(verdicts) => {

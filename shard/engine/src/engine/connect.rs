@@ -22,7 +22,7 @@ use wire_mqtt::{
     Will,
 };
 
-use self::accept::{Accepted, terms_told};
+use self::accept::{Accepted, success_properties};
 use self::normalize::normalized;
 use super::Engine;
 use super::receive::Step;
@@ -46,7 +46,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         let transport_info = self.note_version(key, connect);
-        if let Err(reason) = self.is_let_in(key, connect.version) {
+        if let Err(reason) = self.check_listener(key, connect.version) {
             return self.refuse_connect(key, reason, None, now, out);
         }
         let transport_info = transport_info.as_deref();
@@ -68,12 +68,12 @@ impl Engine {
             return self.send_home(key, home, out);
         }
         if let Err((will, reason)) = self.check_will(connect) {
-            let nobody = (&client, &Granted::default());
-            let asker = |clients: &Clients| clients.new_asker(key, connect, nobody);
-            self.clients.deny_will(asker, will, reason, out);
+            let anonymous = (&client, &Granted::default());
+            let principal = |clients: &Clients| clients.new_asker(key, connect, anonymous);
+            self.clients.deny_will(principal, will, reason, out);
             return self.refuse_client(key, (connect, &client), reason, now, out);
         }
-        let granted = match self.let_in(key, connect, &mut client, transport_info, out) {
+        let granted = match self.admit_client(key, connect, &mut client, transport_info, out) {
             None => return Step::Parked,
             Some(Err(reason)) => {
                 return self.refuse_client(key, (connect, &client), reason, now, out);
@@ -84,7 +84,7 @@ impl Engine {
         let renamed = granted.clone();
         let connect = &renamed.apply(connect);
         if let Some(reason) = self.deny_reason(key, connect, &terms, (&client, &granted)) {
-            return self.send_back(key, connect, (&client, &granted), reason, now, out);
+            return self.reject(key, connect, (&client, &granted), reason, now, out);
         }
         if self.cluster.is_joined() && !self.holds_claim(key, &client, terms.clean_start, now, out)
         {
@@ -95,8 +95,8 @@ impl Engine {
         self.clients.note_successor(key, client.as_str(), user, now);
         let old = match self.take_over(client.as_str(), terms.clean_start, now, out) {
             None => None,
-            Some(old) => match self.inherit(key, connect, (&client, &granted), old, now, out) {
-                Ok(inheritance) => Some(inheritance),
+            Some(old) => match self.reopen(key, connect, (&client, &granted), old, now, out) {
+                Ok(resumed) => Some(resumed),
                 Err(step) => return step,
             },
         };
@@ -104,7 +104,7 @@ impl Engine {
         let granted = match self.clients.permit(key, granted) {
             Ok(granted) => granted,
             Err(reason) => {
-                return self.send_back(key, connect, (&client, &renamed), reason, now, out);
+                return self.reject(key, connect, (&client, &renamed), reason, now, out);
             }
         };
         let accepted = Accepted {
@@ -142,17 +142,16 @@ impl Engine {
         if self.clients.lacks_memory_for(client) {
             return Some(ReasonCode::ServerBusy);
         }
-        let late = self.is_too_late(terms);
+        let late = self.unavailable_reason(terms);
         late.or_else(|| {
             let takes_all = terms.packet_bytes_max == u32::MAX;
-            let is_told =
-                takes_all || self.takes_connack(key, connect, terms, granted.own_id(client));
-            (!is_told).then_some(ReasonCode::PacketTooLarge)
+            let fits = takes_all || self.connack_fits(key, connect, terms, granted.own_id(client));
+            (!fits).then_some(ReasonCode::PacketTooLarge)
         })
     }
 
     /// Whether a client accepts packets as large as the CONNACK that it would get, \[v5 3.1.2-24\].
-    fn takes_connack(
+    fn connack_fits(
         &self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -166,7 +165,7 @@ impl Engine {
         let connack = Packet::Connack(Connack {
             session_present: false,
             reason: ReasonCode::Success,
-            properties: terms_told(connect, terms, client, answer, limits),
+            properties: success_properties(connect, terms, client, answer, limits),
         });
         let limit = terms.packet_bytes_max;
         let encoded = connack.encode_within(connect.version, limit, &mut Vec::new());
@@ -174,7 +173,7 @@ impl Engine {
     }
 
     /// The reason to refuse a client during shutdown or store overload.
-    fn is_too_late(&self, terms: &Negotiated<'_>) -> Option<ReasonCode> {
+    fn unavailable_reason(&self, terms: &Negotiated<'_>) -> Option<ReasonCode> {
         if self.stopping == Stopping::Over {
             // The connection was being handed over while the shutdown closed the others.
             return Some(ReasonCode::ServerUnavailable);
@@ -189,7 +188,7 @@ impl Engine {
     /// # Specification
     ///
     /// \[v5 3.1.2-2\], \[v311 3.1.2-2\]; MQTT 5.0 section 4.11.
-    fn is_let_in(&self, key: ConnectionKey, version: Version) -> Result<(), ReasonCode> {
+    fn check_listener(&self, key: ConnectionKey, version: Version) -> Result<(), ReasonCode> {
         let Some(connection) = self.clients.connections.get(key) else {
             return Ok(());
         };
@@ -255,11 +254,11 @@ impl Engine {
     }
 
     /// Refuses an authenticated client, and reports a denial if a limit or overload is the cause.
-    fn send_back(
+    fn reject(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        newcomer: (&ClientId, &Granted),
+        connecting: (&ClientId, &Granted),
         reason: ReasonCode,
         now: Instant,
         out: &mut Outputs,
@@ -269,9 +268,9 @@ impl Engine {
             ReasonCode::QuotaExceeded,
         ];
         if limits.contains(&reason) {
-            self.turn_away(key, connect, newcomer, (DenyReason::Limit, reason), out);
+            self.deny_connect(key, connect, connecting, (DenyReason::Limit, reason), out);
         } else if reason == ReasonCode::ServerBusy {
-            self.turn_away(key, connect, newcomer, (DenyReason::Load, reason), out);
+            self.deny_connect(key, connect, connecting, (DenyReason::Load, reason), out);
             let is_store = self.clients.store.journal().is_overfull();
             let limit = if is_store {
                 limit::STORE_BACKLOG
@@ -280,7 +279,7 @@ impl Engine {
             };
             self.clients.set_limit(key, limit);
         }
-        self.refuse_client(key, (connect, newcomer.0), reason, now, out)
+        self.refuse_client(key, (connect, connecting.0), reason, now, out)
     }
 
     /// The same as [`Self::refuse_connect`] for a client whose id is known.

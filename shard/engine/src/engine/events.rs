@@ -22,10 +22,10 @@ type Notice = (&'static str, String);
 impl Engine {
     /// Whether rules want an event, and whether it goes below `$SYS`; `None` if neither is so.
     #[inline]
-    fn audience(&self, kind: EventKind, is_enabled: bool) -> Option<(bool, bool)> {
+    fn event_targets(&self, kind: EventKind, is_enabled: bool) -> Option<(bool, bool)> {
         let audience = (
             self.clients.rules.wants(kind),
-            is_enabled && self.has_listeners(),
+            is_enabled && self.has_system_subscribers(),
         );
         (audience.0 || audience.1).then_some(audience)
     }
@@ -37,7 +37,8 @@ impl Engine {
         terms: &Negotiated<'_>,
     ) {
         let is_enabled = self.clients.settings.events.connected;
-        let Some((to_rules, to_system)) = self.audience(EventKind::Connected, is_enabled) else {
+        let Some((to_rules, to_system)) = self.event_targets(EventKind::Connected, is_enabled)
+        else {
             return;
         };
         let (now_s, clients) = (self.unix_s(), &mut self.clients);
@@ -73,7 +74,8 @@ impl Engine {
     ) {
         self.clients.rules.take_subscribe_properties(key);
         let is_enabled = self.clients.settings.events.disconnected;
-        let Some((to_rules, to_system)) = self.audience(EventKind::Disconnected, is_enabled) else {
+        let Some((to_rules, to_system)) = self.event_targets(EventKind::Disconnected, is_enabled)
+        else {
             return;
         };
         let (now_s, clients) = (self.unix_s(), &mut self.clients);
@@ -103,7 +105,7 @@ impl Engine {
         connection: ConnectionKey,
         before: SocketAddr,
     ) {
-        if !self.clients.settings.events.moved || !self.has_listeners() {
+        if !self.clients.settings.events.moved || !self.has_system_subscribers() {
             return;
         }
         let clients = &self.clients;
@@ -126,7 +128,7 @@ impl Engine {
         properties: &[(&str, &str)],
     ) {
         let is_enabled = self.clients.settings.events.subscribed;
-        if let Some(audience) = self.audience(EventKind::Subscribed, is_enabled) {
+        if let Some(audience) = self.event_targets(EventKind::Subscribed, is_enabled) {
             let properties = SubscribeProperties {
                 subscription_id: subscription.identifier.map(Into::into),
                 user_properties: UserProperties::new(properties),
@@ -148,7 +150,7 @@ impl Engine {
         (topic, properties): (FilterTarget<'_>, UserProperties<'_>),
     ) {
         let is_enabled = self.clients.settings.events.unsubscribed;
-        if let Some(audience) = self.audience(EventKind::Unsubscribed, is_enabled) {
+        if let Some(audience) = self.event_targets(EventKind::Unsubscribed, is_enabled) {
             let qos = self.router.subscription(id, key).unwrap_or_default().qos;
             let event = Event::Unsubscribed {
                 client: &Client::default(),
@@ -184,7 +186,7 @@ impl Engine {
 
     /// Whether `$SYS` has subscribers. Usually it has none, and each event would cost a route
     /// lookup for a unique topic.
-    fn has_listeners(&self) -> bool {
+    fn has_system_subscribers(&self) -> bool {
         self.info.epochs.has_system()
     }
 

@@ -84,7 +84,7 @@ impl Engine {
         let size = match input.first()? {
             0x30..=0x3f => {
                 let size = self.publish_fast::<false>(key, input, out);
-                size.or_else(|| self.publish_otherwise(key, input, out))
+                size.or_else(|| self.publish_uncommon(key, input, out))
             }
             _ => self.acknowledge_fast(key, input, out),
         };
@@ -93,7 +93,7 @@ impl Engine {
 
     /// Tries the less common fast paths, which are out of line to keep the common one cheap.
     #[cold]
-    fn publish_otherwise(
+    fn publish_uncommon(
         &mut self,
         key: ConnectionKey,
         input: &[u8],
@@ -159,7 +159,7 @@ impl Clients {
             && qos == fast.plain.qos
             && !(fast.plain.retain && (subscription.retain_as_published || session.is_fed()))
             && !(subscription.no_local && session.publisher == fast.sender.publisher)
-            && are_alike(connection.version, fast.sender.version)
+            && have_same_encoding(connection.version, fast.sender.version)
             && (subscription.identifier.is_none() || fast.sender.version != Version::V5)
             && (qos == Qos::AtMostOnce || !session.is_stored() && session.outbound.has_room())
             && !self.cluster.dedup().are_looked_for(qos)
@@ -191,12 +191,12 @@ impl Clients {
             self.apart.push(*subscriber);
             return None;
         }
-        self.deliver_unusually(fast, subscriber, out)
+        self.deliver_on_general_path(fast, subscriber, out)
     }
 
     /// Delivers on the general path, for a subscriber that needs re-encoding or queueing.
     #[inline(never)]
-    fn deliver_unusually(
+    fn deliver_on_general_path(
         &mut self,
         fast: &mut FastPublish<'_, '_>,
         subscriber: &Subscriber,
@@ -238,7 +238,7 @@ impl Clients {
 
 /// Whether two versions encode a simple publish identically.
 #[inline]
-const fn are_alike(one: Version, other: Version) -> bool {
+const fn have_same_encoding(one: Version, other: Version) -> bool {
     one as u8 == other as u8 || !matches!(one, Version::V5) && !matches!(other, Version::V5)
 }
 

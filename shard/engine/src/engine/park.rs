@@ -10,7 +10,12 @@ use crate::key::ConnectionKey;
 
 impl Engine {
     /// Charges a packet to the rate limits. Returns false if it must wait.
-    pub(super) fn pay(&mut self, key: ConnectionKey, bytes: &[u8], now: Instant) -> bool {
+    pub(super) fn charge_rate_limits(
+        &mut self,
+        key: ConnectionKey,
+        bytes: &[u8],
+        now: Instant,
+    ) -> bool {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return true;
         };
@@ -42,7 +47,7 @@ impl Engine {
     /// Deliveries to a slow client queue in its session, but replies have no queue, so reading
     /// stops instead. The bound exceeds what deliveries alone can fill, so that a client that
     /// writes before it reads cannot deadlock.
-    pub(super) fn may_answer(&mut self, key: ConnectionKey) -> bool {
+    pub(super) fn has_reply_room(&mut self, key: ConnectionKey) -> bool {
         let Some(connection) = self.clients.connections.get(key) else {
             return true;
         };

@@ -65,9 +65,10 @@ impl Engine {
             }
             Err(reason) => return self.disconnect(key, reason, now, out),
         };
-        let arrival = self.arrival(session, publish, now);
+        let arrival = self.admit_inbound(session, publish, now);
         // A crash may have come between storing the message and storing the outputs of its rules.
-        let is_tapped_again = |id| self.clients.rules.is_active() && self.is_inherited(session, id);
+        let is_tapped_again =
+            |id| self.clients.rules.is_active() && self.is_recovered_exchange(session, id);
         let is_repeated =
             arrival == Arrival::Duplicate && publish.packet_id.is_some_and(is_tapped_again);
         let step = match arrival {
@@ -79,7 +80,9 @@ impl Engine {
             }
             Arrival::Duplicate => {
                 self.clients.counters.packets_publish_inuse += 1;
-                let waits = publish.packet_id.map(|id| self.waits_of(session, id));
+                let waits = publish
+                    .packet_id
+                    .map(|id| self.exchange_watermarks(session, id));
                 let waits = waits.unwrap_or_default();
                 self.acknowledge(key, publish, ReasonCode::Success, waits, out);
                 Step::Done
@@ -105,14 +108,14 @@ impl Engine {
                 .count_publishes_received(publish.qos, 1),
             // Undo the admission: the packet will be retried, possibly on another connection.
             Step::Parked | Step::Gone | Step::Last if arrival == Arrival::New => {
-                self.take_arrival_back(session, publish);
+                self.undo_inbound(session, publish);
             }
             Step::Parked | Step::Gone | Step::Last => {}
         }
         step
     }
 
-    fn arrival(&mut self, key: SessionKey, publish: &Publish<'_>, now: Instant) -> Arrival {
+    fn admit_inbound(&mut self, key: SessionKey, publish: &Publish<'_>, now: Instant) -> Arrival {
         if publish.qos == Qos::AtMostOnce {
             return Arrival::New;
         }
@@ -127,7 +130,7 @@ impl Engine {
         }
     }
 
-    fn take_arrival_back(&mut self, key: SessionKey, publish: &Publish<'_>) {
+    fn undo_inbound(&mut self, key: SessionKey, publish: &Publish<'_>) {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
@@ -187,13 +190,13 @@ impl Engine {
             Err(step) => return step,
         };
         let check = ("publish", named.as_ref().as_str(), 0);
-        let (rights, decision_counts) =
-            self.rights_to_publish(key, session, publish, named.as_ref(), out);
-        if !rights.allows_all() {
+        let (authorization, decision_counts) =
+            self.authorize_publish(key, session, publish, named.as_ref(), out);
+        if !authorization.allows_all() {
             self.clients
-                .raise_authorization(session, check, (&rights, decision_counts));
+                .raise_authorization(session, check, (&authorization, decision_counts));
         }
-        if let Some(step) = self.without_right(key, publish, &rights, now, out) {
+        if let Some(step) = self.reject_unauthorized(key, publish, &authorization, now, out) {
             self.clients.counters.count_rights(decision_counts);
             return step;
         }
@@ -204,7 +207,7 @@ impl Engine {
         if step == Step::Done {
             self.clients.counters.count_rights(decision_counts);
             self.clients
-                .raise_authorization(session, check, (&rights, decision_counts));
+                .raise_authorization(session, check, (&authorization, decision_counts));
         }
         step
     }
@@ -233,7 +236,7 @@ impl Engine {
     }
 
     /// Delays an authorized PUBLISH, or retains and routes it.
-    fn send_publish_on(
+    fn dispatch_publish(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -242,14 +245,14 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        let is_kept = publish.retain || self.is_for_later(message.topic);
+        let is_kept = publish.retain || self.is_delayed_topic(message.topic);
         if let Some(step) = self.hold_back_publish((key, session), publish, &message, now, out) {
             return step;
         }
         if is_kept && self.clients.store.journal().is_congested() {
             return self.park_for_store(key, now);
         }
-        if let Some(step) = self.publish_later(key, session, publish, &message, now, out) {
+        if let Some(step) = self.delay_publish(key, session, publish, &message, now, out) {
             return step;
         }
         let mut envelope = Envelope::borrowed(message, now);
@@ -265,20 +268,20 @@ impl Engine {
             let outcome = (ReasonCode::Success, retained);
             return self.finish_publish((key, session), publish, &message, outcome, now, out);
         }
-        envelope.taking = self.taking(session, publish, now);
-        if let Some(taking) = &mut envelope.taking
-            && self.awaits_witnesses((key, session), taking, &message, now, out)
+        envelope.taking = self.dedup_tag_for(session, publish, now);
+        if let Some(dedup_tag) = &mut envelope.taking
+            && self.awaits_delivery_evidence((key, session), dedup_tag, &message, now, out)
         {
             return Step::Parked;
         }
         envelope.is_urgent = self.clients.is_strict(key);
-        let held = self.held_route(key);
+        let held = self.take_pinned_route(key);
         match self.route(&mut envelope, held.as_deref(), Scope::All, now, out) {
             Routed::Sent(any, mut waits) => {
                 self.count_published(any);
                 waits.join(&retained);
-                if let Some(taking) = &envelope.taking {
-                    self.note_exchange(session, taking, &waits);
+                if let Some(dedup_tag) = &envelope.taking {
+                    self.note_exchange(session, dedup_tag, &waits);
                 }
                 // [v5 3.4.2.1]: tell an MQTT 5 publisher if there are no subscribers.
                 let none = ReasonCode::NoMatchingSubscribers;
@@ -302,14 +305,14 @@ impl Engine {
             Routed::Unknown => {
                 self.park(key, Wait::Route);
                 let topic = envelope.message().topic.to_owned();
-                self.ask_route(&topic, RouteWaiter::Connection(key), false, out);
+                self.query_route(&topic, RouteWaiter::Connection(key), false, out);
                 Step::Parked
             }
         }
     }
 
     /// Takes the route that the packet has waited for, and passes those for the next packets to the cache.
-    fn held_route(&mut self, key: ConnectionKey) -> Option<Box<PinnedRoute>> {
+    fn take_pinned_route(&mut self, key: ConnectionKey) -> Option<Box<PinnedRoute>> {
         let pending = self.clients.connections.get_mut(key)?.pending.as_mut()?;
         if let Some(prefetch) = pending.prefetch.take() {
             let (routes, index) = self.router.routes_mut();

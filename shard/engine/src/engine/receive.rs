@@ -94,7 +94,7 @@ impl Engine {
             if rest.is_empty() {
                 return stop(Next::More { wanted: 2 });
             }
-            match self.first_of(key, rest, connected, now, out) {
+            match self.receive_packet(key, rest, connected, now, out) {
                 Ok(size) => consumed += size,
                 Err(next) => return stop(next),
             }
@@ -108,7 +108,7 @@ impl Engine {
     }
 
     /// Applies the packet at the start of `rest` and gives its size, or what the driver does next.
-    fn first_of(
+    fn receive_packet(
         &mut self,
         key: ConnectionKey,
         rest: &[u8],
@@ -148,7 +148,7 @@ impl Engine {
                 return Err(Next::More { wanted });
             }
             Err(error) => {
-                self.malformed(key, rest, error, now, out);
+                self.handle_malformed(key, rest, error, now, out);
                 return Err(Next::Gone);
             }
         };
@@ -160,7 +160,7 @@ impl Engine {
         {
             return Err(Next::Paused);
         }
-        let step = self.packet(key, &rest[..size], now, out);
+        let step = self.handle_packet(key, &rest[..size], now, out);
         if step == Step::Parked && !following.is_empty() {
             self.prefetch_routes(key, following, out);
         }
@@ -184,7 +184,7 @@ impl Engine {
     }
 
     /// Decodes and handles one complete packet.
-    fn packet(
+    fn handle_packet(
         &mut self,
         key: ConnectionKey,
         bytes: &[u8],
@@ -195,7 +195,7 @@ impl Engine {
             return Step::Gone;
         };
         let (version, connected) = (connection.version, connection.session.is_some());
-        if connected && (!self.may_answer(key) || !self.pay(key, bytes, now)) {
+        if connected && (!self.has_reply_room(key) || !self.charge_rate_limits(key, bytes, now)) {
             return Step::Parked;
         }
         if connected && let Some(step) = self.waits_for_store(key, now, out) {
@@ -205,23 +205,23 @@ impl Engine {
         let step = if is_publish && connected {
             match Publish::decode(bytes, version, Side::Server) {
                 Ok(publish) => self.handle_publish(key, &publish, now, out),
-                Err(error) => self.malformed(key, bytes, error, now, out),
+                Err(error) => self.handle_malformed(key, bytes, error, now, out),
             }
         } else {
             match Packet::decode(bytes, version, Side::Server) {
                 Ok(packet) if connected => self.connected_packet(key, &packet, now, out),
                 Ok(packet) => self.first_packet(key, &packet, bytes, now, out),
-                Err(error) => self.malformed(key, bytes, error, now, out),
+                Err(error) => self.handle_malformed(key, bytes, error, now, out),
             }
         };
         if matches!(step, Step::Done | Step::Last) {
-            self.consumed(key, index(bytes.len()), is_publish, now);
+            self.mark_consumed(key, index(bytes.len()), is_publish, now);
         }
         step
     }
 
     /// Counts an applied packet and clears its pending state.
-    fn consumed(&mut self, key: ConnectionKey, bytes: u32, is_publish: bool, now: Instant) {
+    fn mark_consumed(&mut self, key: ConnectionKey, bytes: u32, is_publish: bool, now: Instant) {
         self.clients.counters.bytes_received += u64::from(bytes);
         self.clients.counters.packets_received += 1;
         if let Some(connection) = self.clients.connections.get_mut(key) {
@@ -248,7 +248,7 @@ impl Engine {
             return self.close(key, now, out);
         };
         let method = connect.properties.authentication_method;
-        if method.is_some() && self.asks_for_more(key, method, bytes, out) {
+        if method.is_some() && self.challenge_connect(key, method, bytes, out) {
             return Step::Done;
         }
         self.handle_connect(key, connect, now, out)
@@ -294,7 +294,7 @@ impl Engine {
     /// # Specification
     ///
     /// MQTT 5.0 section 4.13.1, \[v5 4.13.1-1\]; \[v311 4.8.0-1\], \[v311 3.1.4-1\].
-    fn malformed(
+    fn handle_malformed(
         &mut self,
         key: ConnectionKey,
         bytes: &[u8],

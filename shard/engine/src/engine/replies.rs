@@ -8,7 +8,7 @@ use crate::persistence::Watermarks;
 use crate::routing::Request;
 
 impl Engine {
-    pub(super) fn handle_answer(
+    pub(super) fn handle_ring_reply(
         &mut self,
         from: ShardId,
         answer: RingReply,
@@ -17,7 +17,7 @@ impl Engine {
     ) {
         if self.rings.answered(from, out) {
             // The driver reports free slots only for a ring that was full.
-            self.go_on_towards(from, out);
+            self.resume_ring_waiters(from, out);
         }
         let id = match &answer {
             RingReply::Claimed(id, _)
@@ -36,7 +36,7 @@ impl Engine {
             (
                 request @ (Request::Arrival(..) | Request::Interest(_) | Request::Nobody),
                 RingReply::Claimed(..) | RingReply::Known(_),
-            ) => self.known(request, now, out),
+            ) => self.complete_request(request, now, out),
             (Request::Store(key, run), RingReply::Stored(_, entry)) => {
                 self.run_retained(key, run, Ok(Watermarks::on(from, entry)), out);
             }
@@ -68,7 +68,7 @@ impl Engine {
     }
 
     /// Completes a request that only waits for a confirmation.
-    pub(super) fn known(&mut self, request: Request, now: Instant, out: &mut Outputs) {
+    pub(super) fn complete_request(&mut self, request: Request, now: Instant, out: &mut Outputs) {
         match request {
             Request::Arrival(client, epoch) => self.import_known(client, epoch, now, out),
             Request::Interest(key) => self.subscribe_answered(key, now, out),
@@ -79,7 +79,7 @@ impl Engine {
             | Request::Route(_)
             | Request::Prefetch(_)
             | Request::Store(..)
-            | Request::StoreItem(_) => unreachable!("{request:?} wants more than that"),
+            | Request::StoreItem(_) => unreachable!("{request:?} expects a reply with data"),
         }
     }
 }

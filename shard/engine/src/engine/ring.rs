@@ -42,7 +42,7 @@ impl Engine {
 
     // Inlining would impose this large stack frame on all inputs.
     #[inline(never)]
-    pub(super) fn handle_entry(
+    pub(super) fn handle_ring_message(
         &mut self,
         from: ShardId,
         entry: RingMessage,
@@ -70,9 +70,9 @@ impl Engine {
                 Self::answer(from, RingReply::Known(id), out);
             }
             RingMessage::InterestRemove(interested) => self.remove_interest(&interested, from),
-            RingMessage::Kept(_) => unreachable!("it goes to another node"),
+            RingMessage::Kept(_) => unreachable!("spooled frames go only to other nodes"),
             RingMessage::Letter(post) => self.handle_rpc(post.address, post.letter, now, out),
-            RingMessage::NodeBack(peer) => self.compare_replicas_anew(peer),
+            RingMessage::NodeBack(peer) => self.restart_replica_repair(peer),
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => self.change_presence(&interested, from),
             RingMessage::Packets(packets) => self.batch_forwarded(from, packets, 0, now, out),
@@ -119,7 +119,7 @@ impl Engine {
             self.clients.counters.messages_dropped_no_subscribers += unwanted;
         }
         if !packets.is_far {
-            self.crossed(packets.received_at, sent, now);
+            self.record_ring_latency(packets.received_at, sent, now);
         }
         if self.budget.is_spent() {
             self.budget
@@ -147,18 +147,18 @@ impl Engine {
                 let rest = publishes.collect::<Vec<_>>().into_iter();
                 self.budget
                     .defer_entry(from, EntryRest::Publishes(rest, written));
-                return self.crossed(received_at, sent, now);
+                return self.record_ring_latency(received_at, sent, now);
             }
         }
         // Recorded last: the entry is durable only once all its writes are.
         if written.is_stored {
             self.clients.store.note_written(from, written.is_urgent);
         }
-        self.crossed(received_at, sent, now);
+        self.record_ring_latency(received_at, sent, now);
     }
 
     /// Records the cross-shard latency. `sent` is the counter of sent messages before the delivery.
-    fn crossed(&mut self, received_at: Instant, sent: u64, now: Instant) {
+    fn record_ring_latency(&mut self, received_at: Instant, sent: u64, now: Instant) {
         let receivers = self.clients.counters.messages_sent - sent;
         let took = now.since(received_at);
         self.clients.latencies.crossed(took, receivers);

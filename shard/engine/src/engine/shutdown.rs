@@ -28,7 +28,7 @@ pub(crate) enum Stopping {
 const WILLS_MAX: Duration = Duration::from_millis(500);
 
 /// The interval for checking whether that is done.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Engine {
     /// Connections end with the process, so wills are due now, before their receivers are gone.
@@ -44,7 +44,7 @@ impl Engine {
             }
         }
         self.run_internal(now, out);
-        self.clients.schedule(now + LOOK, TimerId::Stop);
+        self.clients.schedule(now + POLL_INTERVAL, TimerId::Stop);
     }
 
     /// Whether a will outlasts the process, because its delay is not over.
@@ -68,7 +68,7 @@ impl Engine {
             || !self.rings.is_idle(self.info.shards)
             || !self.clients.store.is_settled();
         if busy && now < latest {
-            self.clients.schedule(now + LOOK, TimerId::Stop);
+            self.clients.schedule(now + POLL_INTERVAL, TimerId::Stop);
             return;
         }
         self.stopping = Stopping::Over;

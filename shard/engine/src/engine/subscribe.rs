@@ -44,7 +44,7 @@ pub(crate) struct Progress {
     /// Outstanding replies.
     awaited: usize,
     /// Whether the cluster-wide barrier has started or is not needed.
-    is_told: bool,
+    skips_barrier: bool,
 }
 
 /// One filter of a SUBSCRIBE.
@@ -88,11 +88,12 @@ impl Engine {
         if subscribe.requests.iter().any(violates) {
             return self.disconnect(key, ReasonCode::ProtocolError, now, out);
         }
-        let (rights, decision_counts) = self.rights_to_subscribe(key, session, subscribe, out);
+        let (authorization, decision_counts) =
+            self.authorize_subscribe(key, session, subscribe, out);
         self.clients.counters.count_rights(decision_counts);
         self.clients
-            .raise_subscribe(session, subscribe, (&rights, decision_counts));
-        let verdicts = match rights {
+            .raise_subscribe(session, subscribe, (&authorization, decision_counts));
+        let verdicts = match authorization {
             Authorization::Asked => return Step::Parked,
             Authorization::Forfeited => {
                 self.clients.counters.packets_subscribe_auth_error += 1;
@@ -281,7 +282,7 @@ impl Engine {
             items,
             started: 0,
             awaited: 1,
-            is_told: !packet.is_some_and(|(_, waits)| waits),
+            skips_barrier: !packet.is_some_and(|(_, waits)| waits),
         };
         let key = self.subscribing.insert(progress);
         self.subscribe_slice(key, now, out);
@@ -323,7 +324,7 @@ impl Engine {
             return;
         }
         if !item.subscription.exclusive {
-            self.enter(key, place, out);
+            self.register_subscription(key, place, out);
             return;
         }
         let FilterTarget::Exclusive(filter) = target(&item.text) else {
@@ -362,7 +363,7 @@ fn wanted(request: &FilterRequest<'_>, identifier: Option<NonZeroU32>) -> Subscr
 
 /// Parses a filter that is known to be valid.
 fn target(text: &str) -> FilterTarget<'_> {
-    FilterTarget::parse(text).expect("the text was checked before")
+    FilterTarget::parse(text).expect("the filter was validated")
 }
 
 /// Whether a subscription counts towards `wildcard_subscriptions_max`.

@@ -29,9 +29,9 @@ impl Engine {
                 TimerId::Connection(key) => self.connection_timer(key, now, out),
                 TimerId::Denials => self.clients.report_omitted(out),
                 TimerId::Delayed => self.publish_delayed(now),
-                TimerId::Dismiss => self.dismiss_more(now, out),
+                TimerId::Dismiss => self.continue_listener_drain(now, out),
                 TimerId::GroupBacklog => self.group_backlog_timer(now, out),
-                TimerId::Item(key) => self.ask_receipts(key),
+                TimerId::Item(key) => self.read_dedup_records(key),
                 TimerId::ItemRetry(key) => self.internal.make_ready(key),
                 TimerId::Memory => self.shed_large_sessions(now, out),
                 TimerId::Retained => self.sweep_retained(now),
@@ -39,7 +39,7 @@ impl Engine {
                 TimerId::Session(key) => self.session_timer(key, now, out),
                 TimerId::Stop => self.stop_timer(now, out),
                 TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
-                TimerId::ExternalRecheck => self.ask_again(now, out),
+                TimerId::ExternalRecheck => self.external_recheck_timer(now, out),
             }
         }
         self.settle(now, out);
@@ -117,15 +117,15 @@ impl Engine {
             Some((_, Overdue::Grant)) => {
                 self.clients.counters.client_grant_expired += 1;
                 let session = self.clients.session_of(key).map(|(session, _)| session);
-                let asker = |clients: &Clients| clients.asker(session?);
+                let principal = |clients: &Clients| clients.asker(session?);
                 let why = (DenyReason::Expiry, ReasonCode::MaximumConnectTime);
                 self.clients
-                    .report_denial(asker, DeniedAction::Stay, why, out);
+                    .report_denial(principal, DeniedAction::Stay, why, out);
                 self.disconnect(key, ReasonCode::MaximumConnectTime, now, out);
             }
             Some((_, Overdue::Rate)) => self.clients.arm_connection(key, now),
             Some((_, Overdue::Disk)) if self.clients.refuse_ack_queue(key, out) => {
-                self.read_on(key, out);
+                self.resume_after_acks(key, out);
                 self.clients.arm_connection(key, now);
             }
             Some((_, Overdue::Disk)) => {
@@ -152,7 +152,7 @@ impl Engine {
             let due = connection.accepted_at + settings.zone(connection.zone).connect_timeout;
             // The connect timeout does not apply while CONNECT is parked.
             return Some(if connection.is_waiting() {
-                (due.max(now + HELD_CHECK), Overdue::Rate)
+                (due.max(now + PARKED_CHECK_INTERVAL), Overdue::Rate)
             } else {
                 (due, Overdue::Connect)
             });
@@ -165,7 +165,7 @@ impl Engine {
         let stall_max = settings.zone(connection.zone).connect_timeout;
         let packet = connection.keep_alive.stalled_at(stall_max, now);
         let packet = packet.filter(|_| !connection.is_waiting());
-        let again = waiting.map(|due| due.max(now + HELD_CHECK));
+        let again = waiting.map(|due| due.max(now + PARKED_CHECK_INTERVAL));
         let rate = match connection.waiting() {
             Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
             _ => None,
@@ -221,7 +221,7 @@ impl Engine {
                 self.publish_will(key, now);
             }
         } else {
-            self.give_up_awaited(key, now);
+            self.expire_awaited_pubrels(key, now);
             self.retry(key, now, out);
             self.pump(key, now, out);
         }
@@ -231,7 +231,7 @@ impl Engine {
     }
 
     /// Forgets messages of a connected client whose PUBREL has not come in time.
-    fn give_up_awaited(&mut self, key: SessionKey, now: Instant) {
+    fn expire_awaited_pubrels(&mut self, key: SessionKey, now: Instant) {
         let limits = self.clients.inbound_limits(key);
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
@@ -239,7 +239,7 @@ impl Engine {
         let given_up = session.inbound.expire(&limits, now) as u64;
         self.clients.counters.messages_dropped_await_pubrel_timeout += given_up;
         if given_up > 0 {
-            self.close_given_up(key);
+            self.close_expired_exchanges(key);
         }
     }
 
@@ -333,7 +333,7 @@ enum Overdue {
 const GRACE_CHECK: Duration = Duration::from_millis(250);
 
 /// Check interval for a parked connection.
-const HELD_CHECK: Duration = Duration::from_secs(1);
+const PARKED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Clients {
     /// The limits for what the session's client sends.

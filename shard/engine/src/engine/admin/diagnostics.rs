@@ -23,7 +23,7 @@ impl Engine {
 
     /// Reports a connection that [`Self::accepted`] refused and the driver closed. Reports are rate
     /// limited; the excess is only counted.
-    pub fn tell_refused(
+    pub fn report_refused(
         &mut self,
         listener: ListenerId,
         peer: SocketAddr,

@@ -25,7 +25,7 @@ impl Engine {
         let limits = &clients.settings.zone(session.zone).queue;
         let dropped = session.queue.take_all(limits, |delivery| {
             let topic = TopicKey::new(delivery.message().topic(), seed);
-            !is_among(index, topic, matches, |id| {
+            !matches_subscription(index, topic, matches, |id| {
                 subscriptions.contains(id.to_bits())
             })
         });
@@ -39,25 +39,25 @@ impl Engine {
     /// Withdraws a resumed session's in-flight messages that match no subscription and whose topic
     /// the client may not subscribe to. A client that merely unsubscribed still gets them,
     /// \[v5 3.10.4-3\].
-    pub(crate) fn withdraw_foreign(&mut self, key: SessionKey) {
+    pub(crate) fn withdraw_unauthorized(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
         let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
         let (clients, subscriptions) = (&self.clients, &session.subscriptions);
-        let foreign = session.outbound.in_flight().filter(|(_, delivery)| {
+        let unauthorized = session.outbound.in_flight().filter(|(_, delivery)| {
             let Some(delivery) = delivery else {
                 return false;
             };
             let topic = delivery.message().topic();
             let place = TopicKey::new(topic, seed);
-            !is_among(index, place, matches, |id| {
+            !matches_subscription(index, place, matches, |id| {
                 subscriptions.contains(id.to_bits())
             }) && !clients.may_receive(key, session, topic, delivery.qos())
         });
-        let foreign: Vec<PacketId> = foreign.map(|(id, _)| id).collect();
-        self.clients.counters.count_revoked(foreign.len());
-        for id in foreign {
+        let unauthorized: Vec<PacketId> = unauthorized.map(|(id, _)| id).collect();
+        self.clients.counters.count_revoked(unauthorized.len());
+        for id in unauthorized {
             self.clients.withdraw(key, id);
         }
     }
@@ -65,7 +65,7 @@ impl Engine {
 
 impl Clients {
     /// Whether an ACL or a mount point restricts the client's topics.
-    pub(crate) fn is_guarded(&self, key: SessionKey) -> bool {
+    pub(crate) fn has_topic_restrictions(&self, key: SessionKey) -> bool {
         let session = self.sessions.get(key);
         self.authorizer.is_restricted()
             || session.is_some_and(|session| !session.mount().is_empty())
@@ -82,8 +82,8 @@ impl Clients {
         let Some(filter) = self.settings.as_ruled(topic.as_str(), session.mount()) else {
             return false;
         };
-        let intent = AclAction::Subscribe { filter, qos };
-        !self.authorizer.is_restricted() || self.permission(key, &intent) == Permission::Allow
+        let action = AclAction::Subscribe { filter, qos };
+        !self.authorizer.is_restricted() || self.permission(key, &action) == Permission::Allow
     }
 
     fn withdraw(&mut self, key: SessionKey, id: PacketId) {
@@ -103,7 +103,7 @@ impl Clients {
 }
 
 /// Whether a topic matches a subscription for which `has` returns true.
-fn is_among(
+fn matches_subscription(
     index: &Index,
     topic: TopicKey<'_>,
     matches: &mut Vec<FilterId>,

@@ -37,7 +37,7 @@ struct Round {
     next: u32,
     /// Index at which the pass began, and at which it ends after wrapping around.
     start: u32,
-    has_turned: bool,
+    has_wrapped: bool,
     /// Lower bound on the policy version that the sessions from `next` on were last checked
     /// against.
     since: u64,
@@ -47,7 +47,7 @@ struct Round {
 
 /// A subscription or will that needs authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Held {
+enum Entitlement {
     Subscription(SubscriptionId),
     Will,
 }
@@ -55,8 +55,8 @@ enum Held {
 /// What a recheck has denied, and what it defers to the control plane.
 #[derive(Debug, Default)]
 struct RecheckVerdict {
-    lost: Vec<(Held, AclRequest)>,
-    open: Vec<(Held, AclRequest)>,
+    denied: Vec<(Entitlement, AclRequest)>,
+    undecided: Vec<(Entitlement, AclRequest)>,
 }
 
 impl Engine {
@@ -78,7 +78,7 @@ impl Engine {
             self.recheck.round = Some(Round {
                 next: 0,
                 start: 0,
-                has_turned: false,
+                has_wrapped: false,
                 since,
                 from_first: self.clients.authorizer.policy().edition(),
             });
@@ -90,7 +90,7 @@ impl Engine {
         *round = Round {
             next: round.next,
             start: round.next,
-            has_turned: false,
+            has_wrapped: false,
             since: round.since.min(since),
             from_first: round.from_first.min(since),
         };
@@ -98,22 +98,22 @@ impl Engine {
 
     /// Rechecks the next batch of sessions.
     pub(crate) fn continue_recheck(&mut self, now: Instant, out: &mut Outputs) {
-        let mut looked_at = 0;
-        while looked_at < REVIEWS_PER_TURN_MAX {
+        let mut visited = 0;
+        while visited < REVIEWS_PER_TURN_MAX {
             let Some(round) = self.recheck.round else {
                 return;
             };
             let key = self.clients.sessions.key_from(round.next);
-            let key = key.filter(|key| !round.has_turned || key.index() < round.start);
+            let key = key.filter(|key| !round.has_wrapped || key.index() < round.start);
             let Some(key) = key else {
-                let turned = Round {
+                let wrapped = Round {
                     next: 0,
-                    has_turned: true,
+                    has_wrapped: true,
                     since: round.from_first,
                     from_first: self.clients.authorizer.policy().edition(),
                     ..round
                 };
-                self.recheck.round = (!round.has_turned && round.start > 0).then_some(turned);
+                self.recheck.round = (!round.has_wrapped && round.start > 0).then_some(wrapped);
                 continue;
             };
             self.recheck.round = Some(Round {
@@ -121,7 +121,7 @@ impl Engine {
                 ..round
             });
             let session = self.clients.sessions.get(key);
-            looked_at += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
+            visited += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
             self.recheck_session(key, round.since, now, out);
         }
         self.clients.schedule(now, TimerId::Review);
@@ -140,22 +140,26 @@ impl Engine {
             return;
         };
         let Some(connection_key) = session.connection else {
-            self.recheck_left_will(key, out);
+            self.recheck_offline_will(key, out);
             return;
         };
         let Some(connection) = self.clients.connections.get(connection_key) else {
             return;
         };
-        let who = session.who(connection, &self.clients.listeners);
+        let principal = session.who(connection, &self.clients.listeners);
         let time = self.info.clock.at(now);
         let authorizer = &self.clients.authorizer;
-        let by_session = || authorizer.expels_session(&who, &session.client, time);
-        if let Some(reason) = authorizer.policy().expels(&who, time).or_else(by_session) {
+        let by_session = || authorizer.expels_session(&principal, &session.client, time);
+        if let Some(reason) = authorizer
+            .policy()
+            .expels(&principal, time)
+            .or_else(by_session)
+        {
             self.clients.deny(key, DeniedAction::Stay, reason, out);
             // Revoke a denied will first, or the disconnect would publish it.
-            let mut lost = self.check_held(key, since, now).lost;
-            lost.retain(|(thing, _)| *thing == Held::Will);
-            self.take_away(key, &lost, out);
+            let mut denied = self.recheck_entitlements(key, since, now).denied;
+            denied.retain(|(entitlement, _)| *entitlement == Entitlement::Will);
+            self.revoke_entitlements(key, &denied, out);
             // MQTT 5.0 section 3.14.2.1: Banned is not a DISCONNECT reason code.
             let reason = if reason == ReasonCode::Banned {
                 ReasonCode::AdministrativeAction
@@ -168,16 +172,21 @@ impl Engine {
         if !self.clients.authorizer.is_restricted() {
             return;
         }
-        let RecheckVerdict { lost, open } = self.check_held(key, since, now);
-        self.take_away(key, &lost, out);
-        if !open.is_empty() {
-            self.leave_to_others(key, since, now, out);
+        let RecheckVerdict { denied, undecided } = self.recheck_entitlements(key, since, now);
+        self.revoke_entitlements(key, &denied, out);
+        if !undecided.is_empty() {
+            self.queue_external_recheck(key, since, now, out);
         }
     }
 
     /// Saves a disconnecting client's identity with its delayed will, for later rechecks.
-    pub(crate) fn note_author(&mut self, key: SessionKey, connection: &Connection, now: Instant) {
-        let Some(request) = self.request_for(key, Held::Will, now) else {
+    pub(crate) fn save_will_principal(
+        &mut self,
+        key: SessionKey,
+        connection: &Connection,
+        now: Instant,
+    ) {
+        let Some(request) = self.request_for(key, Entitlement::Will, now) else {
             return;
         };
         let Some(session) = self.clients.sessions.get_mut(key) else {
@@ -185,34 +194,35 @@ impl Engine {
         };
         let who = session.who(connection, &self.clients.listeners);
         let (peer, grant) = (connection.peer.into(), session.shared_grant());
-        let mut asker = OwnedPrincipal::new(&session.client, &who, peer, grant);
+        let mut principal = OwnedPrincipal::new(&session.client, &who, peer, grant);
         // Do not hold on to the tenant's connection slot.
-        if let Some(grant) = asker.grant.as_mut().filter(|it| it.tenant.is_some()) {
+        if let Some(grant) = principal.grant.as_mut().filter(|it| it.tenant.is_some()) {
             Arc::make_mut(grant).tenant = None;
         }
-        session.set_author(asker, request);
+        session.set_author(principal, request);
     }
 
     /// Discards an offline client's will if the local policy denies it. External decisions stand.
-    fn recheck_left_will(&mut self, key: SessionKey, out: &mut Outputs) {
+    fn recheck_offline_will(&mut self, key: SessionKey, out: &mut Outputs) {
         let session = self.clients.sessions.get(key);
-        let Some((asker, request)) = session.and_then(|session| session.author()) else {
+        let Some((principal, request)) = session.and_then(|session| session.author()) else {
             return;
         };
         let policy = self.clients.authorizer.policy();
-        match policy.permit(&asker.who(), &request.intent()) {
+        match policy.permit(&principal.who(), &request.intent()) {
             Permission::Allow | Permission::Undecided => return,
             Permission::Deny | Permission::Disconnect => {}
         }
-        let (asker, act) = (asker.clone(), DeniedAction::Keep(request.clone()));
+        let (principal, act) = (principal.clone(), DeniedAction::Keep(request.clone()));
         let why = (DenyReason::Access, ReasonCode::NotAuthorized);
-        self.clients.report_denial(|_| Some(asker), act, why, out);
+        self.clients
+            .report_denial(|_| Some(principal), act, why, out);
         self.clients.discard_will(key);
     }
 
     /// Checks a client's subscriptions and will. External decisions stand unless a rule change
     /// after version `since` affects them.
-    fn check_held(&self, key: SessionKey, since: u64, now: Instant) -> RecheckVerdict {
+    fn recheck_entitlements(&self, key: SessionKey, since: u64, now: Instant) -> RecheckVerdict {
         let mut checked = RecheckVerdict::default();
         let clients = &self.clients;
         let Some(session) = clients.sessions.get(key) else {
@@ -228,7 +238,7 @@ impl Engine {
             peer: connection.peer.into(),
             grant: session.grant(),
         };
-        let who = session.who(connection, &clients.listeners);
+        let principal = session.who(connection, &clients.listeners);
         let automatic = self.automatic_filters(&holder, session.mount());
         let is_automatic = |id| {
             let subscription = self.subscription(key, id);
@@ -237,36 +247,49 @@ impl Engine {
         let ids = session.subscriptions.as_slice().iter();
         let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
         let ids = ids.filter(|id| automatic.is_empty() || !is_automatic(*id));
-        for thing in iter::once(Held::Will).chain(ids.map(Held::Subscription)) {
-            let Some(request) = self.request_for(key, thing, now) else {
+        for entitlement in iter::once(Entitlement::Will).chain(ids.map(Entitlement::Subscription)) {
+            let Some(request) = self.request_for(key, entitlement, now) else {
                 continue;
             };
-            let intent = request.intent();
-            match clients.authorizer.policy().permit(&who, &intent) {
+            let action = request.intent();
+            match clients.authorizer.policy().permit(&principal, &action) {
                 Permission::Allow => {}
                 // An operator made this subscription, bypassing the ACL. It stays until a rule
                 // change affects it.
                 Permission::Deny | Permission::Disconnect
-                    if thing != Held::Will
-                        && clients.authorizer.policy().keeps(since, &who, &intent) => {}
-                Permission::Deny | Permission::Disconnect => checked.lost.push((thing, request)),
+                    if entitlement != Entitlement::Will
+                        && clients
+                            .authorizer
+                            .policy()
+                            .keeps(since, &principal, &action) => {}
+                Permission::Deny | Permission::Disconnect => {
+                    checked.denied.push((entitlement, request));
+                }
                 Permission::Undecided
-                    if clients.authorizer.policy().keeps(since, &who, &intent) => {}
-                Permission::Undecided => checked.open.push((thing, request)),
+                    if clients
+                        .authorizer
+                        .policy()
+                        .keeps(since, &principal, &action) => {}
+                Permission::Undecided => checked.undecided.push((entitlement, request)),
             }
         }
         checked
     }
 
     /// The ACL request that corresponds to a subscription or will, if that still exists.
-    fn request_for(&self, key: SessionKey, thing: Held, now: Instant) -> Option<AclRequest> {
-        match thing {
-            Held::Subscription(id) => {
+    fn request_for(
+        &self,
+        key: SessionKey,
+        entitlement: Entitlement,
+        now: Instant,
+    ) -> Option<AclRequest> {
+        match entitlement {
+            Entitlement::Subscription(id) => {
                 let (text, qos) = self.subscription(key, id)?;
                 let filter = self.clients.visible(key, &text).into();
                 Some(AclRequest::Subscribe { filter, qos })
             }
-            Held::Will => {
+            Entitlement::Will => {
                 let message = self.clients.sessions.get(key)?.will()?.message_at(now);
                 Some(AclRequest::Publish {
                     topic: self.clients.visible(key, message.topic.as_str()).into(),
@@ -286,12 +309,17 @@ impl Engine {
 
     /// Revokes denied subscriptions and wills. The client stays connected: they were allowed when
     /// it made them, and a disconnect would repeat after every reconnect.
-    fn take_away(&mut self, key: SessionKey, lost: &[(Held, AclRequest)], out: &mut Outputs) {
+    fn revoke_entitlements(
+        &mut self,
+        key: SessionKey,
+        denied: &[(Entitlement, AclRequest)],
+        out: &mut Outputs,
+    ) {
         let mut ids = Vec::new();
-        for (thing, request) in lost {
-            match thing {
-                Held::Subscription(id) => ids.push(*id),
-                Held::Will => {
+        for (entitlement, request) in denied {
+            match entitlement {
+                Entitlement::Subscription(id) => ids.push(*id),
+                Entitlement::Will => {
                     let reason = ReasonCode::NotAuthorized;
                     self.clients
                         .deny(key, DeniedAction::Keep(request.clone()), reason, out);
@@ -306,22 +334,22 @@ impl Engine {
     }
 
     /// Removes denied subscriptions and purges their messages from the in-memory queue.
-    pub(crate) fn revoke(&mut self, key: SessionKey, lost: &[SubscriptionId], out: &mut Outputs) {
-        for id in lost {
+    pub(crate) fn revoke(&mut self, key: SessionKey, denied: &[SubscriptionId], out: &mut Outputs) {
+        for id in denied {
             let Some((text, qos)) = self.subscription(key, *id) else {
                 continue;
             };
             let filter = self.clients.visible(key, &text).into();
-            let lost = DeniedAction::Keep(AclRequest::Subscribe { filter, qos });
+            let denied = DeniedAction::Keep(AclRequest::Subscribe { filter, qos });
             let reason = ReasonCode::NotAuthorized;
-            self.clients.deny(key, lost, reason, out);
-            let target = FilterTarget::parse(&text).expect("it was subscribed to");
+            self.clients.deny(key, denied, reason, out);
+            let target = FilterTarget::parse(&text).expect("an indexed filter is valid");
             self.unsubscribe(key, target, UserProperties::default(), out);
             self.clients.counters.client_revoked += 1;
             self.clients
                 .note(key, Cause::SubscriptionRevoked, Some(&text));
         }
-        if !lost.is_empty() {
+        if !denied.is_empty() {
             self.purge(key);
         }
     }

@@ -88,7 +88,7 @@ impl Engine {
             AfterBarrier::Export(key) => self.export_tail(key, missed, now, out),
             AfterBarrier::Known(shard, id) if shard == self.info.shard => {
                 let request = self.rings.requests_mut().take(id);
-                self.known(request, now, out);
+                self.complete_request(request, now, out);
             }
             AfterBarrier::Known(shard, id) => Self::answer(shard, RingReply::Known(id), out),
             AfterBarrier::Measured => {}

@@ -115,7 +115,7 @@ impl Barriers {
         out: &mut Outputs,
     ) -> bool {
         let now = context.now;
-        if !context.members.has_met_all() && now.since(self.wanted_at) < TIMEOUT {
+        if !context.members.is_fully_linked() && now.since(self.wanted_at) < TIMEOUT {
             // A node that is still connecting may have a backlog for this one.
             return false;
         }
@@ -161,7 +161,7 @@ impl Barriers {
         let participants = context.participants();
         self.give_up(|from| {
             let node = from.node;
-            participants.contains(from) && node.is_none_or(|peer| is_speaking(epochs, peer, now))
+            participants.contains(from) && node.is_none_or(|peer| is_peer_active(epochs, peer, now))
         });
         // The request is lost if there was no connection to the node then.
         self.send(now, outbox, out);
@@ -219,13 +219,13 @@ impl<'a> BarrierContext<'a> {
     /// which may be sending their backlog.
     pub(super) fn participants(self) -> BTreeSet<Address> {
         let nodes = self.members.linked().iter();
-        let speaking = nodes.filter(|peer| is_speaking(self.epochs, *peer, self.now));
+        let speaking = nodes.filter(|peer| is_peer_active(self.epochs, *peer, self.now));
         let speaking = speaking.flat_map(|peer| self.members.shards_of(peer));
         self.members.others().into_iter().chain(speaking).collect()
     }
 }
 
 /// Whether a node has sent frames recently, or a local shard is still processing them.
-pub(super) fn is_speaking(epochs: &Epochs, peer: Peer, now: Instant) -> bool {
+pub(super) fn is_peer_active(epochs: &Epochs, peer: Peer, now: Instant) -> bool {
     now.since(epochs.heard_at(peer)) < TIMEOUT
 }

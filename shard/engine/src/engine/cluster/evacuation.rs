@@ -27,13 +27,13 @@ use crate::limits::{DEPARTURE_LOOKS_MAX, DEPARTURES_PER_TICK_MAX, OFFERS_MAX};
 
 /// Delay before a just-disconnected session is offered. It migrates anyway if its client reconnects
 /// elsewhere.
-const SETTLE: Duration = Duration::from_secs(5);
+const OFFER_DELAY: Duration = Duration::from_secs(5);
 
-/// Interval between offers of the same session.
-const AGAIN: Duration = Duration::from_secs(2);
+/// Interval at which unanswered offers and requests are repeated.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Pause between scans of all sessions.
-const REST: Duration = Duration::from_secs(1);
+const SCAN_PAUSE: Duration = Duration::from_secs(1);
 
 /// The evacuation of this node, and the delayed messages that evacuations move.
 #[derive(Debug, Default)]
@@ -103,7 +103,7 @@ impl Engine {
     }
 
     /// Cancels [`Self::evacuate`] and admits clients again. Migrations in progress complete.
-    pub fn stay(&mut self) {
+    pub fn cancel_evacuation(&mut self) {
         self.clients.cluster.set_evacuation(None);
         self.cluster.evacuation.progress = None;
     }
@@ -111,7 +111,7 @@ impl Engine {
     /// Estimates the remaining evacuation work: sessions, delayed messages and relay obligations.
     /// Returns 0 when done, and `None` if there is no evacuation.
     #[must_use]
-    pub fn departing(&self) -> Option<u64> {
+    pub fn evacuation_remaining(&self) -> Option<u64> {
         let progress = self.cluster.evacuation.progress.as_deref()?;
         if progress.terms.is_whole {
             let left = self.clients.sessions.len() + self.delayed.len();
@@ -130,12 +130,12 @@ impl Engine {
 
     /// Advances the evacuation within its rate limit.
     pub(super) fn tick_evacuation(&mut self, now: Instant, out: &mut Outputs) {
-        let chance = self.rng.next();
+        let random = self.rng.next();
         let shards = self.info.shards;
         let Some(progress) = self.evacuation_progress() else {
             return;
         };
-        let due = progress.due(shards, chance, now);
+        let due = progress.due(shards, random, now);
         let is_whole = progress.terms.is_whole;
         match progress.stage {
             Stage::Counting(_) => self.count_again(now, out),
@@ -144,7 +144,7 @@ impl Engine {
                 left,
                 has_sent,
             } => {
-                let stage = self.send_more((next, has_sent), left, due, now, out);
+                let stage = self.evict_batch((next, has_sent), left, due, now, out);
                 if let Some(progress) = self.evacuation_progress() {
                     progress.stage = stage;
                 }
@@ -163,7 +163,7 @@ impl Engine {
     }
 
     /// Evicts up to `due` sessions and returns the next stage.
-    fn send_more(
+    fn evict_batch(
         &mut self,
         (mut next, mut has_sent): (u32, bool),
         mut left: u64,
@@ -187,11 +187,15 @@ impl Engine {
                     return Stage::Over;
                 }
                 // Give evicted clients time to reconnect elsewhere and migrate their sessions.
-                let rest = if is_whole { REST } else { 2 * SETTLE };
+                let rest = if is_whole {
+                    SCAN_PAUSE
+                } else {
+                    2 * OFFER_DELAY
+                };
                 return Stage::Resting(now + rest);
             };
             next = key.index() + 1;
-            if self.send_off(key, now, out) {
+            if self.evict_session(key, now, out) {
                 due -= 1;
                 left -= 1;
                 has_sent = true;
@@ -205,7 +209,7 @@ impl Engine {
     }
 
     /// Disconnects a client or offers its offline session. Returns false if it cannot move yet.
-    fn send_off(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) -> bool {
+    fn evict_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) -> bool {
         let Some(session) = self.clients.sessions.get(key) else {
             return false;
         };
@@ -216,7 +220,7 @@ impl Engine {
             self.disconnect(connection, reason, now, out);
             return true;
         }
-        if now.since(session.detached_at) < SETTLE {
+        if now.since(session.detached_at) < OFFER_DELAY {
             return false;
         }
         let id = session.client.clone();
@@ -244,16 +248,16 @@ impl Engine {
 impl EvacuationProgress {
     /// How many sessions this shard may evict in this tick. Random rounding keeps shards from
     /// sending their clients to other nodes in lockstep.
-    fn due(&mut self, shards: usize, chance: u64, now: Instant) -> u64 {
-        self.offered.retain(|_, at| now.since(*at) < AGAIN);
-        let passed = now.since(self.ticked_at).min(REST);
+    fn due(&mut self, shards: usize, random: u64, now: Instant) -> u64 {
+        self.offered.retain(|_, at| now.since(*at) < RETRY_INTERVAL);
+        let passed = now.since(self.ticked_at).min(SCAN_PAUSE);
         self.ticked_at = now;
         let passed_us = u64::from(passed.subsec_micros()) + 1_000_000 * passed.as_secs();
         let (due, of) = (
             u64::from(self.terms.rate) * passed_us,
             1_000_000 * shards as u64,
         );
-        let due = due / of + u64::from(chance % of < due % of);
+        let due = due / of + u64::from(random % of < due % of);
         due.min(DEPARTURES_PER_TICK_MAX)
     }
 }

@@ -21,8 +21,8 @@ pub(super) use self::repair::InterestScans;
 impl Engine {
     /// Registers a new or restarted node, which gets all messages until it has announced its
     /// interest. A known incarnation is ignored.
-    pub fn meet(&mut self, partner: PeerIncarnation, out: &mut Outputs) {
-        let PeerIncarnation { peer, run, shards } = partner;
+    pub fn register_node(&mut self, incarnation: PeerIncarnation, out: &mut Outputs) {
+        let PeerIncarnation { peer, run, shards } = incarnation;
         let known = self.cluster.members.readmit(peer);
         if known.is_some_and(|known| known.run >= run) {
             return;
@@ -39,13 +39,13 @@ impl Engine {
             self.router.interest_mut().open_peer(peer, shards.into());
             self.cluster.scans.add_node(peer, shards.into());
         }
-        self.cluster.members.link(partner);
+        self.cluster.members.link(incarnation);
         self.cluster.scans.cancel(peer);
         self.scan_interest(out);
-        self.ask_node(peer, out);
+        self.request_node_interest(peer, out);
         // The node needs the sessions whose client IDs it coordinates.
-        self.report_anew(self.clients.now);
-        self.compare_replicas_anew(peer);
+        self.restart_session_report(self.clients.now);
+        self.restart_replica_repair(peer);
     }
 
     /// Registers a node known only from before this process started. Its interest is unknown, so it
@@ -63,10 +63,10 @@ impl Engine {
         self.announce_interest(out);
         let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
         self.cluster.scans.send_digests(peer, outbox, out);
-        self.ask_node(peer, out);
+        self.request_node_interest(peer, out);
         // Session reports may have been lost too.
-        self.report_anew(self.clients.now);
-        self.compare_replicas_anew(peer);
+        self.restart_session_report(self.clients.now);
+        self.restart_replica_repair(peer);
     }
 
     /// Removes a node permanently and stops routing to it.
@@ -84,7 +84,7 @@ impl Engine {
     /// periodically.
     pub fn compare_interest(&mut self, out: &mut Outputs) {
         for peer in self.cluster.members.linked().iter() {
-            self.ask_node(peer, out);
+            self.request_node_interest(peer, out);
         }
         self.cluster.scans.expire(self.clients.now);
         self.compare_replicas(None);
@@ -92,7 +92,7 @@ impl Engine {
         self.resume_relays(self.clients.now);
         self.expire_dedup_keys(self.clients.now);
         self.clients.expire_residencies(self.clients.now);
-        self.report_again(self.clients.now);
+        self.repeat_session_report(self.clients.now);
         self.schedule_dedup_expiry(self.clients.now);
         self.barrier(AfterBarrier::Measured, self.clients.now, out);
     }
@@ -108,7 +108,7 @@ impl Engine {
         if self.cluster.members.is_forgotten(peer) {
             return;
         }
-        self.meet(partner, out);
+        self.register_node(partner, out);
         let known = self.cluster.members.incarnation(peer);
         if known.is_none_or(|node| node.run != partner.run) {
             // From an earlier incarnation.
@@ -128,7 +128,7 @@ impl Engine {
             }
         };
         if asks {
-            self.ask_node_shard(peer, shard, out);
+            self.request_shard_interest(peer, shard, out);
         }
     }
 
@@ -157,14 +157,14 @@ impl Engine {
     }
 
     /// Requests the interest of each shard of a node.
-    fn ask_node(&mut self, peer: Peer, out: &mut Outputs) {
+    fn request_node_interest(&mut self, peer: Peer, out: &mut Outputs) {
         for shard in self.cluster.members.shards_of(peer).map(|it| it.shard) {
             self.cluster.asked.remove(&(peer, shard));
-            self.ask_node_shard(peer, shard, out);
+            self.request_shard_interest(peer, shard, out);
         }
     }
 
-    fn ask_node_shard(&mut self, peer: Peer, shard: ShardId, out: &mut Outputs) {
+    fn request_shard_interest(&mut self, peer: Peer, shard: ShardId, out: &mut Outputs) {
         let Some(inquiry) = self.router.interest().inquiry(peer, shard) else {
             return;
         };

@@ -225,11 +225,11 @@ impl Members {
     }
 
     /// Whether this node has just joined, and is not linked with all that are up or lacks their interest.
-    pub(super) fn is_settling_in(&self, has_interest: bool, now: Instant) -> bool {
+    pub(super) fn is_warming_up(&self, has_interest: bool, now: Instant) -> bool {
         self.is_joining()
             || self.is_joined()
                 && now.since(self.joined_at) < GRACE
-                && (self.up().is_empty() || !(has_interest && self.has_met_all()))
+                && (self.up().is_empty() || !(has_interest && self.is_fully_linked()))
     }
 
     /// Whether the membership changed recently.
@@ -247,7 +247,7 @@ impl Members {
     }
 
     /// Whether there is a link with each node that is up.
-    pub(super) fn has_met_all(&self) -> bool {
+    pub(super) fn is_fully_linked(&self) -> bool {
         self.up().iter().all(|peer| self.linked.contains_key(&peer))
     }
 
@@ -280,7 +280,7 @@ impl Members {
     }
 
     /// All other nodes that are up and can be asked.
-    pub(super) fn met_nodes(&self) -> Vec<NodeId> {
+    pub(super) fn linked_live_nodes(&self) -> Vec<NodeId> {
         let met = self.up().iter().filter(|it| self.linked.contains_key(it));
         met.filter_map(|peer| self.node(peer)).collect()
     }

@@ -234,7 +234,7 @@ impl Engine {
                 (nodes, Letter::Older(Older { client, node }))
             }
             Stage::Claiming | Stage::Confirming => {
-                if self.is_settling_in(now) {
+                if self.is_warming_up(now) {
                     if let Some(one) = self.migration_of(client) {
                         one.again_at = now + BUSY;
                     }

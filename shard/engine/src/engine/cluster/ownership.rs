@@ -98,8 +98,8 @@ impl Engine {
             self.send_claim(new_claim(hash, above), now, out);
             return false;
         }
-        let is_own = is_own && !self.is_settling_in(now);
-        let verdict = is_own.then(|| self.decide(OWN, &new_claim(hash, 0), now));
+        let is_own = is_own && !self.is_warming_up(now);
+        let verdict = is_own.then(|| self.grant_claim(OWN, &new_claim(hash, 0), now));
         let is_here = self.clients.find(client.as_str()).is_some();
         let is_own_alone = |verdict: &Verdict| {
             let mut holders = verdict.holders.iter();
@@ -181,11 +181,11 @@ impl Engine {
                 .put(key, Stays { since, former });
         }
         self.rejoin_groups(client, now, out);
-        self.settle_in(client, claimed, now, out);
+        self.finish_placement(client, claimed, now, out);
     }
 
     /// Finishes placing a session on this shard: updates its coordinator and merges older sessions.
-    pub(super) fn settle_in(
+    pub(super) fn finish_placement(
         &mut self,
         client: u64,
         claimed: Claimed,
@@ -290,19 +290,19 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if self.is_settling_in(now) {
+        if self.is_warming_up(now) {
             return;
         }
         let verdict = if claim.confirms == 0 {
-            self.decide(from.node.unwrap_or(OWN), claim, now)
+            self.grant_claim(from.node.unwrap_or(OWN), claim, now)
         } else {
-            self.confirm(claim)
+            self.confirm_claim(claim)
         };
         self.send_rpc(from, Letter::Verdict(verdict), now, out);
     }
 
     /// Whether a claim is still the last one, as far as this node knows.
-    fn confirm(&self, claim: &Claim) -> Verdict {
+    fn confirm_claim(&self, claim: &Claim) -> Verdict {
         let last = self.cluster.ownership.claims.holding(claim.client);
         let is_last = last.is_none_or(|last| last.epoch.0 <= claim.confirms);
         Verdict {
@@ -313,7 +313,7 @@ impl Engine {
     }
 
     /// Gives a client id to `claimant`.
-    pub(super) fn decide(&mut self, claimant: Peer, claim: &Claim, now: Instant) -> Verdict {
+    pub(super) fn grant_claim(&mut self, claimant: Peer, claim: &Claim, now: Instant) -> Verdict {
         let wall = self.info.clock.at(now).0;
         let wall = wall.max(claim.above.saturating_add(1));
         let client = claim.client;

@@ -238,7 +238,7 @@ impl Engine {
         let inbound_links = self.cluster.inbound_links.iter();
         let mut is_known = !inbound_links
             .clone()
-            .any(|(_, inbound_link)| inbound_link.has_earlier_arrivals());
+            .any(|(_, inbound_link)| inbound_link.has_stale_frames());
         let keys: Vec<InboundLinkKey> = inbound_links
             .map(|(key, _)| *key)
             .chain([self.own_link()])

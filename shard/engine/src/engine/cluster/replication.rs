@@ -69,7 +69,7 @@ impl Engine {
     }
 
     /// There is a new connection to a node, or a new incarnation of it: requests may be lost.
-    pub(crate) fn compare_replicas_anew(&mut self, with: Peer) {
+    pub(crate) fn restart_replica_repair(&mut self, with: Peer) {
         self.replicate(self.clients.now, |it| it.cancel_repair(with));
         self.compare_replicas(Some(with));
     }

@@ -69,17 +69,11 @@ impl Engine {
 
     /// Sends an RPC, behind everything that went the same way before. It may be lost if the node is out of reach.
     /// One to this shard itself is handled before the call returns.
-    pub(super) fn send_rpc(
-        &mut self,
-        to: Address,
-        letter: Letter,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
+    pub(super) fn send_rpc(&mut self, to: Address, rpc: Letter, now: Instant, out: &mut Outputs) {
         if to == self.own_address() {
-            self.handle_rpc(to, letter, now, out);
+            self.handle_rpc(to, rpc, now, out);
         } else {
-            Outbox::new(&self.cluster.members, &mut self.rings).send(to, letter, out);
+            Outbox::new(&self.cluster.members, &mut self.rings).send(to, rpc, out);
         }
     }
 
@@ -108,11 +102,11 @@ impl Engine {
     pub(crate) fn handle_rpc(
         &mut self,
         from: Address,
-        letter: Letter,
+        rpc: Letter,
         now: Instant,
         out: &mut Outputs,
     ) {
-        match letter {
+        match rpc {
             Letter::Claim(claim) => self.handle_claim(from, &claim, now, out),
             Letter::Count(count) => self.handle_count(from, &count, now, out),
             Letter::Counted(counted) => self.handle_counted(from, &counted),

@@ -24,7 +24,7 @@ use crate::routing::{Envelope, Request};
 pub(crate) use self::failover::{SharedFailover, Undelivered};
 
 /// How long memberships stay suspended if the migration does not complete.
-const BACK: Duration = Duration::from_secs(10);
+const SUSPENSION_MAX: Duration = Duration::from_secs(10);
 
 /// Group memberships of a session that are suspended for its migration.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct SuspendedGroups {
     /// node may still complete its migration without them.
     late: Vec<(Arc<Message>, u64)>,
     /// Whether everything queued before the suspension has been exported.
-    is_given: bool,
+    is_tail_exported: bool,
 }
 
 impl Engine {
@@ -172,23 +172,26 @@ impl Engine {
                 subscriptions,
                 since,
                 late: Vec::new(),
-                is_given: false,
+                is_tail_exported: false,
             };
             self.cluster.suspended.insert(client, suspended);
         }
     }
 
     /// Records that the tail of a session's queue has been exported.
-    pub(super) fn note_given(&mut self, client: u64) {
+    pub(super) fn mark_tail_exported(&mut self, client: u64) {
         if let Some(suspended) = self.cluster.suspended.get_mut(&client) {
-            suspended.is_given = true;
+            suspended.is_tail_exported = true;
         }
     }
 
     /// Whether a session may hold group messages that have not been exported.
     pub(super) fn has_more_for_groups(&self, key: SessionKey, client: u64) -> bool {
         let suspended = self.cluster.suspended.get(&client);
-        suspended.map_or_else(|| !self.groups_of(key).is_empty(), |it| !it.is_given)
+        suspended.map_or_else(
+            || !self.groups_of(key).is_empty(),
+            |it| !it.is_tail_exported,
+        )
     }
 
     /// Restores suspended memberships, because the session stays or its client has reconnected.
@@ -200,16 +203,16 @@ impl Engine {
         let Some(key) = self.clients.find_hashed(client) else {
             return;
         };
-        let mut told = Vec::new();
+        let mut updates = Vec::new();
         for subscription in &suspended.subscriptions {
-            self.restore_subscription(key, subscription, &mut told);
+            self.restore_subscription(key, subscription, &mut updates);
         }
-        self.notify_owners(told, Request::Nobody, out);
+        self.notify_owners(updates, Request::Nobody, out);
     }
 
     /// Restores memberships temporarily when a second node fetches the session, so that the export
     /// has all subscriptions and the groups keep a member meanwhile.
-    pub(super) fn rejoin_for_now(&mut self, client: u64, now: Instant, out: &mut Outputs) {
+    pub(super) fn rejoin_temporarily(&mut self, client: u64, now: Instant, out: &mut Outputs) {
         let Some(suspended) = self.cluster.suspended.get_mut(&client) else {
             return;
         };
@@ -217,7 +220,7 @@ impl Engine {
             subscriptions: Vec::new(),
             since: now,
             late: core::mem::take(&mut suspended.late),
-            is_given: suspended.is_given,
+            is_tail_exported: suspended.is_tail_exported,
         };
         self.rejoin_groups(client, now, out);
         self.cluster.suspended.insert(client, rejoined);
@@ -254,7 +257,7 @@ impl Engine {
 
     pub(super) fn tick_suspended_groups(&mut self, now: Instant, out: &mut Outputs) {
         let suspended = self.cluster.suspended.iter();
-        let late = suspended.filter(|(_, suspended)| now.since(suspended.since) >= BACK);
+        let late = suspended.filter(|(_, suspended)| now.since(suspended.since) >= SUSPENSION_MAX);
         let late: Vec<u64> = late.map(|(client, _)| *client).collect();
         for client in late {
             self.rejoin_groups(client, now, out);

@@ -52,7 +52,7 @@ impl Engine {
             self.resume(key, Wait::Claimed, out);
         }
         self.resume_relays(now);
-        self.report_anew(now);
+        self.restart_session_report(now);
         let context = BarrierContext::new(&self.cluster.members, &self.info.epochs, now);
         if self.cluster.barriers.skip_absent(context) {
             self.end_barrier(now, out);
@@ -77,9 +77,9 @@ impl Engine {
     pub(crate) fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
         self.cluster.is_ticking = false;
         self.cluster.ownership.sweep(&self.cluster.members);
-        self.release_progress();
+        self.release_lazy_acks();
         self.replicate(now, |it| it.tick(out));
-        self.report_more(now, out);
+        self.continue_session_report(now, out);
         self.tick_barriers(now, out);
         self.tick_dedup_lookups(now, out);
         self.tick_migrations(now, out);
@@ -91,19 +91,19 @@ impl Engine {
         self.tick_evacuation(now, out);
         self.export_delayed(now, out);
         self.acknowledge_delayed(now, out);
-        let is_settling_in = self.is_settling_in(now);
-        if !is_settling_in && self.cluster.members.resume() {
+        let is_warming_up = self.is_warming_up(now);
+        if !is_warming_up && self.cluster.members.resume() {
             self.unblock_internal();
         }
-        if is_settling_in || self.cluster.is_busy() {
+        if is_warming_up || self.cluster.is_busy() {
             self.tick_soon(now);
         }
     }
 
     /// Whether this node has just started and lacks the interest of live nodes. Client and internal
     /// publishes wait meanwhile, because they would not be routed there.
-    pub(crate) fn is_settling_in(&self, now: Instant) -> bool {
+    pub(crate) fn is_warming_up(&self, now: Instant) -> bool {
         let has_interest = self.cluster.asked.is_empty();
-        self.cluster.members.is_settling_in(has_interest, now)
+        self.cluster.members.is_warming_up(has_interest, now)
     }
 }

@@ -47,7 +47,7 @@ impl Engine {
         self.clients.admission.note_client(now);
         self.clients.counters.packets_connect_received += 1;
         self.clients.counters.client_connack += 1;
-        self.count_let_in(key, connect, (client, &granted));
+        self.count_authenticated(key, connect, (client, &granted));
         let session_present = old.is_some();
         let identity = self.identity(key, connect, (client, &granted));
         let (session, lost) = match old {
@@ -61,7 +61,7 @@ impl Engine {
             let may_be_older = !session_present && !terms.clean_start;
             self.take_claim(key, (session, may_be_older), now, out);
         }
-        self.set_terms(key, session, terms, now);
+        self.apply_negotiated(key, session, terms, now);
         self.attach(key, session, terms, identity, now);
         self.clients.arm_release(session);
         self.clients.write_head(session);
@@ -77,8 +77,8 @@ impl Engine {
         }
         if session_present {
             self.clients.counters.session_resumed += 1;
-            self.disinherit(session, &lost, out);
-            self.change_members(session, true, out);
+            self.revoke_on_resume(session, &lost, out);
+            self.set_group_presence(session, true, out);
             self.clients.signal(session, Signal::Resumed);
         } else {
             self.clients.signal(session, Signal::Created);
@@ -86,7 +86,7 @@ impl Engine {
         self.notify_connected((key, session), connect, terms);
         self.clients
             .raise_connack(key, (connect, client.as_str()), ReasonCode::Success);
-        self.subscribe_for(key, session, now, out);
+        self.add_auto_subscriptions(key, session, now, out);
         if let Some(interval) = self.retry_interval(session) {
             self.clients.arm_session(session, now + interval);
         }
@@ -174,7 +174,7 @@ impl Engine {
         self.clients.counters.session_created += 1;
         let publisher = PublisherId(self.clients.hash_of(client.as_str()) | 1);
         let persistent = terms.session_expiry.outlives_connection();
-        let is_stored = persistent && self.stores(connection);
+        let is_stored = persistent && self.is_durable_listener(connection);
         let (number, outbound) = self.begin_outbound(connection, is_stored, terms.window);
         self.clients.insert(Session {
             client,
@@ -202,7 +202,7 @@ impl Engine {
     }
 
     /// Whether sessions of a connection's listener are stored.
-    pub(crate) fn stores(&self, key: ConnectionKey) -> bool {
+    pub(crate) fn is_durable_listener(&self, key: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(key);
         self.clients.store.journal().is_on()
             && connection.is_some_and(|connection| {
@@ -211,7 +211,7 @@ impl Engine {
             })
     }
 
-    fn set_terms(
+    fn apply_negotiated(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -300,11 +300,11 @@ impl Engine {
         let limits = &settings.zone(self.clients.zone_at(key)).connect;
         // [v5 4.12.0-5], [v5 4.12.0-6].
         let method = connect.properties.authentication_method;
-        let answer = method.and_then(|_| self.end_exchange(key));
+        let answer = method.and_then(|_| self.finish_enhanced_auth(key));
         let connack = Connack {
             session_present,
             reason: ReasonCode::Success,
-            properties: terms_told(connect, terms, own_id, answer.as_deref(), limits),
+            properties: success_properties(connect, terms, own_id, answer.as_deref(), limits),
         };
         self.clients.counters.packets_connack_sent += 1;
         let start = out.bytes.len();
@@ -321,7 +321,7 @@ impl Engine {
         }
     }
 
-    fn subscribe_for(
+    fn add_auto_subscriptions(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -362,7 +362,7 @@ impl Engine {
 
 /// The properties of a successful CONNACK. `answer` is the final enhanced authentication data.
 #[inline]
-pub(super) fn terms_told<'a>(
+pub(super) fn success_properties<'a>(
     connect: &Connect<'a>,
     terms: &Negotiated<'_>,
     client: &'a str,

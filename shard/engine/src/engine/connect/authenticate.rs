@@ -17,7 +17,7 @@ impl Engine {
     ///
     /// Returns `None` while waiting for the control plane. In an isolated tenant, `id` is replaced
     /// by the session's tenant-qualified ID.
-    pub(super) fn let_in(
+    pub(super) fn admit_client(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -26,53 +26,54 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<Result<Granted, ReasonCode>> {
         let client = &*id;
-        let nobody = (client, &Granted::default());
+        let anonymous = (client, &Granted::default());
         if self.clients.rules.hooks.signals {
             self.clients.signal_connect(key, connect, client.as_str());
         }
-        if self.puts_off(key) {
+        if self.refuses_for_overload(key) {
             let why = (DenyReason::Load, ReasonCode::ServerBusy);
-            return Some(Err(self.turn_away(key, connect, nobody, why, out)));
+            return Some(Err(self.deny_connect(key, connect, anonymous, why, out)));
         }
-        let is_called = !connect.client_id.is_empty()
+        let has_client_id = !connect.client_id.is_empty()
             || transport_info.is_some_and(|transport_info| transport_info.client_id.is_some());
-        let called = is_called.then_some(client.as_str());
-        if self.clients.comes_too_often(key, called) {
+        let client_id = has_client_id.then_some(client.as_str());
+        if self.clients.comes_too_often(key, client_id) {
             let why = (DenyReason::Pace, ReasonCode::ConnectionRateExceeded);
-            return Some(Err(self.turn_away(key, connect, nobody, why, out)));
+            return Some(Err(self.deny_connect(key, connect, anonymous, why, out)));
         }
         // Check the claimed username first, to avoid verifying a flapping client's password.
         let name = connect.username;
         if name.is_some() && self.clients.is_flapping(key, client.as_str(), name) {
             let why = (DenyReason::Flapping, ReasonCode::Banned);
-            return Some(Err(self.turn_away(key, connect, nobody, why, out)));
+            return Some(Err(self.deny_connect(key, connect, anonymous, why, out)));
         }
-        let mut granted = match self.authenticated(key, connect, client, transport_info, out)? {
-            Ok(granted) => granted,
-            Err(reason) => {
-                self.clients.counters.authentication_failure += 1;
-                self.clients
-                    .raise_authentication(key, (client.as_str(), name), Err(reason));
-                return Some(Err(reason));
-            }
-        };
+        let mut granted =
+            match self.authenticate_client(key, connect, client, transport_info, out)? {
+                Ok(granted) => granted,
+                Err(reason) => {
+                    self.clients.counters.authentication_failure += 1;
+                    self.clients
+                        .raise_authentication(key, (client.as_str(), name), Err(reason));
+                    return Some(Err(reason));
+                }
+            };
         let in_tenant = match self.id_in_tenant(key, connect, (client, &granted), out) {
             Ok(in_tenant) => in_tenant,
             Err(reason) => return Some(Err(reason)),
         };
         let connect = &granted.apply(connect);
         let user = connect.username.filter(|_| granted.is_user);
-        let newcomer = (client, &granted);
+        let connecting = (client, &granted);
         let session = in_tenant.as_ref().unwrap_or(client);
         if self.clients.is_flapping(key, session.as_str(), user) {
             let why = (DenyReason::Flapping, ReasonCode::Banned);
-            return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+            return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
         }
-        if !self.clients.can_be_placed(key, connect, newcomer) {
+        if !self.clients.can_be_placed(key, connect, connecting) {
             let why = (DenyReason::Place, ReasonCode::NotAuthorized);
-            return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+            return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
         }
-        match self.right_to_will(key, connect, client, &granted, out) {
+        match self.authorize_will(key, connect, client, &granted, out) {
             Authorization::Asked => None,
             Authorization::Known(verdicts) if verdicts.iter().all(Result::is_ok) => {
                 if let Some(in_tenant) = in_tenant {
@@ -105,33 +106,35 @@ impl Engine {
             Tenancy::Global => return Ok(None),
             Tenancy::Refused => {
                 let why = (DenyReason::Tenant, ReasonCode::NotAuthorized);
-                return Err(self.turn_away(key, connect, (client, granted), why, out));
+                return Err(self.deny_connect(key, connect, (client, granted), why, out));
             }
             Tenancy::Tenant(id) => id,
         };
         let (clients, time) = (&self.clients, self.info.clock.at(self.clients.now));
-        let who = clients.newcomer(key, connect, client, granted);
-        match who.and_then(|who| clients.authorizer.expels_session(&who, &id, time)) {
+        let principal = clients.newcomer(key, connect, client, granted);
+        match principal
+            .and_then(|principal| clients.authorizer.expels_session(&principal, &id, time))
+        {
             None => Ok(Some(id)),
             Some(reason) => {
                 let why = (DenyReason::Access, reason);
-                Err(self.turn_away(key, connect, (&id, granted), why, out))
+                Err(self.deny_connect(key, connect, (&id, granted), why, out))
             }
         }
     }
 
     /// Reports a denied CONNECT and returns its reason code.
-    pub(super) fn turn_away(
+    pub(super) fn deny_connect(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        newcomer: (&ClientId, &Granted),
+        connecting: (&ClientId, &Granted),
         why: (DenyReason, ReasonCode),
         out: &mut Outputs,
     ) -> ReasonCode {
-        let asker = |clients: &Clients| clients.new_asker(key, connect, newcomer);
+        let principal = |clients: &Clients| clients.new_asker(key, connect, connecting);
         let clients = &mut self.clients;
-        clients.report_denial(asker, DeniedAction::Connect, why, out);
+        clients.report_denial(principal, DeniedAction::Connect, why, out);
         if let Some(limit) = limit::of_deny_reason(why) {
             clients.set_limit(key, limit);
         }
@@ -139,7 +142,7 @@ impl Engine {
     }
 
     /// Authenticates a client. Returns `None` while waiting for the control plane.
-    fn authenticated(
+    fn authenticate_client(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -160,33 +163,45 @@ impl Engine {
                 // Check bans again: one may have been added, or authentication may have changed the
                 // identity.
                 let connect = &granted.apply(connect);
-                let who = self.clients.newcomer(key, connect, client, &granted)?;
+                let principal = self.clients.newcomer(key, connect, client, &granted)?;
                 let access = self.clients.authorizer.policy();
                 // An overridden client ID does not escape a ban on the original one.
                 let given = granted.client_id().map(|_| connect.client_id);
-                let banned =
-                    given.and_then(|client| access.expels(&Principal { client, ..who }, time));
-                let Some(reason) = banned.or_else(|| access.expels(&who, time)) else {
+                let banned = given.and_then(|client| {
+                    access.expels(
+                        &Principal {
+                            client,
+                            ..principal
+                        },
+                        time,
+                    )
+                });
+                let Some(reason) = banned.or_else(|| access.expels(&principal, time)) else {
                     return Some(Ok(granted));
                 };
-                let (newcomer, why) = ((client, &granted), (DenyReason::Access, reason));
-                return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+                let (connecting, why) = ((client, &granted), (DenyReason::Access, reason));
+                return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
             }
         }
-        let unproved = Granted {
+        let unverified = Granted {
             is_user: is_named,
             ..Granted::default()
         };
         let method = connect.properties.authentication_method;
         let has_password = connect.password.is_some() || method.is_some();
         let proof = CredentialKind::new(has_password, transport_info.is_some());
-        let who = self.clients.newcomer(key, connect, client, &unproved)?;
-        match self.clients.authorizer.policy().welcome(&who, proof, time) {
+        let principal = self.clients.newcomer(key, connect, client, &unverified)?;
+        match self
+            .clients
+            .authorizer
+            .policy()
+            .welcome(&principal, proof, time)
+        {
             // [v5 4.12.0-1]: no authenticator is consulted, so the method is unsupported.
             AuthDecision::Accept if method.is_some() => {
                 let why = (DenyReason::Method, ReasonCode::BadAuthenticationMethod);
-                let newcomer = (client, &unproved);
-                return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+                let connecting = (client, &unverified);
+                return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
             }
             AuthDecision::Accept => {
                 let certificate = self.clients.certificate_of(key);
@@ -196,29 +211,29 @@ impl Engine {
                 }));
             }
             AuthDecision::Refuse(reason) => {
-                let (newcomer, why) = ((client, &unproved), (DenyReason::Access, reason));
-                return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+                let (connecting, why) = ((client, &unverified), (DenyReason::Access, reason));
+                return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
             }
             AuthDecision::Ask => {}
         }
-        self.ask_who(key, connect, client, (proof, is_named), out);
+        self.request_authentication(key, connect, client, (proof, is_named), out);
         None
     }
 
     /// Counts a successful authentication and raises its event.
-    pub(super) fn count_let_in(
+    pub(super) fn count_authenticated(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
         (client, granted): (&ClientId, &Granted),
     ) {
         let pending = self.clients.pending(key);
-        let is_introduced = pending.is_some_and(|it| it.transport_info.is_some());
+        let has_transport_identity = pending.is_some_and(|it| it.transport_info.is_some());
         // A listener may accept a client without verifying its password.
-        let is_judged = pending.is_some_and(|it| it.authenticated.is_some());
+        let is_verified = pending.is_some_and(|it| it.authenticated.is_some());
         let has_proof =
             connect.password.is_some() || connect.properties.authentication_method.is_some();
-        let is_known = granted.is_user || is_introduced || is_judged && has_proof;
+        let is_known = granted.is_user || has_transport_identity || is_verified && has_proof;
         let counters = &mut self.clients.counters;
         counters.authentication_success += 1;
         counters.authentication_success_anonymous += u64::from(!is_known);
@@ -228,7 +243,7 @@ impl Engine {
     }
 
     /// Sends an authentication request to the control plane.
-    fn ask_who(
+    fn request_authentication(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -241,9 +256,9 @@ impl Engine {
         let data = properties.authentication_data;
         let step = properties
             .authentication_method
-            .map(|method| self.step_of(key, method, data));
+            .map(|method| self.next_auth_step(key, method, data));
         let certificate = self.clients.certificate_of(key);
-        let user_properties = first_of(properties.user_properties);
+        let user_properties = bounded_user_properties(properties.user_properties);
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
@@ -275,7 +290,7 @@ impl Engine {
 
 /// The leading user properties that fit [`USER_PROPERTY_BYTES_MAX`], as input for client
 /// attributes.
-fn first_of(properties: UserProperties<'_>) -> Box<[(Box<str>, Box<str>)]> {
+fn bounded_user_properties(properties: UserProperties<'_>) -> Box<[(Box<str>, Box<str>)]> {
     let mut left = USER_PROPERTY_BYTES_MAX;
     let fits = |(name, text): &(&str, &str)| {
         let rest = left.checked_sub(name.len() + text.len());

@@ -160,7 +160,7 @@ impl Engine {
         self.clients.diagnostics.congestion_mut().end(key);
         let Some(session_key) = connection.session else {
             if let Some(session) = connection.pending.and_then(|it| it.returns_to) {
-                self.stayed_away(session, out);
+                self.abort_resume(session, out);
             }
             return;
         };
@@ -188,17 +188,17 @@ impl Engine {
             self.publish_will(session_key, now);
         }
         if how == Detach::Lost {
-            self.stand_aside(session_key, out);
+            self.go_offline_in_groups(session_key, out);
         }
         if self.stopping != Stopping::Over {
             // Not stored during shutdown, so that the expiry interval runs from the next start.
             self.clients.write_head(session_key);
         }
-        self.note_author(session_key, &connection, now);
+        self.save_will_principal(session_key, &connection, now);
         if let Some(session) = self.clients.sessions.get_mut(session_key) {
             session.set_identity(Identity::default());
         }
-        self.clients.forget_waiting(session_key);
+        self.clients.evict_queue(session_key);
         if let Some(due) = self.session_due(session_key, now) {
             self.clients.arm_session(session_key, due);
         }
@@ -209,20 +209,20 @@ impl Engine {
     pub(crate) fn end_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         self.clients.signal(key, Signal::Terminated);
         self.publish_will(key, now);
-        self.change_members(key, false, out);
+        self.set_group_presence(key, false, out);
         self.redispatch_all(key);
         let session = self.clients.sessions.get(key);
         if session.is_some_and(|session| !session.is_drained() || !session.outbound.is_empty()) {
             self.clients.note(key, Cause::SessionEnded, None);
         }
-        let lost = self.take_session_out(key, now, out);
+        let lost = self.remove_session(key, now, out);
         self.clients.counters.delivery_dropped += lost;
         self.clients.counters.delivery_dropped_session_ended += lost;
         self.clients.counters.session_terminated += 1;
     }
 
     /// Removes a session and its subscriptions. Returns the number of undelivered messages.
-    pub(crate) fn take_session_out(
+    pub(crate) fn remove_session(
         &mut self,
         key: SessionKey,
         now: Instant,

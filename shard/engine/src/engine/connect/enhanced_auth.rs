@@ -32,14 +32,14 @@ impl Engine {
         }
     }
 
-    fn exchange_mut(&mut self, key: ConnectionKey) -> Option<&mut EnhancedAuth> {
+    fn enhanced_auth_mut(&mut self, key: ConnectionKey) -> Option<&mut EnhancedAuth> {
         let connection = self.clients.connections.get_mut(key)?;
         connection.pending.as_mut()?.exchange.as_deref_mut()
     }
 
     /// Sends a pending challenge in reply to CONNECT and saves the packet. Returns whether there
     /// was one.
-    pub(crate) fn asks_for_more(
+    pub(crate) fn challenge_connect(
         &mut self,
         key: ConnectionKey,
         method: Option<&str>,
@@ -47,7 +47,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> bool {
         let is_asked = self.challenge(key, method, out);
-        if is_asked && let Some(exchange) = self.exchange_mut(key) {
+        if is_asked && let Some(exchange) = self.enhanced_auth_mut(key) {
             exchange.connect = Some(bytes.into());
         }
         is_asked
@@ -103,12 +103,12 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        let bytes = self.exchange_mut(key).and_then(|it| it.connect.take());
+        let bytes = self.enhanced_auth_mut(key).and_then(|it| it.connect.take());
         let Some(bytes) = bytes else {
             return self.close(key, now, out);
         };
         let Ok(Packet::Connect(connect)) = Packet::decode(&bytes, Version::V5, Side::Server) else {
-            unreachable!("it was decoded before");
+            unreachable!("the saved CONNECT is valid");
         };
         let method = connect.properties.authentication_method;
         if auth.properties.authentication_method != method
@@ -120,9 +120,9 @@ impl Engine {
         let step = if self.challenge(key, method, out) {
             Step::Done
         } else {
-            if let Some(exchange) = self.exchange_mut(key) {
-                let said = auth.properties.authentication_data;
-                exchange.said = Some(said.unwrap_or_default().into());
+            if let Some(exchange) = self.enhanced_auth_mut(key) {
+                let client_data = auth.properties.authentication_data;
+                exchange.said = Some(client_data.unwrap_or_default().into());
             }
             self.handle_connect(key, &connect, now, out)
         };
@@ -130,20 +130,20 @@ impl Engine {
             self.clients.counters.packets_auth_received += 1;
         }
         // If the exchange is still open, keep CONNECT for the next step.
-        if let Some(exchange) = self.exchange_mut(key) {
+        if let Some(exchange) = self.enhanced_auth_mut(key) {
             exchange.connect = Some(bytes);
         }
         step
     }
 
     /// Builds the next authentication step from the latest AUTH data, or initially that of CONNECT.
-    pub(super) fn step_of(
+    pub(super) fn next_auth_step(
         &mut self,
         key: ConnectionKey,
         method: &str,
         first: Option<&[u8]>,
     ) -> AuthenticationStep {
-        let exchange = self.exchange_mut(key);
+        let exchange = self.enhanced_auth_mut(key);
         let later = exchange.and_then(|it| Some((it.said.take()?, it.memory.take())));
         let (data, memory) = later.unwrap_or_else(|| (first.unwrap_or_default().into(), None));
         AuthenticationStep {
@@ -154,7 +154,7 @@ impl Engine {
     }
 
     /// Ends the exchange and returns the server's final authentication data.
-    pub(super) fn end_exchange(&mut self, key: ConnectionKey) -> Option<Box<[u8]>> {
+    pub(super) fn finish_enhanced_auth(&mut self, key: ConnectionKey) -> Option<Box<[u8]>> {
         let connection = self.clients.connections.get_mut(key)?;
         connection.pending.as_mut()?.exchange.take()?.answer
     }
@@ -184,10 +184,12 @@ impl Engine {
         let verdict = connection.and_then(|c| c.pending.as_mut()?.authenticated.take());
         let is_over = verdict.is_some();
         let step = match verdict {
-            Some(Ok(granted)) => self.renew(key, method, &credentials, granted, now, out),
-            Some(Err(reason)) => self.expel(key, reason, now, out),
+            Some(Ok(granted)) => {
+                self.finish_reauthentication(key, method, &credentials, granted, now, out)
+            }
+            Some(Err(reason)) => self.fail_reauthentication(key, reason, now, out),
             None if self.challenge(key, method, out) => Step::Done,
-            None => self.reauthorize(key, auth, credentials, now, out),
+            None => self.request_reauthentication(key, auth, credentials, now, out),
         };
         if !is_over && step != Step::Done {
             return step;
@@ -223,7 +225,7 @@ impl Engine {
         })
     }
 
-    fn reauthorize(
+    fn request_reauthentication(
         &mut self,
         key: ConnectionKey,
         auth: &Auth<'_>,
@@ -245,8 +247,8 @@ impl Engine {
         }
         pending.waiting = Some(Wait::Authenticated);
         if let Some(step) = &mut credentials.step {
-            let said = auth.properties.authentication_data;
-            step.data = said.unwrap_or_default().into();
+            let client_data = auth.properties.authentication_data;
+            step.data = client_data.unwrap_or_default().into();
             step.memory = memory.filter(|_| !is_first);
         }
         self.clients.counters.client_authenticate += 1;
@@ -258,7 +260,7 @@ impl Engine {
     }
 
     /// Completes a re-authentication and installs the new grant.
-    fn renew(
+    fn finish_reauthentication(
         &mut self,
         key: ConnectionKey,
         method: Option<&str>,
@@ -283,11 +285,11 @@ impl Engine {
             None => session.grant().and_then(named).is_none(),
         };
         if !is_same {
-            let asker = |clients: &Clients| clients.asker(key_of_session);
+            let principal = |clients: &Clients| clients.asker(key_of_session);
             let why = (DenyReason::Name, ReasonCode::NotAuthorized);
             self.clients
-                .report_denial(asker, DeniedAction::Stay, why, out);
-            return self.expel(key, ReasonCode::NotAuthorized, now, out);
+                .report_denial(principal, DeniedAction::Stay, why, out);
+            return self.fail_reauthentication(key, ReasonCode::NotAuthorized, now, out);
         }
         let expires_at = grant.and_then(|grant| grant.expires_at);
         // A username verified by the transport stays verified.
@@ -303,7 +305,7 @@ impl Engine {
             let at = self.info.clock.instant(at);
             self.clients.arm_connection(key, at);
         }
-        let data = self.end_exchange(key).unwrap_or_default();
+        let data = self.finish_enhanced_auth(key).unwrap_or_default();
         self.send_auth(key, ReasonCode::Success, method, &data, out);
         self.recheck_anew(key_of_session, now, out);
         Step::Done
@@ -311,7 +313,7 @@ impl Engine {
 
     /// Disconnects after a failed re-authentication, with a code valid in DISCONNECT,
     /// \[v5 4.12.1-2\].
-    fn expel(
+    fn fail_reauthentication(
         &mut self,
         key: ConnectionKey,
         reason: ReasonCode,

@@ -20,7 +20,7 @@ impl Engine {
     /// Records the busy and idle time of a turn. Call it after every turn. Returns whether
     /// [`Self::is_overloaded`] has changed.
     #[inline]
-    pub fn turned(&mut self, busy: Duration, idle: Duration) -> bool {
+    pub fn record_turn(&mut self, busy: Duration, idle: Duration) -> bool {
         self.clients.admission.turned(busy, idle, self.clients.now)
     }
 
@@ -36,7 +36,7 @@ impl Engine {
 
     /// Whether to refuse a CONNECT because of overload. One that has a control plane reply already
     /// is exempt, since most of its cost is paid.
-    pub(super) fn puts_off(&mut self, key: ConnectionKey) -> bool {
+    pub(super) fn refuses_for_overload(&mut self, key: ConnectionKey) -> bool {
         let pending = self.clients.pending(key);
         let is_put_off = self.is_overloaded() && !pending.is_some_and(Pending::has_answers);
         self.clients.counters.client_overload_refused += u64::from(is_put_off);
@@ -73,10 +73,10 @@ impl Engine {
     }
 
     /// Disconnects the next batch of clients after [`Self::stop_listening`].
-    pub(crate) fn dismiss_more(&mut self, now: Instant, out: &mut Outputs) {
+    pub(crate) fn continue_listener_drain(&mut self, now: Instant, out: &mut Outputs) {
         for number in 0..self.clients.listeners.len() {
             if let Some(Dismissal::From(index)) = *self.clients.listeners.dismissal_mut(number) {
-                let left = self.dismiss_from(number, index, now, out);
+                let left = self.drain_listener_from(number, index, now, out);
                 *self.clients.listeners.dismissal_mut(number) = Some(left);
                 if left != Dismissal::Over {
                     self.clients.schedule(now, TimerId::Dismiss);
@@ -85,7 +85,7 @@ impl Engine {
         }
     }
 
-    fn dismiss_from(
+    fn drain_listener_from(
         &mut self,
         listener: usize,
         mut index: u32,
@@ -134,7 +134,7 @@ impl Engine {
     /// depend on it.
     // Rare, and large.
     #[inline(never)]
-    pub(crate) fn moved(
+    pub(crate) fn handle_address_change(
         &mut self,
         key: ConnectionKey,
         peer: SocketAddr,

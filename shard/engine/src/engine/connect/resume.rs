@@ -18,8 +18,8 @@ use crate::key::{ConnectionKey, SessionKey};
 /// The subscriptions of a resumed session that are denied, and those deferred to the control plane.
 #[derive(Debug, Default)]
 struct ResumeVerdict {
-    lost: Vec<SubscriptionId>,
-    open: Vec<(SubscriptionId, AclRequest)>,
+    denied: Vec<SubscriptionId>,
+    undecided: Vec<(SubscriptionId, AclRequest)>,
 }
 
 impl Engine {
@@ -28,11 +28,11 @@ impl Engine {
     /// # Errors
     ///
     /// The outcome of the CONNECT if it was parked or refused.
-    pub(super) fn inherit(
+    pub(super) fn reopen(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        newcomer: (&ClientId, &Granted),
+        connecting: (&ClientId, &Granted),
         session: SessionKey,
         now: Instant,
         out: &mut Outputs,
@@ -40,8 +40,8 @@ impl Engine {
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.pending_mut().returns_to = Some(session);
         }
-        let lost = match self.lost_subscriptions(key, connect, newcomer, session, out) {
-            Some(Ok(lost)) => lost,
+        let denied = match self.denied_subscriptions(key, connect, connecting, session, out) {
+            Some(Ok(denied)) => denied,
             Some(Err(reason)) => return Err(self.refuse_connect(key, reason, None, now, out)),
             None => return Err(Step::Parked),
         };
@@ -50,56 +50,59 @@ impl Engine {
             self.load(session, key, now, out);
             return Err(Step::Parked);
         }
-        if self.is_to_be_stored(key, connect, session) && self.begin_storing(key, session, now, out)
+        if self.needs_promotion(key, connect, session)
+            && self.promote_session(key, session, now, out)
         {
             return Err(Step::Parked);
         }
-        Ok((session, lost))
+        Ok((session, denied))
     }
 
     /// The subscriptions denied to a resuming client, or a refusal if the authorizer cannot decide.
     /// Returns `None` while a request is pending.
-    fn lost_subscriptions(
+    fn denied_subscriptions(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        newcomer: (&ClientId, &Granted),
+        connecting: (&ClientId, &Granted),
         session: SessionKey,
         out: &mut Outputs,
     ) -> Option<Result<Vec<SubscriptionId>, ReasonCode>> {
-        let ResumeVerdict { mut lost, open } =
-            self.check_subscriptions(key, connect, newcomer, session)?;
-        if open.is_empty() {
-            return Some(Ok(lost));
+        let ResumeVerdict {
+            mut denied,
+            undecided,
+        } = self.check_subscriptions(key, connect, connecting, session)?;
+        if undecided.is_empty() {
+            return Some(Ok(denied));
         }
         let pending = self.clients.connections.get(key)?.pending.as_ref();
         let answer = pending.and_then(|it| it.inherited.as_ref());
         // The reply is stale if the authorization sources or the subscriptions have changed.
-        let (client, granted) = newcomer;
-        let who = self.clients.newcomer(key, connect, client, granted)?;
+        let (client, granted) = connecting;
+        let principal = self.clients.newcomer(key, connect, client, granted)?;
         let answer = answer.filter(|answer| {
-            let intents = open.iter().map(|(_, request)| request.intent());
-            answer.asked == open
+            let actions = undecided.iter().map(|(_, request)| request.intent());
+            answer.asked == undecided
                 && self
                     .clients
                     .authorizer
-                    .is_current(answer.asked_by, &who, intents)
+                    .is_current(answer.asked_by, &principal, actions)
         });
         let Some(verdicts) = answer.and_then(|answer| answer.verdicts.as_ref()) else {
-            self.ask_for_inheritance(key, connect, newcomer, open, out)?;
+            self.request_resume_check(key, connect, connecting, undecided, out)?;
             return None;
         };
         let mut verdicts = verdicts.iter();
-        for (id, _) in open {
+        for (id, _) in undecided {
             match verdicts.next() {
                 Some(Permission::Allow) => {}
-                Some(Permission::Deny | Permission::Disconnect) => lost.push(id),
+                Some(Permission::Deny | Permission::Disconnect) => denied.push(id),
                 Some(Permission::Undecided) | None => {
                     return Some(Err(ReasonCode::ServerUnavailable));
                 }
             }
         }
-        Some(Ok(lost))
+        Some(Ok(denied))
     }
 
     /// Checks a session's subscriptions for the resuming client. `None` if either no longer exists.
@@ -115,7 +118,7 @@ impl Engine {
         if mount.is_empty() && !self.clients.authorizer.is_restricted() {
             return Some(checked);
         }
-        let who = self.clients.newcomer(key, connect, client, granted)?;
+        let principal = self.clients.newcomer(key, connect, client, granted)?;
         let holder = Placeholders {
             client: granted.own_id(client),
             username: connect.username.unwrap_or(""),
@@ -133,15 +136,15 @@ impl Engine {
             let (settings, filter) = (&self.clients.settings, target.filter().as_str());
             let Some(filter) = settings.as_ruled(filter, &mount) else {
                 // Outside this client's mount point.
-                checked.lost.push(id);
+                checked.denied.push(id);
                 continue;
             };
-            let intent = AclAction::Subscribe {
+            let action = AclAction::Subscribe {
                 filter,
                 qos: subscription.qos,
             };
             let permission = if self.clients.authorizer.is_restricted() {
-                self.clients.authorizer.policy().permit(&who, &intent)
+                self.clients.authorizer.policy().permit(&principal, &action)
             } else {
                 Permission::Allow
             };
@@ -149,28 +152,31 @@ impl Engine {
             match permission {
                 Permission::Allow => {}
                 _ if !automatic.is_empty() && is_automatic() => {}
-                Permission::Deny | Permission::Disconnect => checked.lost.push(id),
-                Permission::Undecided => checked.open.push((id, intent.to_request())),
+                Permission::Deny | Permission::Disconnect => checked.denied.push(id),
+                Permission::Undecided => checked.undecided.push((id, action.to_request())),
             }
         }
         Some(checked)
     }
 
-    fn ask_for_inheritance(
+    fn request_resume_check(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        newcomer: (&ClientId, &Granted),
-        open: Vec<(SubscriptionId, AclRequest)>,
+        connecting: (&ClientId, &Granted),
+        undecided: Vec<(SubscriptionId, AclRequest)>,
         out: &mut Outputs,
     ) -> Option<()> {
-        let asker = self.clients.new_asker(key, connect, newcomer)?;
-        let wishes = open.iter().map(|(_, request)| request.clone()).collect();
+        let asker = self.clients.new_asker(key, connect, connecting)?;
+        let wishes = undecided
+            .iter()
+            .map(|(_, request)| request.clone())
+            .collect();
         let asked_by = self.clients.authorizer.version();
         self.park(key, Wait::Inherited);
         let pending = self.clients.connections.get_mut(key)?.pending_mut();
         pending.inherited = Some(Box::new(ResumeCheck {
-            asked: open,
+            asked: undecided,
             asked_by,
             verdicts: None,
         }));
@@ -185,19 +191,19 @@ impl Engine {
     }
 
     /// Revokes a resumed session's denied subscriptions and drops their pending messages.
-    pub(super) fn disinherit(
+    pub(super) fn revoke_on_resume(
         &mut self,
         key: SessionKey,
-        lost: &[SubscriptionId],
+        denied: &[SubscriptionId],
         out: &mut Outputs,
     ) {
-        if lost.iter().any(|id| id.group().is_some()) {
+        if denied.iter().any(|id| id.group().is_some()) {
             self.redispatch_all(key);
         }
-        self.revoke(key, lost, out);
-        if self.clients.is_guarded(key) {
+        self.revoke(key, denied, out);
+        if self.clients.has_topic_restrictions(key) {
             self.purge(key);
-            self.withdraw_foreign(key);
+            self.withdraw_unauthorized(key);
         }
     }
 }

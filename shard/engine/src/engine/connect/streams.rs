@@ -29,7 +29,7 @@ impl Engine {
     ///
     /// Streams are not ordered with each other, so outbound topic aliases are disabled. Returns
     /// `None` before CONNACK; retry after the next output to the client.
-    pub fn divide(&mut self, connection: ConnectionKey) -> Option<StreamInfo> {
+    pub fn enable_multi_stream(&mut self, connection: ConnectionKey) -> Option<StreamInfo> {
         let limits = &self.clients.mqtt_at(connection).connect;
         let (topic_alias_max, packet_bytes_max) = (limits.topic_alias_max, limits.packet_bytes_max);
         let zone = self.clients.connections.get(connection)?.zone;
@@ -80,7 +80,7 @@ impl Engine {
         let delivery = session.outbound.delivery(id);
         if delivery.is_some_and(|delivery| delivery.message().expiry().is_past(now)) {
             self.clients
-                .drop_aside(session_key, id, DropReason::Expired);
+                .drop_blocked_delivery(session_key, id, DropReason::Expired);
             return false;
         }
         // The recall may arrive before the report that the stream was blocked.
@@ -89,7 +89,7 @@ impl Engine {
     }
 
     /// Handles streams becoming blocked or writable, and continues delivery on the writable ones.
-    pub(crate) fn deliveries_aside(
+    pub(crate) fn handle_blocked_streams(
         &mut self,
         key: ConnectionKey,
         aside: &Aside,
@@ -107,7 +107,8 @@ impl Engine {
             return self.shed(session_key, Shedding::SlowConsumer, now, out);
         }
         for id in lost.iter().chain(&aside.dropped) {
-            self.clients.drop_aside(session_key, *id, DropReason::Full);
+            self.clients
+                .drop_blocked_delivery(session_key, *id, DropReason::Full);
         }
         if aside.dropped_once > 0 {
             let count = u64::from(aside.dropped_once);
@@ -144,7 +145,7 @@ impl Engine {
 
 impl Clients {
     /// Drops a delivery that its client has not been sent.
-    fn drop_aside(&mut self, key: SessionKey, id: PacketId, reason: DropReason) {
+    fn drop_blocked_delivery(&mut self, key: SessionKey, id: PacketId, reason: DropReason) {
         let session = self.sessions.get(key);
         let delivery = session.and_then(|session| session.outbound.delivery(id));
         let Some(delivery) = delivery.cloned() else {

@@ -123,7 +123,9 @@ impl Engine {
         let is_needed = (message.retain || self.info.epochs.is_in_cluster())
             && !session.is_stored()
             && !session.expiry.outlives_connection()
-            && session.connection.is_some_and(|it| self.stores(it));
+            && session
+                .connection
+                .is_some_and(|it| self.is_durable_listener(it));
         if !is_needed || !journal.can_write() || journal.is_overfull() {
             return;
         }
@@ -151,7 +153,7 @@ impl Engine {
             received_at: now,
             ..recorded
         };
-        let item = self.publish_kept(Arc::new(message.to_message()), stored.key);
+        let item = self.publish_stored(Arc::new(message.to_message()), stored.key);
         self.internal.mark_will(item, Retaining::RecoveredWill);
     }
 
@@ -199,7 +201,7 @@ impl Engine {
             }
         }
         let item = match record {
-            Some(record) => self.publish_kept(message, record),
+            Some(record) => self.publish_stored(message, record),
             None => self.internal.push(message, Vec::new()),
         };
         self.internal.mark_will(item, retaining);

@@ -117,7 +117,7 @@ impl Engine {
         assert_eq!(
             taken,
             index(self.expanded.bytes.len()),
-            "a run is taken whole"
+            "an expanded batch is consumed whole"
         );
         // Count the bytes as received, not as expanded.
         let connection = self.clients.connections.get_mut(key)?;

@@ -77,7 +77,7 @@ impl Clients {
     /// Delivers and counts a client's [gathered](FastPublish::gather) publishes, of which the `first` bytes were admitted. Returns
     /// their size.
     #[inline(never)]
-    pub(super) fn publish_several(
+    pub(super) fn publish_gathered(
         &mut self,
         (key, first): (ConnectionKey, usize),
         mut fast: FastPublish<'_, '_>,
@@ -88,12 +88,12 @@ impl Clients {
         let bytes = fast.packet.len();
         self.count_batched(key, bytes - first, fast.count - 1);
         self.count_fast_publishes(bytes, Qos::AtMostOnce, fast.count);
-        self.deliver_several(&mut fast, receivers, refused, out);
+        self.deliver_gathered(&mut fast, receivers, refused, out);
         index(bytes)
     }
 
     /// Delivers gathered publishes, and counts the deliveries. Sessions that are to be disconnected are `refused`.
-    pub(super) fn deliver_several(
+    pub(super) fn deliver_gathered(
         &mut self,
         fast: &mut FastPublish<'_, '_>,
         receivers: Receivers<'_>,
@@ -110,13 +110,13 @@ impl Clients {
         fast.sent *= u64::from(fast.count);
         self.count_fast_deliveries(fast);
         if !self.apart.is_empty() {
-            self.deliver_apart(fast, refused, out);
+            self.deliver_individually(fast, refused, out);
         }
     }
 
     /// Delivers a batch one publish at a time to the subscribers that could not take it whole.
     #[cold]
-    fn deliver_apart(
+    fn deliver_individually(
         &mut self,
         together: &FastPublish<'_, '_>,
         refused: &mut Vec<SessionKey>,

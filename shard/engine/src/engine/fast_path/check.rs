@@ -132,7 +132,7 @@ impl FastCheck<'_> {
         {
             return None;
         }
-        let basis = if self.authorizer.is_restricted() {
+        let acl_reason = if self.authorizer.is_restricted() {
             let mut acl = Acl {
                 key: self.keys.0,
                 hash: current.hash,
@@ -154,7 +154,7 @@ impl FastCheck<'_> {
         connection.keep_alive.packet_received(now);
         connection.received.add(self.size, 1, 0);
         let sender = BatchOrigin::new(session.publisher, connection.version, now);
-        Some((self.keys.1, sender, basis))
+        Some((self.keys.1, sender, acl_reason))
     }
 }
 
@@ -185,22 +185,22 @@ impl Session {
         acl: &mut Acl<'_>,
         now: Instant,
     ) -> Option<DecisionReason> {
-        let intent = AclAction::Publish {
+        let action = AclAction::Publish {
             topic: topic.as_str(),
             qos,
             retain,
         };
-        let whose = (acl.key, connection.peer);
+        let cache_key = (acl.key, connection.peer);
         // A cached external decision implies that no local rule matched, so the rules can be
         // skipped, unless re-authentication may have changed the identity.
         let known = acl.authorizer.cache_mut();
-        let known = known.find_hashed(whose, &intent, acl.hash, now);
+        let known = known.find_hashed(cache_key, &action, acl.hash, now);
         if let Some(known) = known.filter(|_| !connection.renewed) {
             return (known == Permission::Allow).then_some(DecisionReason::Remembered);
         }
-        let who = self.who(connection, acl.listeners);
-        match acl.authorizer.policy().judge(&who, &intent) {
-            (Permission::Allow, _) if who.grant.is_some_and(|grant| grant.superuser) => {
+        let principal = self.who(connection, acl.listeners);
+        match acl.authorizer.policy().judge(&principal, &action) {
+            (Permission::Allow, _) if principal.grant.is_some_and(|grant| grant.superuser) => {
                 Some(DecisionReason::Superuser)
             }
             (Permission::Allow, true) => Some(DecisionReason::Rule),

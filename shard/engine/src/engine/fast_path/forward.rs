@@ -54,11 +54,11 @@ impl Engine {
         };
         let receivers = Receivers::of(local, index, &mut self.receivers)?;
         let is_strict = check.is_strict();
-        let (session_key, sender, basis) = check.admit(&plain, &current)?;
-        clients.counters.count_right(basis, 1);
+        let (session_key, sender, acl_reason) = check.admit(&plain, &current)?;
+        clients.counters.count_right(acl_reason, 1);
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
         let goes_on = input.len() > packet.len() && plain.qos == Qos::AtLeastOnce;
-        let run = goes_on.then_some((plain.topic, basis));
+        let run = goes_on.then_some((plain.topic, acl_reason));
         let to = (&route.shards, here);
         clients.counters.messages_forward += rings.collect_all(to, sender, packet, run, out);
         let mut waits = Watermarks::NONE;
@@ -69,12 +69,12 @@ impl Engine {
         }
         clients.count_fast_publish(&fast);
         clients.count_fast_deliveries(&fast);
-        self.answer_forwarded(key, session_key, &plain, waits, out);
+        self.acknowledge_forwarded(key, session_key, &plain, waits, out);
         Some(crate::routing::index(packet.len()))
     }
 
     /// Acknowledges a forwarded publish once `waits` is durable.
-    fn answer_forwarded(
+    fn acknowledge_forwarded(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -94,7 +94,7 @@ impl Engine {
         let connection = clients.connections.get(key);
         if let Some(connection) = connection.filter(|it| waits.is_empty() && it.acks.is_none()) {
             let version = connection.version;
-            return clients.answer_fast_publish(session, plain, version);
+            return clients.acknowledge_fast_publish(session, plain, version);
         }
         if !clients.answers.is_empty() {
             // Earlier acknowledgements go first.
@@ -131,7 +131,7 @@ impl Engine {
             return None;
         }
         if acks.is_none() {
-            clients.answer_fast_publish(session_key, &plain, sender.version);
+            clients.acknowledge_fast_publish(session_key, &plain, sender.version);
         } else {
             let waits = Watermarks::on(to, rings.await_collected(to));
             if !clients.join_ack_queue(key, &waits, id) {

@@ -42,8 +42,8 @@ impl Engine {
         if receivers.is_empty() {
             return None;
         }
-        let (_, sender, basis) = check.admit(&plain, &current)?;
-        clients.counters.count_right(basis, 1);
+        let (_, sender, acl_reason) = check.admit(&plain, &current)?;
+        clients.counters.count_right(acl_reason, 1);
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, current.hash));
         clients.deliver_and_store(key, &mut fast, receivers, &mut self.refused, out);
         clients.count_fast_publish(&fast);

@@ -49,10 +49,10 @@ impl Engine {
             return None;
         }
         let size_max = check.mqtt.connect.packet_bytes_max;
-        let (session_key, sender, basis) = check.admit(&plain, &current)?;
+        let (session_key, sender, acl_reason) = check.admit(&plain, &current)?;
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
         fast.gather(input, size_max);
-        clients.counters.count_right(basis, fast.count);
+        clients.counters.count_right(acl_reason, fast.count);
         if !alone {
             let others = rings.collect_all((&route.shards, here), sender, fast.packet, None, out);
             clients.counters.messages_forward += others * u64::from(fast.count);
@@ -61,7 +61,7 @@ impl Engine {
             }
         }
         if fast.count > 1 {
-            return Some(clients.publish_several(
+            return Some(clients.publish_gathered(
                 (key, packet.len()),
                 fast,
                 receivers,
@@ -126,14 +126,14 @@ impl Clients {
     #[expect(clippy::inline_always, reason = "as above")]
     #[inline(always)]
     fn end_fast_publish(&mut self, session: SessionKey, fast: &FastPublish<'_, '_>) {
-        self.answer_fast_publish(session, fast.plain, fast.sender.version);
+        self.acknowledge_fast_publish(session, fast.plain, fast.sender.version);
         self.count_fast_publish(fast);
         self.count_fast_deliveries(fast);
     }
 
     /// Appends PUBACK or PUBREC to the batched acknowledgements, depending on the QoS.
     #[inline]
-    pub(super) fn answer_fast_publish(
+    pub(super) fn acknowledge_fast_publish(
         &mut self,
         session: SessionKey,
         plain: &RawPublish<'_>,

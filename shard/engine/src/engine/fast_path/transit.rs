@@ -55,7 +55,7 @@ impl Engine {
         let mut fast = FastPublish::new(packet, plain, &sender, (local.topic, local.hash));
         fast.arrived_at = packets.arrived_at(clients.now);
         fast.gather(&packets.bytes[at..], u32::MAX);
-        clients.deliver_several(&mut fast, receivers, refused, out);
+        clients.deliver_gathered(&mut fast, receivers, refused, out);
         Some((
             fast.packet.len(),
             if receivers.is_empty() { fast.count } else { 0 },
@@ -124,7 +124,7 @@ impl Engine {
                 let shards = rings.collect(others(), sender, fast.packet, out);
                 clients.counters.messages_forward += shards * u64::from(fast.count);
             }
-            clients.deliver_several(&mut fast, receivers, refused, out);
+            clients.deliver_gathered(&mut fast, receivers, refused, out);
         }
         Some(())
     }

@@ -27,22 +27,22 @@ impl Engine {
     }
 
     /// Handles a denied or pending authorization. Returns `None` if the publish is allowed.
-    pub(super) fn without_right(
+    pub(super) fn reject_unauthorized(
         &mut self,
         key: ConnectionKey,
         publish: &Publish<'_>,
-        rights: &Authorization,
+        authorization: &Authorization,
         now: Instant,
         out: &mut Outputs,
     ) -> Option<Step> {
-        let reason = match rights {
+        let reason = match authorization {
             Authorization::Asked => return Some(Step::Parked),
             Authorization::Forfeited => ReasonCode::NotAuthorized,
             Authorization::Known(verdicts) => verdicts.first()?.err()?,
         };
         self.clients.counters.packets_publish_auth_error += 1;
         self.note_publish(key, publish, Cause::PublishDenied);
-        if *rights == Authorization::Forfeited {
+        if *authorization == Authorization::Forfeited {
             return Some(self.disconnect(key, reason, now, out));
         }
         if self.has_authorization_failed(key) {
@@ -108,7 +108,7 @@ impl Engine {
             return None;
         }
         let lasts =
-            publish.retain && !publish.payload.is_empty() || self.is_for_later(message.topic);
+            publish.retain && !publish.payload.is_empty() || self.is_delayed_topic(message.topic);
         let from = if lasts {
             MemoryPressure::High
         } else {
@@ -172,7 +172,7 @@ impl Engine {
             packet_id,
             reason,
         };
-        if self.clients.rules.is_active() && !self.is_for_later(message.topic) {
+        if self.clients.rules.is_active() && !self.is_delayed_topic(message.topic) {
             let message = (message, publish.dup);
             self.tap_publish((key, session), message, (ack, waits), now, out);
         } else {

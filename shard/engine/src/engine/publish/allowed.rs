@@ -56,7 +56,7 @@ impl Engine {
         let step = if self.is_refused_by_store(key) {
             self.refuse_unstored(key, publish, now, out)
         } else if self.clients.rules.is_active()
-            && !self.is_for_later(message.topic)
+            && !self.is_delayed_topic(message.topic)
             && let Some(step) = self.admit_to_rules(ids, publish, &message, now, out)
         {
             step
@@ -64,7 +64,7 @@ impl Engine {
             let outcome = (ReasonCode::Success, Watermarks::NONE);
             self.finish_publish(ids, publish, &message, outcome, now, out)
         } else {
-            self.send_publish_on(key, session, publish, message, now, out)
+            self.dispatch_publish(key, session, publish, message, now, out)
         };
         if let Some(hooked) = hooked.filter(|_| step == Step::Parked) {
             self.clients.keep_hooked(key, hooked);
@@ -85,7 +85,7 @@ impl Engine {
             return Ok(hooked);
         }
         let mut shown = *message;
-        if self.is_for_later(message.topic) {
+        if self.is_delayed_topic(message.topic) {
             let Ok(topic) = TopicRef::new(split_prefix(message.topic.as_str()).1) else {
                 return Err(self.refuse_publish(key, publish, ReasonCode::TopicNameInvalid, out));
             };
@@ -121,7 +121,7 @@ impl Engine {
             Verdict::Drop => return Err(ReasonCode::NoMatchingSubscribers),
             Verdict::Refuse => return Err(ReasonCode::ImplementationSpecificError),
         };
-        let is_delayed = self.is_for_later(original);
+        let is_delayed = self.is_delayed_topic(original);
         let prefix = if is_delayed {
             split_prefix(original.as_str()).0
         } else {

@@ -110,7 +110,7 @@ enum Attempt {
 
 impl Engine {
     /// Whether delayed publishing is enabled and the topic has its prefix.
-    pub(super) fn is_for_later(&self, topic: TopicRef<'_>) -> bool {
+    pub(super) fn is_delayed_topic(&self, topic: TopicRef<'_>) -> bool {
         self.clients.settings.delayed.enabled && topic.as_str().starts_with("$delayed/")
     }
 
@@ -134,7 +134,7 @@ impl Engine {
         if topic.as_str().starts_with("$SYS/") {
             return Err(DelayError::Topic);
         }
-        let delay_s = self.relative(delay_s, now)?;
+        let delay_s = self.relative_delay_s(delay_s, now)?;
         if self.delayed.len() >= settings.messages_max as usize {
             return Err(DelayError::Full);
         }
@@ -187,7 +187,7 @@ impl Engine {
     }
 
     /// Seconds from now: more than [`DELAY_S_MAX`] is a Unix time.
-    fn relative(&self, delay_s: u64, now: Instant) -> Result<u64, DelayError> {
+    fn relative_delay_s(&self, delay_s: u64, now: Instant) -> Result<u64, DelayError> {
         if delay_s <= DELAY_S_MAX {
             return Ok(delay_s);
         }
@@ -285,7 +285,7 @@ impl Engine {
             return obstacle;
         }
         let key = match waiting.record {
-            Some(record) => self.publish_kept(waiting.message, record),
+            Some(record) => self.publish_stored(waiting.message, record),
             None => self.internal.push(waiting.message, Vec::new()),
         };
         if let Some(origin) = waiting.origin {

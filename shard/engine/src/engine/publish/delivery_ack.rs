@@ -51,7 +51,7 @@ impl Engine {
                 if let Some(delivery) = delivery {
                     self.clients.write_removal(number, &delivery, Some(id));
                 }
-                self.exchange_over(session_key, now, out);
+                self.complete_delivery(session_key, now, out);
                 return Step::Done;
             }
             // [v5 4.3.3-4], [v311 4.3.3-1].
@@ -112,7 +112,7 @@ impl Engine {
         match acknowledge(&mut session.outbound, id) {
             Acknowledged::Done(delivery) => {
                 self.clients.write_over(number, delivery.as_ref(), id);
-                self.exchange_over(session_key, now, out);
+                self.complete_delivery(session_key, now, out);
             }
             Acknowledged::Unknown if session.outbound.contains(id) => {
                 return Some(self.wrong_acknowledgement(key, now, out));
@@ -167,7 +167,7 @@ impl Engine {
     }
 
     /// Counts a completed delivery and refills the in-flight window.
-    fn exchange_over(&mut self, session: SessionKey, now: Instant, out: &mut Outputs) {
+    fn complete_delivery(&mut self, session: SessionKey, now: Instant, out: &mut Outputs) {
         self.clients.counters.messages_acked += 1;
         self.pump(session, now, out);
     }

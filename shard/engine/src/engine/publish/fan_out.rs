@@ -87,7 +87,7 @@ impl Engine {
         &mut self,
         message: &MessageRef<'_>,
         matches: &[FilterId],
-        is_meant: impl Fn(&Clients, SessionIndex) -> bool,
+        is_selected: impl Fn(&Clients, SessionIndex) -> bool,
     ) -> (bool, Vec<Copy>) {
         let (clients, index) = (&mut self.clients, self.router.index());
         let mut any = false;
@@ -95,7 +95,7 @@ impl Engine {
         let filters = matches.iter();
         for subscriber in filters.flat_map(|id| index.filter(*id).subscribers()) {
             any = true;
-            if is_meant(clients, subscriber.session)
+            if is_selected(clients, subscriber.session)
                 && let Some((session, options)) = clients.options_for(&subscriber, message)
             {
                 let ids = subscriber.subscription.identifier.map(Into::into);

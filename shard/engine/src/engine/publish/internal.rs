@@ -154,7 +154,7 @@ impl InternalPublishes {
     }
 
     /// Like [`Self::push`], with deduplication. The caller must call [`Self::make_ready`].
-    pub(crate) fn push_once(
+    pub(crate) fn push_deduplicated(
         &mut self,
         message: Arc<Message>,
         once: InternalDedup,

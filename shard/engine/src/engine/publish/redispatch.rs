@@ -14,19 +14,19 @@ use crate::key::SessionKey;
 
 impl Engine {
     /// Marks a session as offline in its groups and redispatches its pending shared deliveries.
-    pub(crate) fn stand_aside(&mut self, key: SessionKey, out: &mut Outputs) {
-        self.change_members(key, false, out);
+    pub(crate) fn go_offline_in_groups(&mut self, key: SessionKey, out: &mut Outputs) {
+        self.set_group_presence(key, false, out);
         self.redispatch_sent(key);
         self.redispatch_queued(key);
     }
 
     /// Handles a connection that closed before it finished resuming its session.
-    pub(crate) fn stayed_away(&mut self, key: SessionKey, out: &mut Outputs) {
+    pub(crate) fn abort_resume(&mut self, key: SessionKey, out: &mut Outputs) {
         let session = self.clients.sessions.get(key);
         if session.is_some_and(|session| session.connection.is_none()) {
             // During a takeover, the session still counted as online.
-            self.stand_aside(key, out);
-            self.clients.forget_loaded(key);
+            self.go_offline_in_groups(key, out);
+            self.clients.evict_loaded_queue(key);
         }
     }
 

@@ -18,7 +18,7 @@ use crate::routing::{Envelope, Request};
 
 impl Engine {
     /// Rejects a PUBLISH that is too large to retain, and schedules one with a `$delayed` topic.
-    pub(super) fn publish_later(
+    pub(super) fn delay_publish(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -51,13 +51,13 @@ impl Engine {
                 return Some(self.refuse_publish(key, publish, reason, out));
             }
         }
-        let taking = self.taking(session, publish, now);
-        if let Some(taking) = &taking {
-            self.write_receipt(taking, 0);
+        let dedup_tag = self.dedup_tag_for(session, publish, now);
+        if let Some(dedup_tag) = &dedup_tag {
+            self.write_dedup_record(dedup_tag, 0);
         }
         let waits = self.clients.waits_since(before);
-        if let Some(taking) = &taking {
-            self.note_exchange(session, taking, &waits);
+        if let Some(dedup_tag) = &dedup_tag {
+            self.note_exchange(session, dedup_tag, &waits);
         }
         self.acknowledge(key, publish, ReasonCode::Success, waits, out);
         Some(Step::Done)

@@ -63,7 +63,7 @@ impl Engine {
         let routed = match held.filter(is_good) {
             Some(held) => {
                 matches.extend_from_slice(self.router.local_matches(key));
-                self.send_along(envelope, held.pending.route(), &matches, scope, now, out)
+                self.send_on_route(envelope, held.pending.route(), &matches, scope, now, out)
             }
             None => match self.router.lookup(key, &self.info) {
                 Lookup::Ask(_) => Routed::Unknown,
@@ -80,7 +80,7 @@ impl Engine {
                         Routed::Sent(any, self.clients.waits_since(before))
                     } else {
                         let route = route.clone();
-                        self.send_along(envelope, &route, &matches, scope, now, out)
+                        self.send_on_route(envelope, &route, &matches, scope, now, out)
                     }
                 }
             },
@@ -90,7 +90,7 @@ impl Engine {
     }
 
     /// Sends a message along a known route.
-    fn send_along(
+    fn send_on_route(
         &mut self,
         envelope: &mut Envelope<'_>,
         route: &Route,
@@ -208,9 +208,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let taking = envelope.taking.take();
-        if let Some(taking) = &taking {
-            self.clients.begin_taking(&taking.witnesses);
+        let dedup_tag = envelope.taking.take();
+        if let Some(dedup_tag) = &dedup_tag {
+            self.clients.begin_taking(&dedup_tag.witnesses);
         }
         if let Some(leavers) = envelope.leavers {
             self.deliver_relayed(envelope, matches, *leavers, now, out);
@@ -220,10 +220,10 @@ impl Engine {
         // Groups that have the message already were not picked.
         self.clients.end_skipping();
         let groups = self.deliver_to_groups(envelope, picked, now, out);
-        if let Some(taking) = taking.as_ref().filter(|_| stored) {
-            self.write_receipt(taking, groups);
+        if let Some(dedup_tag) = dedup_tag.as_ref().filter(|_| stored) {
+            self.write_dedup_record(dedup_tag, groups);
         }
-        envelope.taking = taking;
+        envelope.taking = dedup_tag;
     }
 
     /// Picks a shard for each shared subscription that has not got the message before, into `self.picks`.

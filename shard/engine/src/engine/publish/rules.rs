@@ -320,12 +320,12 @@ impl Engine {
                 break;
             };
             let mut envelope = Envelope::shared(&message, now);
-            if self.sets_aside((envelope.message(), &origin), &mut job.waits, now) {
+            if self.delay_or_drop((envelope.message(), &origin), &mut job.waits, now) {
                 continue;
             }
             envelope.is_urgent = job.is_urgent();
             let is_simple =
-                !message.retain() && routed < PUMP_MESSAGES_MAX && !self.is_settling_in(now);
+                !message.retain() && routed < PUMP_MESSAGES_MAX && !self.is_warming_up(now);
             let routed = is_simple.then(|| self.route(&mut envelope, None, Scope::All, now, out));
             let Some(Routed::Sent(any, waits)) = routed else {
                 job.current = origin;
@@ -341,7 +341,7 @@ impl Engine {
     }
 
     /// Delays a republished message whose topic says so, or drops one whose topic is beyond the limits.
-    fn sets_aside(
+    fn delay_or_drop(
         &mut self,
         (message, origin): (&MessageRef<'_>, &Origin),
         waits: &mut Watermarks,

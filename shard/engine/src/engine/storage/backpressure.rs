@@ -57,7 +57,12 @@ impl Engine {
     }
 
     /// Sends a reply. For a stored session with strict durability, it waits for all writes so far.
-    pub(crate) fn promise(&mut self, key: ConnectionKey, packet: &Packet<'_>, out: &mut Outputs) {
+    pub(crate) fn send_when_durable(
+        &mut self,
+        key: ConnectionKey,
+        packet: &Packet<'_>,
+        out: &mut Outputs,
+    ) {
         let Some(connection) = self.clients.connections.get(key) else {
             return;
         };

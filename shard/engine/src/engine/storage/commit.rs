@@ -39,9 +39,9 @@ impl Engine {
                 let was_congested = self.clients.store.journal().is_congested();
                 self.clients.store.durable(through);
                 let here = self.info.shard;
-                self.reached(here, through.0, now, out);
+                self.handle_durable(here, through.0, now, out);
                 if was_congested {
-                    self.let_writers_go_on(out);
+                    self.resume_store_waiters(out);
                 }
             }
             Event::State(state) => {
@@ -49,14 +49,14 @@ impl Engine {
                 match state {
                     StoreState::Failed => self.publish_undurable(),
                     StoreState::Full => {}
-                    StoreState::Healthy => self.let_writers_go_on(out),
+                    StoreState::Healthy => self.resume_store_waiters(out),
                 }
             }
         }
     }
 
     /// Resumes the waiters for the writes of `shard` up to `through`, which are durable.
-    pub(crate) fn reached(
+    pub(crate) fn handle_durable(
         &mut self,
         shard: ShardId,
         through: u64,
@@ -69,7 +69,7 @@ impl Engine {
                 DurableWaiter::Arrival(client) => self.import_durable(client, now, out),
                 DurableWaiter::Connection(key) => {
                     self.advance_ack_queue(key, now, out);
-                    self.read_on(key, out);
+                    self.resume_after_acks(key, out);
                 }
                 DurableWaiter::Deferred(key) => self.write_deferred(key, out),
                 DurableWaiter::InboundLink(key) => self.settle_frames(key),
@@ -83,12 +83,12 @@ impl Engine {
     pub(crate) fn handle_store_lag(&mut self, from: ShardId, is_behind: bool, out: &mut Outputs) {
         self.rings.set_behind(from, is_behind);
         if !is_behind {
-            self.let_writers_go_on(out);
+            self.resume_store_waiters(out);
         }
     }
 
     /// Resumes the publishes parked for the store, unless it is still congested.
-    fn let_writers_go_on(&mut self, out: &mut Outputs) {
+    fn resume_store_waiters(&mut self, out: &mut Outputs) {
         if self.clients.store.journal().is_congested() {
             return;
         }

@@ -29,7 +29,7 @@ impl Engine {
             Some(Reader::Export(key)) => return self.export_read(key, answer, now, out),
             Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
             Some(Reader::InboundLink(key)) => return self.dedup_keys_read(key, answer, now, out),
-            Some(Reader::Item(key)) => return self.receipts_told(key, answer, now),
+            Some(Reader::Item(key)) => return self.handle_dedup_records(key, answer, now),
             Some(Reader::Node(node)) => return self.spool_read(node, answer, now, out),
             None => return,
         };
@@ -38,7 +38,7 @@ impl Engine {
         }
         match (asked, answer) {
             (ReadKind::Flights(turn), Answer::Flights(flights)) => {
-                self.loaded_flights(key, turn, flights, now, out);
+                self.inflight_loaded(key, turn, flights, now, out);
             }
             (
                 ReadKind::Measure,
@@ -53,7 +53,7 @@ impl Engine {
                 self.clients.measured(key, waiting, flying);
             }
             (ReadKind::Apart(turn), Answer::Queue(chunk)) => {
-                self.loaded_apart(key, turn, chunk, now, out);
+                self.entries_loaded(key, turn, chunk, now, out);
             }
             (ReadKind::Oldest { only_qos0 }, Answer::Oldest(oldest)) => {
                 self.clients.oldest_answered(key, only_qos0, oldest);
@@ -62,9 +62,9 @@ impl Engine {
                 self.page_answered(key, turn, chunk, now, out);
             }
             (ReadKind::Receipts(turn), Answer::Receipts(receipts)) => {
-                self.loaded_receipts(key, turn, receipts, now, out);
+                self.dedup_records_loaded(key, turn, receipts, now, out);
             }
-            (asked, Answer::Unreadable) => self.unreadable(key, asked, now, out),
+            (asked, Answer::Unreadable) => self.handle_read_failure(key, asked, now, out),
             (asked, answer) => unreachable!("{answer:?} is no answer to {asked:?}"),
         }
     }
@@ -167,7 +167,7 @@ impl Engine {
             });
             match packet {
                 QueuedPacket::Connack(_) => {
-                    self.speak(key, now, out);
+                    self.start_deliveries(key, now, out);
                     return self.advance_ack_queue(key, now, out);
                 }
                 QueuedPacket::Promise(_) => {
@@ -185,7 +185,7 @@ impl Engine {
     }
 
     /// Resumes reading a connection once its ack queue has room.
-    pub(crate) fn read_on(&mut self, key: ConnectionKey, out: &mut Outputs) {
+    pub(crate) fn resume_after_acks(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let connection = self.clients.connections.get(key);
         let acks = connection.and_then(|connection| connection.acks.as_ref());
         if !acks.is_some_and(|acks| acks.is_full()) {
@@ -194,7 +194,7 @@ impl Engine {
     }
 
     /// Starts deliveries after CONNACK has been sent.
-    fn speak(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+    fn start_deliveries(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };

@@ -104,7 +104,7 @@ impl Engine {
             if let Some(disk) = self.clients.disk_of(key) {
                 disk.stop_asking();
             }
-            self.clients.tidy_disk(key);
+            self.clients.free_empty_stored_state(key);
         }
         match read.request {
             Some(id) => Self::answer(from, RingReply::GroupBacklog(id, Box::new(page)), out),

@@ -78,7 +78,7 @@ impl Engine {
         });
     }
 
-    pub(super) fn loaded_flights(
+    pub(super) fn inflight_loaded(
         &mut self,
         key: SessionKey,
         turn: u16,
@@ -88,11 +88,11 @@ impl Engine {
     ) {
         if let Some(loading) = self.clients.loading(key, turn) {
             loading.flights = Some(flights);
-            self.load_on(key, now, out);
+            self.continue_load(key, now, out);
         }
     }
 
-    pub(super) fn loaded_receipts(
+    pub(super) fn dedup_records_loaded(
         &mut self,
         key: SessionKey,
         turn: u16,
@@ -102,11 +102,11 @@ impl Engine {
     ) {
         if let Some(loading) = self.clients.loading(key, turn) {
             loading.receipts = Some(receipts);
-            self.load_on(key, now, out);
+            self.continue_load(key, now, out);
         }
     }
 
-    pub(super) fn loaded_apart(
+    pub(super) fn entries_loaded(
         &mut self,
         key: SessionKey,
         turn: u16,
@@ -116,12 +116,12 @@ impl Engine {
     ) {
         if let Some(loading) = self.clients.loading(key, turn) {
             loading.take_apart(chunk);
-            self.load_on(key, now, out);
+            self.continue_load(key, now, out);
         }
     }
 
     /// Handles a failed read: refuses a waiting CONNECT, or retries later for a connected client.
-    pub(super) fn unreadable(
+    pub(super) fn handle_read_failure(
         &mut self,
         key: SessionKey,
         asked: ReadKind,
@@ -166,7 +166,7 @@ impl Engine {
             // again.
             self.take_page(key, &[], &mut BTreeSet::new(), after, None);
         }
-        let again = now + super::paging::READ_AGAIN;
+        let again = now + super::paging::READ_RETRY_DELAY;
         self.clients.arm_session(key, again);
     }
 
@@ -192,7 +192,7 @@ impl Engine {
     }
 
     /// Continues a load after one of its reads has completed.
-    pub(super) fn load_on(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+    pub(super) fn continue_load(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         let Some(disk) = self.clients.disk_of(key) else {
             return;
         };
@@ -298,16 +298,17 @@ impl Engine {
         if let Some(session) = self.clients.sessions.get_mut(key) {
             session.outbound = outbound;
         }
-        self.clients.take_flying(key, shown.len() as u64);
+        self.clients
+            .uncount_loaded_inflight(key, shown.len() as u64);
         self.take_page(key, &waiting, &mut shown, after, last_shown);
-        self.restore_receipts(key, &receipts.unwrap_or_default());
+        self.restore_dedup_records(key, &receipts.unwrap_or_default());
         self.resume(connection, Wait::Loaded, out);
     }
 }
 
 fn random_id(random: u64) -> PacketId {
     let id = u16::try_from(random % u64::from(u16::MAX)).unwrap_or(0) + 1;
-    PacketId::new(id).expect("one at the least")
+    PacketId::new(id).expect("the ID is not zero")
 }
 
 /// Picks the packet ID to continue from after a restart, given the last known `id`.
@@ -336,7 +337,7 @@ impl Clients {
     }
 
     /// Removes loaded in-flight entries from the on-disk counts.
-    fn take_flying(&mut self, key: SessionKey, count: u64) {
+    fn uncount_loaded_inflight(&mut self, key: SessionKey, count: u64) {
         let quota = self.store.quota_mut();
         if let Some(disk) = self.sessions.get_mut(key).and_then(|s| s.disk.as_mut()) {
             disk.took_flying(count, quota);

@@ -17,11 +17,11 @@ use crate::limits::{PAGE_LOW, PAGE_LOW_BYTES};
 use crate::persistence::{ENTRY_BYTES, ReadKind, StoredState, part_bytes};
 
 /// Retry delay after a failed read.
-pub(super) const READ_AGAIN: Duration = Duration::from_secs(1);
+pub(super) const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Clients {
     /// Evicts an offline stored session's messages from memory. They remain on disk.
-    pub(crate) fn forget_waiting(&mut self, key: SessionKey) {
+    pub(crate) fn evict_queue(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
@@ -59,13 +59,13 @@ impl Clients {
         disk.turn = disk.turn.wrapping_add(1);
         disk.stop_reading();
         disk.is_loaded = false;
-        self.tidy_disk(key);
+        self.free_empty_stored_state(key);
     }
 
     /// Evicts a session that was loaded for a CONNECT that did not complete.
-    pub(crate) fn forget_loaded(&mut self, key: SessionKey) {
+    pub(crate) fn evict_loaded_queue(&mut self, key: SessionKey) {
         if self.disk_of(key).is_some_and(|disk| disk.is_loaded) {
-            self.forget_waiting(key);
+            self.evict_queue(key);
         }
     }
 
@@ -90,7 +90,7 @@ impl Clients {
     }
 
     /// Frees a session's on-disk queue state if it is empty.
-    pub(super) fn tidy_disk(&mut self, key: SessionKey) {
+    pub(super) fn free_empty_stored_state(&mut self, key: SessionKey) {
         if let Some(session) = self.sessions.get_mut(key)
             && session.disk.as_ref().is_some_and(|disk| disk.is_empty())
         {
@@ -124,7 +124,7 @@ impl Engine {
             loading.entries.extend(entries);
             loading.after = after;
             loading.awaits_page = false;
-            self.load_on(key, now, out);
+            self.continue_load(key, now, out);
             return;
         }
         let last = entries.last().map(key_of);
@@ -191,8 +191,8 @@ impl Engine {
         let now = queue.len() as u64 + disk.entries();
         self.clients.queued = (self.clients.queued + now).saturating_sub(before);
         if session.connection.is_some() {
-            self.clients.tidy_disk(key);
-            if self.clients.is_guarded(key) {
+            self.clients.free_empty_stored_state(key);
+            if self.clients.has_topic_restrictions(key) {
                 self.purge(key);
             }
         }

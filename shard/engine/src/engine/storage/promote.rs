@@ -15,7 +15,7 @@ use crate::routing::DeliveryOptions;
 
 impl Engine {
     /// Whether an in-memory session must be promoted because it resumes on a durable listener.
-    pub(crate) fn is_to_be_stored(
+    pub(crate) fn needs_promotion(
         &self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -23,12 +23,12 @@ impl Engine {
     ) -> bool {
         let expiry_s = connect.properties.session_expiry_interval_s;
         let lasts = connect.version != Version::V5 || expiry_s.is_some_and(|expiry| expiry > 0);
-        lasts && self.clients.stored(session).is_none() && self.stores(key)
+        lasts && self.clients.stored(session).is_none() && self.is_durable_listener(key)
     }
 
     /// Writes an in-memory session to the store. Returns true if CONNECT is parked until the
     /// filters' owners have marked it as persistent.
-    pub(crate) fn begin_storing(
+    pub(crate) fn promote_session(
         &mut self,
         connection: ConnectionKey,
         key: SessionKey,
@@ -47,16 +47,16 @@ impl Engine {
         // session and subscribes again.
         self.clients.write_head_as(key, true);
         self.clients.write_will(key, now);
-        self.write_sent(key, number, now);
-        self.write_waiting(key, number);
-        self.write_taken_over(key, number, now);
+        self.write_inflight(key, number, now);
+        self.write_queued(key, number);
+        self.write_inbound_qos2(key, number, now);
         let waits = self.store_subscriptions(connection, key, now, out);
         self.clients.write_head(key);
         waits
     }
 
     /// Writes the in-flight messages.
-    fn write_sent(&mut self, key: SessionKey, number: Number, now: Instant) {
+    fn write_inflight(&mut self, key: SessionKey, number: Number, now: Instant) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
@@ -82,7 +82,7 @@ impl Engine {
     }
 
     /// Writes the queued messages, including QoS 0 only if configured.
-    fn write_waiting(&mut self, key: SessionKey, number: Number) {
+    fn write_queued(&mut self, key: SessionKey, number: Number) {
         let limits = self.clients.mqtt_of(key).queue.clone();
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
@@ -128,7 +128,7 @@ impl Engine {
     }
 
     /// Writes dedup records for the inbound QoS 2 messages that await PUBREL.
-    fn write_taken_over(&mut self, key: SessionKey, number: Number, now: Instant) {
+    fn write_inbound_qos2(&mut self, key: SessionKey, number: Number, now: Instant) {
         let part = self.home_of(self.info.shard);
         let taken_at = self.clients.store.clock().at(now);
         let Some(session) = self.clients.sessions.get_mut(key) else {

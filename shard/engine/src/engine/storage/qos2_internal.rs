@@ -12,7 +12,7 @@ use store_model::{
 };
 use wire_message::{Instant, Message, Qos};
 
-use super::paging::READ_AGAIN;
+use super::paging::READ_RETRY_DELAY;
 use crate::clients::TimerId;
 use crate::engine::Engine;
 use crate::interface::DedupTag;
@@ -29,7 +29,7 @@ pub(crate) struct InternalDedup {
 
 impl Engine {
     /// Publishes a stored message, and removes `record` once all deliveries are durable.
-    pub(crate) fn publish_kept(
+    pub(crate) fn publish_stored(
         &mut self,
         message: Arc<Message>,
         record: DelayedKey,
@@ -41,9 +41,9 @@ impl Engine {
         }
         let receipts = Vec::new();
         let once = InternalDedup { number, receipts };
-        let key = self.internal.push_once(message, once, gone);
+        let key = self.internal.push_deduplicated(message, once, gone);
         if self.info.store.is_some_and(|first| number < first) {
-            self.ask_receipts(key);
+            self.read_dedup_records(key);
         } else if !self.info.epochs.is_alone() {
             self.publish_when_durable(key);
         } else {
@@ -74,7 +74,7 @@ impl Engine {
     }
 
     /// Reads the dedup records of a recovered message.
-    pub(crate) fn ask_receipts(&mut self, key: InternalKey) {
+    pub(crate) fn read_dedup_records(&mut self, key: InternalKey) {
         if let Some(once) = self.internal.once(key) {
             let origin = once.number;
             self.clients
@@ -83,11 +83,11 @@ impl Engine {
     }
 
     /// Handles those records, and publishes the message unless it is fully delivered.
-    pub(super) fn receipts_told(&mut self, key: InternalKey, answer: Answer, now: Instant) {
+    pub(super) fn handle_dedup_records(&mut self, key: InternalKey, answer: Answer, now: Instant) {
         let Answer::Receipts(receipts) = answer else {
             // Retry the read. A recovered message is late already.
             let again = TimerId::Item(key).to_bits();
-            self.clients.wheel.schedule(now + READ_AGAIN, again);
+            self.clients.wheel.schedule(now + READ_RETRY_DELAY, again);
             return;
         };
         let own = receipts.into_iter();
@@ -99,7 +99,7 @@ impl Engine {
         once.receipts = own;
         match has_all.then(|| self.internal.give_up(key)).flatten() {
             Some((once, gone)) => {
-                let gone = once.with_receipts(gone, &Watermarks::NONE, self);
+                let gone = once.with_dedup_cleanup(gone, &Watermarks::NONE, self);
                 self.write_after(Watermarks::NONE, gone);
             }
             None => self.internal.make_ready(key),
@@ -122,7 +122,7 @@ impl InternalDedup {
 
     /// Appends the removal of all dedup records, recovered or written by the shards in `waits`, to
     /// `gone`.
-    pub(crate) fn with_receipts(
+    pub(crate) fn with_dedup_cleanup(
         self,
         mut gone: Vec<Operation>,
         waits: &Watermarks,

@@ -26,7 +26,7 @@ use crate::routing::Envelope;
 
 impl Engine {
     /// The dedup tag for a QoS 2 publish from a stored session.
-    pub(crate) fn taking(
+    pub(crate) fn dedup_tag_for(
         &self,
         key: SessionKey,
         publish: &Publish<'_>,
@@ -59,10 +59,10 @@ impl Engine {
 
     /// Starts a cluster-wide lookup of earlier deliveries if needed, and returns true if the
     /// publish must wait. On the retry, adds the result to the tag.
-    pub(crate) fn awaits_witnesses(
+    pub(crate) fn awaits_delivery_evidence(
         &mut self,
         (connection, session): (ConnectionKey, SessionKey),
-        taking: &mut DedupTag,
+        dedup_tag: &mut DedupTag,
         message: &MessageRef<'_>,
         now: Instant,
         out: &mut Outputs,
@@ -70,17 +70,17 @@ impl Engine {
         if !self.cluster.is_joined() {
             return false;
         }
-        let Some(since) = taking.since else {
+        let Some(since) = dedup_tag.since else {
             // Clients retransmit before they send new messages, [v5 4.4.0-1], [v311 4.4.0-1].
             self.clients.cluster.residencies_mut().end_doubt(session);
             return false;
         };
         let pending = self.clients.connections.get(connection);
         if let Some(found) = pending.and_then(|it| it.pending.as_ref()?.witnesses.as_ref()) {
-            taking.witnesses.extend(found);
+            dedup_tag.witnesses.extend(found);
             return false;
         }
-        let origin = taking.origin;
+        let origin = dedup_tag.origin;
         // Only an exchange from before the restart can be incomplete.
         if self.info.store.is_some_and(|first| since < first) {
             let residencies = self.clients.cluster.residencies_mut();
@@ -130,41 +130,42 @@ impl Engine {
         storing: &mut ShardSet,
     ) -> bool {
         let message = *envelope.message();
-        let Some(taking) = envelope.taking.as_mut() else {
+        let Some(dedup_tag) = envelope.taking.as_mut() else {
             return false;
         };
-        let is_of_client = taking.origin.packet_id.is_some() && taking.receipt.ticket.is_none();
+        let is_of_client =
+            dedup_tag.origin.packet_id.is_some() && dedup_tag.receipt.ticket.is_none();
         let may_be_partial = is_of_client && storing.iter().nth(1).is_some();
-        let gets_ticket = taking.wants_ticket
+        let gets_ticket = dedup_tag.wants_ticket
             || may_be_partial && self.cluster.is_joined()
             || storing.iter().any(|shard| self.is_node(shard));
         if gets_ticket {
             storing.insert(self.info.shard);
             let node = self.clients.cluster.residencies().own;
-            let digest = self.digest(node, taking.origin, &message);
+            let digest = self.digest(node, dedup_tag.origin, &message);
             let number = self.clients.store.journal_mut().take_number();
-            taking.receipt.ticket = Some(Ticket::new(digest, number));
+            dedup_tag.receipt.ticket = Some(Ticket::new(digest, number));
         }
         // Nodes are included, so the message is incomplete until a record confirms their copies.
-        taking.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
+        dedup_tag.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
         gets_ticket
     }
 
     /// Writes this shard's dedup record, with the `groups` served here.
-    pub(crate) fn write_receipt(&mut self, taking: &DedupTag, groups: u64) {
+    pub(crate) fn write_dedup_record(&mut self, dedup_tag: &DedupTag, groups: u64) {
         let here = self.home_of(self.info.shard);
         self.clients.store.push(Operation::PutReceipt {
-            origin: taking.origin,
+            origin: dedup_tag.origin,
             part: here,
             receipt: Receipt {
                 groups,
-                ..taking.receipt
+                ..dedup_tag.receipt
             },
         });
     }
 
     pub(super) fn home_of(&self, shard: ShardId) -> Home {
-        Home::new(shard, self.info.shards).expect("the shard is one of the shards")
+        Home::new(shard, self.info.shards).expect("the shard index is in range")
     }
 
     /// The local shards in `waits`. Other nodes write no dedup records here.
@@ -174,20 +175,25 @@ impl Engine {
     }
 
     /// Records a routed QoS 2 publish of a stored session, if any destination stores it.
-    pub(crate) fn note_exchange(&mut self, key: SessionKey, taking: &DedupTag, waits: &Watermarks) {
-        let Some(id) = taking.origin.packet_id.filter(|_| !waits.is_empty()) else {
+    pub(crate) fn note_exchange(
+        &mut self,
+        key: SessionKey,
+        dedup_tag: &DedupTag,
+        waits: &Watermarks,
+    ) {
+        let Some(id) = dedup_tag.origin.packet_id.filter(|_| !waits.is_empty()) else {
             return;
         };
         let mut parts = self.homes_of(waits);
-        let ticket = taking.receipt.ticket;
+        let ticket = dedup_tag.receipt.ticket;
         if waits.shards().any(|shard| self.is_node(shard)) {
             // Other nodes expire dedup keys quickly, but the client may retransmit much later.
             let whole = Operation::PutReceipt {
-                origin: taking.origin,
+                origin: dedup_tag.origin,
                 part: Home::ALL,
                 receipt: Receipt {
                     parts: 1,
-                    ..taking.receipt
+                    ..dedup_tag.receipt
                 },
             };
             self.write_after(waits.clone(), vec![whole]);
@@ -209,7 +215,7 @@ impl Engine {
     }
 
     /// What the PUBREC of a repeated message waits for.
-    pub(crate) fn waits_of(&self, key: SessionKey, id: PacketId) -> Watermarks {
+    pub(crate) fn exchange_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
         let session = self.clients.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
         let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
@@ -217,7 +223,7 @@ impl Engine {
     }
 
     /// Whether an exchange was taken over from an earlier run or another node, which may not have run the rules.
-    pub(crate) fn is_inherited(&self, key: SessionKey, id: PacketId) -> bool {
+    pub(crate) fn is_recovered_exchange(&self, key: SessionKey, id: PacketId) -> bool {
         let session = self.clients.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
         let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
@@ -226,7 +232,7 @@ impl Engine {
 
     /// Whether the message is not durable yet, so that its PUBREC cannot have been sent.
     pub(crate) fn is_premature(&self, key: SessionKey, id: PacketId) -> bool {
-        let waits = self.waits_of(key, id);
+        let waits = self.exchange_watermarks(key, id);
         self.clients.store.unmet(&waits).is_some()
     }
 
@@ -265,15 +271,15 @@ impl Engine {
         let operations = parts.map(|part| Operation::DropReceipt { origin, part });
         let last = exchange
             .ticket
-            .and_then(|it| self.close_ticket(key, number, it));
+            .and_then(|it| self.close_dedup_key(key, number, it));
         self.write_after(exchange.waits, operations.chain(last).collect());
-        self.clients.tidy_disk(key);
+        self.clients.free_empty_stored_state(key);
         true
     }
 
     /// Records the dedup key of a completed exchange. If it is the latest, returns the write that
     /// stores it, without a packet ID.
-    fn close_ticket(
+    fn close_dedup_key(
         &mut self,
         key: SessionKey,
         number: Number,
@@ -297,7 +303,7 @@ impl Engine {
     }
 
     /// Completes the exchanges whose PUBREL has timed out.
-    pub(crate) fn close_given_up(&mut self, key: SessionKey) {
+    pub(crate) fn close_expired_exchanges(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
@@ -315,7 +321,7 @@ impl Engine {
 
     /// Restores inbound QoS 2 state from dedup records. A partly stored message is completed by its
     /// retransmission.
-    pub(super) fn restore_receipts(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
+    pub(super) fn restore_dedup_records(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
         let (by_id, closed) = by_exchange(receipts);
         if let Some(closed) = closed {
             self.clients.cluster.close(key, closed);

@@ -64,12 +64,12 @@ impl Engine {
             self.clients.store.push(head);
         }
         self.clients.store.set_uncounted(Some(0));
-        self.take_in_session(stored, now).1
+        self.insert_restored_session(stored, now).1
     }
 
     /// Creates an offline session from a recovered or migrated record, and returns the updates for
     /// its filters' owners. Number 0 means an in-memory session.
-    pub(crate) fn take_in_session(
+    pub(crate) fn insert_restored_session(
         &mut self,
         stored: &StoredSession,
         now: Instant,

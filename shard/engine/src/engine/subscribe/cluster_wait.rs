@@ -19,13 +19,13 @@ const WAIT: &str = "subscribe-wait";
 impl Engine {
     /// Whether SUBACK waits for all nodes. The user property overrides the zone's setting.
     pub(super) fn waits_for_nodes(&self, session: SessionKey, subscribe: &Subscribe<'_>) -> bool {
-        let mut said = subscribe.properties.user_properties.iter();
-        let said = said.find_map(|(name, value)| match (name, value) {
+        let mut requested = subscribe.properties.user_properties.iter();
+        let requested = requested.find_map(|(name, value)| match (name, value) {
             (WAIT, "cluster") => Some(true),
             (WAIT, "node") => Some(false),
             _ => None,
         });
-        said.unwrap_or_else(|| self.clients.mqtt_of(session).subscribe_everywhere)
+        requested.unwrap_or_else(|| self.clients.mqtt_of(session).subscribe_everywhere)
     }
 
     /// Delays SUBACK until the local owners have propagated the filters to all nodes, which takes
@@ -43,7 +43,7 @@ impl Engine {
         let Some(progress) = progress.filter(|one| is_node && one.packet_id.is_some()) else {
             return false;
         };
-        if core::mem::replace(&mut progress.is_told, true) {
+        if core::mem::replace(&mut progress.skips_barrier, true) {
             return false;
         }
         let entered = progress.items.iter().filter(|item| !item.code.is_error());

@@ -155,7 +155,7 @@ impl Engine {
     }
 
     /// Releases a local session's exclusive claim at the topic's owner.
-    pub(super) fn give_back(
+    pub(super) fn release_exclusive(
         &mut self,
         filter: TopicFilter,
         session: SessionIndex,

@@ -36,7 +36,7 @@ impl Engine {
             items: Vec::new(),
             started: 0,
             awaited: 1,
-            is_told: false,
+            skips_barrier: false,
         });
         for id in ids.into_iter().map(SubscriptionId::from_bits) {
             self.store_subscription(session, number, id);

@@ -24,7 +24,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         if claimed {
-            self.enter(key, place, out);
+            self.register_subscription(key, place, out);
         } else if let Some(progress) = self.subscribing.get_mut(key) {
             progress.items[place].code = ReasonCode::QuotaExceeded;
         }
@@ -48,7 +48,12 @@ impl Engine {
 
     /// Adds a subscription to the local index and announces it. Delivery starts at once; SUBACK
     /// waits until no message can be missed.
-    pub(super) fn enter(&mut self, key: SubscribeKey, place: usize, out: &mut Outputs) {
+    pub(super) fn register_subscription(
+        &mut self,
+        key: SubscribeKey,
+        place: usize,
+        out: &mut Outputs,
+    ) {
         let Some(progress) = self.subscribing.get(key) else {
             return;
         };
@@ -61,7 +66,7 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
             // The session ended while its claim was under way.
             if subscription.exclusive {
-                self.give_back(target.filter().to_owned(), index, out);
+                self.release_exclusive(target.filter().to_owned(), index, out);
             }
             return;
         };
@@ -75,7 +80,7 @@ impl Engine {
             self.report_full(session_key, &text, subscription.qos, out);
             self.set_code(key, place, ReasonCode::QuotaExceeded);
             if subscription.exclusive {
-                self.give_back(target.filter().to_owned(), index, out);
+                self.release_exclusive(target.filter().to_owned(), index, out);
             }
             return;
         }
@@ -132,7 +137,7 @@ impl Engine {
         let text = text_as_indexed(FilterTarget::Plain(filter), former);
         self.clients.write_unsubscription(key, text.into());
         if former.exclusive {
-            self.give_back(filter.to_owned(), SessionIndex(key.index()), out);
+            self.release_exclusive(filter.to_owned(), SessionIndex(key.index()), out);
         }
     }
 
@@ -177,7 +182,7 @@ impl Engine {
         let Some(progress) = self.subscribing.get_mut(key) else {
             return;
         };
-        assert!(progress.awaited > 0, "an answer was awaited");
+        assert!(progress.awaited > 0, "a reply is outstanding");
         progress.awaited -= 1;
         if progress.awaited > 0 || self.await_nodes(key, now, out) {
             return;
@@ -216,7 +221,7 @@ impl Engine {
             codes,
         };
         self.clients.counters.packets_suback_sent += 1;
-        self.promise(progress.connection, &Packet::Suback(suback), out);
+        self.send_when_durable(progress.connection, &Packet::Suback(suback), out);
     }
 
     fn after_subscribing(&mut self, session: SessionKey, item: &Item, properties: &[(&str, &str)]) {

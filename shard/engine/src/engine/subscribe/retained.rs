@@ -132,7 +132,7 @@ impl Engine {
             self.write_retained(message, now);
             return Ok(());
         }
-        let message = self.with_life(message, now);
+        let message = self.with_default_expiry(message, now);
         match hold_retained(
             &mut self.retained.messages,
             &self.clients.settings.retained,
@@ -184,7 +184,7 @@ impl Engine {
     }
 
     /// Applies the default retained expiry to a message that has none.
-    fn with_life(&self, message: &Arc<Message>, now: Instant) -> Arc<Message> {
+    fn with_default_expiry(&self, message: &Arc<Message>, now: Instant) -> Arc<Message> {
         match self.clients.settings.retained.expiry_default_s {
             Some(life_s) if message.expiry() == Expiry::NEVER => {
                 let expiry = Expiry::after(Some(life_s), now);

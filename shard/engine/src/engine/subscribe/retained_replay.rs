@@ -97,7 +97,7 @@ impl Engine {
                 self.clients.arm_session(key, until);
                 return;
             } else if replay.chunk.is_empty() {
-                self.ask_chunk(key, now, out);
+                self.request_replay_chunk(key, now, out);
             } else if !self.replay_one(key, now, out) {
                 return;
             }
@@ -107,7 +107,7 @@ impl Engine {
     }
 
     /// Asks the next owner for the next chunk.
-    fn ask_chunk(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+    fn request_replay_chunk(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         let here = self.info.shard;
         let Some(replay) = self.front_replay(key) else {
             return;
@@ -121,7 +121,7 @@ impl Engine {
         };
         if owner == here {
             let chunk = self.chunk_for_replay(query, now, out);
-            self.chunk_came(key, owner, chunk, now);
+            self.handle_replay_chunk(key, owner, chunk, now);
             return;
         }
         replay.asked = true;
@@ -139,7 +139,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.chunk_came(key, from, chunk, now);
+        self.handle_replay_chunk(key, from, chunk, now);
         // Finish an empty replay even if the client has disconnected.
         let front = self.front_replay(key);
         if front.is_some_and(|replay| replay.is_over()) {
@@ -148,7 +148,7 @@ impl Engine {
         self.pump(key, now, out);
     }
 
-    fn chunk_came(
+    fn handle_replay_chunk(
         &mut self,
         key: SessionKey,
         from: ShardId,

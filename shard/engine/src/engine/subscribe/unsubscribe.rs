@@ -61,7 +61,7 @@ impl Engine {
             properties,
             codes,
         };
-        self.promise(key, &Packet::Unsuback(unsuback), out);
+        self.send_when_durable(key, &Packet::Unsuback(unsuback), out);
         Step::Done
     }
 
@@ -144,7 +144,7 @@ impl Engine {
             session.subscriptions.count_wildcard(-1);
         }
         if gone.subscription.exclusive {
-            self.give_back(interested.filter.clone(), index, out);
+            self.release_exclusive(interested.filter.clone(), index, out);
         }
         let (is_shared, is_system) = (id.group().is_some(), is_system(interested.filter.as_ref()));
         self.router.count_unsubscribed(is_shared, is_system);
@@ -155,7 +155,7 @@ impl Engine {
     }
 
     /// Marks a session as online or offline in its shared subscriptions.
-    pub(crate) fn change_members(&mut self, key: SessionKey, online: bool, out: &mut Outputs) {
+    pub(crate) fn set_group_presence(&mut self, key: SessionKey, online: bool, out: &mut Outputs) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };

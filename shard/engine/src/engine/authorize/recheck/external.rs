@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use wire_message::Instant;
 
-use super::Held;
+use super::Entitlement;
 use crate::access::{AclRequest, DeferringPolicy, Permission};
 use crate::clients::{TimerId, UNARMED};
 use crate::engine::Engine;
@@ -23,23 +23,23 @@ pub(super) struct ExternalRecheck {
     /// Queued sessions, with the policy version that each was last checked against.
     waiting: BTreeMap<SessionKey, u64>,
     /// Sessions with an inconclusive reply. They are queued again after [`SILENCE`].
-    silent: Vec<(SessionKey, u64)>,
+    inconclusive: Vec<(SessionKey, u64)>,
     /// The round-robin cursor.
     last: Option<SessionKey>,
-    asked: Option<Asked>,
+    asked: Option<RecheckRequest>,
     /// When the next timer fires, if one is armed.
     armed: Instant,
 }
 
 /// The outstanding request to the control plane.
 #[derive(Debug)]
-struct Asked {
+struct RecheckRequest {
     session: SessionKey,
     connection: ConnectionKey,
     since: u64,
     /// The policy that deferred the decision.
     by: DeferringPolicy,
-    things: Vec<(Held, AclRequest)>,
+    entitlements: Vec<(Entitlement, AclRequest)>,
     /// The client's identity has changed, so the reply is ignored and the recheck repeated.
     is_discarded: bool,
 }
@@ -48,7 +48,7 @@ impl Default for ExternalRecheck {
     fn default() -> Self {
         Self {
             waiting: BTreeMap::new(),
-            silent: Vec::new(),
+            inconclusive: Vec::new(),
             last: None,
             asked: None,
             armed: UNARMED,
@@ -82,7 +82,7 @@ impl ExternalRecheck {
 
 impl Engine {
     /// Queues a session for a recheck by the external authorizer.
-    pub(super) fn leave_to_others(
+    pub(super) fn queue_external_recheck(
         &mut self,
         key: SessionKey,
         since: u64,
@@ -90,71 +90,74 @@ impl Engine {
         out: &mut Outputs,
     ) {
         self.recheck.external.add(key, since);
-        self.ask_about_next(now, out);
+        self.send_next_recheck(now, out);
     }
 
     /// Handles the timer: retries inconclusive rechecks and continues with the queue.
-    pub(crate) fn ask_again(&mut self, now: Instant, out: &mut Outputs) {
+    pub(crate) fn external_recheck_timer(&mut self, now: Instant, out: &mut Outputs) {
         if now < self.recheck.external.armed {
             // Stale timer entry.
             return;
         }
         self.recheck.external.armed = UNARMED;
-        for (key, since) in core::mem::take(&mut self.recheck.external.silent) {
+        for (key, since) in core::mem::take(&mut self.recheck.external.inconclusive) {
             self.recheck.external.add(key, since);
         }
-        self.ask_about_next(now, out);
+        self.send_next_recheck(now, out);
     }
 
     /// Sends the request for the next session, unless one is outstanding.
-    fn ask_about_next(&mut self, now: Instant, out: &mut Outputs) {
-        let mut looked_at = 0;
+    fn send_next_recheck(&mut self, now: Instant, out: &mut Outputs) {
+        let mut visited = 0;
         while self.recheck.external.asked.is_none() && now < self.recheck.external.armed {
-            if looked_at >= REVIEWS_PER_TURN_MAX {
+            if visited >= REVIEWS_PER_TURN_MAX {
                 return self.arm_external_recheck(now);
             }
             let Some((key, since)) = self.recheck.external.take_next() else {
                 return;
             };
             let session = self.clients.sessions.get(key);
-            looked_at += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
-            self.recheck.external.asked = self.ask_about(key, since, now, out);
+            visited += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
+            self.recheck.external.asked = self.send_recheck(key, since, now, out);
         }
     }
 
     /// Requests decisions on a session's undecided subscriptions and will, if it has any.
-    fn ask_about(
+    fn send_recheck(
         &mut self,
         key: SessionKey,
         since: u64,
         now: Instant,
         out: &mut Outputs,
-    ) -> Option<Asked> {
-        let mut things = self.check_held(key, since, now).open;
+    ) -> Option<RecheckRequest> {
+        let mut entitlements = self.recheck_entitlements(key, since, now).undecided;
         let clients = &mut self.clients;
         let connection = clients.sessions.get(key)?.connection?;
-        let whose = (connection, clients.connections.get(connection)?.peer);
+        let cache_key = (connection, clients.connections.get(connection)?.peer);
         // Skip what is cached as allowed, from a recent packet or a partly answered recheck.
         let cache = clients.authorizer.cache_mut();
-        let mut known = |request: &AclRequest| cache.find(whose, &request.intent(), now);
-        things.retain(|(_, request)| known(request) != Some(Permission::Allow));
-        if things.is_empty() {
+        let mut known = |request: &AclRequest| cache.find(cache_key, &request.intent(), now);
+        entitlements.retain(|(_, request)| known(request) != Some(Permission::Allow));
+        if entitlements.is_empty() {
             return None;
         }
         let question = ControlOutput::Authorize {
             connection,
             asker: clients.asker(key)?,
-            wishes: things.iter().map(|(_, request)| request.clone()).collect(),
+            wishes: entitlements
+                .iter()
+                .map(|(_, request)| request.clone())
+                .collect(),
             occasion: AclTrigger::Review,
         };
         clients.counters.client_authorize += 1;
         out.control(question);
-        Some(Asked {
+        Some(RecheckRequest {
             session: key,
             connection,
             since,
             by: clients.authorizer.version(),
-            things,
+            entitlements,
             is_discarded: false,
         })
     }
@@ -171,16 +174,16 @@ impl Engine {
         let asked = &mut self.recheck.external.asked;
         if let Some(asked) = asked.take_if(|asked| asked.connection == connection) {
             if !asked.is_discarded {
-                self.apply(asked, verdicts, until, now, out);
+                self.apply_recheck_reply(asked, verdicts, until, now, out);
             }
-            self.ask_about_next(now, out);
+            self.send_next_recheck(now, out);
         }
     }
 
     /// Revokes what the reply denies. A client that has disconnected is checked when it resumes.
-    fn apply(
+    fn apply_recheck_reply(
         &mut self,
-        asked: Asked,
+        asked: RecheckRequest,
         verdicts: &[Permission],
         until: Instant,
         now: Instant,
@@ -188,32 +191,32 @@ impl Engine {
     ) -> Option<()> {
         let (key, clients) = (asked.session, &mut self.clients);
         let peer = clients.connections.get(asked.connection)?.peer;
-        let whose = (asked.connection, peer);
+        let cache_key = (asked.connection, peer);
         let client = clients.asker(key)?;
         let verdicts = verdicts.iter().chain(iter::repeat(&Permission::Undecided));
-        let (mut lost, mut is_open) = (Vec::new(), false);
-        for ((thing, request), verdict) in asked.things.into_iter().zip(verdicts) {
-            let intent = request.intent();
+        let (mut denied, mut is_open) = (Vec::new(), false);
+        for ((entitlement, request), verdict) in asked.entitlements.into_iter().zip(verdicts) {
+            let action = request.intent();
             // The authorization sources may have changed since the request.
             let authorizer = &mut clients.authorizer;
-            let counts = authorizer.is_current(asked.by, &client.who(), iter::once(intent));
+            let counts = authorizer.is_current(asked.by, &client.who(), iter::once(action));
             if *verdict == Permission::Undecided || !counts {
                 is_open = true;
                 continue;
             }
             let cache = authorizer.cache_mut();
-            cache.note(whose, &intent, *verdict, until, now);
+            cache.note(cache_key, &action, *verdict, until, now);
             if *verdict != Permission::Allow {
-                lost.push((thing, request));
+                denied.push((entitlement, request));
             }
         }
         // The subscription ID may have been reused, or the will replaced.
-        lost.retain(|(thing, request)| {
-            self.request_for(key, *thing, now).as_ref() == Some(request)
+        denied.retain(|(entitlement, request)| {
+            self.request_for(key, *entitlement, now).as_ref() == Some(request)
         });
-        self.take_away(key, &lost, out);
+        self.revoke_entitlements(key, &denied, out);
         if is_open {
-            self.recheck.external.silent.push((key, asked.since));
+            self.recheck.external.inconclusive.push((key, asked.since));
             self.arm_external_recheck(now + SILENCE);
         }
         Some(())

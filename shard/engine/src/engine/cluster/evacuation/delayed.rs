@@ -11,7 +11,7 @@ use cluster_link::link::{Delay, Delayed, Delays, Letter};
 use store_model::{DelayedKey, Operation};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
-use super::{AGAIN, REST};
+use super::{RETRY_INTERVAL, SCAN_PAUSE};
 use crate::engine::Engine;
 use crate::engine::publish::Place;
 use crate::engine::shutdown::Stopping;
@@ -75,7 +75,7 @@ impl Engine {
         let progress = self.cluster.evacuation.progress.as_deref();
         let are_leaving = progress.is_some_and(|progress| progress.terms.is_whole);
         let export = &mut self.cluster.evacuation.export;
-        let is_recent = |batch: &Batch| now.since(batch.asked_at) < AGAIN;
+        let is_recent = |batch: &Batch| now.since(batch.asked_at) < RETRY_INTERVAL;
         if now < export.rests_until || export.batch.as_ref().is_some_and(is_recent) {
             return;
         }
@@ -130,7 +130,7 @@ impl Engine {
             return;
         };
         if !told.are_taken {
-            self.cluster.evacuation.export.rests_until = now + REST;
+            self.cluster.evacuation.export.rests_until = now + SCAN_PAUSE;
             return;
         }
         for place in batch.places {

@@ -51,7 +51,7 @@ impl Engine {
             }
             return;
         }
-        let mut verdict = self.decide(OWN, &new_claim(client, offer.epoch), now);
+        let mut verdict = self.grant_claim(OWN, &new_claim(client, offer.epoch), now);
         verdict.holders = vec![source.0];
         let one = Migration::new(ClientId::new(&offer.client), None, false, now);
         self.put_migration(client, one);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cluster_link::link::{Count, Counted, Letter};
 use wire_message::Instant;
 
-use super::{AGAIN, Stage};
+use super::{RETRY_INTERVAL, Stage};
 use crate::engine::Engine;
 use crate::interface::{Address, Outputs};
 
@@ -83,7 +83,7 @@ impl Engine {
             progress.stage = Stage::Over;
             return;
         }
-        if now.since(session_count.asked_at) >= AGAIN {
+        if now.since(session_count.asked_at) >= RETRY_INTERVAL {
             self.ask_counts(now, out);
         }
         self.end_count();

@@ -15,7 +15,7 @@ use crate::interface::{
 };
 
 /// Frame overhead beyond the client's data, not counting shared subscription groups.
-const PARTICULARS_BYTES: usize = 64 + Ticket::BYTES;
+const FRAME_OVERHEAD_BYTES: usize = 64 + Ticket::BYTES;
 
 impl RingMessage {
     /// Appends the frame payload for this entry to `out`. Messages carry the dedup key `ticket`.
@@ -92,7 +92,7 @@ impl RingMessage {
         } else {
             0
         };
-        content + PARTICULARS_BYTES
+        content + FRAME_OVERHEAD_BYTES
     }
 
     /// Whether the entry must be spooled for an unreachable node. This holds for QoS 1 and 2
@@ -160,7 +160,7 @@ impl PublishBatch {
 }
 
 /// Whether the batch contains a QoS 1 or 2 publish.
-pub(super) fn has_relied_on(packets: &PacketsFreight<'_>) -> bool {
+pub(super) fn has_reliable_publish(packets: &PacketsFreight<'_>) -> bool {
     publishes(packets).any(|plain| plain.qos != Qos::AtMostOnce)
 }
 
@@ -178,7 +178,7 @@ fn publishes<'a>(packets: &PacketsFreight<'a>) -> impl Iterator<Item = PlainPubl
 ///
 /// Dedup keys depend on packet offsets, so nothing is removed: the topic is zeroed, and the
 /// receiver skips the packet as invalid.
-pub(super) fn strike_out_unacknowledged(content: &mut [u8]) -> u64 {
+pub(super) fn void_qos0_publishes(content: &mut [u8]) -> u64 {
     match Freight::read(content) {
         Ok(Some(Freight::Message(message))) if message.qos == 0 => {
             let is_wanted = message.plain || message.groups.iter().any(|hash| *hash != 0);
@@ -216,7 +216,7 @@ pub(super) fn change_message(content: &mut [u8], change: impl FnOnce(&mut Messag
 }
 
 /// When the sending node received a message. Deduplication matches copies by this time.
-fn came_at(at: Option<u64>, clock: WallClock, now: Instant) -> Instant {
+fn origin_received_at(at: Option<u64>, clock: WallClock, now: Instant) -> Instant {
     at.map_or(now, |at| clock.instant(UnixMillis(at)))
 }
 
@@ -269,7 +269,7 @@ impl DecodedPayload {
             qos: Qos::from_bits(freight.qos).ok_or(LinkError::Malformed)?,
             retain: freight.retain,
             expiry: Expiry::after(freight.expiry_s, now),
-            received_at: came_at(freight.received_at, clock, now),
+            received_at: origin_received_at(freight.received_at, clock, now),
             publisher: PublisherId(freight.publisher),
         };
         Ok(Self::Message {
@@ -306,16 +306,16 @@ impl DecodedPayload {
 
 /// Borrows the packets of a frame as a batch.
 pub(super) fn packets<'a>(
-    freight: &PacketsFreight<'a>,
+    payload: &PacketsFreight<'a>,
     clock: WallClock,
     now: Instant,
 ) -> PublishBatchRef<'a> {
     let sender = BatchOrigin {
-        publisher: PublisherId(freight.publisher),
-        version: version(freight),
-        now: came_at(freight.received_at, clock, now),
+        publisher: PublisherId(payload.publisher),
+        version: version(payload),
+        now: origin_received_at(payload.received_at, clock, now),
         is_far: true,
     };
-    let bytes = freight.bytes;
+    let bytes = payload.bytes;
     PublishBatchRef { sender, bytes }
 }

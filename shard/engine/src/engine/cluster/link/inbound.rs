@@ -48,7 +48,7 @@ pub(super) struct ReceivedFrame {
 
 impl InboundLink {
     /// Whether frames of an earlier incarnation are still queued.
-    pub(crate) fn has_earlier_arrivals(&self) -> bool {
+    pub(crate) fn has_stale_frames(&self) -> bool {
         self.arrivals.front().is_some_and(|first| first.number == 0)
     }
 }
@@ -92,7 +92,7 @@ impl Engine {
         for arrival in &mut inbound_link.arrivals {
             arrival.number = 0;
         }
-        self.meet(partner, out);
+        self.register_node(partner, out);
         // The node may have been asked before it had a link to answer on.
         self.reopen_inbound_link(key, out);
         key
@@ -104,7 +104,7 @@ impl Engine {
         if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
             inbound_link.tickets.link_was_lost();
         }
-        self.compare_replicas_anew(key.peer);
+        self.restart_replica_repair(key.peer);
         let shards = (0..=u8::MAX).map(ShardId).take(self.info.shards);
         for shard in shards.filter(|shard| *shard != self.info.shard) {
             self.rings.push(shard, RingMessage::NodeBack(key.peer), out);
@@ -122,7 +122,7 @@ impl Engine {
     }
 
     /// Releases the delayed acknowledgements of all links.
-    pub(crate) fn release_progress(&mut self) {
+    pub(crate) fn release_lazy_acks(&mut self) {
         let inbound_links = self.cluster.inbound_links.values_mut();
         inbound_links.for_each(|inbound_link| inbound_link.progress.release());
     }
@@ -142,11 +142,11 @@ impl Engine {
             inbound_link.settled = *number;
             inbound_link.unsettled.pop_front();
         }
-        self.note_done(key.peer, self.clients.now);
+        self.mark_peer_drained(key.peer, self.clients.now);
     }
 
     /// Signals to the other shards that all frames from a node are settled here, if they are.
-    pub(super) fn note_done(&self, peer: Peer, now: Instant) {
+    pub(super) fn mark_peer_drained(&self, peer: Peer, now: Instant) {
         let [first, last] = [0, u8::MAX].map(|shard| InboundLinkKey {
             peer,
             shard: ShardId(shard),
@@ -166,7 +166,12 @@ impl Engine {
     }
 
     /// Records that a frame is routed. It is settled once `waits` is durable.
-    pub(super) fn note_sent(&mut self, key: InboundLinkKey, number: u64, waits: Watermarks) {
+    pub(super) fn mark_frame_routed(
+        &mut self,
+        key: InboundLinkKey,
+        number: u64,
+        waits: Watermarks,
+    ) {
         if waits.shards().any(|shard| shard == self.info.shard) {
             self.clients.store.journal_mut().hurry();
         }

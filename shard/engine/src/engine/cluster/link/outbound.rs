@@ -15,7 +15,7 @@ use cluster_link::{NodeId, Peer};
 use wire_message::{Instant, ShardId};
 
 use self::frame::{Frame, is_relied_on};
-use super::codec::strike_out_unacknowledged;
+use super::codec::void_qos0_publishes;
 use crate::engine::Engine;
 use crate::interface::{Input, Outputs, RingMessage};
 use crate::limits::{NODE_BYTES_MAX, NODE_PATIENCE, RING_ENTRIES, RING_RESERVE};
@@ -48,16 +48,16 @@ pub struct OutboundLink {
     /// Entries that the engine has pushed.
     pushed: u64,
     /// The last entry reported to the engine as durable.
-    told: u64,
+    reported: u64,
     /// Free slots that the engine knows of.
     room_known: usize,
     /// When the connection was lost. `None` while connected.
     lost_at: Option<Instant>,
-    standing: PeerStatus,
+    status: PeerStatus,
     /// Whether the expiry intervals in the buffered frames need updating.
     is_stale: bool,
     /// The peer's incarnation on the latest connection.
-    run_there: Option<u64>,
+    peer_incarnation: Option<u64>,
     is_compressed: bool,
 }
 
@@ -79,7 +79,7 @@ pub enum Placed {
     /// Dropped, because it is best-effort or both memory and spool are full.
     Dropped,
     /// Written to the spool.
-    Kept,
+    Spooled,
     /// Queued on the link.
     Sent,
 }
@@ -96,12 +96,12 @@ impl OutboundLink {
             released: 0,
             offers: 0..0,
             pushed: 0,
-            told: 0,
+            reported: 0,
             room_known: 0,
             lost_at: Some(now),
-            standing: PeerStatus::Awaited,
+            status: PeerStatus::Awaited,
             is_stale: false,
-            run_there: None,
+            peer_incarnation: None,
             is_compressed: false,
         }
     }
@@ -115,7 +115,7 @@ impl OutboundLink {
     /// Starts a connection, replacing any previous one, and appends the handshake to `out`.
     pub fn connect(&mut self, out: &mut Vec<u8>) {
         if self.is_away() {
-            self.standing = PeerStatus::InDoubt;
+            self.status = PeerStatus::InDoubt;
         }
         (self.lost_at, self.is_stale) = (None, true);
         self.sender.connect(out);
@@ -141,7 +141,7 @@ impl OutboundLink {
         }
         self.frames.clear();
         (self.released, self.offers) = (0, 0..0);
-        self.standing = PeerStatus::Away;
+        self.status = PeerStatus::Away;
     }
 
     /// Handles bytes received from the node.
@@ -151,8 +151,8 @@ impl OutboundLink {
     /// [`LinkError`] on a protocol violation. Close the connection.
     pub fn handle_bytes(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
         self.sender.handle_bytes(bytes)?;
-        if self.standing == PeerStatus::InDoubt && self.is_open() {
-            self.standing = PeerStatus::Awaited;
+        if self.status == PeerStatus::InDoubt && self.is_open() {
+            self.status = PeerStatus::Awaited;
         }
         Ok(())
     }
@@ -175,7 +175,7 @@ impl OutboundLink {
     }
 
     fn is_away(&self) -> bool {
-        self.standing == PeerStatus::Away
+        self.status == PeerStatus::Away
     }
 
     /// Whether there is a connection on which the node has answered.
@@ -198,9 +198,9 @@ impl OutboundLink {
             None if self.is_away() => RING_ENTRIES,
             None => RING_RESERVE + share.min(RING_ENTRIES - RING_RESERVE),
         };
-        let is_news = slots < self.room_known
+        let has_changed = slots < self.room_known
             || slots > self.room_known && self.room_known <= RING_ENTRIES / 2;
-        is_news.then(|| {
+        has_changed.then(|| {
             self.room_known = slots;
             slots
         })
@@ -212,8 +212,8 @@ impl OutboundLink {
         let first = self.frames.front().filter(|_| !self.is_away());
         let first = first.map(|frame| frame.entry).into_iter().chain(unwritten);
         let done = first.min().map_or(self.pushed, |entry| entry - 1);
-        (done > self.told).then(|| {
-            self.told = done;
+        (done > self.reported).then(|| {
+            self.reported = done;
             done
         })
     }
@@ -240,7 +240,7 @@ impl Engine {
             let kept = self.keep(peer, number, buffer, now);
             buffer.clear();
             if kept.is_some() {
-                return Placed::Kept;
+                return Placed::Spooled;
             }
         }
         let has_room = is_relied_on && link.sender.bytes() < NODE_BYTES_MAX || copy.is_some();
@@ -267,8 +267,8 @@ impl Engine {
     }
 
     /// Marks a node as away until it reconnects, and starts spooling its QoS 1 and 2 messages.
-    pub fn give_up_node(&mut self, link: &mut OutboundLink, now: Instant) {
-        if core::mem::replace(&mut link.standing, PeerStatus::Away) == PeerStatus::Away {
+    pub fn mark_node_away(&mut self, link: &mut OutboundLink, now: Instant) {
+        if core::mem::replace(&mut link.status, PeerStatus::Away) == PeerStatus::Away {
             return;
         }
         self.cluster.failover.away.insert(link.peer);
@@ -280,7 +280,7 @@ impl Engine {
         link.age(now);
         // A session that received these QoS 0 messages elsewhere may move to the node before it
         // returns.
-        let dropped = link.sender.contents_mut().map(strike_out_unacknowledged);
+        let dropped = link.sender.contents_mut().map(void_qos0_publishes);
         self.clients.counters.messages_nodes_dropped += dropped.sum::<u64>();
         // The frames stay in memory for resending. The spooled copy covers a restart of this
         // process.
@@ -313,10 +313,10 @@ impl Engine {
             link.reach(node.map(|node| node.run));
         }
         let peer = link.peer;
-        let is_in_doubt = link.standing == PeerStatus::InDoubt;
+        let is_in_doubt = link.status == PeerStatus::InDoubt;
         let is_lost = |at: Instant| is_in_doubt || now.since(at) >= NODE_PATIENCE;
         if link.lost_at.is_some_and(is_lost) {
-            self.give_up_node(link, now);
+            self.mark_node_away(link, now);
         }
         if link.is_away() {
             self.offer_frames(link, now);

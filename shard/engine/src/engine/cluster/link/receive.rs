@@ -50,17 +50,17 @@ impl Engine {
         let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
             return Ok(());
         };
-        let (partner, freight) = (inbound_link.partner, Freight::read(content)?);
+        let (partner, payload) = (inbound_link.partner, Freight::read(content)?);
         let has_ticks = self.cluster.members.is_joined();
-        let is_patient = has_ticks && freight.as_ref().is_some_and(Freight::is_patient);
+        let is_lazy_ack = has_ticks && payload.as_ref().is_some_and(Freight::is_patient);
         if inbound_link
             .progress
-            .puts_off(number, content.len(), is_patient)
+            .puts_off(number, content.len(), is_lazy_ack)
         {
             self.tick_soon(now);
         }
         let mut ticket = None;
-        let decoded = match freight {
+        let decoded = match payload {
             Some(Freight::Interest(to, _) | Freight::Letter(to, _)) if self.is_node(to) => {
                 return Err(LinkError::Malformed);
             }
@@ -78,24 +78,24 @@ impl Engine {
                 }
                 DecodedPayload::Nothing
             }
-            Some(Freight::Letter(to, letter)) => {
-                DecodedPayload::Letter(to, Some(Box::new(letter.into_owned())))
+            Some(Freight::Letter(to, rpc)) => {
+                DecodedPayload::Letter(to, Some(Box::new(rpc.into_owned())))
             }
-            Some(Freight::Message(freight)) => {
-                ticket = freight.ticket;
-                DecodedPayload::message(freight, self.info.clock, now)?
+            Some(Freight::Message(payload)) => {
+                ticket = payload.ticket;
+                DecodedPayload::message(payload, self.info.clock, now)?
             }
-            Some(Freight::Packets(freight))
-                if freight
+            Some(Freight::Packets(payload))
+                if payload
                     .ticket
                     .is_some_and(|it| self.has_come(key, it, number, now)) =>
             {
                 DecodedPayload::Known
             }
-            Some(Freight::Packets(freight)) => {
-                ticket = freight.ticket;
-                let packets = super::codec::packets(&freight, self.info.clock, now);
-                let Some(done) = self.deliver_at_once(key, number, &packets, now, out) else {
+            Some(Freight::Packets(payload)) => {
+                ticket = payload.ticket;
+                let packets = super::codec::packets(&payload, self.info.clock, now);
+                let Some(done) = self.deliver_frame_fast(key, number, &packets, now, out) else {
                     return Ok(());
                 };
                 DecodedPayload::packets(&packets, done)
@@ -120,7 +120,7 @@ impl Engine {
 
     /// Delivers a frame's publishes on the fast path, without copying. Returns `None` if the frame
     /// is finished, or else the offset from which it must be queued.
-    fn deliver_at_once(
+    fn deliver_frame_fast(
         &mut self,
         key: InboundLinkKey,
         number: u64,
@@ -141,8 +141,8 @@ impl Engine {
         if packets.parse(done).is_some() {
             return Some(done);
         }
-        self.note_sent(key, number, Watermarks::NONE);
-        self.note_done(key.peer, now);
+        self.mark_frame_routed(key, number, Watermarks::NONE);
+        self.mark_peer_drained(key.peer, now);
         self.settle(now, out);
         None
     }
@@ -160,12 +160,12 @@ impl Engine {
             };
             let Some(mut arrival) = inbound_link.arrivals.pop_front() else {
                 inbound_link.is_busy = false;
-                self.note_done(key.peer, now);
+                self.mark_peer_drained(key.peer, now);
                 return;
             };
             let mut route = inbound_link.route.take();
-            if self.send_arrival(key, &mut arrival, &mut route, now, out) {
-                self.note_sent(key, arrival.number, arrival.waits);
+            if self.deliver_frame(key, &mut arrival, &mut route, now, out) {
+                self.mark_frame_routed(key, arrival.number, arrival.waits);
                 if self.budget.is_spent() {
                     break;
                 }
@@ -189,7 +189,7 @@ impl Engine {
 
     /// Delivers a frame to local sessions. Returns false if it is blocked; a retry is then
     /// arranged.
-    fn send_arrival(
+    fn deliver_frame(
         &mut self,
         key: InboundLinkKey,
         arrival: &mut ReceivedFrame,
@@ -197,7 +197,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let mut passage = InboundMessage {
+        let mut inbound = InboundMessage {
             key,
             frame: arrival.number,
             ticket: arrival.ticket,
@@ -207,12 +207,12 @@ impl Engine {
         };
         match &mut arrival.decoded {
             DecodedPayload::Known => {
-                passage.waits.join(&self.watermarks_of_inbound_link(key));
+                inbound.waits.join(&self.watermarks_of_inbound_link(key));
                 true
             }
-            DecodedPayload::Letter(to, letter) => {
-                if let Some(letter) = letter.take() {
-                    self.route_rpc(key, *to, *letter, now, out);
+            DecodedPayload::Letter(to, rpc) => {
+                if let Some(rpc) = rpc.take() {
+                    self.route_rpc(key, *to, *rpc, now, out);
                 }
                 true
             }
@@ -223,8 +223,8 @@ impl Engine {
                 witnesses,
                 relay_targets,
             } => {
-                passage.witnesses = witnesses;
-                let near = LocalScope {
+                inbound.witnesses = witnesses;
+                let scope = LocalScope {
                     plain: *plain,
                     groups,
                     // Never relay a relayed message: two nodes may be relaying for each other.
@@ -234,11 +234,11 @@ impl Engine {
                 };
                 let mut envelope = Envelope::shared(message, now);
                 envelope.leavers = relay_targets.as_deref();
-                self.send_local(&mut passage, &mut envelope, near, now, out)
+                self.send_local(&mut inbound, &mut envelope, scope, now, out)
             }
             DecodedPayload::Nothing => true,
             DecodedPayload::Packets { packets, done } => {
-                let is_over = self.send_packets(&mut passage, &packets.borrowed(), done, now, out);
+                let is_over = self.send_packets(&mut inbound, &packets.borrowed(), done, now, out);
                 self.rings.send_packets(out);
                 is_over
             }
@@ -247,20 +247,20 @@ impl Engine {
 
     fn send_packets(
         &mut self,
-        passage: &mut InboundMessage<'_>,
+        inbound: &mut InboundMessage<'_>,
         packets: &PublishBatchRef<'_>,
         done: &mut usize,
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let near = LocalScope {
+        let scope = LocalScope {
             plain: true,
             groups: &[],
-            leavers: self.relay_targets_of(passage.key.peer),
+            leavers: self.relay_targets_of(inbound.key.peer),
         };
-        let of_frame = passage.ticket;
+        let of_frame = inbound.ticket;
         loop {
-            if passage.route.is_none() && near.leavers.is_none() {
+            if inbound.route.is_none() && scope.leavers.is_none() {
                 self.packets_from_node(packets, done, out);
             }
             let Some((plain, packet)) = packets.parse(*done) else {
@@ -271,14 +271,14 @@ impl Engine {
                 let mut envelope =
                     Envelope::borrowed(message, now).arrived(packets.arrived_at(now));
                 let ticket = of_frame.filter(|_| plain.qos == Qos::ExactlyOnce);
-                passage.ticket = ticket.map(|ticket| ticket_within(ticket, *done));
-                if !self.send_local(passage, &mut envelope, near, now, out) {
+                inbound.ticket = ticket.map(|ticket| ticket_within(ticket, *done));
+                if !self.send_local(inbound, &mut envelope, scope, now, out) {
                     return false;
                 }
             }
             *done += packet.len();
             if self.budget.is_spent() {
-                self.internal.wake(passage.key);
+                self.internal.wake(inbound.key);
                 return false;
             }
         }
@@ -286,36 +286,42 @@ impl Engine {
 
     fn send_local(
         &mut self,
-        passage: &mut InboundMessage<'_>,
+        inbound: &mut InboundMessage<'_>,
         envelope: &mut Envelope<'_>,
-        near: LocalScope<'_>,
+        scope: LocalScope<'_>,
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let key = passage.key;
+        let key = inbound.key;
         envelope.is_urgent = envelope.message().qos != Qos::AtMostOnce;
-        let route = passage.route.take();
-        let seen = passage
+        let route = inbound.route.take();
+        let seen = inbound
             .ticket
             .map(|ticket| self.check_dedup_key(key, ticket, envelope, now));
         if let Some(Seen::Again | Seen::Repeated) = seen {
-            passage.waits.join(&self.watermarks_of_inbound_link(key));
+            inbound.waits.join(&self.watermarks_of_inbound_link(key));
         }
         match seen {
             None | Some(Seen::New | Seen::Repeated) => {}
             Some(Seen::Again) => return true,
             Some(Seen::Unknown) => return false,
         }
-        if let Some(taking) = &mut envelope.taking {
-            taking.witnesses.extend(passage.witnesses);
+        if let Some(dedup_tag) = &mut envelope.taking {
+            dedup_tag.witnesses.extend(inbound.witnesses);
         }
-        match self.route_near(envelope, route.as_deref(), &near, now, out) {
+        match self.route_locally(envelope, route.as_deref(), &scope, now, out) {
             Routed::Sent(any, more) => {
                 self.clients.count_from_node(any, 1);
-                if let Some(ticket) = passage.ticket {
-                    self.keep_dedup_key((key, passage.frame), ticket, (envelope, near), &more, now);
+                if let Some(ticket) = inbound.ticket {
+                    self.keep_dedup_key(
+                        (key, inbound.frame),
+                        ticket,
+                        (envelope, scope),
+                        &more,
+                        now,
+                    );
                 }
-                passage.waits.join(&more);
+                inbound.waits.join(&more);
                 true
             }
             Routed::Behind | Routed::NoRoom(_) => {
@@ -324,7 +330,7 @@ impl Engine {
             }
             Routed::Unknown => {
                 let topic = envelope.message().topic.to_owned();
-                self.ask_route(&topic, RouteWaiter::InboundLink(key), false, out);
+                self.query_route(&topic, RouteWaiter::InboundLink(key), false, out);
                 false
             }
         }

@@ -70,7 +70,7 @@ impl Engine {
             self.hurry_merge(client, now);
         } else if refused.is_some() {
             // Who asks gives its copy up, which may be the only member of a group.
-            self.rejoin_for_now(client, now, out);
+            self.rejoin_temporarily(client, now, out);
         }
         let found = match (refused, key) {
             (Some(refused), _) => Some(refused),
@@ -182,7 +182,7 @@ impl Engine {
         if self.has_open_exchanges(key) {
             return Found::Busy;
         }
-        self.rejoin_for_now(client, now, out);
+        self.rejoin_temporarily(client, now, out);
         let next = self.clients.store.journal_mut().take_number();
         let Some(session) = self.session_as_stored(key, now) else {
             return Found::Nothing;
@@ -357,7 +357,7 @@ impl Engine {
                 records.extend(owed.as_ref().map(MigrationMetadata::to_record));
             }
             if after.is_none() {
-                self.note_given(export.client);
+                self.mark_tail_exported(export.client);
                 records.extend(
                     export
                         .had

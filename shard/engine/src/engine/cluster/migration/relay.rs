@@ -23,7 +23,7 @@ use wire_message::Instant;
 
 use super::metadata::MigrationMetadata;
 use crate::engine::Engine;
-use crate::engine::cluster::barrier::{AfterBarrier, is_speaking};
+use crate::engine::cluster::barrier::{AfterBarrier, is_peer_active};
 use crate::interface::{Address, Interested, Outputs};
 use crate::key::SessionKey;
 use crate::limits::{FILTERS_LEFT_MAX, FILTERS_WITHDRAWN_MAX};
@@ -234,7 +234,7 @@ impl Engine {
         }
         // A barrier that waits for a silent node keeps those of clients waiting.
         let mut back = relays.doubted(barriers.missed()).without(absent).iter();
-        let is_back = back.any(|peer| is_speaking(&self.info.epochs, peer, now));
+        let is_back = back.any(|peer| is_peer_active(&self.info.epochs, peer, now));
         if is_back && barriers.is_idle() && now.since(relays.asked_at) >= AGAIN {
             relays.asked_at = now;
             self.barrier(AfterBarrier::Measured, now, out);

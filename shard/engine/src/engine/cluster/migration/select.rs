@@ -83,7 +83,7 @@ impl Engine {
             Some(head) => self.begin_import(client, one, head, now, out),
             None if own.is_none() && one.was_held => {
                 // Whoever had the client id last may have stepped back before it had the session.
-                let mut all = self.cluster.members.met_nodes();
+                let mut all = self.cluster.members.linked_live_nodes();
                 all.retain(|node| !one.silent.contains(node));
                 one.stage = if core::mem::replace(&mut one.asks_all, true) || all.is_empty() {
                     Stage::Confirming
@@ -122,7 +122,7 @@ impl Engine {
             if let Some(session) = self.clients.find_hashed(client) {
                 self.clients.count_arrived(session);
                 let now = self.clients.now;
-                self.settle_in(client, one.claimed(), now, out);
+                self.finish_placement(client, one.claimed(), now, out);
             }
             return;
         };

@@ -13,17 +13,17 @@ use crate::limits::REPORTS_PER_TICK_MAX;
 
 impl Engine {
     /// Repeats the session report if the membership changed recently.
-    pub(crate) fn report_again(&mut self, now: Instant) {
+    pub(crate) fn repeat_session_report(&mut self, now: Instant) {
         if self.cluster.members.is_unstable(now) {
-            self.report_anew(now);
+            self.restart_session_report(now);
         }
     }
 
     /// Restarts the report of all sessions, because coordinators have changed or may have lost
     /// state.
-    pub(crate) fn report_anew(&mut self, now: Instant) {
+    pub(crate) fn restart_session_report(&mut self, now: Instant) {
         if self.cluster.members.is_joined() {
-            let unheard = self.unheard();
+            let unheard = self.unreported_nodes();
             let ownership = &mut self.cluster.ownership;
             ownership.claims.change(unheard);
             (ownership.is_sweeping, ownership.unreported) = (true, Some(0));
@@ -32,7 +32,7 @@ impl Engine {
     }
 
     /// Reports the next batch of sessions to their coordinators.
-    pub(crate) fn report_more(&mut self, now: Instant, out: &mut Outputs) {
+    pub(crate) fn continue_session_report(&mut self, now: Instant, out: &mut Outputs) {
         let Some(mut index) = self.cluster.ownership.unreported else {
             return;
         };
@@ -78,13 +78,13 @@ impl Engine {
         if is_last {
             let voters = Some(members.digest);
             let held = Vec::new();
-            let letter = Letter::Report(Report { held, voters });
+            let rpc = Letter::Report(Report { held, voters });
             for to in self.cluster.members.others() {
                 if to.node.is_some() {
-                    self.send_rpc(to, letter.clone(), now, out);
+                    self.send_rpc(to, rpc.clone(), now, out);
                 }
             }
-            self.send_rpc(self.own_address(), letter, now, out);
+            self.send_rpc(self.own_address(), rpc, now, out);
         }
     }
 
@@ -148,7 +148,7 @@ impl Engine {
             }
         }
         if report.voters.is_some() {
-            if !self.unheard().contains(holder) {
+            if !self.unreported_nodes().contains(holder) {
                 self.cluster.ownership.claims.heard(holder);
             }
             self.note_settled(now);
@@ -161,8 +161,8 @@ impl Engine {
         let mut asked = self.cluster.asked.iter();
         if !members.is_settled()
             && !asked.any(|(peer, _)| members.up().contains(*peer))
-            && members.has_met_all()
-            && self.unheard().is_empty()
+            && members.is_fully_linked()
+            && self.unreported_nodes().is_empty()
             && let Some(since) = self.cluster.members.settle()
         {
             self.clients.latencies.settled.count(now.since(since), 1);
@@ -170,7 +170,7 @@ impl Engine {
     }
 
     /// Nodes whose session report is incomplete since the last membership change.
-    fn unheard(&self) -> PeerSet {
+    fn unreported_nodes(&self) -> PeerSet {
         let mut unheard = PeerSet::EMPTY;
         let Some(members) = self.cluster.members.set() else {
             return unheard;

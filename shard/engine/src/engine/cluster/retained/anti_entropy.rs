@@ -119,12 +119,12 @@ impl Replicas {
 
     /// One page of the replicas that are newer than the requester's.
     pub(super) fn later(&self, missing: &Missing, now: Instant) -> link::Replicas {
-        let (mut page, mut looks) = (Page::default(), 0);
+        let (mut page, mut visited) = (Page::default(), 0);
         let mut after = missing.after;
         let mut is_whole = true;
         'slices: for slice in &missing.slices {
             for (position, replica) in self.slice(*slice, missing.after) {
-                looks += 1;
+                visited += 1;
                 let known = missing
                     .known
                     .binary_search_by_key(&position, |known| known.0);
@@ -133,8 +133,8 @@ impl Replicas {
                     Err(_) if replica.is_tombstone() => missing.takes_removals,
                     Err(_) => missing.takes_messages,
                 };
-                let is_told = is_wanted && !replica.is_refused && !replica.is_over(now);
-                if looks > REPLICA_LOOKS_MAX || is_told && !page.add(position, replica, now) {
+                let is_included = is_wanted && !replica.is_refused && !replica.is_over(now);
+                if visited > REPLICA_LOOKS_MAX || is_included && !page.add(position, replica, now) {
                     is_whole = false;
                     break 'slices;
                 }
@@ -202,12 +202,12 @@ impl Replicator<'_> {
     /// Asks which slices of a group differ, or which groups.
     fn send_digests(&mut self, to: Address, share: Share, group: Option<u8>, out: &mut Outputs) {
         self.replicas.anti_entropy.number += 1;
-        let letter = Letter::Sums(Sums {
+        let rpc = Letter::Sums(Sums {
             number: self.replicas.anti_entropy.number,
             group,
             sums: self.replicas.digests(group, share).into_iter().collect(),
         });
-        self.outbox.send(to, letter, out);
+        self.outbox.send(to, rpc, out);
     }
 
     /// Sends the next request of a repair, or begins the next repair.
@@ -254,8 +254,8 @@ impl Replicator<'_> {
         // Parts that only the requester has need no repair in this direction.
         let differ = own.iter().filter(|(part, it)| theirs.get(part) != Some(it));
         let parts = differ.map(|(part, _)| *part).collect();
-        let letter = Letter::Differing(Differing { number, parts });
-        self.outbox.send(from, letter, out);
+        let rpc = Letter::Differing(Differing { number, parts });
+        self.outbox.send(from, rpc, out);
     }
 
     /// Handles the reply that lists the differing digests.
@@ -282,8 +282,8 @@ impl Replicator<'_> {
 
     /// Sends another shard a page of what it has missed.
     pub(crate) fn handle_missing(&mut self, from: Address, missing: &Missing, out: &mut Outputs) {
-        let letter = Letter::Replicas(self.replicas.later(missing, self.now));
-        self.outbox.send(from, letter, out);
+        let rpc = Letter::Replicas(self.replicas.later(missing, self.now));
+        self.outbox.send(from, rpc, out);
     }
 
     /// Applies replicas of another shard, and continues the repair if they answer it.

@@ -78,12 +78,12 @@ impl Replicator<'_> {
                 }
                 let replicas = page.share(share);
                 if !replicas.is_empty() {
-                    let letter = Letter::Replicas(link::Replicas {
+                    let rpc = Letter::Replicas(link::Replicas {
                         number: 0,
                         replicas,
                         after: None,
                     });
-                    self.outbox.send(to, letter, out);
+                    self.outbox.send(to, rpc, out);
                 }
             }
         }

@@ -159,12 +159,12 @@ impl Replicator<'_> {
         }
         lookups.number += 1;
         lookup.asked = Some((lookups.number, now));
-        let letter = Letter::Lookup(link::Lookup {
+        let rpc = Letter::Lookup(link::Lookup {
             number: lookups.number,
             filter: lookup.filter.as_str().into(),
             from: lookup.from.clone(),
         });
-        self.outbox.send(to, letter, out);
+        self.outbox.send(to, rpc, out);
     }
 
     /// Resumes lookups that waited for the store, and skips sources that timed out or are repaired.
@@ -194,7 +194,7 @@ impl Replicator<'_> {
     /// Records a completed repair. Read-through ends once all live counterparts are covered.
     pub(super) fn note_repaired(&mut self, other: Address) {
         let counterparts = self.counterparts();
-        let knows_all = self.members.is_joined() && self.members.has_met_all();
+        let knows_all = self.members.is_joined() && self.members.is_fully_linked();
         self.replicas.read_through.take_if(|lookups| {
             lookups.compared.insert(other);
             let mut others = counterparts.iter();
@@ -224,13 +224,13 @@ impl Replicator<'_> {
                 break;
             }
         }
-        let letter = Letter::Matches(Matches {
+        let rpc = Letter::Matches(Matches {
             number: lookup.number,
             replicas: page.into_replicas(),
             next,
             is_whole: replicas.read_through.is_none(),
         });
-        self.outbox.send(to, letter, out);
+        self.outbox.send(to, rpc, out);
     }
 
     /// A shard has answered a lookup.

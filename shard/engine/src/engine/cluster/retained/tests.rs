@@ -11,7 +11,7 @@ const WALL: UnixMillis = UnixMillis(1_700_000_000_000);
 
 fn replicas(shard: usize, shards: usize) -> Replicas {
     Replicas {
-        own: Share::new(shard, shards).expect("one of them"),
+        own: Share::new(shard, shards).expect("the shard index is in range"),
         seed: Seed(5),
         entries: BTreeMap::new(),
         tombstones: BTreeSet::new(),
@@ -49,7 +49,7 @@ fn put(replicas: &mut Replicas, topic: &str, payload: &[u8], time: u64) -> u64 {
 }
 
 #[test]
-fn a_stamp_is_later_than_all_that_its_writer_knows() {
+fn timestamps_exceed_all_seen_before() {
     let mut replicas = replicas(0, 1);
     let message = message("t", b"x");
     let first = replicas.next_stamp(WALL, &message);
@@ -65,7 +65,7 @@ fn a_stamp_is_later_than_all_that_its_writer_knows() {
 }
 
 #[test]
-fn two_writes_at_one_time_are_in_one_order_everywhere() {
+fn concurrent_writes_have_one_order_on_all_nodes() {
     let (here, there) = (message("t", b"here"), message("t", b"there"));
     let stamps = |first: &Message, second: &Message| {
         let one = replicas(0, 1).next_stamp(WALL, first);
@@ -77,7 +77,7 @@ fn two_writes_at_one_time_are_in_one_order_everywhere() {
 }
 
 #[test]
-fn sums_tell_whether_shards_of_two_nodes_know_the_same_of_topics_that_both_own() {
+fn digests_match_when_shared_slices_are_equal() {
     let mut whole = replicas(0, 1);
     let mut parts: Vec<Replicas> = (0..3).map(|shard| replicas(shard, 3)).collect();
     let (all, same) = (whole.own, |parts: &[Replicas], whole: &Replicas| {
@@ -108,12 +108,12 @@ fn sums_tell_whether_shards_of_two_nodes_know_the_same_of_topics_that_both_own()
 }
 
 #[test]
-fn shards_meet_if_a_slice_belongs_to_both() {
+fn shares_overlap_if_a_slice_belongs_to_both() {
     for (shards, others) in [(1, 4), (2, 4), (4, 6), (3, 5), (254, 253)] {
         for shard in 0..shards.min(7) {
             for other in 0..others.min(7) {
-                let share = Share::new(shard, shards).expect("one of them");
-                let theirs = Share::new(other, others).expect("one of them");
+                let share = Share::new(shard, shards).expect("the shard index is in range");
+                let theirs = Share::new(other, others).expect("the shard index is in range");
                 let mut slices = 0..=u16::MAX;
                 let common = slices.any(|slice| share.has(slice) && theirs.has(slice));
                 assert_eq!(share.meets(theirs), common, "{share:?} {theirs:?}");
@@ -123,7 +123,7 @@ fn shards_meet_if_a_slice_belongs_to_both() {
 }
 
 #[test]
-fn a_removal_is_forgotten_when_its_time_is_over() {
+fn expired_tombstones_are_dropped() {
     let mut replicas = replicas(0, 1);
     put(&mut replicas, "kept", b"x", 1);
     let position = put(&mut replicas, "removed", b"", 2);
@@ -139,7 +139,7 @@ fn a_removal_is_forgotten_when_its_time_is_over() {
 }
 
 #[test]
-fn nobody_is_told_of_a_removal_whose_time_is_over() {
+fn expired_tombstones_are_not_replicated() {
     let mut replicas = replicas(0, 1);
     let position = put(&mut replicas, "removed", b"", 2);
     let missing = Missing {

@@ -87,7 +87,7 @@ impl Engine {
             let frame = offered.frame;
             let mut all = self.for_groups(offered.content, offered.expiry, now);
             // [v5 4.8.2-4]: a member there may have begun to receive it.
-            all.retain(|(message, _)| !offered.may_have_come || message.qos() != Qos::ExactlyOnce);
+            all.retain(|(message, _)| !offered.maybe_received || message.qos() != Qos::ExactlyOnce);
             for (message, group) in all {
                 let undelivered = Undelivered { peer, frame, group };
                 self.internal.push_undelivered(message, undelivered);
@@ -122,7 +122,7 @@ impl Engine {
         let taken = &mut self.cluster.failover.taken;
         let taken = taken.extract_if(.., |it| it.peer == peer);
         for Undelivered { frame, group, .. } in taken {
-            link.strike_out(frame, group);
+            link.void_group(frame, group);
         }
     }
 

@@ -81,7 +81,7 @@ impl Engine {
             Err(NotRetained::Superseded) => {
                 if let Some(item) = self.internal.finish(key) {
                     let after = match item.once {
-                        Some(once) => once.with_receipts(item.after, &Watermarks::NONE, self),
+                        Some(once) => once.with_dedup_cleanup(item.after, &Watermarks::NONE, self),
                         None => item.after,
                     };
                     self.write_after(Watermarks::NONE, after);

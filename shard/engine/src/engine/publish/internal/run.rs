@@ -58,7 +58,7 @@ impl Engine {
     }
 
     fn run_item(&mut self, key: InternalKey, now: Instant, out: &mut Outputs) {
-        if self.is_settling_in(now) {
+        if self.is_warming_up(now) {
             self.internal.blocked.push(Ready::Item(key));
             return;
         }
@@ -74,11 +74,11 @@ impl Engine {
         if scope != Scope::All && route.is_none() && !self.info.epochs.is_alone() {
             // The cached route led to members that have left. A lone shard needs no query.
             let topic = message.topic().to_owned();
-            self.ask_route(&topic, RouteWaiter::Item(key), true, out);
+            self.query_route(&topic, RouteWaiter::Item(key), true, out);
             return;
         }
         let pending = route.as_ref().map(|held| &held.pending);
-        if !self.is_free(key, pending) {
+        if !self.detach_for_redispatch(key, pending) {
             return;
         }
         if let (Scope::Group(group), Some(route)) = (scope, pending)
@@ -96,7 +96,7 @@ impl Engine {
             Routed::Sent(any, mut waits) => {
                 if let Some(item) = self.internal.finish(key) {
                     let after = match once {
-                        Some(once) => once.with_receipts(item.after, &waits, self),
+                        Some(once) => once.with_dedup_cleanup(item.after, &waits, self),
                         None => item.after,
                     };
                     waits.join(&item.waits);
@@ -119,7 +119,7 @@ impl Engine {
             }
             Routed::Unknown => {
                 let topic = message.topic().to_owned();
-                self.ask_route(&topic, RouteWaiter::Item(key), false, out);
+                self.query_route(&topic, RouteWaiter::Item(key), false, out);
             }
         }
     }
@@ -139,18 +139,18 @@ impl Engine {
 
     /// Detaches a redispatched message from its previous session or node. If it must stay there,
     /// drops the publish and returns false.
-    fn is_free(&mut self, key: InternalKey, route: Option<&Pending>) -> bool {
+    fn detach_for_redispatch(&mut self, key: InternalKey, route: Option<&Pending>) -> bool {
         let Some(item) = self.internal.items.get_mut(key) else {
             return false;
         };
         if let Some(undelivered) = item.undelivered.take() {
-            let is_free = self.inherits(undelivered, route);
-            if is_free {
+            let is_detached = self.inherits(undelivered, route);
+            if is_detached {
                 self.clients.counters.delivery_redispatched += 1;
             } else {
                 self.internal.items.remove(key);
             }
-            return is_free;
+            return is_detached;
         }
         let (Scope::Group(group), Some(offer)) = (item.scope, item.redispatch.take()) else {
             return true;

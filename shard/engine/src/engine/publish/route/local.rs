@@ -25,7 +25,7 @@ impl Engine {
     /// Routes a message to all its destinations on this node or to none.
     ///
     /// `held` is the result of a route query for this message.
-    pub(crate) fn route_near(
+    pub(crate) fn route_locally(
         &mut self,
         envelope: &mut Envelope<'_>,
         held: Option<&Pending>,
@@ -60,11 +60,11 @@ impl Engine {
             }
         };
         let routed = route.map_or(Routed::Unknown, |(route, served, onward)| {
-            let mut routed = self.send_along(envelope, &route, &matches, Scope::All, now, out);
+            let mut routed = self.send_on_route(envelope, &route, &matches, Scope::All, now, out);
             if let Routed::Sent(_, waits) = &mut routed {
                 let before = self.clients.store.journal().operations();
                 let wanted = near.groups.iter().filter(|group| !served.contains(group));
-                self.give_to_other_members(envelope, wanted.copied(), &route.groups);
+                self.redispatch_to_other_nodes(envelope, wanted.copied(), &route.groups);
                 if let Some(onward) = onward {
                     self.relay_to_targets(envelope, onward, now, out);
                 }
@@ -77,7 +77,7 @@ impl Engine {
     }
 
     /// Redispatches the message for groups that have no member left on this node.
-    fn give_to_other_members(
+    fn redispatch_to_other_nodes(
         &mut self,
         envelope: &mut Envelope<'_>,
         wanted: impl Iterator<Item = u64>,

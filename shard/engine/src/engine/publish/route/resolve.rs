@@ -15,7 +15,7 @@ impl Engine {
     ///
     /// With `fresh`, a query in progress is not joined. Without remote owners, `waiter` is notified
     /// immediately.
-    pub(crate) fn ask_route(
+    pub(crate) fn query_route(
         &mut self,
         topic: &TopicName,
         waiter: RouteWaiter,
@@ -72,7 +72,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let Some(resolving) = self.rings.requests_mut().resolving_by_key(key) else {
-            unreachable!("a question lives until every owner has answered");
+            unreachable!("a route query exists until every owner has replied");
         };
         if resolving.held.pending.merge(from, route) {
             let resolving = self.rings.requests_mut().remove_resolving(key);

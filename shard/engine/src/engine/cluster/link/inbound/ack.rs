@@ -27,9 +27,9 @@ impl Progress {
     }
 
     /// Records a frame. Returns whether its acknowledgement is delayed until [`Self::release`].
-    pub(crate) const fn puts_off(&mut self, number: u64, bytes: usize, is_patient: bool) -> bool {
+    pub(crate) const fn puts_off(&mut self, number: u64, bytes: usize, is_lazy_ack: bool) -> bool {
         (self.last, self.bytes) = (number, self.bytes + bytes);
-        let is_put_off = is_patient && self.bytes < UNTOLD_BYTES_MAX;
+        let is_put_off = is_lazy_ack && self.bytes < UNTOLD_BYTES_MAX;
         if !is_put_off {
             self.release();
         }

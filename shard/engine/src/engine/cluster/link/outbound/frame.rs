@@ -5,7 +5,7 @@ use wire_message::{Expiry, Instant};
 
 use super::OutboundLink;
 use crate::engine::cluster::link::codec::{
-    change_message, has_relied_on, strike_out_unacknowledged,
+    change_message, has_reliable_publish, void_qos0_publishes,
 };
 use crate::interface::SpoolRef;
 
@@ -30,7 +30,7 @@ pub(crate) struct Offered<'a> {
     pub(crate) content: &'a [u8],
     pub(crate) expiry: Expiry,
     /// Whether the node may have received it without acknowledging it.
-    pub(crate) may_have_come: bool,
+    pub(crate) maybe_received: bool,
 }
 
 impl OutboundLink {
@@ -50,12 +50,12 @@ impl OutboundLink {
             frame,
             content: self.sender.content(place)?,
             expiry: kept.expiry,
-            may_have_come: kept.is_from_disk || frame < self.sender.written(),
+            maybe_received: kept.is_from_disk || frame < self.sender.written(),
         })
     }
 
     /// Removes a group from a frame after its copy was redispatched.
-    pub(crate) fn strike_out(&mut self, frame: u64, group: u64) {
+    pub(crate) fn void_group(&mut self, frame: u64, group: u64) {
         let place = frame.checked_sub(self.released);
         let place = place.and_then(|place| usize::try_from(place).ok());
         let content = place.and_then(|place| self.sender.content_mut(place));
@@ -78,10 +78,10 @@ impl OutboundLink {
     /// Records the peer's incarnation. After a restart, voids the QoS 0 messages already sent,
     /// which it may have delivered.
     pub(crate) fn reach(&mut self, run: Option<u64>) {
-        if core::mem::replace(&mut self.run_there, run) != run {
+        if core::mem::replace(&mut self.peer_incarnation, run) != run {
             let sent = self.sender.settled()..self.sender.written();
             for (content, _) in self.sender.contents_mut().zip(sent) {
-                strike_out_unacknowledged(content);
+                void_qos0_publishes(content);
             }
         }
     }
@@ -100,7 +100,7 @@ impl Frame {
 pub(super) fn is_relied_on(content: &[u8]) -> bool {
     match Freight::read(content) {
         Ok(Some(Freight::Message(message))) => message.qos > 0,
-        Ok(Some(Freight::Packets(packets))) => has_relied_on(&packets),
+        Ok(Some(Freight::Packets(packets))) => has_reliable_publish(&packets),
         Ok(Some(Freight::Interest(..) | Freight::Letter(..)) | None) | Err(_) => false,
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_link::link::Freight;
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
-use crate::engine::cluster::link::codec::strike_out_unacknowledged;
+use crate::engine::cluster::link::codec::void_qos0_publishes;
 use crate::interface::SpooledFrame;
 
 /// What such messages have for a topic.
@@ -33,7 +33,7 @@ pub(super) fn message_of(content: &[u8], now: Instant) -> Message {
 /// Such a message as it goes on if an earlier run has kept it, and may have sent it.
 pub(super) fn of_earlier_run(kept: &Message) -> Arc<Message> {
     let mut content = kept.payload().to_vec();
-    strike_out_unacknowledged(&mut content);
+    void_qos0_publishes(&mut content);
     let message = MessageRef {
         payload: &content,
         ..kept.as_ref()

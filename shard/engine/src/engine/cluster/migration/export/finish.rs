@@ -46,12 +46,12 @@ impl Engine {
             let how = crate::engine::connect::Detach::TakenOver;
             self.forget_connection(connection, how, "takenover", now, out);
         }
-        self.change_members(key, false, out);
+        self.set_group_presence(key, false, out);
         self.clients.cluster.take_epoch(key);
         for (message, group) in self.take_unshared(key, client) {
             self.redispatch_stored(message, group);
         }
-        self.take_session_out(key, now, out);
+        self.remove_session(key, now, out);
         self.cluster.ownership.forget_tentative(client);
         self.cluster.migrations.forget_halted(client);
         self.cluster.evacuation.note_left(client);

@@ -29,7 +29,7 @@ impl Engine {
             stays: Some(import.past.so_far()),
             ..import.session.clone()
         };
-        let (key, told) = self.take_in_session(&stored, now);
+        let (key, told) = self.insert_restored_session(&stored, now);
         self.clients.cluster.dedup_mut().begin_aside(key);
         let shards = if stored.subscriptions.is_empty() {
             0
