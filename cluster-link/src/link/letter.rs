@@ -27,7 +27,7 @@ pub use self::search::{Search, Sought, Witness, Witnesses};
 
 macro_rules! letters {
     ($($(#[doc = $what:literal])+ $name:ident = $kind:literal,)+) => {
-        /// A shard-to-shard RPC, encoded as a kind byte and a length-prefixed archive.
+        /// A shard-to-shard RPC, encoded as a kind byte and a length-prefixed `rkyv` archive.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Letter {
             $($(#[doc = $what])+ $name($name),)+
@@ -63,7 +63,7 @@ macro_rules! letters {
 letters! {
     /// Claims a client ID at its coordinator.
     Claim = 0,
-    /// The reply to the preceding request.
+    /// The reply to [`Claim`].
     Verdict = 1,
     /// Notifies the coordinator that a session has ended.
     Release = 2,
@@ -73,15 +73,15 @@ letters! {
     Older = 4,
     /// Requests part of a session from a node that may have it.
     Fetch = 5,
-    /// The reply to the preceding request.
+    /// The reply to [`Fetch`].
     Piece = 6,
     /// A flush barrier, answered immediately.
     Fence = 7,
-    /// The reply to the preceding request.
+    /// The reply to [`Fence`].
     Fenced = 8,
     /// Digests of the sender's retained messages.
     Sums = 9,
-    /// The reply to the preceding request.
+    /// The reply to [`Sums`].
     Differing = 10,
     /// Requests retained messages that the sender has missed.
     Missing = 11,
@@ -91,19 +91,19 @@ letters! {
     Offer = 13,
     /// Requests the session count.
     Count = 14,
-    /// The reply to the preceding request.
+    /// The reply to [`Count`].
     Counted = 15,
     /// Delayed messages from an evacuating node.
     Delays = 16,
-    /// The reply to the preceding request.
+    /// The reply to [`Delays`].
     Delayed = 17,
     /// The sender has not caught up, and wants the retained messages of a filter.
     Lookup = 18,
-    /// The reply to the preceding request.
+    /// The reply to [`Lookup`].
     Matches = 19,
     /// Asks every shard for evidence of QoS 2 messages that clients have retransmitted.
     Search = 20,
-    /// The reply to the preceding request.
+    /// The reply to [`Search`].
     Witnesses = 21,
     /// Lists nodes with stale routes. Precedes the request for a session's tail, and the reply to a barrier.
     Unaware = 22,

@@ -6,8 +6,8 @@ use crate::StoredReceipt;
 
 /// Whether these dedup records of one origin show a fully stored message, so that a retransmission is a duplicate.
 ///
-/// That needs one record per part, all with the same shard count. If attempts disagree on the number of parts, the
-/// largest applies.
+/// That needs one record from each shard that stores the message (a *part*), all with the same shard count. If attempts
+/// disagree on the number of parts, the largest applies.
 #[must_use]
 pub fn is_fully_stored(receipts: &[StoredReceipt]) -> bool {
     receipts.iter().any(|one| {

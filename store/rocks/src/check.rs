@@ -29,7 +29,7 @@ impl Checked {
     }
 }
 
-/// Checks the store of a stopped broker. Read-only.
+/// Reads and checks every record in a stopped broker's store. Writes nothing.
 ///
 /// # Errors
 ///

@@ -18,7 +18,7 @@ use wire_message::{Instant, Seed};
 /// How many failures from an address weigh as much as one failure for a user.
 const ADDRESS_FACTOR: u32 = 20;
 
-/// Capacity of each of the two tables. The least recently used entry is evicted.
+/// Capacity of each of the two tables. Eviction is approximately LRU.
 const ENTRIES_MAX: usize = 1 << 16;
 
 /// Maximum number of times the delay doubles.

@@ -116,7 +116,8 @@ impl Refusal {
         ..Self::UNKNOWN
     };
 
-    /// The credentials have expired or were issued to another client.
+    /// The credentials have expired or were issued to another client, or a SCRAM proof failed
+    /// after a backend failure.
     pub(crate) const STALE: Self = Self {
         is_guess: false,
         ..Self::UNKNOWN

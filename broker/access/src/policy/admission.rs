@@ -85,8 +85,8 @@ impl Policy {
                 }
             };
         }
-        // A client certificate is enough if no password is sent. If one is sent, the chain must
-        // verify it even with a certificate. A user name without either also goes to the chain.
+        // If there is a chain, it must verify any password, even if the transport has identified
+        // the client, and any user name that comes without credentials.
         let has_unverified_credentials = match credentials {
             CredentialKind::Both | CredentialKind::Password => true,
             CredentialKind::Nothing => principal.username.is_some(),

@@ -50,7 +50,7 @@ pub struct StoreSpace {
     pub pending_compaction_bytes: u64,
     /// Running compactions.
     pub compactions: u64,
-    /// Whether writes are stalled until compaction catches up.
+    /// Whether writes are stopped until compaction catches up.
     pub is_write_stopped: bool,
     /// Failed compactions and other background jobs.
     pub background_errors: u64,
