@@ -1,6 +1,6 @@
-//! A client that keeps to the standard, and does at random what clients do.
+//! A conforming MQTT client with random behaviour.
 //!
-//! The protocol is `wire/client`'s; what is here decides what to do and writes the history.
+//! `wire/client` implements the protocol. This module chooses actions and records the history.
 
 mod absence;
 mod connect;
@@ -19,38 +19,38 @@ use wire_client::{Acknowledge, Client as Protocol, Settings, State};
 use wire_message::{Instant, ShardId};
 use wire_mqtt::{ReasonCode, Version};
 
-use self::event::Happened;
+use self::event::OwnedEvent;
 use self::memory::Memory;
 use self::wire::{Ghost, Wire, flush};
 use crate::history::{ClientNumber, Ending};
 use crate::links::LinkId;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
-/// QoS 1 and 2 messages on their way to the broker, if it does not allow fewer.
+/// Maximum in-flight QoS 1 and 2 publishes, unless the broker's limit is lower.
 const INFLIGHT_MAX: u16 = 20;
 
-/// What a client is for.
+/// The role of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Gets everything, always connected.
     Observer,
-    /// Publishes and subscribes to whatever it likes.
+    /// Publishes and subscribes at random.
     Ordinary,
     /// A member of a shared group, and of nothing else.
     Member,
-    /// Has no session that is stored, and speaks only to its like.
-    Passing,
+    /// Has no persistent session, and exchanges messages only with other transient clients.
+    Transient,
 }
 
 /// How a client behaves now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mood {
-    /// Does what chance wants.
+pub(crate) enum Behavior {
+    /// Acts at random.
     Random,
-    /// Stays, or comes back to its session, reads and acknowledges.
+    /// Stays connected or resumes its session, reads and acknowledges.
     Calm,
-    /// Ends its session and goes.
+    /// Ends its session and disconnects.
     Leaving,
 }
 
@@ -68,15 +68,15 @@ pub(crate) struct Client {
     ghosts: Vec<Ghost>,
     asleep_until: Instant,
     has_left: bool,
-    /// Whether an administrator sent the client away, at some time.
+    /// Whether an administrator has ever kicked the client.
     was_kicked: bool,
-    /// Whether the client stays away, whatever its mood.
+    /// Whether the client stays offline regardless of its behaviour.
     is_away: bool,
 }
 
 impl Client {
     /// A client that has never connected.
-    pub(crate) fn new(number: ClientNumber, kind: Kind, outside: &mut Outside) -> Self {
+    pub(crate) fn new(number: ClientNumber, kind: Kind, context: &mut SimContext) -> Self {
         let versions = [
             Version::V31,
             Version::V311,
@@ -86,13 +86,13 @@ impl Client {
             Version::V5,
         ];
         let version = match kind {
-            Kind::Observer | Kind::Passing => Version::V5,
-            Kind::Ordinary | Kind::Member => outside.rng.pick(&versions),
+            Kind::Observer | Kind::Transient => Version::V5,
+            Kind::Ordinary | Kind::Member => context.rng.pick(&versions),
         };
         let protocol = Protocol::new(Settings {
             acknowledge: Acknowledge::ByCaller,
             inflight_max: INFLIGHT_MAX,
-            aliases_max: outside.rng.pick(&[0, 0, 3]),
+            aliases_max: context.rng.pick(&[0, 0, 3]),
         });
         Self {
             number,
@@ -110,53 +110,53 @@ impl Client {
         }
     }
 
-    /// Lets the client do something; a new transport is to be accepted by the shard named.
+    /// Runs one step. Returns a new transport, if any, and the shard that must accept it.
     pub(crate) fn act(
         &mut self,
-        mood: Mood,
-        outside: &mut Outside,
+        behavior: Behavior,
+        context: &mut SimContext,
     ) -> Result<Option<(ShardId, LinkId)>, Violation> {
-        self.haunt(outside)?;
-        if mood != Mood::Random {
-            self.asleep_until = self.asleep_until.min(outside.now);
+        self.poll_abandoned(context)?;
+        if behavior != Behavior::Random {
+            self.asleep_until = self.asleep_until.min(context.now);
         }
         if self.wire.is_none() {
-            if self.is_away || outside.is_stopping {
+            if self.is_away || context.is_stopping {
                 return Ok(None);
             }
-            return self.come(mood, outside);
+            return self.maybe_connect(behavior, context);
         }
-        if self.asleep_until <= outside.now {
-            self.read(outside)?;
+        if self.asleep_until <= context.now {
+            self.read(context)?;
         }
-        self.acknowledge(mood, outside)?;
-        self.stay_alive(outside)?;
-        let arrival = match mood {
-            Mood::Random => self.follow_script(outside)?,
-            Mood::Calm => {
-                if matches!(self.kind, Kind::Observer | Kind::Passing) {
-                    self.subscribe_once(outside)?;
+        self.acknowledge(behavior, context)?;
+        self.ping_if_due(context)?;
+        let arrival = match behavior {
+            Behavior::Random => self.follow_script(context)?,
+            Behavior::Calm => {
+                if matches!(self.kind, Kind::Observer | Kind::Transient) {
+                    self.subscribe_once(context)?;
                 }
                 None
             }
-            Mood::Leaving => {
-                self.leave(outside)?;
+            Behavior::Leaving => {
+                self.leave(context)?;
                 None
             }
         };
         if let Some(wire) = &mut self.wire {
-            flush(wire.link, &mut wire.unsent, outside);
+            flush(wire.link, &mut wire.unsent, context);
         }
         Ok(arrival)
     }
 
-    /// An administrator sends the client away: it is not surprised. Returns its id.
+    /// Marks the client as kicked, so that it expects the disconnect. Returns its id.
     pub(crate) fn kicked(&mut self) -> String {
         self.was_kicked = true;
         self.id.clone()
     }
 
-    /// What the client waits for, for a person to read.
+    /// Describes the pending work, for failure reports.
     pub(crate) fn state(&self) -> String {
         let Self {
             id,
@@ -176,7 +176,7 @@ impl Client {
         self.wire.as_ref().map(|wire| wire.link)
     }
 
-    /// Whether the client waits for nothing.
+    /// Whether no work is pending.
     pub(crate) fn is_quiet(&self) -> bool {
         self.ghosts.is_empty()
             && self.memory.outbound.is_empty()
@@ -189,61 +189,61 @@ impl Client {
         self.protocol.state() == State::Connected
     }
 
-    /// Whether the client is connected and all that it asked is answered.
+    /// Whether the client is connected and has no pending request.
     pub(crate) fn is_served(&self) -> bool {
         self.is_connected() && self.is_quiet()
     }
 
-    /// Whether the client is connected, or is not to be.
+    /// Whether the client is connected or deliberately offline.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_connected() || self.is_away
     }
 
-    /// Whether the client is gone, and nothing of it is left.
+    /// Whether the client has no connection.
     pub(crate) const fn is_gone(&self) -> bool {
         self.wire.is_none()
     }
 
-    /// Whether the client ended its session and went.
+    /// Whether the client has ended its session and disconnected.
     pub(crate) const fn has_left(&self) -> bool {
         self.has_left
     }
 
-    /// Reads what arrived and handles what it says.
-    fn read(&mut self, outside: &mut Outside) -> Checked {
+    /// Reads and handles incoming packets.
+    fn read(&mut self, context: &mut SimContext) -> Checked {
         let Some(wire) = &mut self.wire else {
             return Ok(());
         };
-        let (bytes, is_at_end) = wire.read(outside);
+        let (bytes, is_at_end) = wire.read(context);
         let mut events = Vec::new();
         self.protocol
-            .handle_input(&bytes, outside.now, &mut wire.unsent, |event| {
-                events.push(Happened::from(event));
+            .handle_input(&bytes, context.now, &mut wire.unsent, |event| {
+                events.push(OwnedEvent::from(event));
             })
             .map_err(|error| Violation::new("well_formed", format!("{}: {error}", self.id)))?;
         for event in events {
-            self.handle(event, outside)?;
+            self.handle(event, context)?;
         }
         if is_at_end {
-            self.closed_by_broker(outside)?;
+            self.closed_by_broker(context)?;
         }
         Ok(())
     }
 
-    /// Looks after connections that were given up, until the broker closes them.
-    fn haunt(&mut self, outside: &mut Outside) -> Checked {
+    /// Polls abandoned connections until the broker closes them.
+    fn poll_abandoned(&mut self, context: &mut SimContext) -> Checked {
         for ghost in &mut self.ghosts {
-            ghost.act(self.version, outside)?;
+            ghost.act(self.version, context)?;
         }
         for place in (0..self.ghosts.len()).rev() {
             if !self.ghosts[place].is_over() {
                 continue;
             }
             let ghost = self.ghosts.swap_remove(place);
-            let is_broken = outside.links[ghost.link].is_broken;
+            let is_broken = context.links[ghost.link].is_broken;
             let is_told = ghost.farewell == Some(ReasonCode::SessionTakenOver);
             let is_silent = self.version != Version::V5 || is_broken || ghost.said_goodbye;
-            // [v5 3.1.4-3]: whoever is taken over is told, unless it was told something else before.
+            // [v5 3.1.4-3]: a takeover sends DISCONNECT, unless one was already sent.
             ensure(
                 ghost.farewell.is_some() || is_silent || !ghost.is_up,
                 "takeover",
@@ -254,51 +254,51 @@ impl Client {
                     )
                 },
             )?;
-            outside.stats.taken_over += u64::from(is_told);
-            let now = outside.now;
-            outside
+            context.stats.taken_over += u64::from(is_told);
+            let now = context.now;
+            context
                 .links
-                .close_by_client(ghost.link, now, &mut outside.rng);
-            outside.moved += 1;
+                .close_by_client(ghost.link, now, &mut context.rng);
+            context.moved += 1;
         }
         Ok(())
     }
 
     /// The broker closed the connection, or it broke.
-    fn closed_by_broker(&mut self, outside: &mut Outside) -> Checked {
+    fn closed_by_broker(&mut self, context: &mut SimContext) -> Checked {
         let Some(wire) = self.wire.take() else {
             return Ok(());
         };
         self.protocol.connection_lost();
-        let is_broken = outside.links[wire.link].is_broken;
+        let is_broken = context.links[wire.link].is_broken;
         let ending = if is_broken {
             Ending::Broken
         } else {
             Ending::ByBroker
         };
-        outside.note(format_args!("{} lost {:?}: {ending:?}", self.id, wire.link));
-        let now = outside.now;
-        outside
+        context.note(format_args!("{} lost {:?}: {ending:?}", self.id, wire.link));
+        let now = context.now;
+        context
             .links
-            .close_by_client(wire.link, now, &mut outside.rng);
-        self.ended(&wire, ending, outside);
+            .close_by_client(wire.link, now, &mut context.rng);
+        self.ended(&wire, ending, context);
         // [v5 4.13.2-1]
         let is_told = wire.farewell == Some(ReasonCode::ServerShuttingDown)
-            || (wire.farewell == Some(ReasonCode::QuotaExceeded) && outside.may_disk_fail())
+            || (wire.farewell == Some(ReasonCode::QuotaExceeded) && context.may_disk_fail())
             || (wire.farewell == Some(ReasonCode::AdministrativeAction) && self.was_kicked);
-        let is_silent = is_broken || self.version != Version::V5 || !outside.is_stopping;
+        let is_silent = is_broken || self.version != Version::V5 || !context.is_stopping;
         ensure(is_told || is_silent || !wire.is_up, "stop", || {
             format!(
                 "{} was told {:?} when the broker stopped",
                 self.id, wire.farewell
             )
         })?;
-        let may_refuse = outside.plan.may_refuse()
+        let may_refuse = context.plan.may_refuse()
             || self.was_kicked
-            || outside.is_stopping
-            || outside.may_disk_fail()
-            || (!wire.is_up && outside.may_be_overloaded());
-        let slept = outside.now.since(self.asleep_until) < Duration::from_mins(1)
+            || context.is_stopping
+            || context.may_disk_fail()
+            || (!wire.is_up && context.may_be_overloaded());
+        let slept = context.now.since(self.asleep_until) < Duration::from_mins(1)
             && self.asleep_until != Instant::ZERO;
         ensure(is_broken || slept || may_refuse, "neighbours", || {
             format!(
@@ -309,7 +309,7 @@ impl Client {
     }
 
     /// Sends PINGREQ in time.
-    fn stay_alive(&mut self, outside: &Outside) -> Checked {
+    fn ping_if_due(&mut self, context: &SimContext) -> Checked {
         let Some(wire) = &mut self.wire else {
             return Ok(());
         };
@@ -317,10 +317,10 @@ impl Client {
         let is_due = self
             .protocol
             .next_timeout()
-            .is_some_and(|due| due <= outside.now + early);
-        if is_due && self.asleep_until <= outside.now && self.protocol.state() == State::Connected {
+            .is_some_and(|due| due <= context.now + early);
+        if is_due && self.asleep_until <= context.now && self.protocol.state() == State::Connected {
             self.protocol
-                .ping(outside.now, &mut wire.unsent)
+                .ping(context.now, &mut wire.unsent)
                 .map_err(|error| Violation::new("well_formed", error.to_string()))?;
         }
         Ok(())

@@ -1,12 +1,11 @@
-//! Several nodes as one broker: real engines, gossip and links, disks that lose what was not synced, and a network that
-//! loses datagrams, stalls streams and falls apart.
+//! Cluster simulation with real engines, gossip and links over faulty disks and a faulty network.
 //!
-//! A run goes through rounds. In each the nodes see each other, and clients change from node to node and connect to
-//! several at once; then something happens: a part of the network is cut off, in one direction or both, or nodes lose
-//! their power, or a node joins; then it heals. In the end a node gives its clients away and goes. What must hold is in
-//! `oracle.rs`.
+//! Disks lose unsynced writes. The network drops datagrams, stalls streams and partitions. Each
+//! round starts with a healthy cluster in which clients migrate and race connections to several
+//! nodes. It then injects a fault (a one-way or two-way partition, a power loss or a join) and
+//! heals it. Finally a node is evacuated and leaves. `oracle.rs` lists the properties.
 //!
-//! What goes on inside a node is simulated more thoroughly by [`crate::run`]; here its rings deliver at once.
+//! Inter-shard rings have no delay here; [`crate::run`] simulates a single node in more detail.
 
 mod calls;
 mod groups;
@@ -30,11 +29,11 @@ use crate::violation::Violation;
 pub use self::plan::ClusterDefect;
 pub use self::world::ClusterStats;
 
-/// Runs the seed, with a defect if the run is to fail.
+/// Runs one seed, optionally with an injected defect.
 ///
 /// # Errors
 ///
-/// What did not hold, with the last things that happened.
+/// The violated property and the end of the trace.
 pub fn run_cluster(
     seed: u64,
     defect: Option<ClusterDefect>,

@@ -1,6 +1,6 @@
-//! Wrong behaviour put in on purpose, to prove that the oracle sees it.
+//! Defect injection, which tests the oracle.
 
-/// What goes wrong in a run that must fail.
+/// An injected defect that the oracle must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
     /// A close that the engine ordered is not carried out.
@@ -9,38 +9,38 @@ pub enum Defect {
     EntryDropped,
     /// An entry with a message arrives twice.
     EntryDoubled,
-    /// Two entries with messages change places.
+    /// Two entries with messages are reordered.
     EntriesSwapped,
     /// A shard is told that its filter is routed before it is: SUBACK goes out too early.
     SubackEarly,
     /// Bytes to a client are lost.
     BytesLost,
-    /// A connection that may be read again is forgotten.
+    /// A paused connection is never resumed.
     ResumeForgotten,
     /// Shards do not see that cached routes are out of date.
     RoutesStale,
-    /// A publisher is told that its message is retained, and it is not.
+    /// A retained message is acknowledged but not stored.
     RetainedForgotten,
     /// A message is put into the ring once for every subscriber.
     EntryPerSubscriber,
-    /// The store loses what a batch says.
+    /// The store loses the operations of a batch.
     BatchLost,
     /// A shard is told that its batch is durable before it is: acknowledgements go out too early.
     DurableEarly,
-    /// A start does not find which messages were in flight.
+    /// Recovery loses the in-flight records.
     FlightsForgotten,
-    /// A start does not find which messages were taken over.
+    /// Recovery loses the QoS 2 deduplication records.
     ReceiptsForgotten,
     /// The store does not remove what is acknowledged.
     RemovalLost,
-    /// A start forgets a session.
+    /// Recovery loses a session.
     SessionForgotten,
-    /// A shard is not told what is durable on another one.
+    /// A durability watermark is not sent to another shard.
     WatermarkForgotten,
 }
 
 impl Defect {
-    /// All of them.
+    /// Every defect.
     pub const ALL: [Self; 17] = [
         Self::BatchLost,
         Self::BytesLost,
@@ -61,7 +61,7 @@ impl Defect {
         Self::WatermarkForgotten,
     ];
 
-    /// Whether it does harm only where there is a store.
+    /// Whether the defect needs a store to have an effect.
     pub(crate) const fn is_of_store(self) -> bool {
         matches!(
             self,

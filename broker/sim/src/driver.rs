@@ -1,9 +1,8 @@
-//! One shard's driver: a faithful little model of `shard/runtime` around the real engine.
+//! A model of `shard/runtime` that drives one real engine.
 //!
-//! It keeps the contract of the engine's inputs and outputs to the letter: bytes that were not
-//! consumed come again, a paused connection is not read and its end not told, a close follows what
-//! is to be sent, and a void key is never named again. Everything else it does as late, as
-//! often and in as small pieces as chance wants.
+//! It follows the engine's contract exactly: unconsumed bytes are fed again, a paused connection is
+//! neither read nor reported closed, pending bytes are sent before a close, and an invalidated key
+//! is never used again. All other timing, repetition and fragmentation is random.
 
 mod connection;
 mod control;
@@ -29,14 +28,14 @@ use self::connection::{Closing, Connection, State};
 use self::control::Reply;
 use crate::history::ClientNumber;
 use crate::links::LinkId;
-use crate::outside::Outside;
-use crate::rings::{Slot, Told};
+use crate::outside::SimContext;
+use crate::rings::{Feedback, Slot};
 use crate::violation::{Checked, ensure};
 
 /// Entries taken from a ring in one turn.
 const ENTRIES_PER_TURN_MAX: usize = 16;
 
-/// Time a peer has to take what is left when its connection is closed.
+/// Time a peer has to read the remaining bytes of a closing connection.
 const CLOSE_GRACE: Duration = Duration::from_secs(5);
 
 /// A shard: its engine, and what its driver holds.
@@ -49,23 +48,23 @@ pub(crate) struct Driver {
     closing: Vec<Closing>,
     /// Transports that wait to be accepted.
     backlog: Vec<LinkId>,
-    /// What the engine was last told about the room in each ring.
+    /// Free slots per ring, as the engine knows them.
     rooms: Vec<usize>,
-    /// What the engine told the control side.
+    /// Engine reports to the control plane.
     reports: Vec<ControlOutput>,
-    /// What the control side answers.
+    /// Pending control plane replies.
     replies: Vec<Reply>,
-    /// Answers given in another shard's place, whose real ones are to be left out.
+    /// Requests with a forged reply, whose real reply must be discarded.
     forged: Vec<(ShardId, RequestId)>,
     /// Forged answers that the engine gets next.
     early: Vec<Input>,
-    /// Whether the engine has told that it has stopped.
+    /// Whether the engine has reported that it stopped.
     has_stopped: bool,
     /// When the last turn was.
     turned: Instant,
-    /// Messages dropped because too much waited.
+    /// Messages dropped at a queue limit.
     dropped: u64,
-    /// The same by client, as far as the engine remembered them last.
+    /// Drops per client, as last reported by the engine.
     drops: BTreeMap<ClientNumber, u64>,
 }
 
@@ -75,21 +74,21 @@ impl Driver {
         shard: ShardId,
         epochs: Arc<Epochs>,
         opened: Option<Opened>,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Self {
-        let settings = Arc::new(outside.plan.settings.clone());
-        let shards = outside.plan.shards;
-        let seed = opened.map_or(Seed(outside.plan.seed), |opened| opened.seed);
+        let settings = Arc::new(context.plan.settings.clone());
+        let shards = context.plan.shards;
+        let seed = opened.map_or(Seed(context.plan.seed), |opened| opened.seed);
         let place = ShardInfo {
             shard,
             shards,
             seed,
             epochs,
-            chance: outside.rng.number(),
-            clock: outside.process.clock(),
+            chance: context.rng.number(),
+            clock: context.process.clock(),
             store: opened.map(|opened| opened.first),
         };
-        let engine = Engine::new(settings, place, outside.time());
+        let engine = Engine::new(settings, place, context.time());
         Self {
             shard,
             engine,
@@ -103,7 +102,7 @@ impl Driver {
             forged: Vec::new(),
             early: Vec::new(),
             has_stopped: false,
-            turned: outside.now,
+            turned: context.now,
             dropped: 0,
             drops: BTreeMap::new(),
         }
@@ -114,34 +113,34 @@ impl Driver {
         self.backlog.push(link);
     }
 
-    /// Turns take so long, from now on, that the shard can't keep up.
+    /// Reports slow turns until the engine is overloaded.
     pub(crate) fn overload(&mut self) {
         while !self.engine.is_overloaded() {
             self.engine.turned(Duration::from_secs(1), Duration::ZERO);
         }
     }
 
-    /// One turn of the loop, in the order of the real one; chance puts stages off.
-    pub(crate) fn turn(&mut self, outside: &mut Outside) -> Checked {
-        let idle = outside.now.since(self.turned);
-        self.turned = outside.now;
+    /// Runs one turn in the runtime's stage order, randomly deferring stages.
+    pub(crate) fn turn(&mut self, context: &mut SimContext) -> Checked {
+        let idle = context.now.since(self.turned);
+        self.turned = context.now;
         self.engine.turned(Duration::ZERO, idle);
-        let stages: [fn(&mut Self, &mut Outside) -> Checked; 9] = [
+        let stages: [fn(&mut Self, &mut SimContext) -> Checked; 9] = [
             Self::accept,
             Self::feed_all,
             Self::drain_rings,
-            Self::hear_control,
-            Self::hear_store,
+            Self::poll_control,
+            Self::poll_store,
             Self::run_timers,
             Self::report_sent,
             Self::report_room,
             Self::end_turn,
         ];
         for stage in stages {
-            let stall = outside.plan.stall;
-            if !outside.rng.chance(stall) {
-                stage(self, outside)?;
-                self.note_drops(outside)?;
+            let stall = context.plan.stall;
+            if !context.rng.chance(stall) {
+                stage(self, context)?;
+                self.record_drops(context)?;
             }
         }
         Ok(())
@@ -152,40 +151,40 @@ impl Driver {
         self.engine.next_timeout()
     }
 
-    /// Changes what holds for the only listener.
+    /// Reconfigures the only listener.
     pub(crate) fn listen(&mut self, settings: ListenerSettings) {
         self.engine.listen(ListenerId::default(), settings);
     }
 
     /// Gives the engine an input outside of a turn.
-    pub(crate) fn input(&mut self, input: Input, outside: &mut Outside) -> Checked {
+    pub(crate) fn input(&mut self, input: Input, context: &mut SimContext) -> Checked {
         self.engine
-            .handle_input(input, outside.time(), &mut self.outputs);
-        self.perform(outside)?;
+            .handle_input(input, context.time(), &mut self.outputs);
+        self.perform(context)?;
         while let Some(forged) = self.early.pop() {
             self.engine
-                .handle_input(forged, outside.time(), &mut self.outputs);
-            self.perform(outside)?;
+                .handle_input(forged, context.time(), &mut self.outputs);
+            self.perform(context)?;
         }
         Ok(())
     }
 
-    /// What the engine told the control side since the last call.
+    /// Takes the engine's reports to the control plane.
     pub(crate) fn take_reports(&mut self) -> Vec<ControlOutput> {
         core::mem::take(&mut self.reports)
     }
 
-    fn accept(&mut self, outside: &mut Outside) -> Checked {
+    fn accept(&mut self, context: &mut SimContext) -> Checked {
         for link in core::mem::take(&mut self.backlog) {
-            let peer = outside.links[link].peer;
+            let peer = context.links[link].peer;
             let listener = ListenerId(0);
-            if let Ok(key) = self.engine.accepted(listener, peer, outside.time()) {
-                self.add(key, Connection::new(link), outside)?;
+            if let Ok(key) = self.engine.accepted(listener, peer, context.time()) {
+                self.add(key, Connection::new(link), context)?;
             } else {
-                let now = outside.now;
-                outside.links.close_by_broker(link, now, &mut outside.rng);
+                let now = context.now;
+                context.links.close_by_broker(link, now, &mut context.rng);
             }
-            self.perform(outside)?;
+            self.perform(context)?;
         }
         Ok(())
     }
@@ -194,34 +193,36 @@ impl Driver {
         &mut self,
         key: ConnectionKey,
         connection: Connection,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
         let (shard, link) = (self.shard, connection.link);
-        outside.note(format_args!("shard {shard}: {link:?} is {key:?}"));
+        context.note(format_args!("shard {shard}: {link:?} is {key:?}"));
         let previous = self.connections.insert(key, connection);
         ensure(previous.is_none(), "contract", || {
             format!("key {key:?} was given out twice")
         })
     }
 
-    fn drain_rings(&mut self, outside: &mut Outside) -> Checked {
-        for index in 0..outside.plan.shards {
-            let from = ShardId(u8::try_from(index).expect("few shards"));
-            while let Some(told) = outside.rings.next_answer(from, self.shard, outside.now) {
-                outside.moved += 1;
-                match told {
-                    Told::Answer(answer) if self.is_forged(from, &answer) => {}
-                    Told::Answer(answer) => self.input(Input::Answer { from, answer }, outside)?,
-                    Told::Durable(through) => {
-                        self.input(Input::Durable { from, through }, outside)?;
+    fn drain_rings(&mut self, context: &mut SimContext) -> Checked {
+        for index in 0..context.plan.shards {
+            let from = ShardId(u8::try_from(index).expect("the shard count is small"));
+            while let Some(feedback) = context.rings.next_answer(from, self.shard, context.now) {
+                context.moved += 1;
+                match feedback {
+                    Feedback::Answer(answer) if self.is_forged(from, &answer) => {}
+                    Feedback::Answer(answer) => {
+                        self.input(Input::Answer { from, answer }, context)?
+                    }
+                    Feedback::Durable(through) => {
+                        self.input(Input::Durable { from, through }, context)?;
                     }
                 }
             }
-            for _ in 0..=outside.rng.below(ENTRIES_PER_TURN_MAX) {
-                let slot = outside.rings.next_entry(from, self.shard, outside.now);
+            for _ in 0..=context.rng.below(ENTRIES_PER_TURN_MAX) {
+                let slot = context.rings.next_entry(from, self.shard, context.now);
                 let Some(slot) = slot else { break };
-                outside.moved += 1;
-                self.take_entry(from, slot, outside)?;
+                context.moved += 1;
+                self.take_entry(from, slot, context)?;
             }
         }
         Ok(())
@@ -231,53 +232,52 @@ impl Driver {
         &mut self,
         from: ShardId,
         (entry, cargo): Slot,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
         match (entry, cargo) {
             (RingMessage::Adopt(adoption), Some(cargo)) => {
-                let key = self.engine.accept_handover(&adoption, outside.time());
+                let key = self.engine.accept_handover(&adoption, context.time());
                 let mut connection = Connection::new(cargo.link);
                 connection.rest = cargo.rest;
                 connection.state = State::Again;
-                self.add(key, connection, outside)?;
-                self.perform(outside)
+                self.add(key, connection, context)?;
+                self.perform(context)
             }
-            (entry, _) => self.input(Input::Entry { from, entry }, outside),
+            (entry, _) => self.input(Input::Entry { from, entry }, context),
         }
     }
 
-    fn run_timers(&mut self, outside: &mut Outside) -> Checked {
-        let is_due = self.next_timeout().is_some_and(|due| due <= outside.time());
+    fn run_timers(&mut self, context: &mut SimContext) -> Checked {
+        let is_due = self.next_timeout().is_some_and(|due| due <= context.time());
         // Early and repeated calls must be harmless.
-        if is_due || outside.rng.chance(50) {
+        if is_due || context.rng.chance(50) {
             self.engine
-                .handle_timeout(outside.time(), &mut self.outputs);
-            self.perform(outside)?;
+                .handle_timeout(context.time(), &mut self.outputs);
+            self.perform(context)?;
         }
         Ok(())
     }
 
-    /// The engine has all of this turn; then goes out what is to go out, and is closed what is to
-    /// be closed then.
-    fn end_turn(&mut self, outside: &mut Outside) -> Checked {
-        self.engine.end_turn(outside.time(), &mut self.outputs);
-        self.perform(outside)?;
-        let now = outside.now;
-        for index in 0..outside.plan.shards {
-            let to = ShardId(u8::try_from(index).expect("few shards"));
-            outside
+    /// Ends the engine's turn, then flushes output and completes pending closes.
+    fn end_turn(&mut self, context: &mut SimContext) -> Checked {
+        self.engine.end_turn(context.time(), &mut self.outputs);
+        self.perform(context)?;
+        let now = context.now;
+        for index in 0..context.plan.shards {
+            let to = ShardId(u8::try_from(index).expect("the shard count is small"));
+            context
                 .rings
-                .tell_durable(self.shard, to, now, &mut outside.rng);
+                .send_watermark(self.shard, to, now, &mut context.rng);
         }
         for connection in self.connections.values_mut() {
-            connection.flush(outside);
+            connection.flush(context);
         }
-        self.closing.retain_mut(|closing| !closing.flush(outside));
+        self.closing.retain_mut(|closing| !closing.flush(context));
         Ok(())
     }
 
-    /// Tells the engine how much of what it sent is out: in a later turn.
-    fn report_sent(&mut self, outside: &mut Outside) -> Checked {
+    /// Reports the send completions of earlier turns.
+    fn report_sent(&mut self, context: &mut SimContext) -> Checked {
         let keys: Vec<ConnectionKey> = self.connections.keys().copied().collect();
         for key in keys {
             let Some(connection) = self.connections.get_mut(&key) else {
@@ -290,31 +290,31 @@ impl Driver {
                         connection: key,
                         bytes,
                     },
-                    outside,
+                    context,
                 )?;
             }
         }
         Ok(())
     }
 
-    fn report_room(&mut self, outside: &mut Outside) -> Checked {
-        for index in 0..outside.plan.shards {
-            let to = ShardId(u8::try_from(index).expect("few shards"));
-            let slots = outside.rings.room(self.shard, to);
+    fn report_room(&mut self, context: &mut SimContext) -> Checked {
+        for index in 0..context.plan.shards {
+            let to = ShardId(u8::try_from(index).expect("the shard count is small"));
+            let slots = context.rings.room(self.shard, to);
             if to != self.shard && slots > self.rooms[index] {
                 self.rooms[index] = slots;
-                self.input(Input::Room { to, slots }, outside)?;
+                self.input(Input::Room { to, slots }, context)?;
             }
         }
         Ok(())
     }
 
-    /// Whether the engine has told that it has stopped.
+    /// Whether the engine has reported that it stopped.
     pub(crate) const fn has_stopped(&self) -> bool {
         self.has_stopped
     }
 
-    /// What waits, for a person to read.
+    /// Describes the pending work, for failure reports.
     pub(crate) fn state(&self) -> String {
         let waiting: Vec<&Connection> = self
             .connections
@@ -328,7 +328,7 @@ impl Driver {
         )
     }
 
-    /// Whether nothing waits inside the driver.
+    /// Whether no work is pending.
     pub(crate) fn is_quiet(&self) -> bool {
         self.replies.is_empty()
             && self.backlog.is_empty()

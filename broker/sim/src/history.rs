@@ -1,7 +1,7 @@
-//! Everything that the oracle needs to know, as the clients saw it.
+//! The history that the oracle checks, as observed by the clients.
 //!
-//! Facts are numbered in the order in which they happened, so that "published after SUBACK had
-//! arrived" is a comparison of two numbers.
+//! Events have sequence numbers, so "published after SUBACK arrived" is a comparison of two
+//! numbers.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,7 +9,7 @@ use wire_message::{FilterRef, Instant, Qos, TopicRef};
 
 use crate::links::LinkId;
 
-/// The place of a fact in the history.
+/// The sequence number of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Seq(pub(crate) u64);
 
@@ -17,7 +17,7 @@ pub(crate) struct Seq(pub(crate) u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PublishId(pub(crate) usize);
 
-/// The number of a session, as a client knows it: a new one whenever CONNACK says so.
+/// Identifies a session; each CONNACK without Session Present starts a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SessionId(pub(crate) usize);
 
@@ -32,7 +32,7 @@ impl ClientNumber {
     }
 }
 
-/// Once that a PUBLISH was sent.
+/// One transmission of a PUBLISH.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Transmission {
     /// When the client encoded it, which is before it left.
@@ -42,32 +42,28 @@ pub(crate) struct Transmission {
 /// A message.
 #[derive(Clone, Debug)]
 pub(crate) struct Published {
-    /// Who published it.
     pub(crate) publisher: ClientNumber,
     /// In which session; `None`: a will.
     pub(crate) session: Option<SessionId>,
-    /// Where.
     pub(crate) topic: String,
-    /// How.
     pub(crate) qos: Qos,
     /// Whether it is to be retained.
     pub(crate) retain: bool,
-    /// Bytes of its payload; none: it has no number either, and clears what is retained.
+    /// Payload size. An empty payload has no message number and clears the retained message.
     pub(crate) payload_bytes: u32,
     /// Whether it has user properties to forward.
     pub(crate) has_properties: bool,
-    /// Its life.
+    /// Message expiry interval.
     pub(crate) expiry_s: Option<u32>,
     /// Seconds after which it is published.
     pub(crate) delay_s: Option<u32>,
     /// When it was sent; more than once after reconnecting.
     pub(crate) transmissions: Vec<Transmission>,
-    /// When an engine was last done with it.
+    /// When an engine last consumed it.
     pub(crate) accepted: Option<Instant>,
     /// When its acknowledgement without an error arrived: PUBACK, or PUBREC.
     pub(crate) acknowledged: Option<Seq>,
-    /// Whether it may be lost if nobody was told that it is safe: a process that had it has ended,
-    /// or its disk could not take it.
+    /// Whether it may be lost unless acknowledged, because of a restart or a lagging disk.
     pub(crate) may_be_lost: bool,
 }
 
@@ -76,9 +72,8 @@ pub(crate) struct Published {
 pub(crate) struct Subscription {
     /// The filter, without `$share/<group>/`.
     pub(crate) filter: String,
-    /// The group.
     pub(crate) group: Option<String>,
-    /// Asked for, and then granted.
+    /// The requested and granted QoS.
     pub(crate) qos: Qos,
     /// No Local.
     pub(crate) no_local: bool,
@@ -133,15 +128,12 @@ impl Subscription {
 /// A PUBLISH that arrived at a client's application: QoS 2 duplicates are already taken out.
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
-    /// When.
     pub(crate) arrived: Seq,
     /// Through which transport.
     pub(crate) link: LinkId,
     /// Which message, if it has a payload.
     pub(crate) message: Option<PublishId>,
-    /// Where.
     pub(crate) topic: String,
-    /// How.
     pub(crate) qos: Qos,
     /// The RETAIN flag.
     pub(crate) retain: bool,
@@ -154,11 +146,10 @@ pub(crate) struct Delivery {
 /// A session as its client knows it.
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
-    /// Whose.
     pub(crate) client: ClientNumber,
-    /// When CONNECT was sent: no broker knew of it before.
+    /// When CONNECT was sent, the earliest possible start.
     pub(crate) begun: Seq,
-    /// When the client learned that it is no more, or did what ends it.
+    /// When the client ended it or learned of its end.
     pub(crate) ended: Option<Seq>,
     /// All subscriptions, also past ones.
     pub(crate) subscriptions: Vec<Subscription>,
@@ -186,21 +177,21 @@ pub(crate) enum Ending {
 pub(crate) struct Connection {
     /// The number of the process that it goes to.
     pub(crate) process: u32,
-    /// Whose; `None`: a misbehaving client's.
+    /// `None` for a faulty client.
     pub(crate) client: Option<ClientNumber>,
     /// The session, since CONNACK arrived.
     pub(crate) session: Option<SessionId>,
     /// When CONNACK arrived.
     pub(crate) connected: Option<(Seq, Instant)>,
-    /// Whether CONNACK said that the session was there.
+    /// The Session Present flag.
     pub(crate) is_resumed: bool,
     /// Whether the session ends with the connection.
     pub(crate) is_session_short: bool,
     /// When and how it ended for its client.
     pub(crate) ended: Option<(Seq, Instant, Ending)>,
-    /// Where the stream's DISCONNECT ends, if one was sent that forbids the will.
+    /// Stream offset after a DISCONNECT that discards the will.
     pub(crate) disconnect_end: Option<u64>,
-    /// Messages that no engine is done with, and where they end.
+    /// Messages not yet consumed by an engine, with their end offsets.
     pub(crate) awaiting: VecDeque<(u64, PublishId)>,
     /// The will, and its delay in seconds.
     pub(crate) will: Option<(PublishId, u32)>,
@@ -215,7 +206,7 @@ pub(crate) struct Restart {
     pub(crate) ended: Instant,
 }
 
-/// All facts.
+/// All recorded events.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     facts: u64,
@@ -227,13 +218,13 @@ pub(crate) struct History {
     pub(crate) connections: Vec<Connection>,
     /// Ends of processes; by the number of the process.
     pub(crate) restarts: Vec<Restart>,
-    /// Messages dropped because too much waited for a client, or for all.
+    /// Drops at the per-client or global queue limit.
     pub(crate) drops: BTreeMap<ClientNumber, u64>,
-    /// Others, of which it is not known whose they were.
-    pub(crate) drops_untold: u64,
+    /// Drops that could not be attributed to a client.
+    pub(crate) drops_unattributed: u64,
     /// The entries of the rules' buffer, if there is no store.
     pub(crate) buffered: Vec<Box<[u8]>>,
-    /// When nothing went wrong any more, and everybody was connected again.
+    /// When faults had ended and all clients had reconnected.
     pub(crate) calm: Option<Seq>,
 }
 
@@ -250,7 +241,7 @@ impl Published {
             .map(|transmission| transmission.sent)
     }
 
-    /// How often a broker may take it for a new message: resent QoS 1 messages are new to it.
+    /// Maximum number of copies: the broker treats each QoS 1 retransmission as a new message.
     pub(crate) fn copies(&self) -> usize {
         match self.qos {
             Qos::AtLeastOnce => self.transmissions.len().max(1),
@@ -258,7 +249,7 @@ impl Published {
         }
     }
 
-    /// Whether a broker must have it: it said so, or it has read a message that it never answers.
+    /// Whether the broker must have it: it was acknowledged, or consumed at QoS 0.
     pub(crate) const fn is_certain(&self) -> bool {
         match self.qos {
             Qos::AtMostOnce => self.accepted.is_some() && !self.may_be_lost,
@@ -266,9 +257,11 @@ impl Published {
         }
     }
 
-    /// What the payload of message `id` is: its number, then bytes that follow from it.
+    /// The payload of message `id`: its number followed by a fixed pattern.
     pub(crate) fn payload(&self, id: PublishId) -> Vec<u8> {
-        let number = u32::try_from(id.0).expect("few messages").to_le_bytes();
+        let number = u32::try_from(id.0)
+            .expect("the message count fits in 32 bits")
+            .to_le_bytes();
         let size = self.payload_bytes as usize;
         number
             .iter()
@@ -286,7 +279,7 @@ pub(crate) fn number_in(payload: &[u8]) -> Option<PublishId> {
 }
 
 impl History {
-    /// The number of the next fact.
+    /// Allocates the next sequence number.
     pub(crate) const fn next(&mut self) -> Seq {
         self.facts += 1;
         Seq(self.facts)
@@ -327,12 +320,12 @@ impl History {
         });
     }
 
-    /// The number of the process that there is.
+    /// The number of the current process.
     pub(crate) fn process(&self) -> u32 {
         u32::try_from(self.restarts.len()).expect("few processes")
     }
 
-    /// How many processes have begun since.
+    /// The number of restarts after `since`.
     pub(crate) fn starts_since(&self, since: Option<Seq>) -> usize {
         let later = |restart: &&Restart| since.is_none_or(|since| restart.seq > since);
         self.restarts.iter().filter(later).count()
@@ -350,9 +343,9 @@ impl History {
         }
     }
 
-    /// An engine is done with the first `consumed` bytes of a connection.
+    /// Records that an engine consumed the first `consumed` bytes of a connection.
     ///
-    /// What it does not answer, it may have had to drop if the disk was `behind`.
+    /// Unacknowledged messages may be dropped if the disk was `behind`.
     pub(crate) fn consume(&mut self, link: LinkId, consumed: u64, now: Instant, behind: bool) {
         let awaiting = &mut self.connections[link.0].awaiting;
         while let Some((_, id)) = awaiting.pop_front_if(|(end, _)| *end <= consumed) {
@@ -361,8 +354,8 @@ impl History {
         }
     }
 
-    /// How often a message may come as a new one. What the broker publishes itself, wills and delayed
-    /// messages, it may publish again after a start, but not at quality of service 2.
+    /// Maximum number of first deliveries of a message. Below QoS 2, wills and delayed messages may
+    /// be published again after each restart.
     pub(crate) fn copies(&self, id: PublishId) -> usize {
         let message = self.message(id);
         let is_own = message.is_will() || message.delay_s.is_some();
@@ -371,7 +364,6 @@ impl History {
         message.copies() + again
     }
 
-    /// The message.
     pub(crate) fn message(&self, id: PublishId) -> &Published {
         &self.published[id.0]
     }
@@ -381,12 +373,10 @@ impl History {
         self.connections[link.0].process
     }
 
-    /// The session.
     pub(crate) fn session(&mut self, id: SessionId) -> &mut Session {
         &mut self.sessions[id.0]
     }
 
-    /// The connection.
     pub(crate) fn connection(&mut self, link: LinkId) -> &mut Connection {
         &mut self.connections[link.0]
     }

@@ -1,17 +1,15 @@
-//! The simulator: a whole broker of one to four shards with its clients in one thread, from one
-//! seed.
+//! Deterministic, single-threaded simulation of a broker with one to four shards and its clients.
 //!
-//! Engines are the real ones. Clock, transports, rings, drivers and clients are simulated, and
-//! every choice (who is next, how long, how much, what goes wrong) comes from the seed, so a run
-//! repeats exactly. A faults phase is followed by a calm one, in which everybody comes back and
-//! everything arrives; then the oracle compares what the clients saw with what they must have
-//! seen: one property per file below `property`.
+//! The engines are real; the clock, transports, rings, drivers and clients are simulated.
+//! Scheduling, delays, sizes and faults derive from one seed, so a run is reproducible. After the
+//! fault phase all clients reconnect and the system quiesces. The oracle then checks the history
+//! against the properties, one per file in `property`.
 //!
-//! In most runs a store outlasts the process, which is killed or loses its power now and then.
+//! Most runs have a store, which survives process kills and power losses.
 //!
 //! Several nodes of a cluster are simulated by [`run_cluster`], see `cluster.rs`.
 //!
-//! Not here: sockets and threads. Start with [`run()`]; the path of a run is `world`.
+//! Sockets and threads are not covered. Start with [`run()`]; `world` has the phases of a run.
 
 mod client;
 mod cluster;

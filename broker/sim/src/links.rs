@@ -13,16 +13,16 @@ use crate::pipe::Pipe;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LinkId(pub(crate) usize);
 
-/// A transport: a pipe each way, and what the broker's side did with it.
+/// A transport: one pipe per direction, and the state of the broker's end.
 #[derive(Debug)]
 pub(crate) struct Link {
     /// From the client.
     pub(crate) up: Pipe,
     /// To the client.
     pub(crate) down: Pipe,
-    /// Bytes from the client that an engine is done with.
+    /// Bytes from the client that an engine has consumed.
     pub(crate) consumed: u64,
-    /// When an engine was done with it: told that it is closed, or wants it closed.
+    /// When the engine closed it or was notified of its close.
     pub(crate) detached_at: Option<Instant>,
     /// When the broker's side closed it.
     pub(crate) closed_by_broker: Option<Instant>,
@@ -33,15 +33,15 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Everything on the way is lost, and both sides see the end.
-    pub(crate) fn break_off(&mut self, now: Instant) {
+    /// Discards the bytes in transit and signals end of stream.
+    pub(crate) fn abort(&mut self, now: Instant) {
         self.is_broken = true;
-        self.up.break_off(now);
-        self.down.break_off(now);
+        self.up.abort(now);
+        self.down.abort(now);
     }
 }
 
-/// All transports there ever were.
+/// All transports of the run, including closed ones.
 #[derive(Debug, Default)]
 pub(crate) struct Links(Vec<Link>);
 
@@ -62,15 +62,14 @@ impl Links {
         id
     }
 
-    /// The client closes its side for good: what it wrote arrives, what comes is lost.
+    /// Closes the client's end. Bytes already written arrive; incoming bytes are discarded.
     pub(crate) fn close_by_client(&mut self, id: LinkId, now: Instant, rng: &mut Rng) {
         let link = &mut self[id];
         link.up.end(now, rng);
         link.down.leave();
     }
 
-    /// The process at the other end of all links ends: what clients wrote is lost, and of what it
-    /// wrote some arrives.
+    /// Closes all transports at process exit. Client bytes are lost; broker bytes may arrive.
     pub(crate) fn end_of_process(&mut self, now: Instant, rng: &mut Rng) {
         for link in &mut self.0 {
             if link.closed_by_broker.is_some() {
@@ -79,16 +78,16 @@ impl Links {
             link.is_broken = true;
             link.closed_by_broker = Some(now);
             link.detached_at.get_or_insert(now);
-            link.up.break_off(now);
+            link.up.abort(now);
             if rng.chance(500) {
                 link.down.end(now, rng);
             } else {
-                link.down.break_off(now);
+                link.down.abort(now);
             }
         }
     }
 
-    /// The broker closes its side for good: what it wrote arrives, what comes is lost.
+    /// Closes the broker's end. Bytes already written arrive; incoming bytes are discarded.
     pub(crate) fn close_by_broker(&mut self, id: LinkId, now: Instant, rng: &mut Rng) {
         let link = &mut self[id];
         link.closed_by_broker.get_or_insert(now);

@@ -1,4 +1,4 @@
-//! What is not an engine and not a client: time, chance, transports, rings, and the record of it.
+//! The simulation context: clock, random numbers, transports, rings and history.
 
 use core::fmt::Arguments;
 use core::time::Duration;
@@ -15,47 +15,43 @@ use crate::rings::Rings;
 use crate::stats::Stats;
 use crate::storage::Storage;
 use crate::trace::Trace;
-use crate::watch::Watches;
+use crate::watch::Monitors;
 
 /// Time that shards take to see that the disk has caught up.
 pub(crate) const DISK_GRACE: Duration = Duration::from_secs(2);
 
-/// The world around engines and clients.
+/// State shared by drivers and clients.
 #[derive(Debug)]
-pub(crate) struct Outside {
+pub(crate) struct SimContext {
     /// The clock.
     pub(crate) now: Instant,
     /// The broker's process.
     pub(crate) process: Process,
     /// Its store, if it has one.
     pub(crate) storage: Option<Storage>,
-    /// Chance.
     pub(crate) rng: Rng,
-    /// Until when what was held for the disk may be dropped.
+    /// Until when messages waiting for the disk may be dropped.
     behind_until: Instant,
-    /// What kind of run this is.
+    /// The parameters of a run.
     pub(crate) plan: Plan,
-    /// The transports.
     pub(crate) links: Links,
-    /// The rings.
     pub(crate) rings: Rings,
     /// What the clients saw.
     pub(crate) history: History,
-    /// What the engines send.
-    pub(crate) watches: Watches,
-    /// What happened last.
+    /// Checks on engine output.
+    pub(crate) monitors: Monitors,
+    /// Recent events.
     pub(crate) trace: Trace,
-    /// How often.
     pub(crate) stats: Stats,
-    /// Whether faults have ended and everybody has all.
+    /// Whether faults have ended and all messages are delivered.
     pub(crate) is_calm: bool,
     /// Whether the broker was told to stop.
     pub(crate) is_stopping: bool,
-    /// Bytes, packets and entries that moved: when nothing moves any more, all is quiet.
+    /// Progress counter of bytes, packets and entries, used to detect quiescence.
     pub(crate) moved: u64,
 }
 
-impl Outside {
+impl SimContext {
     /// The world before the first event.
     pub(crate) fn new(plan: Plan, is_traced: bool) -> Self {
         let now = Instant::from_secs(1);
@@ -68,7 +64,7 @@ impl Outside {
             links: Links::default(),
             rings: Rings::new(plan.shards, plan.ring_entries, plan.ring_delay),
             history: History::default(),
-            watches: Watches::default(),
+            monitors: Monitors::default(),
             trace: Trace::new(is_traced),
             stats: Stats::default(),
             is_calm: false,
@@ -83,12 +79,12 @@ impl Outside {
         self.process.time(self.now)
     }
 
-    /// Notes a line for whoever replays the run.
+    /// Adds a line to the trace.
     pub(crate) fn note(&mut self, text: Arguments<'_>) {
         self.trace.line(self.now, text);
     }
 
-    /// Whether the disk may not take what a client wants stored, or not give it back, for now.
+    /// Whether store reads and writes may currently fail.
     pub(crate) const fn may_disk_fail(&self) -> bool {
         self.storage.is_some() && !self.is_calm
     }
@@ -107,8 +103,8 @@ impl Outside {
         self.now < self.behind_until
     }
 
-    /// Whether the injected defect is `defect` and strikes now.
-    pub(crate) fn strikes(&mut self, defect: Defect, per_mille: u32) -> bool {
+    /// Whether to inject `defect` now.
+    pub(crate) fn injects(&mut self, defect: Defect, per_mille: u32) -> bool {
         self.plan.defect == Some(defect) && self.rng.chance(per_mille)
     }
 }

@@ -1,4 +1,4 @@
-//! One direction of a transport: bytes that take time and arrive in pieces of any size.
+//! One direction of a transport, with random delay and fragmentation.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use store_memory::Rng;
 use wire_message::Instant;
 
-/// Bytes on their way from a writer to a reader, in order, bounded.
+/// A bounded, ordered byte stream.
 #[derive(Debug)]
 pub(crate) struct Pipe {
     pieces: VecDeque<(Instant, Vec<u8>)>,
@@ -34,9 +34,9 @@ impl Pipe {
         }
     }
 
-    /// Takes as much of `bytes` as there is room for, sometimes less, and says how much.
+    /// Writes a prefix of `bytes`, sometimes shorter than would fit, and returns its length.
     ///
-    /// A pipe whose reader is gone takes everything: the kernel has not noticed yet.
+    /// After the reader has closed, writes still succeed, as before a kernel notices the close.
     pub(crate) fn write(&mut self, bytes: &[u8], now: Instant, rng: &mut Rng) -> usize {
         let room = if self.reader_gone {
             usize::MAX
@@ -82,13 +82,13 @@ impl Pipe {
         self.ends_at.get_or_insert(arrival);
     }
 
-    /// The stream breaks: what was on the way is lost, and the reader sees the end.
-    pub(crate) fn break_off(&mut self, now: Instant) {
+    /// Discards the bytes in transit and signals end of stream.
+    pub(crate) fn abort(&mut self, now: Instant) {
         self.leave();
         self.ends_at = Some(now);
     }
 
-    /// The reader goes: what comes is lost.
+    /// Closes the reading end; further bytes are discarded.
     pub(crate) fn leave(&mut self) {
         self.pieces.clear();
         self.held = 0;
@@ -133,7 +133,7 @@ mod tests {
         let mut rng = Rng::new(1);
         let mut pipe = Pipe::new(100, Duration::from_millis(3));
         assert!(pipe.write(b"abc", Instant::ZERO, &mut rng) > 0);
-        pipe.break_off(Instant::ZERO);
+        pipe.abort(Instant::ZERO);
         let mut got = Vec::new();
         assert!(pipe.write(b"def", Instant::ZERO, &mut rng) > 0);
         assert_eq!(pipe.read(&mut got, 10, Instant::from_secs(1)), 0);

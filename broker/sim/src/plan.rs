@@ -1,4 +1,4 @@
-//! What a run looks like: everything that the seed decides before the first event.
+//! Run parameters, derived from the seed before the first event.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -15,46 +15,45 @@ use crate::defect::Defect;
 /// How the broker's process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// By `kill -9`: what was written to the disk is there.
+    /// `kill -9`: all writes survive.
     Killed,
-    /// By a loss of power: what was not synced is there in part.
+    /// Power loss: only some unsynced writes survive.
     PowerLost,
-    /// As it should: clients are told, and everything is synced.
+    /// Graceful shutdown: clients are notified and the store is synced.
     Stopped,
 }
 
-/// What a store and its process go through.
+/// Store settings, disk faults and restarts.
 #[derive(Clone, Debug)]
 pub(crate) struct StorePlan {
     /// Whether acknowledgements wait for the disk.
     pub(crate) durability: Durability,
     /// What goes wrong with the disk.
     pub(crate) faults: FaultPlan,
-    /// How often, in a thousand times, the store does another step before somebody else's.
+    /// Probability, per mille, that the store takes another step before yielding.
     pub(crate) pace: u32,
     /// Longest time from the store to a shard.
     pub(crate) event_delay: Duration,
     /// Steps of the run after which the process ends, ascending.
     pub(crate) ends: Vec<(usize, End)>,
-    /// Whether the disk also fails when all is calm.
+    /// Whether the disk also fails after quiescence.
     pub(crate) fails_calm: bool,
-    /// Whether the process also ends when all is calm.
+    /// An additional restart after quiescence.
     pub(crate) ends_calm: Option<End>,
 }
 
-/// What a run looks like.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     /// The seed it was made from.
     pub(crate) seed: u64,
-    /// Shards.
     pub(crate) shards: usize,
-    /// Clients that do what they should.
+    /// Number of conforming clients.
     pub(crate) clients: usize,
-    /// Of these, members of shared groups.
+    /// Number of shared subscription members.
     pub(crate) members: usize,
-    /// Clients that do not.
-    pub(crate) vandals: usize,
+    /// Number of clients that violate the protocol.
+    pub(crate) faulty_clients: usize,
     /// Events of the faults phase.
     pub(crate) steps: usize,
     /// Slots of a ring of entries.
@@ -65,7 +64,7 @@ pub(crate) struct Plan {
     pub(crate) pipe_bytes: usize,
     /// Longest delay of bytes.
     pub(crate) pipe_delay: Duration,
-    /// How often, in a thousand, a stage of a shard's turn is put off.
+    /// Probability, per mille, that a stage of a turn is deferred.
     pub(crate) stall: u32,
     /// How often, in a thousand steps, a transport breaks.
     pub(crate) breaks: u32,
@@ -73,7 +72,7 @@ pub(crate) struct Plan {
     pub(crate) leaves: u32,
     /// How often, in a thousand steps of a client, it stops reading for a while.
     pub(crate) sleeps: u32,
-    /// Longest delay of an answer of the control side.
+    /// Maximum delay of a control plane reply.
     pub(crate) control_delay: Duration,
     /// How often, in a thousand steps, an administrator disconnects a client.
     pub(crate) kicks: u32,
@@ -85,9 +84,9 @@ pub(crate) struct Plan {
     pub(crate) payload_bytes_max: u32,
     /// The store, unless sessions end with the process.
     pub(crate) store: Option<StorePlan>,
-    /// What the engines are told.
+    /// Engine settings.
     pub(crate) settings: Settings,
-    /// What goes wrong on purpose.
+    /// The injected defect.
     pub(crate) defect: Option<Defect>,
 }
 
@@ -97,7 +96,7 @@ impl Plan {
         let mut rng = Rng::new(seed ^ ((shards as u64) << 56));
         let has_faults = rng.chance(850);
         let faults = |rng: &mut Rng, most| if has_faults { rng.between(0, most) } else { 0 };
-        // Small and slow at once, and a packet takes longer than the keep alive.
+        // No pipe is both small and slow, or a packet would outlast the keep alive.
         let (pipe_bytes, pipe_delay) = rng.pick(&[
             (64, Duration::from_micros(1)),
             (64, Duration::from_millis(1)),
@@ -119,7 +118,7 @@ impl Plan {
         }
         settings.overload = Some(OverloadSettings {
             delay_max: Duration::from_millis(100),
-            // It takes a second to end.
+            // The overload then clears after one second.
             patience: Duration::from_millis(125),
         });
         let plan = Self {
@@ -127,7 +126,7 @@ impl Plan {
             shards,
             clients: 5 + rng.below(8),
             members: rng.pick(&[0, 2, 3, 4]),
-            vandals: if has_faults { rng.below(3) } else { 0 },
+            faulty_clients: if has_faults { rng.below(3) } else { 0 },
             steps,
             store,
             ring_entries: RING_RESERVE + rng.pick(&[2, 4, 16, 64]),
@@ -208,7 +207,7 @@ impl StorePlan {
             Durability::Strict,
             Durability::Strict,
         ]);
-        // What is not awaited may be lost with the process.
+        // Without strict durability, a crash may lose acknowledged data.
         let ways = match durability {
             Durability::Strict => &[End::Killed, End::PowerLost, End::PowerLost, End::Stopped][..],
             Durability::Memory | Durability::Relaxed => &[End::Stopped],
@@ -233,15 +232,15 @@ impl StorePlan {
         })
     }
 
-    /// The faults of the next process.
+    /// Reseeds the disk faults for the next process.
     pub(crate) fn renew(&mut self, seed: u64) {
         self.faults.seed = seed;
     }
 }
 
-/// What goes wrong with the disk, with chances that suit a run of some thousand groups.
+/// Disk fault rates for a run of a few thousand commit groups.
 fn faults(durability: Durability, rng: &mut Rng) -> FaultPlan {
-    // What is promised without the disk is lost with it.
+    // Without strict durability, a disk failure loses acknowledged data.
     let fails = u32::from(durability == Durability::Strict);
     FaultPlan {
         seed: rng.number(),
@@ -258,7 +257,8 @@ fn faults(durability: Durability, rng: &mut Rng) -> FaultPlan {
     }
 }
 
-/// A fifth of the seeds has the default limits, and a fifth the default policy with marks that a few messages reach.
+/// Gives a fifth of the seeds the default limits, and a fifth the default policy with low
+/// thresholds.
 fn vary_queues(seed: u64, queue: &mut QueueLimits) {
     match seed % 5 {
         0 => *queue = QueueLimits::default(),
@@ -274,7 +274,7 @@ fn vary_queues(seed: u64, queue: &mut QueueLimits) {
     }
 }
 
-/// What the engines are told of the store.
+/// Applies the store plan to the engine settings.
 fn store_settings(store: Option<&StorePlan>, settings: &mut Settings) {
     let durability = store.map_or(Durability::Memory, |store| store.durability);
     settings.listeners[0].durability = durability;
@@ -284,14 +284,15 @@ fn store_settings(store: Option<&StorePlan>, settings: &mut Settings) {
         if store.faults.seed.is_multiple_of(4) {
             settings.waiting_bytes_max = 10_000;
         }
-        // More comes while clients are away: one that is refused for its own messages never gets on.
+        // Queues grow while clients are offline, and a client refused because of its own messages
+        // would never progress.
         if settings.mqtt.queue.overflow == Overflow::Refuse {
             settings.mqtt.queue.messages_max = 100_000;
         }
     }
 }
 
-/// Settings small enough that every limit is met, except where the plan says otherwise.
+/// Draws limits that are small enough to be reached.
 fn settings(rng: &mut Rng) -> Settings {
     let mut settings = Settings::default();
     let listener = &mut settings.listeners[0];
@@ -305,7 +306,7 @@ fn settings(rng: &mut Rng) -> Settings {
     mqtt.inbound.receive_max = mqtt.connect.receive_max;
     mqtt.queue.memory_bytes_max = mqtt.queue.bytes_max;
     mqtt.queue.overflow = rng.pick(&[Overflow::DropNewest, Overflow::DropOldest, Overflow::Refuse]);
-    // A client that is refused for less may never get what it published itself.
+    // With a lower limit, a refused client might never receive its own messages.
     mqtt.queue.messages_max = if mqtt.queue.overflow == Overflow::Refuse {
         rng.pick(&[100_000, 300])
     } else {

@@ -1,4 +1,4 @@
-//! The process that the engines live in: one after the other, each with a clock of its own.
+//! Successive broker processes, each with its own monotonic clock.
 
 use store_model::{UnixMillis, WallClock};
 use wire_message::Instant;
@@ -9,7 +9,7 @@ const BEGINNING: u64 = 1_000_000_000;
 /// A run of the broker's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
-    /// How many there were before.
+    /// Number of earlier processes.
     pub(crate) number: u32,
     /// When it began, in the time of the simulation.
     pub(crate) started: Instant,
@@ -27,7 +27,7 @@ impl Process {
         }
     }
 
-    /// The one after it: the monotonic clock of a machine that was off begins anew.
+    /// The next process. A reboot resets the monotonic clock.
     pub(crate) const fn next(self, now: Instant, is_clock_new: bool) -> Self {
         Self {
             number: self.number + 1,
@@ -45,7 +45,7 @@ impl Process {
         Instant::from_nanos(now.as_nanos() - self.zero_ms * 1_000_000)
     }
 
-    /// Between the process's clock and wall time, which goes on as the simulation's does.
+    /// Maps the process's clock to wall time, which follows simulated time.
     pub(crate) const fn clock(&self) -> WallClock {
         WallClock::new(UnixMillis(BEGINNING + self.zero_ms))
     }

@@ -9,29 +9,27 @@ use wire_message::{Instant, ShardId};
 
 use crate::links::LinkId;
 
-/// What travels with [`RingMessage::Adopt`] and only drivers know.
+/// Driver state that accompanies [`RingMessage::Adopt`].
 #[derive(Debug)]
-pub(crate) struct Cargo {
-    /// The transport.
+pub(crate) struct HandoverState {
     pub(crate) link: LinkId,
     /// Bytes from the client that were read and not consumed.
     pub(crate) rest: Vec<u8>,
 }
 
-/// What goes the other way.
+/// An item on the reply ring.
 #[derive(Debug)]
-pub(crate) enum Told {
-    /// An answer.
+pub(crate) enum Feedback {
     Answer(RingReply),
-    /// Everything that entries up to this one had written is durable.
+    /// The writes of all entries up to this position are durable.
     Durable(u64),
 }
 
-/// An entry with its cargo, if it has any.
-pub(crate) type Slot = (RingMessage, Option<Box<Cargo>>);
+/// An entry and its handover state, if any.
+pub(crate) type Slot = (RingMessage, Option<Box<HandoverState>>);
 
-/// Something on its way, and when it arrives.
-type Moving<T> = VecDeque<(Instant, T)>;
+/// Items with their arrival times.
+type InTransit<T> = VecDeque<(Instant, T)>;
 
 /// All rings between `shards` shards.
 #[derive(Debug)]
@@ -39,9 +37,9 @@ pub(crate) struct Rings {
     shards: usize,
     capacity: usize,
     longest_delay: Duration,
-    entries: Vec<Moving<Slot>>,
-    answers: Vec<Moving<Told>>,
-    /// What is durable and was not told.
+    entries: Vec<InTransit<Slot>>,
+    answers: Vec<InTransit<Feedback>>,
+    /// Unsent durability watermarks.
     durable: Vec<Option<u64>>,
 }
 
@@ -69,7 +67,7 @@ impl Rings {
             .saturating_sub(self.entries[self.pair(from, to)].len())
     }
 
-    /// Adds an entry; says how many the ring holds now.
+    /// Pushes an entry and returns the ring's length.
     pub(crate) fn push(
         &mut self,
         from: ShardId,
@@ -82,7 +80,7 @@ impl Rings {
         put(&mut self.entries[pair], slot, now + rng.delay(delay))
     }
 
-    /// Adds an answer; says how many answers the ring holds now.
+    /// Pushes a reply and returns the number of replies in the ring.
     pub(crate) fn answer(
         &mut self,
         from: ShardId,
@@ -94,25 +92,32 @@ impl Rings {
         let (pair, delay) = (self.pair(from, to), self.longest_delay);
         put(
             &mut self.answers[pair],
-            Told::Answer(answer),
+            Feedback::Answer(answer),
             now + rng.delay(delay),
         );
-        let is_answer = |(_, told): &&(Instant, Told)| matches!(told, Told::Answer(_));
+        let is_answer =
+            |(_, feedback): &&(Instant, Feedback)| matches!(feedback, Feedback::Answer(_));
         self.answers[pair].iter().filter(is_answer).count()
     }
 
-    /// Keeps what is durable until it is told; only the last counts.
-    pub(crate) fn keep_durable(&mut self, from: ShardId, to: ShardId, through: u64) {
+    /// Replaces the unsent watermark.
+    pub(crate) fn set_watermark(&mut self, from: ShardId, to: ShardId, through: u64) {
         let pair = self.pair(from, to);
         self.durable[pair] = Some(through);
     }
 
-    /// Tells `to` what is durable, if there is anything new.
-    pub(crate) fn tell_durable(&mut self, from: ShardId, to: ShardId, now: Instant, rng: &mut Rng) {
+    /// Sends the pending watermark, if any.
+    pub(crate) fn send_watermark(
+        &mut self,
+        from: ShardId,
+        to: ShardId,
+        now: Instant,
+        rng: &mut Rng,
+    ) {
         let (pair, delay) = (self.pair(from, to), self.longest_delay);
         if let Some(through) = self.durable[pair].take() {
-            let told = Told::Durable(through);
-            put(&mut self.answers[pair], told, now + rng.delay(delay));
+            let feedback = Feedback::Durable(through);
+            put(&mut self.answers[pair], feedback, now + rng.delay(delay));
         }
     }
 
@@ -123,7 +128,12 @@ impl Rings {
     }
 
     /// The next answer that has arrived.
-    pub(crate) fn next_answer(&mut self, from: ShardId, to: ShardId, now: Instant) -> Option<Told> {
+    pub(crate) fn next_answer(
+        &mut self,
+        from: ShardId,
+        to: ShardId,
+        now: Instant,
+    ) -> Option<Feedback> {
         let pair = self.pair(from, to);
         take(&mut self.answers[pair], now)
     }
@@ -155,13 +165,13 @@ impl Rings {
     }
 }
 
-fn put<T>(ring: &mut Moving<T>, item: T, arrival: Instant) -> usize {
+fn put<T>(ring: &mut InTransit<T>, item: T, arrival: Instant) -> usize {
     let arrival = ring.back().map_or(arrival, |(last, _)| arrival.max(*last));
     ring.push_back((arrival, item));
     ring.len()
 }
 
-fn take<T>(ring: &mut Moving<T>, now: Instant) -> Option<T> {
+fn take<T>(ring: &mut InTransit<T>, now: Instant) -> Option<T> {
     if ring.front()?.0 > now {
         return None;
     }

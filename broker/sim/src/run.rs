@@ -16,7 +16,7 @@ pub struct Failure {
     pub seed: u64,
     /// Shards.
     pub shards: usize,
-    /// What was wrong.
+    /// The violated property.
     pub violation: Violation,
     /// What happened before, a line per event.
     pub trace: String,
@@ -34,7 +34,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Runs the seed with so many shards, and with a defect if the run is to fail.
+/// Runs one seed with `shards` shards, optionally with an injected defect.
 ///
 /// A run that fails is repeated to get its trace.
 ///
@@ -72,5 +72,5 @@ fn attempt(
             text: text.to_owned(),
         })
     });
-    (outcome, world.outside.trace.text())
+    (outcome, world.context.trace.text())
 }

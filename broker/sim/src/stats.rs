@@ -1,10 +1,10 @@
-//! What a run met: a simulator that never fills a ring proves nothing about full rings.
+//! Coverage counters: a run that never fills a ring proves nothing about full rings.
 
 use core::ops::AddAssign;
 
 macro_rules! stats {
     ($($(#[doc = $help:literal])+ $field:ident,)+) => {
-        /// How often things happened that the properties are about.
+        /// Coverage counters for the events that the properties depend on.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         pub struct Stats {
             $($(#[doc = $help])+ pub $field: u64,)+
@@ -62,7 +62,7 @@ stats! {
     retained_ahead,
     /// Deliveries dropped because a queue was full.
     queue_full,
-    /// Deliveries dropped because too much waited for clients that were away.
+    /// Deliveries dropped at the global limit for offline clients.
     waiting_full,
     /// Shared deliveries that went to another member.
     redispatched,
@@ -82,17 +82,17 @@ stats! {
     stopped,
     /// Starts with another number of shards.
     shards_changed,
-    /// Sessions that a start found.
+    /// Sessions recovered at startup.
     restored,
     /// Sessions that were resumed in another process than the one that they began in.
     resumed_after_start,
     /// Batches for the store.
     batches,
-    /// Questions to the store.
+    /// Store reads.
     questions,
-    /// Times that a shard told another one what is durable.
+    /// Durability watermarks sent between shards.
     watermarks,
-    /// Groups for which there was no room on the disk at first.
+    /// Commit groups that found the disk full.
     disk_full,
     /// Messages that went from client to client while the disk had failed.
     without_disk,
@@ -102,6 +102,6 @@ stats! {
     refused_connects,
     /// Connections that were refused because a shard could not keep up.
     overloaded,
-    /// Times that the injected defect did harm.
+    /// Times that the injected defect took effect.
     harmed,
 }

@@ -1,4 +1,4 @@
-//! The store beside the shards, and what is on its way between them.
+//! The store and its queues to the shards.
 
 use std::collections::VecDeque;
 
@@ -11,12 +11,13 @@ use crate::plan::{End, StorePlan};
 use crate::process::Process;
 use crate::violation::{Checked, Violation, ensure};
 
-/// Batches of a shard that wait when the store is called behind: far fewer than the ring takes.
+/// Pending batches per shard above which the store counts as lagging; far below the ring's
+/// capacity.
 const BEHIND: u64 = 32;
 
-/// What is on its way from the store to one shard.
+/// The requests and events in transit for one shard.
 #[derive(Debug, Default)]
-struct Side {
+struct ShardState {
     submitted: Sequence,
     asked: usize,
     /// In order.
@@ -31,13 +32,13 @@ pub(crate) struct Storage {
     store: MemoryStore,
     opened: Opened,
     plan: StorePlan,
-    sides: Vec<Side>,
+    shard_states: Vec<ShardState>,
     /// The last step found nothing to do.
     is_idle: bool,
 }
 
 impl Storage {
-    /// Opens what is left on a disk.
+    /// Opens the store on `disk`.
     pub(crate) fn open(
         disk: Disk,
         plan: StorePlan,
@@ -52,12 +53,12 @@ impl Storage {
             store,
             opened,
             plan,
-            sides: (0..shards).map(|_| Side::default()).collect(),
+            shard_states: (0..shards).map(|_| ShardState::default()).collect(),
             is_idle: false,
         })
     }
 
-    /// What engines must know of the store.
+    /// Store parameters for the engines.
     pub(crate) const fn opened(&self) -> Opened {
         self.opened
     }
@@ -67,26 +68,26 @@ impl Storage {
         self.store.image()
     }
 
-    /// How the store is.
+    /// The store's health.
     pub(crate) const fn state(&self) -> StoreState {
         self.store.state()
     }
 
-    /// Groups that had to wait for room.
+    /// Commit groups that waited for disk space.
     pub(crate) const fn full(&self) -> u64 {
         self.store.stats().full
     }
 
-    /// Whether it does not take what shards want written as fast as they do.
+    /// Whether the store is unhealthy or lags behind a shard.
     pub(crate) fn is_behind(&self) -> bool {
-        let shards = (0..).map(ShardId).zip(&self.sides);
+        let shards = (0..).map(ShardId).zip(&self.shard_states);
         let waits =
-            |(shard, side): (ShardId, &Side)| side.submitted.0 - self.store.written(shard).0;
+            |(shard, side): (ShardId, &ShardState)| side.submitted.0 - self.store.written(shard).0;
         self.state() != StoreState::Healthy || shards.map(waits).any(|waits| waits > BEHIND)
     }
 
-    /// Goes on for a while; true if anything was done.
-    pub(crate) fn go_on(&mut self, rng: &mut Rng) -> bool {
+    /// Runs a random number of steps. Returns whether any made progress.
+    pub(crate) fn advance(&mut self, rng: &mut Rng) -> bool {
         let mut has_moved = false;
         while rng.chance(self.plan.pace) {
             has_moved |= self.step();
@@ -94,14 +95,14 @@ impl Storage {
         has_moved
     }
 
-    /// Does one thing; false if there is none.
+    /// Runs one step. Returns false if idle.
     pub(crate) fn step(&mut self) -> bool {
         self.is_idle = !self.store.step();
         !self.is_idle
     }
 
-    /// Nothing goes wrong any more, until the process ends.
-    pub(crate) fn calm_down(&mut self) {
+    /// Disables disk faults for the rest of this process.
+    pub(crate) fn quiesce(&mut self) {
         let faults = FaultPlan {
             batches_max: REQUESTS_MAX,
             ..FaultPlan::calm(0)
@@ -118,7 +119,7 @@ impl Storage {
         self.store.change_plan(faults);
     }
 
-    /// The process ends; what is left on the disk.
+    /// Ends the process and returns the surviving disk.
     pub(crate) fn end(self, end: End) -> Disk {
         match end {
             End::Killed => self.store.kill(),
@@ -127,9 +128,9 @@ impl Storage {
         }
     }
 
-    /// Takes a batch of `shard`'s.
+    /// Submits a batch from `shard`.
     pub(crate) fn submit(&mut self, shard: ShardId, batch: Batch) -> Checked {
-        let side = &mut self.sides[shard.index()];
+        let side = &mut self.shard_states[shard.index()];
         let expected = Sequence(side.submitted.0 + 1);
         ensure(batch.sequence == expected, "contract", || {
             format!(
@@ -146,9 +147,9 @@ impl Storage {
         self.check_ring(shard)
     }
 
-    /// Takes a question of `shard`'s.
+    /// Submits a read from `shard`.
     pub(crate) fn ask(&mut self, shard: ShardId, request: RequestId, read: Read) -> Checked {
-        let side = &mut self.sides[shard.index()];
+        let side = &mut self.shard_states[shard.index()];
         side.asked += 1;
         self.is_idle = false;
         ensure(side.asked <= PENDING_READS_MAX, "bounds", || {
@@ -158,9 +159,9 @@ impl Storage {
         self.check_ring(shard)
     }
 
-    /// The ring to the store holds what it has not taken.
+    /// Checks that the pending requests fit in the ring to the store.
     fn check_ring(&self, shard: ShardId) -> Checked {
-        let side = &self.sides[shard.index()];
+        let side = &self.shard_states[shard.index()];
         let batches = side.submitted.0 - self.store.written(shard).0;
         let held = batches + side.asked as u64;
         ensure(held <= REQUESTS_MAX as u64, "bounds", || {
@@ -170,7 +171,7 @@ impl Storage {
 
     /// The next event that has come to `shard`.
     pub(crate) fn poll(&mut self, shard: ShardId, now: Instant, rng: &mut Rng) -> Option<Event> {
-        let side = &mut self.sides[shard.index()];
+        let side = &mut self.shard_states[shard.index()];
         while let Some(event) = self.store.poll(shard) {
             let due = now + rng.delay(self.plan.event_delay);
             if let Event::Answer(..) = event {
@@ -189,9 +190,9 @@ impl Storage {
             .map(|(_, event)| event)
     }
 
-    /// Whether nothing waits in it.
+    /// Whether no work is pending.
     pub(crate) fn is_quiet(&self) -> bool {
-        let is_told = |side: &Side| side.events.is_empty() && side.answers.is_empty();
-        self.is_idle && self.sides.iter().all(is_told)
+        let is_told = |side: &ShardState| side.events.is_empty() && side.answers.is_empty();
+        self.is_idle && self.shard_states.iter().all(is_told)
     }
 }

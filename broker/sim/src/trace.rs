@@ -1,4 +1,4 @@
-//! What happened last: kept only for a replay, printed when a seed fails.
+//! The trace of recent events, recorded during a replay and printed when a seed fails.
 
 use std::collections::VecDeque;
 use std::fmt::{Arguments, Write as _};
@@ -8,7 +8,7 @@ use wire_message::Instant;
 /// Lines kept. Full: the oldest is forgotten.
 const LINES_MAX: usize = 100_000;
 
-/// A log of events, or nothing at all when nobody will read it.
+/// An optional event log.
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
     lines: Option<VecDeque<String>>,
@@ -22,7 +22,7 @@ impl Trace {
         }
     }
 
-    /// Notes a line; costs nothing when nobody will read it.
+    /// Appends a line. Formatting is skipped if tracing is off.
     pub(crate) fn line(&mut self, now: Instant, text: Arguments<'_>) {
         let Some(lines) = &mut self.lines else { return };
         if lines.len() == LINES_MAX {

@@ -1,91 +1,94 @@
-//! A client that does not keep to the standard, and must not do harm to anybody but itself.
+//! A client that violates the protocol, which must not affect other clients.
 
 use wire_message::{Qos, ShardId, TopicRef};
 use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 
 use crate::links::LinkId;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 
-/// A client without a state of its own.
+/// A client without session state.
 #[derive(Debug, Default)]
-pub(crate) struct Vandal {
+pub(crate) struct FaultyClient {
     link: Option<LinkId>,
     unsent: Vec<u8>,
     reads: bool,
 }
 
-impl Vandal {
-    /// Does something; a new transport is to be accepted by the shard named.
+impl FaultyClient {
+    /// Runs one step. Returns a new transport, if any, and the shard that must accept it.
     pub(crate) fn act(
         &mut self,
         number: usize,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Option<(ShardId, LinkId)> {
         let Some(link) = self.link else {
-            return outside
+            return context
                 .rng
                 .chance(50)
-                .then(|| self.connect(number, outside));
+                .then(|| self.connect(number, context));
         };
         if self.reads {
             let mut ignored = Vec::new();
-            outside.links[link]
+            context.links[link]
                 .down
-                .read(&mut ignored, 1000, outside.now);
+                .read(&mut ignored, 1000, context.now);
         }
-        let sent = outside.links[link]
+        let sent = context.links[link]
             .up
-            .write(&self.unsent, outside.now, &mut outside.rng);
+            .write(&self.unsent, context.now, &mut context.rng);
         self.unsent.drain(..sent);
-        let is_over = outside.links[link].down.is_at_end(outside.now);
-        if is_over || outside.rng.chance(10) {
-            self.go(outside);
+        let is_over = context.links[link].down.is_at_end(context.now);
+        if is_over || context.rng.chance(10) {
+            self.go(context);
         } else if self.unsent.len() < 1_000 {
-            self.misbehave(number, outside);
+            self.misbehave(number, context);
         }
         None
     }
 
-    /// Goes without a word.
-    pub(crate) fn go(&mut self, outside: &mut Outside) {
+    /// Closes the connection without DISCONNECT.
+    pub(crate) fn go(&mut self, context: &mut SimContext) {
         if let Some(link) = self.link.take() {
-            let now = outside.now;
-            outside.links.close_by_client(link, now, &mut outside.rng);
+            let now = context.now;
+            context.links.close_by_client(link, now, &mut context.rng);
         }
         self.unsent.clear();
     }
 
-    fn connect(&mut self, number: usize, outside: &mut Outside) -> (ShardId, LinkId) {
-        let link = outside
+    fn connect(&mut self, number: usize, context: &mut SimContext) -> (ShardId, LinkId) {
+        let link = context
             .links
-            .open(outside.plan.pipe_bytes, outside.plan.pipe_delay);
-        let version = outside
+            .open(context.plan.pipe_bytes, context.plan.pipe_delay);
+        let version = context
             .rng
             .pick(&[Version::V31, Version::V311, Version::V5]);
-        outside.history.begin_connection(None);
-        outside.watches.open(link, None, version);
+        context.history.begin_connection(None);
+        context.monitors.open(link, None, version);
         self.link = Some(link);
-        self.reads = outside.rng.chance(500);
+        self.reads = context.rng.chance(500);
         let id = format!("vandal-{number}");
         let connect = Packet::Connect(Connect::new(version, &id));
         connect
             .encode(version, &mut self.unsent)
             .expect("a CONNECT without anything is short");
-        match outside.rng.below(8) {
-            // A version that the watch does not expect would be decoded wrongly: only damage.
+        match context.rng.below(8) {
+            // Only truncate: with a changed version, the monitor would misdecode the replies.
             0 => {
-                let place = outside.rng.below(self.unsent.len());
+                let place = context.rng.below(self.unsent.len());
                 self.unsent.truncate(place);
             }
             1 => self.unsent.clear(),
             _ => {}
         }
-        let shard = outside.rng.below(outside.plan.shards);
-        (ShardId(u8::try_from(shard).expect("few shards")), link)
+        let shard = context.rng.below(context.plan.shards);
+        (
+            ShardId(u8::try_from(shard).expect("the shard count is small")),
+            link,
+        )
     }
 
-    fn misbehave(&mut self, number: usize, outside: &mut Outside) {
-        let rng = &mut outside.rng;
+    fn misbehave(&mut self, number: usize, context: &mut SimContext) {
+        let rng = &mut context.rng;
         match rng.below(20) {
             0 => self
                 .unsent
@@ -95,7 +98,7 @@ impl Vandal {
                 let connect = Packet::Connect(Connect::new(Version::V311, "vandal"));
                 connect
                     .encode(Version::V311, &mut self.unsent)
-                    .expect("it is short");
+                    .expect("the size is within the limit");
             }
             // Reserved flags, packet id zero, QoS 3, a wildcard in a topic, a length without end.
             2 => self
@@ -109,7 +112,7 @@ impl Vandal {
                 .extend([0x36, 0x05, 0x00, 0x01, b'a', 0x00, 0x01]),
             5 => self.unsent.extend([0x30, 0x03, 0x00, 0x01, b'#']),
             6 => self.unsent.extend([0x30, 0xff, 0xff, 0xff, 0xff, 0xff]),
-            // Acknowledgements of what never was.
+            // Acknowledgements for unknown packet ids.
             7 => self
                 .unsent
                 .extend([0x40, 0x02, 0x00, 0x07, 0x62, 0x02, 0x00, 0x08]),
@@ -119,7 +122,7 @@ impl Vandal {
             // Many messages without an acknowledgement, [v5 3.3.4-9].
             9 => (1..200).for_each(|packet_id| self.publish(number, packet_id, Qos::ExactlyOnce)),
             10 => (1..50).for_each(|packet_id| self.publish(number, packet_id, Qos::AtLeastOnce)),
-            // Much that must be answered.
+            // A PINGREQ flood.
             11 => (0..5_000).for_each(|_| self.unsent.extend([0xc0, 0x00])),
             _ => {}
         }
@@ -128,13 +131,13 @@ impl Vandal {
     fn publish(&mut self, number: usize, packet_id: u16, qos: Qos) {
         let topic = format!("vandal/{number}");
         let topic = TopicRef::new(&topic).expect("the simulator's topics are valid");
-        // Three bytes: no number of a message of the history.
+        // Three bytes are too short to be mistaken for a message number.
         let mut publish = Publish::new(topic, b"bad");
         publish.qos = qos;
         publish.packet_id = PacketId::new(packet_id);
         let packet = Packet::Publish(publish);
         packet
             .encode(Version::V311, &mut self.unsent)
-            .expect("it is short");
+            .expect("the size is within the limit");
     }
 }

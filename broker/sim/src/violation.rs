@@ -1,4 +1,4 @@
-//! What the oracle found.
+//! Property violations.
 
 use core::fmt;
 
@@ -24,10 +24,10 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Nothing, or what is wrong.
+/// The result of a check.
 pub(crate) type Checked = Result<(), Violation>;
 
-/// Goes on if `holds`; `text` is made only if not.
+/// Returns a violation unless `holds`; `text` is evaluated lazily.
 pub(crate) fn ensure(
     holds: bool,
     property: &'static str,

@@ -1,4 +1,4 @@
-//! What the engines send, seen at the driver: every byte is decoded, whoever reads it.
+//! Monitors that decode all engine output, whether or not a client reads it.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -8,26 +8,26 @@ use wire_mqtt::{DecodeError, Frame, Packet, Publish, Side, Version, frame};
 
 use crate::history::{ClientNumber, History, PublishId, number_in};
 use crate::links::LinkId;
-use crate::outside::{DISK_GRACE, Outside};
+use crate::outside::{DISK_GRACE, SimContext};
 use crate::violation::{Checked, Violation, ensure};
 
 /// A connection as the engines see it.
 #[derive(Debug)]
-struct Watch {
+struct Monitor {
     client: Option<ClientNumber>,
     version: Version,
     sent: Vec<u8>,
     is_accepted: bool,
 }
 
-impl Watch {
+impl Monitor {
     /// Decodes a whole packet.
     fn decode<'a>(&self, packet: &'a [u8]) -> Result<Packet<'a>, DecodeError> {
         let decoded = Packet::decode(packet, self.version, Side::Client);
         if self.client.is_some() || decoded.is_ok() {
             return decoded;
         }
-        // The broker may not have understood what a vandal wanted to speak.
+        // The broker may not have recognized a faulty client's protocol version.
         let versions = [Version::V31, Version::V311, Version::V5];
         let other = versions.map(|version| Packet::decode(packet, version, Side::Client));
         other.into_iter().find(Result::is_ok).unwrap_or(decoded)
@@ -39,16 +39,16 @@ type Entries = BTreeMap<(PublishId, ShardId, ShardId), usize>;
 
 /// All connections that no engine has closed, and what went through the rings.
 #[derive(Debug, Default)]
-pub(crate) struct Watches {
-    open: BTreeMap<LinkId, Watch>,
+pub(crate) struct Monitors {
+    open: BTreeMap<LinkId, Monitor>,
     current: BTreeMap<ClientNumber, LinkId>,
     entries: Entries,
 }
 
-impl Watches {
+impl Monitors {
     /// A client connects.
     pub(crate) fn open(&mut self, link: LinkId, client: Option<ClientNumber>, version: Version) {
-        let watch = Watch {
+        let watch = Monitor {
             client,
             version,
             sent: Vec::new(),
@@ -131,7 +131,7 @@ impl Watches {
                 format!("{packet:?} before CONNACK on {link:?}")
             })?;
             if let Packet::Publish(publish) = &packet {
-                // What was sent before may be sent again.
+                // Retransmissions are exempt from expiry.
                 if !publish.dup {
                     is_alive(publish, link, history, now, grace)?;
                 }
@@ -140,9 +140,9 @@ impl Watches {
     }
 }
 
-/// A message is not sent after its life, [v5 3.3.2-5].
+/// Checks that an expired message is not sent, [v5 3.3.2-5].
 ///
-/// What is stored may wait for the disk when its delivery has begun already.
+/// `grace` covers a delivery that has begun and then waits for the disk.
 fn is_alive(
     publish: &Publish<'_>,
     link: LinkId,
@@ -157,7 +157,7 @@ fn is_alive(
     let (Some(expiry_s), Some(accepted)) = (message.expiry_s, message.accepted) else {
         return Ok(());
     };
-    // What was sent again is a new message to the broker, and began its life anew.
+    // A retransmission is a new message to the broker, and restarts the expiry interval.
     if message.transmissions.len() > 1 {
         return Ok(());
     }
@@ -168,13 +168,13 @@ fn is_alive(
     })
 }
 
-impl Outside {
+impl SimContext {
     /// An engine sends bytes to a client.
     pub(crate) fn sent(&mut self, link: LinkId, bytes: &[u8]) -> Checked {
         let stored = self.storage.as_ref();
         let wait = self.plan.settings.store_wait_max + DISK_GRACE;
         let grace = stored.map_or(Duration::ZERO, |_| wait);
-        self.watches
+        self.monitors
             .check(link, bytes, &self.history, self.now, grace)
     }
 }

@@ -1,4 +1,4 @@
-//! The whole: shards, clients, and chance that says who is next.
+//! The simulated shards and clients, and their random scheduler.
 
 mod calm;
 mod failure;
@@ -13,31 +13,31 @@ use store_model::limits::CHUNK_ENTRIES_MAX;
 use wire_message::ClientId;
 use wire_mqtt::ReasonCode;
 
-use crate::client::{Client, Kind, Mood};
+use crate::client::{Behavior, Client, Kind};
 use crate::driver::Driver;
 use crate::history::ClientNumber;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::plan::Plan;
 use crate::stats::Stats;
-use crate::vandal::Vandal;
+use crate::vandal::FaultyClient;
 use crate::violation::{Checked, Violation, ensure};
 
 /// A run.
 #[derive(Debug)]
 pub(crate) struct World {
-    pub(crate) outside: Outside,
+    pub(crate) context: SimContext,
     drivers: Vec<Driver>,
     clients: Vec<Client>,
-    vandals: Vec<Vandal>,
-    /// What the processes before counted.
+    faulty_clients: Vec<FaultyClient>,
+    /// Counters of earlier processes.
     past: Counters,
 }
 
 impl World {
     /// Shards without connections, clients that have not connected.
     pub(crate) fn new(plan: Plan, is_traced: bool) -> Self {
-        let mut outside = Outside::new(plan, is_traced);
-        let (clients, members) = (outside.plan.clients, outside.plan.members);
+        let mut context = SimContext::new(plan, is_traced);
+        let (clients, members) = (context.plan.clients, context.plan.members);
         let clients = (0..=clients + members)
             .map(|index| {
                 let kind = match index {
@@ -45,71 +45,71 @@ impl World {
                     _ if index <= clients => Kind::Ordinary,
                     _ => Kind::Member,
                 };
-                Client::new(ClientNumber(index), kind, &mut outside)
+                Client::new(ClientNumber(index), kind, &mut context)
             })
             .collect();
-        let vandals = (0..outside.plan.vandals)
-            .map(|_| Vandal::default())
+        let faulty_clients = (0..context.plan.faulty_clients)
+            .map(|_| FaultyClient::default())
             .collect();
         Self {
-            outside,
+            context,
             drivers: Vec::new(),
             clients,
-            vandals,
+            faulty_clients,
             past: Counters::default(),
         }
     }
 
-    /// Everything from the first connection to the last, and all properties.
+    /// Runs all phases and checks all properties.
     pub(crate) fn run(&mut self) -> Checked {
         self.start(Disk::new())?;
-        let steps = self.outside.plan.steps;
+        let steps = self.context.plan.steps;
         for number in 0..steps {
             if let Some(end) = self.end_due(number) {
                 self.restart(end)?;
             }
             self.step()?;
             if number % 512 == 0 {
-                self.look_at_queues()?;
+                self.check_queue_bounds()?;
             }
         }
-        self.calm_down()?;
-        self.look_at_all()?;
-        self.do_without_some()?;
-        self.look_at_retained()?;
-        let store = self.outside.plan.store.as_ref();
+        self.quiesce()?;
+        self.check_properties()?;
+        self.probe_offline_members()?;
+        self.probe_retained()?;
+        let store = self.context.plan.store.as_ref();
         if store.is_some_and(|store| store.fails_calm) {
-            self.do_without_disk()?;
+            self.probe_disk_failure()?;
         }
-        let ends = self.outside.plan.store.as_ref();
+        let ends = self.context.plan.store.as_ref();
         if let Some(end) = ends.and_then(|store| store.ends_calm) {
             self.restart(end)?;
-            self.calm_down()?;
-            self.look_at_all()?;
-            self.look_at_retained()?;
+            self.quiesce()?;
+            self.check_properties()?;
+            self.probe_retained()?;
         }
-        if self.outside.storage.is_none() && self.outside.rng.chance(300) {
+        if self.context.storage.is_none() && self.context.rng.chance(300) {
             return self.stop();
         }
-        self.see_everybody_off()?;
-        self.look_at_the_rest()
+        self.end_all_sessions()?;
+        self.check_disk_leaks()
     }
 
-    /// All properties that can be told from what happened.
-    fn look_at_all(&mut self) -> Checked {
+    /// Checks the properties of the history.
+    fn check_properties(&mut self) -> Checked {
         let counters = self.counters()?;
-        let owed = crate::property::check(&self.outside.history, &self.outside, &counters)?;
-        self.outside.stats.owed = owed;
-        self.outside.stats.tapped =
-            crate::property::check_tapped(&self.outside.history, &self.outside)?;
+        let owed = crate::property::check(&self.context.history, &self.context, &counters)?;
+        self.context.stats.owed = owed;
+        self.context.stats.tapped =
+            crate::property::check_tapped(&self.context.history, &self.context)?;
         Ok(())
     }
 
-    /// Queues hold no more than they may.
-    fn look_at_queues(&mut self) -> Checked {
-        let mut most = u64::from(self.outside.plan.settings.mqtt.queue.messages_max);
-        if self.outside.storage.is_some() {
-            // What is to be dropped for a new message is looked for on the disk.
+    /// Checks that queues stay within their limits.
+    fn check_queue_bounds(&mut self) -> Checked {
+        let mut most = u64::from(self.context.plan.settings.mqtt.queue.messages_max);
+        if self.context.storage.is_some() {
+            // A queue may overshoot while the entries to evict are read from disk.
             most += CHUNK_ENTRIES_MAX as u64;
         }
         for (_, gauges) in self.reports()? {
@@ -125,10 +125,10 @@ impl World {
         Ok(())
     }
 
-    /// What happened, in numbers.
+    /// The coverage counters of the run.
     pub(crate) fn stats(&mut self) -> Stats {
-        let mut stats = self.outside.stats;
-        stats.steps = self.outside.plan.steps as u64;
+        let mut stats = self.context.stats;
+        stats.steps = self.context.plan.steps as u64;
         if let Ok(counters) = self.counters() {
             stats.ring_full = counters.ring_full;
             stats.queue_full = counters.delivery_dropped_queue_full;
@@ -139,84 +139,84 @@ impl World {
         stats
     }
 
-    /// Time passes, and then somebody does something.
+    /// Advances time and schedules one random actor.
     fn step(&mut self) -> Checked {
-        let outside = &mut self.outside;
-        let often = outside
+        let context = &mut self.context;
+        let often = context
             .plan
             .pipe_delay
-            .max(outside.plan.ring_delay)
+            .max(context.plan.ring_delay)
             .max(Duration::from_micros(50));
-        let longest = match outside.rng.below(1000) {
+        let longest = match context.rng.below(1000) {
             0..30 => Duration::from_millis(500),
             30..300 => often,
             _ => often / 20,
         };
-        outside.now = outside.now + outside.rng.delay(longest);
-        if outside.rng.chance(outside.plan.breaks) {
-            self.break_a_link();
+        context.now = context.now + context.rng.delay(longest);
+        if context.rng.chance(context.plan.breaks) {
+            self.break_random_link();
         }
-        let kicks = self.outside.plan.kicks;
-        if self.outside.rng.chance(kicks) {
-            self.kick_somebody()?;
+        let kicks = self.context.plan.kicks;
+        if self.context.rng.chance(kicks) {
+            self.kick_random_client()?;
         }
-        let overloads = self.outside.plan.overloads;
-        if self.outside.rng.chance(overloads) {
-            let index = self.outside.rng.below(self.drivers.len());
+        let overloads = self.context.plan.overloads;
+        if self.context.rng.chance(overloads) {
+            let index = self.context.rng.below(self.drivers.len());
             self.drivers[index].overload();
         }
-        if let Some(storage) = &mut self.outside.storage {
-            storage.go_on(&mut self.outside.rng);
+        if let Some(storage) = &mut self.context.storage {
+            storage.advance(&mut self.context.rng);
         }
-        self.outside.is_disk_behind();
-        match self.outside.rng.below(20) {
+        self.context.is_disk_behind();
+        match self.context.rng.below(20) {
             0 => {
-                self.vandalise();
+                self.step_faulty_client();
                 Ok(())
             }
             1..10 => {
-                let index = self.outside.rng.below(self.drivers.len());
-                self.drivers[index].turn(&mut self.outside)
+                let index = self.context.rng.below(self.drivers.len());
+                self.drivers[index].turn(&mut self.context)
             }
             _ => {
-                let index = self.outside.rng.below(self.clients.len());
-                self.let_act(index, Mood::Random)
+                let index = self.context.rng.below(self.clients.len());
+                self.step_client(index, Behavior::Random)
             }
         }
     }
 
-    fn let_act(&mut self, index: usize, mood: Mood) -> Checked {
-        let arrival = self.clients[index].act(mood, &mut self.outside)?;
+    fn step_client(&mut self, index: usize, behavior: Behavior) -> Checked {
+        let arrival = self.clients[index].act(behavior, &mut self.context)?;
         if let Some((shard, link)) = arrival {
             self.drivers[shard.index()].connect(link);
         }
         Ok(())
     }
 
-    fn vandalise(&mut self) {
-        if self.vandals.is_empty() {
+    fn step_faulty_client(&mut self) {
+        if self.faulty_clients.is_empty() {
             return;
         }
-        let index = self.outside.rng.below(self.vandals.len());
-        if let Some((shard, link)) = self.vandals[index].act(index, &mut self.outside) {
+        let index = self.context.rng.below(self.faulty_clients.len());
+        if let Some((shard, link)) = self.faulty_clients[index].act(index, &mut self.context) {
             self.drivers[shard.index()].connect(link);
         }
     }
 
     /// The transport of some client, not of the observer, breaks.
-    fn break_a_link(&mut self) {
-        let index = 1 + self.outside.rng.below(self.clients.len() - 1);
+    fn break_random_link(&mut self) {
+        let index = 1 + self.context.rng.below(self.clients.len() - 1);
         if let Some(link) = self.clients[index].link() {
-            let now = self.outside.now;
-            self.outside.links[link].break_off(now);
-            self.outside.note(format_args!("{link:?} breaks"));
-            self.outside.stats.broken += 1;
+            let now = self.context.now;
+            self.context.links[link].abort(now);
+            self.context.note(format_args!("{link:?} breaks"));
+            self.context.stats.broken += 1;
         }
     }
 
     /// An administrator disconnects some client, not the observer.
-    fn kick_somebody(&mut self) -> Checked {
-        let index = 1 + self.outside.rng.below(self.clients.len() - 1);
+    fn kick_random_client(&mut self) -> Checked {
+        let index = 1 + self.context.rng.below(self.clients.len() - 1);
         let client = ClientId::new(&self.clients[index].kicked());
         for driver in &mut self.drivers {
             let reason = ReasonCode::AdministrativeAction;
@@ -224,7 +224,7 @@ impl World {
                 client: client.clone(),
                 reason,
             };
-            driver.input(Input::Control(Box::new(kick)), &mut self.outside)?;
+            driver.input(Input::Control(Box::new(kick)), &mut self.context)?;
         }
         Ok(())
     }
@@ -232,7 +232,7 @@ impl World {
     /// Counters of all shards.
     fn counters(&mut self) -> Result<Counters, Violation> {
         for driver in &mut self.drivers {
-            driver.note_drops(&mut self.outside)?;
+            driver.record_drops(&mut self.context)?;
         }
         let mut sum = self.past.clone();
         for (counters, _) in self.reports()? {
@@ -246,7 +246,7 @@ impl World {
         let mut reports = Vec::new();
         for driver in &mut self.drivers {
             let question = ControlInput::Report(QuestionId(1));
-            driver.input(Input::Control(Box::new(question)), &mut self.outside)?;
+            driver.input(Input::Control(Box::new(question)), &mut self.context)?;
             for output in driver.take_reports() {
                 if let ControlOutput::Report {
                     counters, gauges, ..

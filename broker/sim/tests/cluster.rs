@@ -9,20 +9,20 @@
 
 use broker_sim::{ClusterDefect, ClusterStats, run_cluster};
 
-use crate::seeds::{ALL, end_of, usual, wanted};
+use crate::seeds::{ALL, default_seeds, selected, tail};
 
-/// Parts in which the seeds run side by side.
+/// Number of parallel tests that share the seeds.
 const PARTS: u64 = 4;
 
 /// Lines of the trace of a failed seed.
 const LINES_SHOWN: usize = 150;
 
-/// Runs a part of the seeds, and sees that they met what the properties are about.
+/// Runs a share of the seeds and checks their coverage.
 fn part(part: u64) {
     let mut sum = ClusterStats::default();
     let mut failed = Vec::new();
-    for seed in wanted()
-        .unwrap_or_else(usual)
+    for seed in selected()
+        .unwrap_or_else(default_seeds)
         .filter(|seed| seed % PARTS == part)
     {
         match run_cluster(seed, None) {
@@ -36,7 +36,7 @@ fn part(part: u64) {
             Err(failure) => {
                 let (violation, trace) = *failure;
                 if failed.is_empty() {
-                    println!("{}", end_of(&trace, LINES_SHOWN));
+                    println!("{}", tail(&trace, LINES_SHOWN));
                 }
                 failed.push(format!("SIM_SEED={seed}: {violation}"));
             }
@@ -44,7 +44,7 @@ fn part(part: u64) {
     }
     println!("{sum:?}");
     assert!(failed.is_empty(), "{}", failed.join("\n"));
-    if wanted().unwrap_or_else(usual) == ALL {
+    if selected().unwrap_or_else(default_seeds) == ALL {
         let counts = [sum.taken, sum.moved, sum.merged, sum.kept, sum.sent_away];
         assert!(counts.iter().all(|count| *count > 0), "not met: {sum:?}");
     }
@@ -68,7 +68,7 @@ fn catch(defect: ClusterDefect, properties: &[&str]) {
     let failed = (0..20).find_map(|seed| run_cluster(seed, Some(defect)).err());
     let (violation, trace) = *failed.unwrap_or_else(|| panic!("{defect:?} was not seen"));
     let is_expected = properties.contains(&violation.property);
-    assert!(is_expected, "{}\n{violation}", end_of(&trace, LINES_SHOWN));
+    assert!(is_expected, "{}\n{violation}", tail(&trace, LINES_SHOWN));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The oracle sees what is wrong: each defect is caught, and by a property that is about it.
+//! Each injected defect is detected by a relevant property.
 
 #![allow(
     clippy::panic,
@@ -38,18 +38,18 @@ macro_rules! defects {
 }
 
 defects! {
-    bytes_that_are_lost_are_seen: BytesLost by ["well_formed", "delivered", "acknowledged", "liveness", "neighbours"],
-    a_close_that_is_forgotten_is_seen: CloseForgotten by ["takeover", "contract", "liveness"],
-    messages_that_change_places_are_seen: EntriesSwapped by ["ordered", "retained"],
-    a_message_that_is_doubled_is_seen: EntryDoubled by ["doubled"],
-    a_message_that_is_lost_is_seen: EntryDropped by ["acknowledged", "delivered", "wills", "shared"],
+    lost_bytes_are_detected: BytesLost by ["well_formed", "delivered", "acknowledged", "liveness", "neighbours"],
+    a_skipped_close_is_detected: CloseForgotten by ["takeover", "contract", "liveness"],
+    reordering_is_detected: EntriesSwapped by ["ordered", "retained"],
+    a_duplicate_is_detected: EntryDoubled by ["doubled"],
+    a_lost_message_is_detected: EntryDropped by ["acknowledged", "delivered", "wills", "shared"],
     an_entry_for_each_subscriber_is_seen: EntryPerSubscriber by ["entries"],
     a_connection_that_is_never_read_again_is_seen: ResumeForgotten by ["liveness", "neighbours"],
     a_retained_message_that_is_lost_is_seen: RetainedForgotten by ["retained"],
     a_batch_that_is_lost_is_seen: BatchLost by ["acknowledged", "liveness", "takeover", "retained", "unasked", "doubled", "shared", "returned", "wills", "well_formed", "leaks"],
     an_acknowledgement_before_the_disk_is_seen: DurableEarly by ["acknowledged", "takeover", "retained", "unasked", "doubled", "shared", "liveness"],
-    flights_that_a_start_does_not_find_are_seen: FlightsForgotten by ["doubled", "well_formed", "liveness", "acknowledged"],
-    receipts_that_a_start_does_not_find_are_seen: ReceiptsForgotten by ["doubled", "liveness"],
+    lost_inflight_records_are_detected: FlightsForgotten by ["doubled", "well_formed", "liveness", "acknowledged"],
+    lost_dedup_records_are_detected: ReceiptsForgotten by ["doubled", "liveness"],
     a_removal_that_is_lost_is_seen: RemovalLost by ["doubled", "leaks"],
     a_session_that_a_start_forgets_is_seen: SessionForgotten by ["takeover"],
     a_watermark_that_is_forgotten_is_seen: WatermarkForgotten by ["liveness"],

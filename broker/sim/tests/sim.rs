@@ -9,12 +9,12 @@
 
 use broker_sim::{Stats, run};
 
-use crate::seeds::{ALL, end_of, usual, wanted};
+use crate::seeds::{ALL, default_seeds, selected, tail};
 
 /// Lines of the trace of a failed seed among many.
 const LINES_SHOWN: usize = 200;
 
-/// Parts in which the seeds run side by side.
+/// Number of parallel tests that share the seeds.
 const PARTS: u64 = 8;
 
 fn run_all(seeds: impl Iterator<Item = (u64, usize)>) -> Stats {
@@ -28,28 +28,28 @@ fn run_all(seeds: impl Iterator<Item = (u64, usize)>) -> Stats {
     sum
 }
 
-/// The trace for whoever replays a seed; its end for whoever runs many.
+/// The whole trace for a single seed, otherwise its tail.
 fn shown(trace: &str) -> &str {
-    if wanted().is_some_and(|seeds| seeds.end - seeds.start == 1) {
+    if selected().is_some_and(|seeds| seeds.end - seeds.start == 1) {
         return trace;
     }
-    end_of(trace, LINES_SHOWN)
+    tail(trace, LINES_SHOWN)
 }
 
-/// Runs a part of the seeds, and sees that they met what the properties are about.
+/// Runs a share of the seeds and checks their coverage.
 fn part(part: u64) {
-    if let Some(seeds) = wanted() {
+    if let Some(seeds) = selected() {
         let of_part = seeds.filter(|seed| seed % PARTS == part);
         let sum = run_all(of_part.flat_map(|seed| [1, 2, 3, 4].map(|shards| (seed, shards))));
         println!("{sum:#?}");
         return;
     }
     let shards = |seed: u64| [1, 2, 2, 3, 4, 4][usize::try_from(seed / PARTS % 6).expect("small")];
-    let of_part = usual().filter(|seed| seed % PARTS == part);
+    let of_part = default_seeds().filter(|seed| seed % PARTS == part);
     let sum = run_all(of_part.map(|seed| (seed, shards(seed))));
     println!("{sum:#?}");
-    if usual() != ALL {
-        // A few seeds need not meet every rare event.
+    if default_seeds() != ALL {
+        // A few seeds need not cover every rare event.
         return;
     }
     for (name, count) in sum.iter().filter(|(name, _)| *name != "harmed") {

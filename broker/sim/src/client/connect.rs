@@ -1,4 +1,4 @@
-//! Coming and going.
+//! Connecting and disconnecting.
 
 use core::num::NonZeroU16;
 
@@ -10,24 +10,23 @@ use wire_mqtt::{
 };
 
 use super::wire::{Ghost, Wire};
-use super::{Client, Kind, Mood};
+use super::{Behavior, Client, Kind};
 use crate::history::{Ending, PublishId, Published, Seq};
 use crate::links::LinkId;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
-/// A session that outlives everything that happens in a run, seconds.
+/// A session expiry interval longer than any run, in seconds.
 pub(super) const LONG_S: u32 = 100_000;
 
-/// What 3.x sessions outlive their connections by, seconds: the default of the settings.
+/// The default expiry interval of MQTT 3.x sessions, in seconds.
 const V3_EXPIRY_S: u32 = 7_200;
 
-/// What a CONNECT says.
+/// The parameters of the CONNECT packet.
 #[derive(Clone, Debug)]
 pub(crate) struct Wish {
     /// When it was sent.
     pub(super) sent: Seq,
-    /// Clean start.
     pub(super) clean_start: bool,
     /// Session expiry, seconds.
     pub(super) expiry_s: u32,
@@ -37,7 +36,7 @@ pub(crate) struct Wish {
     pub(super) receive_max: Option<NonZeroU16>,
     /// Topic alias maximum.
     pub(super) aliases_max: u16,
-    /// What CONNACK must say about the session, if that is certain.
+    /// The expected Session Present flag, if it is predictable.
     expects: Option<bool>,
     /// Will and delay.
     will: Option<(PublishId, u32)>,
@@ -45,55 +44,58 @@ pub(crate) struct Wish {
 
 impl Client {
     /// Connects, if the client wants to.
-    pub(super) fn come(
+    pub(super) fn maybe_connect(
         &mut self,
-        mood: Mood,
-        outside: &mut Outside,
+        behavior: Behavior,
+        context: &mut SimContext,
     ) -> Result<Option<(ShardId, LinkId)>, Violation> {
-        let pending = self.memory.pending.map(|link| &outside.links[link]);
+        let pending = self.memory.pending.map(|link| &context.links[link]);
         if pending.is_some_and(|link| link.closed_by_broker.is_none()) {
             return Ok(None);
         }
-        let wants = match mood {
-            Mood::Random => self.kind == Kind::Observer || outside.rng.chance(100),
-            Mood::Calm => true,
-            Mood::Leaving => !self.has_left,
+        let wants = match behavior {
+            Behavior::Random => self.kind == Kind::Observer || context.rng.chance(100),
+            Behavior::Calm => true,
+            Behavior::Leaving => !self.has_left,
         };
-        wants.then(|| self.connect(mood, outside)).transpose()
+        wants.then(|| self.connect(behavior, context)).transpose()
     }
 
-    /// Connects, also if there is a connection: that one is taken over.
+    /// Connects, taking over any existing connection.
     pub(super) fn connect(
         &mut self,
-        mood: Mood,
-        outside: &mut Outside,
+        behavior: Behavior,
+        context: &mut SimContext,
     ) -> Result<(ShardId, LinkId), Violation> {
         if let Some(wire) = self.wire.take() {
-            self.ended(&wire, Ending::TakenOver, outside);
+            self.ended(&wire, Ending::TakenOver, context);
             self.ghosts.push(Ghost::new(wire, false));
         }
-        let (capacity, delay) = (outside.plan.pipe_bytes, outside.plan.pipe_delay);
-        let link = outside.links.open(capacity, delay);
-        outside.history.begin_connection(Some(self.number));
-        outside.watches.open(link, Some(self.number), self.version);
-        let wish = self.wish(mood, link, outside);
-        outside.note(format_args!("{} connects on {link:?}: {wish:?}", self.id));
+        let (capacity, delay) = (context.plan.pipe_bytes, context.plan.pipe_delay);
+        let link = context.links.open(capacity, delay);
+        context.history.begin_connection(Some(self.number));
+        context.monitors.open(link, Some(self.number), self.version);
+        let wish = self.wish(behavior, link, context);
+        context.note(format_args!("{} connects on {link:?}: {wish:?}", self.id));
         let mut wire = Wire::new(link, wish);
-        self.send_connect(&mut wire, outside)?;
+        self.send_connect(&mut wire, context)?;
         self.wire = Some(wire);
-        let shard = outside.rng.below(outside.plan.shards);
-        Ok((ShardId(u8::try_from(shard).expect("few shards")), link))
+        let shard = context.rng.below(context.plan.shards);
+        Ok((
+            ShardId(u8::try_from(shard).expect("the shard count is small")),
+            link,
+        ))
     }
 
-    fn wish(&mut self, mood: Mood, link: LinkId, outside: &mut Outside) -> Wish {
-        let rng = &mut outside.rng;
-        let is_settled = mood != Mood::Random || self.kind == Kind::Observer;
-        let clean_start = mood == Mood::Leaving
+    fn wish(&mut self, behavior: Behavior, link: LinkId, context: &mut SimContext) -> Wish {
+        let rng = &mut context.rng;
+        let is_settled = behavior != Behavior::Random || self.kind == Kind::Observer;
+        let clean_start = behavior == Behavior::Leaving
             || self.version == Version::V31
             || self.memory.is_uncertain
             || (!is_settled && rng.chance(200));
         let expiry_s = match self.version {
-            _ if mood == Mood::Leaving || self.kind == Kind::Passing => 0,
+            _ if behavior == Behavior::Leaving || self.kind == Kind::Transient => 0,
             Version::V31 | Version::V311 if clean_start => 0,
             Version::V31 | Version::V311 => V3_EXPIRY_S,
             Version::V5 if is_settled => LONG_S,
@@ -103,47 +105,47 @@ impl Client {
             _ if clean_start || self.memory.session.is_none() => Some(false),
             0 => Some(false),
             V3_EXPIRY_S.. => Some(true),
-            short_s => self.has_expired(short_s, outside).then_some(false),
+            short_s => self.has_expired(short_s, context).then_some(false),
         };
         let is_v5 = self.version == Version::V5;
         let mut wish = Wish {
-            sent: outside.history.next(),
+            sent: context.history.next(),
             clean_start,
             expiry_s,
             // A large packet through a small pipe may take longer than a short keep alive.
-            keep_alive_s: if outside.plan.is_slow() {
-                outside.rng.pick(&[0, 60])
+            keep_alive_s: if context.plan.is_slow() {
+                context.rng.pick(&[0, 60])
             } else {
-                outside.rng.pick(&[0, 5, 60])
+                context.rng.pick(&[0, 5, 60])
             },
-            receive_max: outside
+            receive_max: context
                 .rng
                 .pick(&[None, NonZeroU16::new(1), NonZeroU16::new(10)]),
-            aliases_max: outside.rng.pick(&[0, 2, 10]),
+            aliases_max: context.rng.pick(&[0, 2, 10]),
             expects,
             will: None,
         };
         if self.kind == Kind::Observer || !is_v5 {
             wish.receive_max = None;
         }
-        if self.kind == Kind::Ordinary && outside.rng.chance(400) {
+        if self.kind == Kind::Ordinary && context.rng.chance(400) {
             let delay_s = if is_v5 {
-                outside.rng.pick(&[0, 0, 1, 5])
+                context.rng.pick(&[0, 0, 1, 5])
             } else {
                 0
             };
-            wish.will = Some((self.make_will(outside), delay_s));
-            outside.history.connection(link).will = wish.will;
+            wish.will = Some((self.make_will(context), delay_s));
+            context.history.connection(link).will = wish.will;
         }
         wish
     }
 
-    fn make_will(&self, outside: &mut Outside) -> PublishId {
-        outside.history.publish(Published {
+    fn make_will(&self, context: &mut SimContext) -> PublishId {
+        context.history.publish(Published {
             publisher: self.number,
             session: None,
             topic: format!("will/{}", self.number.0),
-            qos: outside
+            qos: context
                 .rng
                 .pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]),
             retain: false,
@@ -158,10 +160,10 @@ impl Client {
         })
     }
 
-    fn send_connect(&mut self, wire: &mut Wire, outside: &Outside) -> Checked {
+    fn send_connect(&mut self, wire: &mut Wire, context: &SimContext) -> Checked {
         let wish = wire.wish.clone();
         let will = wish.will.map(|(id, delay_s)| {
-            let message = &outside.history.published[id.0];
+            let message = &context.history.published[id.0];
             (message, message.payload(id), delay_s)
         });
         let will = will.as_ref().map(|(message, payload, delay_s)| Will {
@@ -187,13 +189,13 @@ impl Client {
             ..Connect::new(self.version, &self.id)
         };
         self.protocol
-            .connect(&connect, outside.now, &mut wire.unsent)
-            .map_err(impossible)
+            .connect(&connect, context.now, &mut wire.unsent)
+            .map_err(verb_violation)
     }
 
     /// CONNACK arrived.
-    pub(super) fn handle_connack(&mut self, present: bool, outside: &mut Outside) -> Checked {
-        let wire = self.wire.as_mut().expect("the packet came from it");
+    pub(super) fn handle_connack(&mut self, present: bool, context: &mut SimContext) -> Checked {
+        let wire = self.wire.as_mut().expect("a packet implies a connection");
         let (link, wish) = (wire.link, wire.wish.clone());
         // [v5 3.1.2-4] to [v5 3.1.2-6], [v5 3.2.2-2], [v5 3.2.2-3], [v311 3.2.2-1] to
         // [v311 3.2.2-3]
@@ -208,22 +210,22 @@ impl Client {
             },
         )?;
         wire.is_up = true;
-        let is_lost = !present && self.must_have_survived(link, &wish, outside);
+        let is_lost = !present && self.must_have_survived(link, &wish, context);
         ensure(!is_lost, "takeover", || {
             format!(
                 "{} on {link:?}: its session ended with the process",
                 self.id
             )
         })?;
-        outside.stats.resumed_after_start += u64::from(present && self.has_restarted(outside));
-        self.forget_retained(outside);
-        let now = outside.history.next();
-        outside.stats.connected += 1;
-        outside.stats.resumed += u64::from(present);
+        context.stats.resumed_after_start += u64::from(present && self.has_restarted(context));
+        self.forget_retained(context);
+        let now = context.history.next();
+        context.stats.connected += 1;
+        context.stats.resumed += u64::from(present);
         let kept = self.memory.session.filter(|_| present);
         let session = kept.unwrap_or_else(|| {
             if let Some(former) = self.memory.session {
-                outside
+                context
                     .history
                     .session(former)
                     .ended
@@ -231,36 +233,36 @@ impl Client {
             }
             self.memory.unreleased.clear();
             self.memory.retained.clear();
-            outside.history.begin_session(self.number, wish.sent)
+            context.history.begin_session(self.number, wish.sent)
         });
         self.memory.session = Some(session);
         self.memory.expiry_s = wish.expiry_s;
         self.memory.is_uncertain = false;
-        let connection = outside.history.connection(link);
+        let connection = context.history.connection(link);
         connection.session = Some(session);
-        connection.connected = Some((now, outside.now));
+        connection.connected = Some((now, context.now));
         connection.is_resumed = present;
         connection.is_session_short = wish.expiry_s == 0;
-        self.note_resent(outside);
+        self.record_resent(context);
         Ok(())
     }
 
-    /// Says goodbye and closes, ending the session if this is the last time.
-    pub(super) fn leave(&mut self, outside: &mut Outside) -> Checked {
+    /// Disconnects, and ends the session if this connection can.
+    pub(super) fn leave(&mut self, context: &mut SimContext) -> Checked {
         let Some(wire) = self.wire.as_ref().filter(|wire| wire.is_up) else {
             return Ok(());
         };
         let is_session_ended = wire.wish.expiry_s == 0 || self.version == Version::V5;
         self.has_left = is_session_ended;
-        self.say_goodbye(is_session_ended, ReasonCode::Success, outside)
+        self.send_disconnect(is_session_ended, ReasonCode::Success, context)
     }
 
-    /// Sends DISCONNECT; the connection closes when it is out.
-    pub(super) fn say_goodbye(
+    /// Sends DISCONNECT; the connection closes once it is flushed.
+    pub(super) fn send_disconnect(
         &mut self,
         ends_session: bool,
         reason: ReasonCode,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
         if !self.is_connected() {
             return Ok(());
@@ -278,68 +280,68 @@ impl Client {
         };
         self.protocol
             .disconnect(&disconnect, &mut wire.unsent)
-            .map_err(impossible)?;
+            .map_err(verb_violation)?;
         let is_clean = reason == ReasonCode::Success || self.version != Version::V5;
         if is_clean {
-            let end = wire.end(outside);
-            outside.history.connection(wire.link).disconnect_end = Some(end);
+            let end = wire.end(context);
+            context.history.connection(wire.link).disconnect_end = Some(end);
         }
-        outside.note(format_args!(
+        context.note(format_args!(
             "{} says goodbye on {:?}: {disconnect:?}",
             self.id, wire.link
         ));
         self.ended(
             &wire,
             if is_clean { Ending::Clean } else { Ending::Cut },
-            outside,
+            context,
         );
         if is_changed {
             // Should the packet be lost, the session is still there.
             self.memory.is_uncertain = true;
-            self.end_session(outside);
+            self.end_session(context);
         }
         self.ghosts.push(Ghost::new(wire, true));
         Ok(())
     }
 
-    /// Closes without a word.
-    pub(super) fn cut(&mut self, outside: &mut Outside) {
+    /// Closes the connection without DISCONNECT.
+    pub(super) fn cut(&mut self, context: &mut SimContext) {
         let Some(wire) = self.wire.take() else { return };
         self.protocol.connection_lost();
-        outside.note(format_args!("{} cuts {:?}", self.id, wire.link));
-        let now = outside.now;
-        outside
+        context.note(format_args!("{} cuts {:?}", self.id, wire.link));
+        let now = context.now;
+        context
             .links
-            .close_by_client(wire.link, now, &mut outside.rng);
-        self.ended(&wire, Ending::Cut, outside);
+            .close_by_client(wire.link, now, &mut context.rng);
+        self.ended(&wire, Ending::Cut, context);
     }
 
-    /// Notes that a connection is over for the client.
-    pub(super) fn ended(&mut self, wire: &Wire, ending: Ending, outside: &mut Outside) {
-        let seq = outside.history.next();
-        let now = outside.now;
-        outside.history.connection(wire.link).ended = Some((seq, now, ending));
+    /// Records the end of a connection as the client sees it.
+    pub(super) fn ended(&mut self, wire: &Wire, ending: Ending, context: &mut SimContext) {
+        let seq = context.history.next();
+        let now = context.now;
+        context.history.connection(wire.link).ended = Some((seq, now, ending));
         if wire.is_up {
             if wire.wish.expiry_s == 0 {
-                self.end_session(outside);
+                self.end_session(context);
             }
         } else {
-            // Whether the broker saw CONNECT is not known, and so not whose session is there.
+            // The broker may or may not have processed CONNECT, so the session state is unknown.
             let keeps = self.memory.expiry_s >= V3_EXPIRY_S && wire.wish.expiry_s >= V3_EXPIRY_S;
             self.memory.is_uncertain |= wire.wish.clean_start || !keeps;
             self.memory.pending = Some(wire.link);
         }
     }
 
-    fn end_session(&self, outside: &mut Outside) {
-        let seq = outside.history.next();
+    fn end_session(&self, context: &mut SimContext) {
+        let seq = context.history.next();
         if let Some(session) = self.memory.session {
-            outside.history.session(session).ended.get_or_insert(seq);
+            context.history.session(session).ended.get_or_insert(seq);
         }
     }
 }
 
-/// The simulator asks only for what can be done.
-pub(super) fn impossible(error: VerbError) -> Violation {
+/// Converts a client error to a violation: the simulator makes only valid requests.
+pub(super) fn verb_violation(error: VerbError) -> Violation {
     Violation::new("well_formed", error.to_string())
 }

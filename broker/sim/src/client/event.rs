@@ -1,4 +1,4 @@
-//! What the broker told a client, kept until the client's turn to think about it.
+//! Protocol events, buffered until the client handles them.
 
 use wire_client::Event;
 use wire_message::Qos;
@@ -8,8 +8,8 @@ use super::publish::USER_PROPERTY;
 
 /// An event without borrowed parts.
 #[derive(Clone, Debug)]
-pub(super) enum Happened {
-    /// A message of a session that the broker forgot.
+pub(super) enum OwnedEvent {
+    /// An in-flight message of a session that the broker discarded.
     Abandoned(PacketId),
     /// CONNACK.
     Connected {
@@ -28,42 +28,38 @@ pub(super) enum Happened {
     Released(PacketId),
     /// CONNACK with an error.
     Refused(ReasonCode),
-    /// PUBREL for what was released before.
+    /// A duplicate PUBREL.
     Repeated,
     /// SUBACK.
     Subscribed(PacketId, Vec<ReasonCode>),
     /// UNSUBACK.
     Unsubscribed(PacketId),
-    /// Something that must not come to a client that keeps to the standard.
+    /// A packet that a conforming client must never receive.
     Unexpected(String),
     /// PINGRESP.
     Pong,
 }
 
-/// A message as it came.
+/// A received message.
 #[derive(Clone, Debug)]
 pub(super) struct Arrival {
-    /// Where.
     pub(super) topic: String,
-    /// The application's bytes.
     pub(super) payload: Vec<u8>,
-    /// How.
     pub(super) qos: Qos,
     /// The RETAIN flag.
     pub(super) retain: bool,
     /// The DUP flag.
     pub(super) dup: bool,
-    /// What to acknowledge.
     pub(super) packet_id: Option<PacketId>,
     /// Seconds left.
     pub(super) expiry_s: Option<u32>,
     /// Subscription identifiers.
     pub(super) identifiers: Vec<u32>,
-    /// Whether it has the user property that some messages have, and no other.
+    /// Whether its user properties are exactly the simulator's marker.
     pub(super) has_property: bool,
 }
 
-impl From<Event<'_>> for Happened {
+impl From<Event<'_>> for OwnedEvent {
     fn from(event: Event<'_>) -> Self {
         match event {
             Event::Abandoned(packet_id) => Self::Abandoned(packet_id),

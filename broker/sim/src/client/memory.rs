@@ -1,4 +1,4 @@
-//! What a client remembers of its session beside what the protocol asks for.
+//! Session state that a client tracks in addition to the protocol state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,24 +7,23 @@ use wire_mqtt::PacketId;
 use crate::history::{PublishId, SessionId};
 use crate::links::LinkId;
 
-/// What a client knows of its session.
+/// The client's view of its session.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     /// The session, if the client may have one.
     pub(super) session: Option<SessionId>,
     /// How long the session outlives a connection, seconds.
     pub(super) expiry_s: u32,
-    /// Whether something was sent of which the client does not know whether it ended the session:
-    /// only a clean start makes sure.
+    /// Whether an unconfirmed packet may have ended the session. Only a clean start resolves this.
     pub(super) is_uncertain: bool,
-    /// A connection whose CONNECT may still be under way: another one could overtake it.
+    /// A connection whose CONNECT may be in transit, and could be overtaken by a new one.
     pub(super) pending: Option<LinkId>,
-    /// Which messages the packet ids of unfinished deliveries stand for.
+    /// In-flight publishes by packet id.
     pub(super) outbound: BTreeMap<PacketId, PublishId>,
     /// QoS 2 messages that arrived and were not released.
     pub(super) unreleased: BTreeSet<PacketId>,
-    /// Those of them that were retained: they are not stored, and a new process does not know them.
+    /// The retained subset of `unreleased`. These deliveries are not persisted across restarts.
     pub(super) retained: BTreeSet<PacketId>,
-    /// The process that the client spoke with last.
+    /// The broker process that the client last connected to.
     pub(super) process: u32,
 }

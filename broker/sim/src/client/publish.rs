@@ -4,69 +4,69 @@ use wire_client::VerbError;
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{PacketId, Publish, PublishProperties, ReasonCode, UserProperties, Version};
 
-use super::connect::impossible;
+use super::connect::verb_violation;
 use super::{Client, Kind};
 use crate::history::{PublishId, Published, Transmission};
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
 /// The user property of messages that have one.
 pub(super) const USER_PROPERTY: (&str, &str) = ("colour", "blue");
 
 impl Client {
-    /// Publishes something somewhere, if there is room in the window.
-    pub(super) fn publish(&mut self, outside: &mut Outside) -> Checked {
-        let mut topic = self.topic(outside);
-        let bursts = if outside.plan.is_selective() {
+    /// Publishes to a random topic, if the in-flight window has room.
+    pub(super) fn publish(&mut self, context: &mut SimContext) -> Checked {
+        let mut topic = self.topic(context);
+        let bursts = if context.plan.is_selective() {
             300
         } else {
             100
         };
-        if !outside.rng.chance(bursts) {
-            return self.publish_to(topic, outside);
+        if !context.rng.chance(bursts) {
+            return self.publish_to(topic, context);
         }
         // A burst, which the broker is likely to read at once: on one topic, or on ones that were never used.
-        let qos = outside.rng.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce]);
-        let (retain, is_new) = (outside.rng.chance(400), outside.rng.chance(500));
-        if self.kind != Kind::Passing && outside.rng.chance(400) {
-            let clients = u32::try_from(outside.plan.clients).expect("a run has few clients");
-            topic = format!("inbox/{}/0", outside.rng.between(1, clients));
+        let qos = context.rng.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce]);
+        let (retain, is_new) = (context.rng.chance(400), context.rng.chance(500));
+        if self.kind != Kind::Transient && context.rng.chance(400) {
+            let clients = u32::try_from(context.plan.clients).expect("a run has few clients");
+            topic = format!("inbox/{}/0", context.rng.between(1, clients));
         }
-        for _ in 0..outside.rng.between(2, 6) {
+        for _ in 0..context.rng.between(2, 6) {
             if is_new {
                 topic.truncate(topic.rfind('/').map_or(0, |slash| slash + 1));
-                topic += &(outside.history.published.len() + 1_000).to_string();
+                topic += &(context.history.published.len() + 1_000).to_string();
             }
-            self.publish_as(topic.clone(), (qos, retain), outside)?;
+            self.publish_as(topic.clone(), (qos, retain), context)?;
         }
         Ok(())
     }
 
     /// Publishes something to `topic`, if there is room in the window.
-    pub(crate) fn publish_to(&mut self, topic: String, outside: &mut Outside) -> Checked {
-        let rng = &mut outside.rng;
+    pub(crate) fn publish_to(&mut self, topic: String, context: &mut SimContext) -> Checked {
+        let rng = &mut context.rng;
         let qos = rng.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
         let retain = rng.chance(250);
-        self.publish_as(topic, (qos, retain), outside)
+        self.publish_as(topic, (qos, retain), context)
     }
 
     fn publish_as(
         &mut self,
         topic: String,
         (qos, retain): (Qos, bool),
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
         if !self.is_connected() {
             return Ok(());
         }
-        let rng = &mut outside.rng;
-        let needs_disk = self.kind != Kind::Passing;
+        let rng = &mut context.rng;
+        let needs_disk = self.kind != Kind::Transient;
         let delay_s = (needs_disk && rng.chance(30)).then(|| rng.between(1, 3));
         let retain = needs_disk && delay_s.is_none() && retain;
         let payload_bytes = match rng.below(20) {
             0 if retain => 0,
-            1 => outside.plan.payload_bytes_max,
-            _ => 4 + rng.between(0, outside.plan.payload_bytes_max.min(40)),
+            1 => context.plan.payload_bytes_max,
+            _ => 4 + rng.between(0, context.plan.payload_bytes_max.min(40)),
         };
         let is_v5 = self.version == Version::V5;
         let may_expire = is_v5 && delay_s.is_none() && rng.chance(100);
@@ -85,30 +85,30 @@ impl Client {
             acknowledged: None,
             may_be_lost: false,
         };
-        let id = PublishId(outside.history.published.len());
-        let packet_id = match self.transmit(id, &published, outside) {
+        let id = PublishId(context.history.published.len());
+        let packet_id = match self.transmit(id, &published, context) {
             Err(VerbError::WindowFull) => return Ok(()),
-            other => other.map_err(impossible)?,
+            other => other.map_err(verb_violation)?,
         };
         let Some(wire) = &self.wire else {
             return Ok(());
         };
-        let (link, end) = (wire.link, wire.end(outside));
-        outside.note(format_args!(
+        let (link, end) = (wire.link, wire.end(context));
+        context.note(format_args!(
             "{} publishes {} on {} {link:?}: {qos:?} {packet_id:?} retain {retain} expiry {:?} size {payload_bytes}",
             self.id, id.0, published.topic, published.expiry_s
         ));
-        let sent = outside.history.next();
-        outside.history.publish(published);
-        outside.history.published[id.0]
+        let sent = context.history.next();
+        context.history.publish(published);
+        context.history.published[id.0]
             .transmissions
             .push(Transmission { sent });
-        outside
+        context
             .history
             .connection(link)
             .awaiting
             .push_back((end, id));
-        outside.stats.published += 1;
+        context.stats.published += 1;
         if let Some(packet_id) = packet_id {
             self.memory.outbound.insert(packet_id, id);
         }
@@ -119,7 +119,7 @@ impl Client {
         &mut self,
         id: PublishId,
         message: &Published,
-        outside: &Outside,
+        context: &SimContext,
     ) -> Result<Option<PacketId>, VerbError> {
         let wire = self.wire.as_mut().ok_or(VerbError::NotConnected)?;
         let payload = message.payload(id);
@@ -144,29 +144,29 @@ impl Client {
             ..Publish::new(topic, &payload)
         };
         self.protocol
-            .publish(&publish, outside.now, &mut wire.unsent)
+            .publish(&publish, context.now, &mut wire.unsent)
     }
 
-    /// Notes that what was not acknowledged is sent again, now or as the window allows.
-    pub(super) fn note_resent(&self, outside: &mut Outside) {
+    /// Records the retransmission of unacknowledged messages, which the window may defer.
+    pub(super) fn record_resent(&self, context: &mut SimContext) {
         let Some(wire) = &self.wire else { return };
-        let (link, end) = (wire.link, wire.end(outside));
+        let (link, end) = (wire.link, wire.end(context));
         for id in self.memory.outbound.values() {
-            let sent = outside.history.next();
-            outside.history.published[id.0]
+            let sent = context.history.next();
+            context.history.published[id.0]
                 .transmissions
                 .push(Transmission { sent });
-            outside
+            context
                 .history
                 .connection(link)
                 .awaiting
                 .push_back((end, *id));
-            outside.stats.resent += 1;
+            context.stats.resent += 1;
         }
     }
 
-    /// PUBREC arrived: the message is the broker's.
-    pub(super) fn handle_received(&self, packet_id: PacketId, outside: &mut Outside) -> Checked {
+    /// Handles PUBREC, which transfers ownership of the message to the broker.
+    pub(super) fn handle_received(&self, packet_id: PacketId, context: &mut SimContext) -> Checked {
         let id = self.memory.outbound.get(&packet_id).copied();
         ensure(id.is_some(), "acknowledged", || {
             format!(
@@ -175,8 +175,8 @@ impl Client {
             )
         })?;
         if let Some(id) = id {
-            let now = outside.history.next();
-            outside.history.published[id.0]
+            let now = context.history.next();
+            context.history.published[id.0]
                 .acknowledged
                 .get_or_insert(now);
         }
@@ -188,25 +188,25 @@ impl Client {
         &mut self,
         packet_id: PacketId,
         reason: ReasonCode,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
-        if reason == ReasonCode::QuotaExceeded && outside.may_disk_fail() {
-            outside.stats.refused += 1;
+        if reason == ReasonCode::QuotaExceeded && context.may_disk_fail() {
+            context.stats.refused += 1;
             self.memory.outbound.remove(&packet_id);
             return Ok(());
         }
-        // Nothing else that these clients publish may be refused; who is not there, matters not.
+        // No other refusal is allowed. Having no matching subscribers is not an error.
         ensure(
             !reason.is_error() || reason == ReasonCode::PacketIdentifierNotFound,
             "acknowledged",
             || format!("{}: {packet_id:?} was refused: {reason:?}", self.id),
         )?;
-        self.handle_received(packet_id, outside)?;
+        self.handle_received(packet_id, context)?;
         self.memory.outbound.remove(&packet_id);
         Ok(())
     }
 
-    /// The broker has forgotten the session, and with it what was not acknowledged.
+    /// Drops an unacknowledged message of a session that the broker discarded.
     pub(super) fn handle_abandoned(&mut self, packet_id: PacketId) -> Result<(), Violation> {
         let id = self.memory.outbound.remove(&packet_id);
         ensure(id.is_some(), "acknowledged", || {
@@ -214,14 +214,14 @@ impl Client {
         })
     }
 
-    fn topic(&self, outside: &mut Outside) -> String {
-        let topics = outside.plan.topics;
-        let number = outside.rng.below(topics);
+    fn topic(&self, context: &mut SimContext) -> String {
+        let topics = context.plan.topics;
+        let number = context.rng.below(topics);
         match self.kind {
-            Kind::Ordinary if outside.plan.members > 0 && outside.rng.chance(250) => {
+            Kind::Ordinary if context.plan.members > 0 && context.rng.chance(250) => {
                 format!("work/{number}")
             }
-            Kind::Passing => format!("$passing/{number}"),
+            Kind::Transient => format!("$passing/{number}"),
             Kind::Ordinary | Kind::Observer | Kind::Member => {
                 format!("room/{}/{number}", number % 3)
             }

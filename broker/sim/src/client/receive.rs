@@ -1,53 +1,53 @@
-//! What the broker says.
+//! Handling of packets from the broker.
 
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
 
-use super::connect::impossible;
-use super::event::{Arrival, Happened};
-use super::{Client, Mood};
+use super::connect::verb_violation;
+use super::event::{Arrival, OwnedEvent};
+use super::{Behavior, Client};
 use crate::history::{Delivery, PublishId, number_in};
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
 impl Client {
     /// Handles one event.
-    pub(super) fn handle(&mut self, event: Happened, outside: &mut Outside) -> Checked {
-        outside.note(format_args!("{} on {:?}: {event:?}", self.id, self.link()));
+    pub(super) fn handle(&mut self, event: OwnedEvent, context: &mut SimContext) -> Checked {
+        context.note(format_args!("{} on {:?}: {event:?}", self.id, self.link()));
         match event {
-            Happened::Abandoned(packet_id) => self.handle_abandoned(packet_id),
-            Happened::Connected { is_present } => self.handle_connack(is_present, outside),
-            Happened::Delivered(arrival) => self.handle_arrival(*arrival, outside),
-            Happened::Disconnected(reason) => {
+            OwnedEvent::Abandoned(packet_id) => self.handle_abandoned(packet_id),
+            OwnedEvent::Connected { is_present } => self.handle_connack(is_present, context),
+            OwnedEvent::Delivered(arrival) => self.handle_arrival(*arrival, context),
+            OwnedEvent::Disconnected(reason) => {
                 if let Some(wire) = &mut self.wire {
                     wire.farewell = Some(reason);
                 }
                 Ok(())
             }
-            Happened::Published(packet_id, reason) => {
-                self.handle_published(packet_id, reason, outside)
+            OwnedEvent::Published(packet_id, reason) => {
+                self.handle_published(packet_id, reason, context)
             }
-            Happened::Received(packet_id) => self.handle_received(packet_id, outside),
-            Happened::Refused(reason) => self.handle_refusal(reason, outside),
-            Happened::Released(packet_id) => {
+            OwnedEvent::Received(packet_id) => self.handle_received(packet_id, context),
+            OwnedEvent::Refused(reason) => self.handle_refusal(reason, context),
+            OwnedEvent::Released(packet_id) => {
                 self.memory.unreleased.remove(&packet_id);
                 self.memory.retained.remove(&packet_id);
                 Ok(())
             }
-            Happened::Subscribed(packet_id, codes) => {
-                self.handle_suback(packet_id, &codes, outside)
+            OwnedEvent::Subscribed(packet_id, codes) => {
+                self.handle_suback(packet_id, &codes, context)
             }
-            Happened::Unsubscribed(packet_id) => self.handle_unsuback(packet_id, outside),
-            Happened::Pong | Happened::Repeated => Ok(()),
-            Happened::Unexpected(text) => Err(Violation::new(
+            OwnedEvent::Unsubscribed(packet_id) => self.handle_unsuback(packet_id, context),
+            OwnedEvent::Pong | OwnedEvent::Repeated => Ok(()),
+            OwnedEvent::Unexpected(text) => Err(Violation::new(
                 "well_formed",
                 format!("{} got {text}", self.id),
             )),
         }
     }
 
-    fn handle_arrival(&mut self, arrival: Arrival, outside: &mut Outside) -> Checked {
-        let wire = self.wire.as_mut().expect("the packet came from it");
+    fn handle_arrival(&mut self, arrival: Arrival, context: &mut SimContext) -> Checked {
+        let wire = self.wire.as_mut().expect("a packet implies a connection");
         let link = wire.link;
         wire.due.extend(arrival.packet_id);
         if arrival.qos == Qos::ExactlyOnce {
@@ -58,14 +58,14 @@ impl Client {
         }
         let id = number_in(&arrival.payload);
         if let Some(id) = id {
-            self.check(&arrival, id, outside)?;
+            self.check(&arrival, id, context)?;
         }
-        outside.stats.delivered += 1;
-        outside.stats.redelivered += u64::from(arrival.dup);
-        outside.stats.retained += u64::from(arrival.retain);
-        outside.stats.wills += u64::from(arrival.topic.starts_with("will/"));
+        context.stats.delivered += 1;
+        context.stats.redelivered += u64::from(arrival.dup);
+        context.stats.retained += u64::from(arrival.retain);
+        context.stats.wills += u64::from(arrival.topic.starts_with("will/"));
         let delivery = Delivery {
-            arrived: outside.history.next(),
+            arrived: context.history.next(),
             link,
             message: id,
             topic: arrival.topic,
@@ -80,13 +80,13 @@ impl Client {
                 format!("{} got PUBLISH before CONNACK", self.id),
             )
         })?;
-        outside.history.session(session).deliveries.push(delivery);
+        context.history.session(session).deliveries.push(delivery);
         Ok(())
     }
 
-    /// What travels with a message arrives as it was sent, [v5 3.3.2-17], [v5 3.3.2-6].
-    fn check(&self, arrival: &Arrival, id: PublishId, outside: &Outside) -> Checked {
-        let message = outside.history.published.get(id.0);
+    /// Checks that topic, payload and properties are preserved, [v5 3.3.2-17], [v5 3.3.2-6].
+    fn check(&self, arrival: &Arrival, id: PublishId, context: &SimContext) -> Checked {
+        let message = context.history.published.get(id.0);
         let Some(message) = message else {
             return Err(Violation::new(
                 "well_formed",
@@ -105,15 +105,15 @@ impl Client {
     }
 
     /// Sends acknowledgements that are due, sometimes late, always in order.
-    pub(super) fn acknowledge(&mut self, mood: Mood, outside: &mut Outside) -> Checked {
-        if !self.is_connected() || self.asleep_until > outside.now {
+    pub(super) fn acknowledge(&mut self, behavior: Behavior, context: &mut SimContext) -> Checked {
+        if !self.is_connected() || self.asleep_until > context.now {
             return Ok(());
         }
         let Some(wire) = &mut self.wire else {
             return Ok(());
         };
         while let Some(packet_id) = wire.due.front().copied() {
-            if mood == Mood::Random && outside.rng.chance(300) {
+            if behavior == Behavior::Random && context.rng.chance(300) {
                 break;
             }
             wire.due.pop_front();
@@ -121,10 +121,10 @@ impl Client {
                 .acknowledge(
                     packet_id,
                     ReasonCode::Success,
-                    outside.now,
+                    context.now,
                     &mut wire.unsent,
                 )
-                .map_err(impossible)?;
+                .map_err(verb_violation)?;
         }
         Ok(())
     }

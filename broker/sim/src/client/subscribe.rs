@@ -6,35 +6,35 @@ use wire_mqtt::{
     Version,
 };
 
-use super::connect::impossible;
+use super::connect::verb_violation;
 use super::wire::Request;
 use super::{Client, Kind};
 use crate::history::{Seq, Subscription};
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
 impl Client {
-    /// Subscribes to one or two filters; to one that is subscribed to already, too.
-    pub(super) fn subscribe(&mut self, outside: &mut Outside) -> Checked {
+    /// Subscribes to one or two filters, possibly replacing a subscription.
+    pub(super) fn subscribe(&mut self, context: &mut SimContext) -> Checked {
         let Some(session) = self.memory.session.filter(|_| self.is_connected()) else {
             return Ok(());
         };
-        let mut wanted = vec![filter(self.kind, self.number.0, outside)];
-        if self.kind == Kind::Ordinary && outside.rng.chance(200) {
-            let another = filter(self.kind, self.number.0, outside);
+        let mut wanted = vec![filter(self.kind, self.number.0, context)];
+        if self.kind == Kind::Ordinary && context.rng.chance(200) {
+            let another = filter(self.kind, self.number.0, context);
             if another != wanted[0] {
                 wanted.push(another);
             }
         }
         let is_v5 = self.version == Version::V5 && self.kind != Kind::Observer;
-        let identifier = (is_v5 && outside.rng.chance(500)).then(|| outside.rng.between(1, 300));
+        let identifier = (is_v5 && context.rng.chance(500)).then(|| context.rng.between(1, 300));
         let mut requests = Vec::new();
         let mut places = Vec::new();
         for text in &wanted {
-            let request = self.request(text, outside);
-            let requested = outside.history.next();
+            let request = self.request(text, context);
+            let requested = context.history.next();
             let (group, filter) = split(text);
-            let known = outside.history.session(session);
+            let known = context.history.session(session);
             replace(&mut known.subscriptions, text, requested);
             places.push(known.subscriptions.len());
             known.subscriptions.push(Subscription {
@@ -52,7 +52,7 @@ impl Client {
             });
             requests.push(request);
         }
-        outside.note(format_args!("{} subscribes to {requests:?}", self.id));
+        context.note(format_args!("{} subscribes to {requests:?}", self.id));
         let properties = SubscribeProperties {
             subscription_id: identifier,
             ..SubscribeProperties::default()
@@ -62,19 +62,19 @@ impl Client {
         };
         let packet_id = self
             .protocol
-            .subscribe(&requests, properties, outside.now, &mut wire.unsent)
-            .map_err(impossible)?;
+            .subscribe(&requests, properties, context.now, &mut wire.unsent)
+            .map_err(verb_violation)?;
         wire.requests.insert(packet_id, Request::Subscribe(places));
         Ok(())
     }
 
     /// A request with options that suit the client.
-    fn request<'a>(&self, filter: &'a str, outside: &mut Outside) -> FilterRequest<'a> {
+    fn request<'a>(&self, filter: &'a str, context: &mut SimContext) -> FilterRequest<'a> {
         let all = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
-        if matches!(self.kind, Kind::Observer | Kind::Passing) {
+        if matches!(self.kind, Kind::Observer | Kind::Transient) {
             return FilterRequest::new(filter, Qos::ExactlyOnce);
         }
-        let rng = &mut outside.rng;
+        let rng = &mut context.rng;
         let request = FilterRequest::new(filter, rng.pick(&all));
         if self.version != Version::V5 {
             return request;
@@ -93,42 +93,42 @@ impl Client {
     }
 
     /// Subscribes, if there is no subscription.
-    pub(super) fn subscribe_once(&mut self, outside: &mut Outside) -> Checked {
+    pub(super) fn subscribe_once(&mut self, context: &mut SimContext) -> Checked {
         let is_asked = self
             .wire
             .as_ref()
             .is_some_and(|wire| !wire.requests.is_empty());
-        // What was asked on a connection that is over may have been lost.
+        // A request on a closed connection may have been lost.
         let is_needed = !is_asked
             && self.memory.session.is_some_and(|session| {
-                let mut all = outside.history.session(session).subscriptions.iter();
+                let mut all = context.history.session(session).subscriptions.iter();
                 !all.any(|one| one.is_wanted() && one.granted.is_some())
             });
         if is_needed {
-            self.subscribe(outside)
+            self.subscribe(context)
         } else {
             Ok(())
         }
     }
 
     /// Unsubscribes from one filter.
-    pub(super) fn unsubscribe(&mut self, outside: &mut Outside) -> Checked {
+    pub(super) fn unsubscribe(&mut self, context: &mut SimContext) -> Checked {
         let Some(session) = self.memory.session.filter(|_| self.is_connected()) else {
             return Ok(());
         };
         let Some(wire) = &mut self.wire else {
             return Ok(());
         };
-        let requested = outside.history.next();
-        let known = &mut outside.history.session(session).subscriptions;
+        let requested = context.history.next();
+        let known = &mut context.history.session(session).subscriptions;
         let live: Vec<usize> = (0..known.len())
             .filter(|place| known[*place].is_wanted())
             .collect();
         if live.is_empty() {
             return Ok(());
         }
-        let place = outside.rng.pick(&live);
-        let known = &mut outside.history.session(session).subscriptions;
+        let place = context.rng.pick(&live);
+        let known = &mut context.history.session(session).subscriptions;
         let text = known[place].text();
         // Those that it replaced end with it.
         let places: Vec<usize> = (0..known.len())
@@ -137,12 +137,12 @@ impl Client {
         for place in &places {
             known[*place].withdrawn.get_or_insert(requested);
         }
-        outside.note(format_args!("{} unsubscribes from {text}", self.id));
+        context.note(format_args!("{} unsubscribes from {text}", self.id));
         let none = UserProperties::NONE;
         let packet_id = self
             .protocol
-            .unsubscribe(&[text.as_str()], none, outside.now, &mut wire.unsent)
-            .map_err(impossible)?;
+            .unsubscribe(&[text.as_str()], none, context.now, &mut wire.unsent)
+            .map_err(verb_violation)?;
         wire.requests
             .insert(packet_id, Request::Unsubscribe(places));
         Ok(())
@@ -153,7 +153,7 @@ impl Client {
         &mut self,
         packet_id: PacketId,
         codes: &[ReasonCode],
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
         let request = self.answered(packet_id)?;
         let (Request::Subscribe(places), Some(session)) = (request, self.memory.session) else {
@@ -162,9 +162,9 @@ impl Client {
                 format!("{} got SUBACK", self.id),
             ));
         };
-        let now = outside.history.next();
-        let may_disk_fail = outside.may_disk_fail();
-        let subscriptions = &mut outside.history.session(session).subscriptions;
+        let now = context.history.next();
+        let may_disk_fail = context.may_disk_fail();
+        let subscriptions = &mut context.history.session(session).subscriptions;
         for (place, code) in places.into_iter().zip(codes) {
             let subscription = &mut subscriptions[place];
             if code.is_error() && may_disk_fail {
@@ -186,7 +186,7 @@ impl Client {
     pub(super) fn handle_unsuback(
         &mut self,
         packet_id: PacketId,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
         let request = self.answered(packet_id)?;
         let (Request::Unsubscribe(places), Some(session)) = (request, self.memory.session) else {
@@ -195,8 +195,8 @@ impl Client {
                 format!("{} got UNSUBACK", self.id),
             ));
         };
-        let now = outside.history.next();
-        let subscriptions = &mut outside.history.session(session).subscriptions;
+        let now = context.history.next();
+        let subscriptions = &mut context.history.session(session).subscriptions;
         for place in places {
             subscriptions[place].gone.get_or_insert(now);
         }
@@ -204,7 +204,7 @@ impl Client {
     }
 
     fn answered(&mut self, packet_id: PacketId) -> Result<Request, Violation> {
-        let wire = self.wire.as_mut().expect("the packet came from it");
+        let wire = self.wire.as_mut().expect("a packet implies a connection");
         wire.requests.remove(&packet_id).ok_or_else(|| {
             Violation::new(
                 "well_formed",
@@ -224,16 +224,16 @@ fn replace(known: &mut [Subscription], text: &str, requested: Seq) {
 }
 
 /// A filter that suits the client.
-fn filter(kind: Kind, number: usize, outside: &mut Outside) -> String {
-    let topic = outside.rng.below(outside.plan.topics);
-    let is_selective = outside.plan.is_selective();
+fn filter(kind: Kind, number: usize, context: &mut SimContext) -> String {
+    let topic = context.rng.below(context.plan.topics);
+    let is_selective = context.plan.is_selective();
     match kind {
         Kind::Observer if is_selective && number == 0 => "will/+".into(),
         Kind::Observer => "#".into(),
-        Kind::Passing => "$passing/#".into(),
+        Kind::Transient => "$passing/#".into(),
         Kind::Member if number.is_multiple_of(2) => "$share/even/work/#".into(),
         Kind::Member => "$share/odd/work/+".into(),
-        Kind::Ordinary => match outside.rng.below(14) {
+        Kind::Ordinary => match context.rng.below(14) {
             0..5 => format!("room/{}/{topic}", topic % 3),
             5 => format!("room/+/{topic}"),
             6 => format!("room/{}/#", topic % 3),

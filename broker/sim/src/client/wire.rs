@@ -1,4 +1,4 @@
-//! A connection as its client holds it.
+//! The client side of a connection.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,10 +6,10 @@ use wire_mqtt::{Frame, Packet, PacketId, ReasonCode, Side, Version, frame};
 
 use super::connect::Wish;
 use crate::links::LinkId;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, Violation};
 
-/// A request without an answer: which of the session's subscriptions it is about.
+/// A pending request, with the indices of the subscriptions that it affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
     /// SUBSCRIBE.
@@ -21,9 +21,8 @@ pub(super) enum Request {
 /// A connection.
 #[derive(Debug)]
 pub(super) struct Wire {
-    /// Its transport.
     pub(super) link: LinkId,
-    /// What CONNECT said.
+    /// The parameters of the CONNECT packet.
     pub(super) wish: Wish,
     /// Whether CONNACK arrived.
     pub(super) is_up: bool,
@@ -31,7 +30,7 @@ pub(super) struct Wire {
     pub(super) due: VecDeque<PacketId>,
     /// SUBSCRIBE and UNSUBSCRIBE without an answer.
     pub(super) requests: BTreeMap<PacketId, Request>,
-    /// What DISCONNECT said.
+    /// The reason code of the broker's DISCONNECT.
     pub(super) farewell: Option<ReasonCode>,
     /// Bytes to send.
     pub(super) unsent: Vec<u8>,
@@ -53,11 +52,11 @@ impl Wire {
         }
     }
 
-    /// Reads what arrived: whole packets, and whether the stream has ended.
+    /// Returns the complete packets received, and whether the stream has ended.
     ///
-    /// What a former connection leaves to its ghost must begin with a packet.
-    pub(super) fn read(&mut self, outside: &mut Outside) -> (Vec<u8>, bool) {
-        let is_at_end = read(self.link, &mut self.received, outside);
+    /// Partial packets stay buffered, so that a [`Ghost`] starts at a packet boundary.
+    pub(super) fn read(&mut self, context: &mut SimContext) -> (Vec<u8>, bool) {
+        let is_at_end = read(self.link, &mut self.received, context);
         let mut whole = 0;
         while let Ok(Frame::Whole { size }) = frame(&self.received[whole..], u32::MAX) {
             whole += size as usize;
@@ -65,25 +64,24 @@ impl Wire {
         (self.received.drain(..whole).collect(), is_at_end)
     }
 
-    /// Where in the stream what was encoded last ends.
-    pub(super) fn end(&self, outside: &Outside) -> u64 {
-        outside.links[self.link].up.written() + self.unsent.len() as u64
+    /// The stream offset after the last encoded packet.
+    pub(super) fn end(&self, context: &SimContext) -> u64 {
+        context.links[self.link].up.written() + self.unsent.len() as u64
     }
 
-    /// Whether nothing is to be sent or awaited.
+    /// Whether no work is pending.
     pub(super) fn is_quiet(&self) -> bool {
         self.is_up && self.due.is_empty() && self.requests.is_empty() && self.unsent.is_empty()
     }
 }
 
-/// A connection that its client gave up, and that the broker has not closed.
+/// A connection that the client abandoned and the broker has not closed yet.
 #[derive(Debug)]
 pub(super) struct Ghost {
-    /// Its transport.
     pub(super) link: LinkId,
     /// Whether CONNACK arrived.
     pub(super) is_up: bool,
-    /// What DISCONNECT said.
+    /// The reason code of the broker's DISCONNECT.
     pub(super) farewell: Option<ReasonCode>,
     /// Whether the client sent DISCONNECT.
     pub(super) said_goodbye: bool,
@@ -106,10 +104,10 @@ impl Ghost {
         }
     }
 
-    /// Sends what is left, and looks for the broker's last word.
-    pub(super) fn act(&mut self, version: Version, outside: &mut Outside) -> Checked {
-        flush(self.link, &mut self.unsent, outside);
-        self.is_at_end = read(self.link, &mut self.received, outside);
+    /// Flushes the remaining bytes and watches for DISCONNECT.
+    pub(super) fn act(&mut self, version: Version, context: &mut SimContext) -> Checked {
+        flush(self.link, &mut self.unsent, context);
+        self.is_at_end = read(self.link, &mut self.received, context);
         while let Ok(Frame::Whole { size }) = frame(&self.received, u32::MAX) {
             let packet: Vec<u8> = self.received.drain(..size as usize).collect();
             let packet = Packet::decode(&packet, version, Side::Client)
@@ -127,22 +125,22 @@ impl Ghost {
     }
 }
 
-/// Passes to the transport what it takes.
-pub(super) fn flush(link: LinkId, unsent: &mut Vec<u8>, outside: &mut Outside) {
+/// Writes as many bytes as the transport accepts.
+pub(super) fn flush(link: LinkId, unsent: &mut Vec<u8>, context: &mut SimContext) {
     if unsent.is_empty() {
         return;
     }
-    let sent = outside.links[link]
+    let sent = context.links[link]
         .up
-        .write(unsent, outside.now, &mut outside.rng);
+        .write(unsent, context.now, &mut context.rng);
     unsent.drain(..sent);
-    outside.moved += sent as u64;
+    context.moved += sent as u64;
 }
 
 /// Reads what arrived; true at the end of the stream.
-pub(super) fn read(link: LinkId, received: &mut Vec<u8>, outside: &mut Outside) -> bool {
-    let limit = 1 + outside.rng.below(8192);
-    let link = &mut outside.links[link];
-    outside.moved += link.down.read(received, limit, outside.now) as u64;
-    link.down.is_at_end(outside.now)
+pub(super) fn read(link: LinkId, received: &mut Vec<u8>, context: &mut SimContext) -> bool {
+    let limit = 1 + context.rng.below(8192);
+    let link = &mut context.links[link];
+    context.moved += link.down.read(received, limit, context.now) as u64;
+    link.down.is_at_end(context.now)
 }

@@ -1,9 +1,9 @@
-//! Connections of clients, and what goes over them.
+//! Client connections and their traffic.
 
 use wire_message::Qos;
 
 use super::machine::LineId;
-use super::person::{Call, Person, Told};
+use super::person::{ClientEvent, ClusterClient, Endpoint};
 use super::world::{Message, World};
 
 impl World {
@@ -12,8 +12,8 @@ impl World {
         LineId(self.lines)
     }
 
-    /// Opens a connection to a node and sends what comes first.
-    pub(super) fn dial_in(&mut self, (place, line): Call, first: &[u8]) {
+    /// Opens a connection to a node and sends `first`.
+    pub(super) fn open_connection(&mut self, (place, line): Endpoint, first: &[u8]) {
         let now = self.now;
         if let Some(node) = &mut self.nodes[place] {
             node.machine.open(line, now);
@@ -21,30 +21,30 @@ impl World {
         }
     }
 
-    /// Has clients take what they get.
-    pub(super) fn serve_persons(&mut self) {
-        for number in 0..self.persons.len() {
-            self.serve_ghosts(number);
+    /// Lets every client process its incoming bytes.
+    pub(super) fn serve_clients(&mut self) {
+        for number in 0..self.clients.len() {
+            self.serve_duplicates(number);
             let (now, mut told) = (self.now, Vec::new());
-            let person = &mut self.persons[number];
-            let Some((place, line)) = person.call else {
+            let client = &mut self.clients[number];
+            let Some((place, line)) = client.call else {
                 continue;
             };
             let Some(node) = &mut self.nodes[place] else {
                 continue;
             };
             let (bytes, is_closed) = node.machine.take(line);
-            let mut answer = person.take(&bytes, now, &mut told);
-            answer.extend(person.subscribe(now));
+            let mut answer = client.take(&bytes, now, &mut told);
+            answer.extend(client.subscribe(now));
             if is_closed {
-                person.lose();
+                client.lose();
             } else if !answer.is_empty() {
                 node.machine.send(line, &answer, now);
             }
             for one in told {
                 match one {
-                    Told::Connected(is_present) => self.connected(number, is_present),
-                    Told::Taken(message) => {
+                    ClientEvent::Connected(is_present) => self.connected(number, is_present),
+                    ClientEvent::Taken(message) => {
                         self.messages[message].taken_at.get_or_insert(now);
                     }
                 }
@@ -52,18 +52,18 @@ impl World {
         }
     }
 
-    fn serve_ghosts(&mut self, number: usize) {
-        let ghosts = core::mem::take(&mut self.persons[number].ghosts);
-        for (place, line) in ghosts {
+    fn serve_duplicates(&mut self, number: usize) {
+        let duplicates = core::mem::take(&mut self.clients[number].duplicates);
+        for (place, line) in duplicates {
             let Some(node) = &mut self.nodes[place] else {
                 continue;
             };
             let (bytes, is_closed) = node.machine.take(line);
-            if Person::is_new_to(&bytes) {
+            if ClusterClient::is_new_to(&bytes) {
                 self.connected(number, false);
             }
             if !is_closed {
-                self.persons[number].ghosts.push((place, line));
+                self.clients[number].duplicates.push((place, line));
             }
         }
     }
@@ -71,11 +71,11 @@ impl World {
     /// Publishes a message of a client, if it can.
     pub(super) fn publish(&mut self, number: usize, topic: String, qos: Qos, retain: bool) {
         let (message, now) = (self.messages.len(), self.now);
-        let person = &mut self.persons[number];
-        let Some((place, line)) = person.call.filter(|_| person.is_connected()) else {
+        let client = &mut self.clients[number];
+        let Some((place, line)) = client.call.filter(|_| client.is_connected()) else {
             return;
         };
-        let bytes = person.publish(message, (&topic, qos, retain), now);
+        let bytes = client.publish(message, (&topic, qos, retain), now);
         let (Some(bytes), Some(node)) = (bytes, &mut self.nodes[place]) else {
             return;
         };

@@ -1,30 +1,30 @@
-//! Shared subscriptions: clients that are members, what is published for them, and what of it must reach whom.
+//! Shared subscriptions: members, workload and delivery checks.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::{Instant, Qos};
 
-use super::oracle::wants;
-use super::person::Person;
+use super::oracle::filter_matches;
+use super::person::ClusterClient;
 use super::world::World;
 use crate::violation::{Checked, ensure};
 
-/// What members subscribe to. The first has two members of three.
+/// The members' filters. Two of every three members join the first group.
 const GROUPS: [&str; 3] = ["$share/g/s/+", "$share/h/s/0", "$share/g/s/+"];
 
-/// What is published for groups.
+/// Number of topics for shared subscriptions.
 const TOPICS: usize = 3;
 
-/// How long an acknowledgement can be on its way.
-const ON_ITS_WAY: Duration = Duration::from_millis(200);
+/// Maximum transit time of an acknowledgement.
+const ACK_DELAY_MAX: Duration = Duration::from_millis(200);
 
-/// A node that is gone for good.
+/// A permanently lost node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Loss {
     place: usize,
     at: Instant,
-    /// Whether the others have been told that it won't come back.
+    /// Whether it has been removed from the cluster.
     is_told: bool,
 }
 
@@ -35,12 +35,12 @@ fn shared(filter: &str) -> Option<&str> {
 }
 
 impl World {
-    /// The clients come that are members.
+    /// Adds the group members.
     pub(super) fn add_members(&mut self) {
         for number in 0..self.plan.members {
             let filter = GROUPS[number % GROUPS.len()].to_owned();
-            let member = Person::new(format!("m{number}"), filter);
-            self.persons.push(member);
+            let member = ClusterClient::new(format!("m{number}"), filter);
+            self.clients.push(member);
         }
     }
 
@@ -51,16 +51,16 @@ impl World {
     }
 
     /// The members of each shared subscription.
-    pub(super) fn groups(&self) -> BTreeMap<&str, Vec<&Person>> {
+    pub(super) fn groups(&self) -> BTreeMap<&str, Vec<&ClusterClient>> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
-        let members = self.persons.iter();
+        let members = self.clients.iter();
         for member in members.filter(|member| shared(&member.filter).is_some()) {
             groups.entry(&*member.filter).or_default().push(member);
         }
         groups
     }
 
-    /// What a publisher was told to be taken, and no member of a group has got.
+    /// Acknowledged messages that no member of a matching group received.
     pub(super) fn missed_by_groups(&self) -> Vec<(String, usize)> {
         let mut missed = Vec::new();
         for (group, members) in self.groups() {
@@ -69,10 +69,10 @@ impl World {
             let filter = shared(group).unwrap_or_default();
             let owed = self.messages.iter().enumerate().filter(|(_, message)| {
                 let taken_at = message.taken_at;
-                let taken_at = taken_at.filter(|_| wants(filter, &message.topic));
-                // What a member had already got on a node that is lost, is lost.
+                let taken_at = taken_at.filter(|_| filter_matches(filter, &message.topic));
+                // Messages already queued for a member on a lost node are lost with it.
                 let taken_at = taken_at.filter(|at| !self.is_lost_with_node(*at, Duration::MAX));
-                // Who has just started does not know the groups of nodes that are away.
+                // A restarted node does not know the groups on unreachable nodes.
                 let taken_at = taken_at.filter(|at| !self.is_blind(message.sent_at, *at));
                 taken_at.is_some_and(|taken_at| {
                     let mut members = members.iter();
@@ -85,7 +85,7 @@ impl World {
         missed
     }
 
-    /// A node is gone for good, with all that was there.
+    /// Destroys a node and its disk.
     pub(super) fn lose_node(&mut self, place: usize) {
         self.cut_power(place);
         self.disks.remove(&place);
@@ -94,13 +94,13 @@ impl World {
             at: self.now,
             is_told: false,
         });
-        for person in &mut self.persons {
-            // Where its session was, it does not know.
-            person.begin_gap(Instant::ZERO);
+        for client in &mut self.clients {
+            // Any client's session may have been on that node.
+            client.begin_gap(Instant::ZERO);
         }
     }
 
-    /// The others are told that a node won't come back.
+    /// Removes the lost node from the cluster.
     pub(super) fn forget_lost(&mut self) {
         if let Some(loss) = self.lost.as_mut().filter(|loss| !loss.is_told) {
             loss.is_told = true;
@@ -118,18 +118,18 @@ impl World {
             };
             let peer = node.number(place, now);
             node.machine.call(*shard, now, |engine, now, _| {
-                engine.give_up_node(&mut link.outlet, now);
+                engine.give_up_node(&mut link.outbound, now);
                 engine.forget(peer);
-                engine.clear_outbound_link(&mut link.outlet, now);
+                engine.clear_outbound_link(&mut link.outbound, now);
             });
         }
     }
 
-    /// Whether what was taken then may be lost with a node: up to so long before.
+    /// Whether a message acknowledged at `taken_at` falls within `before` of a node loss.
     pub(super) fn is_lost_with_node(&self, taken_at: Instant, before: Duration) -> bool {
         self.lost.is_some_and(|loss| {
-            // The word that it had it was still on its way.
-            taken_at < loss.at + ON_ITS_WAY && loss.at.since(taken_at) < before
+            // The acknowledgement may have been in transit.
+            taken_at < loss.at + ACK_DELAY_MAX && loss.at.since(taken_at) < before
         })
     }
 
@@ -138,7 +138,7 @@ impl World {
         blind.any(|(begin, end)| taken_at >= *begin && end.is_none_or(|end| sent_at <= end))
     }
 
-    /// In the end each message comes to one member of each group, once.
+    /// Checks that each probe reaches exactly one member of each group.
     pub(super) fn check_shares(&self) -> Checked {
         let from = self.probed_from.unwrap_or_default();
         for (group, members) in self.groups() {
@@ -149,13 +149,13 @@ impl World {
             got.sort_unstable();
             let sent = from..self.messages.len();
             let sent: Vec<usize> = sent
-                .filter(|number| wants(filter, &self.messages[*number].topic))
+                .filter(|number| filter_matches(filter, &self.messages[*number].topic))
                 .collect();
             ensure(got == sent, "shared", || {
                 format!("the members of {group} got {got:?}, not {sent:?}")
             })?;
-            // Each publisher has turns of its own, so shares are not quite the same.
-            let share = |member: &&&Person| {
+            // Round robin is per publisher, so the shares differ slightly.
+            let share = |member: &&&ClusterClient| {
                 let got = member.got.iter();
                 got.filter(|got| got.message >= from).count()
             };

@@ -1,4 +1,4 @@
-//! The end of a link at which frames arrive: a small model of the driver's.
+//! A model of the runtime's receiving end of a node link.
 
 use cluster_link::link::{Hello, LinkError, Receiver};
 use shard_engine::{InboundLinkKey, PeerIncarnation};
@@ -6,30 +6,30 @@ use wire_message::{Instant, ShardId};
 
 use super::machine::Machine;
 
-/// Bytes of frames that may be under way.
+/// Flow control window, in bytes.
 const WINDOW: u64 = 256 << 10;
 
-/// It outlives its connections, and so knows what has come.
+/// Receiver state, which persists across reconnects.
 #[derive(Debug, Default)]
-pub(super) struct Inlet {
+pub(super) struct InboundLink {
     receiver: Option<Receiver>,
-    /// How the connection began, until that is there whole.
+    /// Buffers the handshake until it is complete.
     beginning: Vec<u8>,
     is_open: bool,
-    /// The last frame that the receiver knows to be done with.
+    /// The last frame reported to the receiver as settled.
     settled: u64,
     answer: Vec<u8>,
 }
 
-impl Inlet {
-    /// The connection is over.
+impl InboundLink {
+    /// Resets the per-connection state.
     pub(super) fn disconnect(&mut self) {
         self.beginning.clear();
         self.answer.clear();
         self.is_open = false;
     }
 
-    /// Takes bytes of `partner` for a shard; frames for which `loses` is true are lost.
+    /// Feeds bytes from `partner` to a shard, dropping the frames that `loses` selects.
     pub(super) fn take(
         &mut self,
         bytes: &[u8],
@@ -74,7 +74,7 @@ impl Inlet {
         machine.call(shard, now, |engine, now, out| {
             let mut taken = Ok(());
             receiver.handle_bytes(&rest, |number, content| {
-                // A frame of a later version's kind: it is skipped, and counts as done.
+                // A frame of unknown type is skipped and counts as settled.
                 let content = if loses(content) { &[u8::MAX] } else { content };
                 let result = engine.frame_arrived(key, number, content, now, out);
                 taken = taken.and(result);
@@ -83,7 +83,7 @@ impl Inlet {
         })
     }
 
-    /// What the sender is told of how far this end is.
+    /// Returns the acknowledgements for the sender.
     pub(super) fn answer(
         &mut self,
         machine: &Machine,

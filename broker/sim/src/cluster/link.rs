@@ -1,4 +1,4 @@
-//! Links between nodes: streams that stall when a direction is cut, and are given up after a while.
+//! Node links: streams that stall during a partition and then time out.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -6,33 +6,33 @@ use std::collections::VecDeque;
 use shard_engine::{InboundLinkKey, OutboundLink, PeerIncarnation};
 use wire_message::{Instant, ShardId};
 
-use super::inlet::Inlet;
+use super::inlet::InboundLink;
 use super::node::Node;
 use super::plan::ClusterDefect;
 use super::world::World;
 
-/// How long what was sent may stay without an answer.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// Time after which a stalled stream is closed.
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The longest pause between two attempts to connect.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Bytes that are written to a stream at once.
 const WRITE_BYTES: usize = 64 << 10;
 
-/// From which shard of which node to which node.
+/// Source node, source shard and destination node.
 pub(super) type LinkKey = (usize, ShardId, usize);
 
-/// Bytes on their way in one direction.
+/// Bytes in transit in one direction.
 #[derive(Debug, Default)]
-struct Way {
+struct Direction {
     pieces: VecDeque<(Instant, Vec<u8>)>,
-    /// Since when nothing gets through.
+    /// When the stall began.
     stalled_at: Option<Instant>,
 }
 
-impl Way {
-    /// What has arrived; `None`: nothing has for so long that the stream is over.
+impl Direction {
+    /// Returns the bytes that have arrived, or `None` if the stream timed out.
     fn arrived(&mut self, is_open: bool, now: Instant) -> Option<Vec<u8>> {
         let mut arrived = Vec::new();
         let is_waiting = self.pieces.front().is_some_and(|(at, _)| *at <= now);
@@ -44,40 +44,40 @@ impl Way {
             return Some(arrived);
         }
         let since = *self.stalled_at.get_or_insert(now);
-        (now.since(since) < SILENCE_MAX).then_some(arrived)
+        (now.since(since) < STALL_TIMEOUT).then_some(arrived)
     }
 }
 
 #[derive(Debug, Default)]
 struct Stream {
-    there: Way,
-    back: Way,
+    there: Direction,
+    back: Direction,
 }
 
-/// What a shard of one node sends to another one.
+/// The link from one shard to another node.
 #[derive(Debug)]
 pub(super) struct Link {
-    pub(super) outlet: OutboundLink,
-    pub(super) inlet: Inlet,
+    pub(super) outbound: OutboundLink,
+    pub(super) inbound: InboundLink,
     stream: Option<Stream>,
     dial_at: Instant,
 }
 
 impl Link {
-    pub(super) fn new(outlet: OutboundLink, inlet: Inlet, now: Instant) -> Self {
+    pub(super) fn new(outbound: OutboundLink, inbound: InboundLink, now: Instant) -> Self {
         Self {
-            outlet,
-            inlet,
+            outbound,
+            inbound,
             stream: None,
             dial_at: now,
         }
     }
 
-    /// The connection is over, if there is one.
+    /// Closes the connection, if any.
     pub(super) fn close(&mut self, now: Instant) {
         if self.stream.take().is_some() {
-            self.outlet.disconnect(now);
-            self.inlet.disconnect();
+            self.outbound.disconnect(now);
+            self.inbound.disconnect();
         }
     }
 
@@ -92,7 +92,7 @@ impl Link {
 }
 
 impl World {
-    /// What both ends of all links do.
+    /// Drives both ends of every link.
     pub(super) fn serve_links(&mut self) {
         let keys: Vec<LinkKey> = self.links.keys().copied().collect();
         for key in keys {
@@ -108,7 +108,7 @@ impl World {
             let (from, shard, _) = key;
             if let Some(node) = &mut self.nodes[from] {
                 node.machine.call(shard, self.now, |engine, now, out| {
-                    engine.serve_node(&mut link.outlet, now, out);
+                    engine.serve_node(&mut link.outbound, now, out);
                 });
             }
             self.links.insert(key, link);
@@ -122,9 +122,9 @@ impl World {
         if !knows || now < link.dial_at {
             return;
         }
-        link.dial_at = now + self.rng.delay(PAUSE_MAX);
+        link.dial_at = now + self.rng.delay(BACKOFF_MAX);
         let is_open = self.network.is_open(from, to) && self.network.is_open(to, from);
-        let Some(partner) = there.as_ref().filter(|_| is_open).map(Node::as_partner) else {
+        let Some(partner) = there.as_ref().filter(|_| is_open).map(Node::incarnation) else {
             return;
         };
         let Some(node) = &mut self.nodes[from] else {
@@ -133,7 +133,7 @@ impl World {
         let peer = node.number(to, now);
         let partner = PeerIncarnation { peer, ..partner };
         let mut greeting = Vec::new();
-        link.outlet.connect(&mut greeting);
+        link.outbound.connect(&mut greeting);
         let mut stream = Stream::default();
         stream.there.pieces.push_back((now, greeting));
         link.stream = Some(stream);
@@ -150,13 +150,13 @@ impl World {
             return false;
         };
         let mut frames = Vec::new();
-        link.outlet.write(WRITE_BYTES, &mut frames);
+        link.outbound.write(WRITE_BYTES, &mut frames);
         if !frames.is_empty() {
             let arrival = self.network.arrival(now, &mut self.rng);
             stream.there.push(arrival, frames);
         }
         let arrived = stream.there.arrived(self.network.is_open(from, to), now);
-        let partner = self.nodes[from].as_ref().map(Node::as_partner);
+        let partner = self.nodes[from].as_ref().map(Node::incarnation);
         let (Some(arrived), Some(partner), Some(node)) = (arrived, partner, &mut self.nodes[to])
         else {
             return false;
@@ -164,7 +164,7 @@ impl World {
         let peer = node.number(from, now);
         let partner = PeerIncarnation { peer, ..partner };
         let shards = node.machine.engines.len();
-        let receiver = u8::try_from(shard.index() % shards).expect("few shards");
+        let receiver = u8::try_from(shard.index() % shards).expect("the shard count is small");
         let receiver = ShardId(receiver);
         if !arrived.is_empty() {
             let (defect, rng) = (self.plan.defect, &mut self.rng);
@@ -174,29 +174,29 @@ impl World {
             };
             let machine = (&mut node.machine, receiver);
             let taken = link
-                .inlet
+                .inbound
                 .take(&arrived, (partner, shard), machine, now, loses);
             if taken.is_err() {
                 return false;
             }
         }
         let key = InboundLinkKey { peer, shard };
-        let answer = link.inlet.answer(&node.machine, receiver, key);
+        let answer = link.inbound.answer(&node.machine, receiver, key);
         if !answer.is_empty() {
             let arrival = self.network.arrival(now, &mut self.rng);
             stream.back.push(arrival, answer);
         }
         let back = stream.back.arrived(self.network.is_open(to, from), now);
-        back.is_some_and(|back| link.outlet.handle_bytes(&back).is_ok())
+        back.is_some_and(|back| link.outbound.handle_bytes(&back).is_ok())
     }
 }
 
-impl Way {
+impl Direction {
     fn push(&mut self, arrival: Instant, bytes: Vec<u8>) {
         let last = self.pieces.back().map_or(arrival, |(last, _)| *last);
         self.pieces.push_back((arrival.max(last), bytes));
     }
 }
 
-/// How the frame of a message begins.
+/// The type byte of a message frame.
 const MESSAGE: u8 = 1;

@@ -1,4 +1,4 @@
-//! What runs in the process of a node: engines and a store. Rings between its shards deliver at once.
+//! The engines and store of one node, connected by rings without delay.
 
 mod perform;
 mod restore;
@@ -31,15 +31,15 @@ pub(super) struct LineId(pub(super) usize);
 pub(super) struct Machine {
     pub(super) engines: Vec<Engine>,
     store: MemoryStore,
-    /// How far the store gets in a tick.
+    /// Decides how far the store advances per tick.
     rng: Rng,
     out: Outputs,
     rings: VecDeque<(ShardId, ShardId, Item)>,
     keys: BTreeMap<(ShardId, ConnectionKey), LineId>,
     lines: BTreeMap<LineId, Line>,
-    /// What shards have for other nodes.
+    /// Messages for other nodes.
     posted: Vec<(ShardId, Peer, RingMessage)>,
-    /// What clients have taken, of which shards hear when all is done that they have said.
+    /// Send completions, delivered after all current outputs are performed.
     taken: Vec<(ShardId, Input)>,
 }
 
@@ -54,7 +54,7 @@ enum Item {
 /// The broker's end of a connection.
 #[derive(Debug, Default)]
 struct Line {
-    /// Where it is; `None` while it goes from shard to shard.
+    /// Its shard and key; `None` during a handover.
     place: Option<(ShardId, ConnectionKey)>,
     unread: Vec<u8>,
     sent: Vec<u8>,
@@ -62,7 +62,7 @@ struct Line {
     is_closed: bool,
 }
 
-/// What starts a machine.
+/// Startup parameters.
 pub(super) struct Start {
     pub(super) disk: Disk,
     pub(super) shards: usize,
@@ -111,7 +111,7 @@ impl Machine {
         machine
     }
 
-    /// The process ends with its machine; what is left on the disk.
+    /// Simulates a power loss and returns the surviving disk.
     pub(super) fn crash(self) -> Disk {
         self.store.crash()
     }
@@ -120,7 +120,7 @@ impl Machine {
         (0..=u8::MAX).map(ShardId).take(self.engines.len())
     }
 
-    /// Calls an engine, and does what follows.
+    /// Calls an engine and performs its outputs.
     pub(super) fn call<T>(
         &mut self,
         shard: ShardId,
@@ -138,7 +138,7 @@ impl Machine {
         });
     }
 
-    /// What is due happens, and all that follows from it.
+    /// Fires due timers and processes their effects.
     pub(super) fn tick(&mut self, now: Instant) {
         for shard in self.shards() {
             let others = self.shards().filter(|to| *to != shard);
@@ -154,7 +154,7 @@ impl Machine {
         self.settle(now);
     }
 
-    /// Lets everything happen that is on its way between shards, and some of what the store has to do.
+    /// Drains the rings and advances the store by a random number of steps.
     pub(super) fn settle(&mut self, now: Instant) {
         loop {
             self.settle_rings(now);
@@ -177,7 +177,7 @@ impl Machine {
         }
     }
 
-    /// What shards have for other nodes since the last call.
+    /// Takes the pending messages for other nodes.
     pub(super) fn take_posted(&mut self) -> Vec<(ShardId, Peer, RingMessage)> {
         core::mem::take(&mut self.posted)
     }
@@ -208,7 +208,7 @@ impl Machine {
         }
     }
 
-    /// What a client gets, and whether the broker has closed its connection behind that.
+    /// Takes the bytes for a client, and returns whether the broker then closed the connection.
     pub(super) fn take(&mut self, line: LineId) -> (Vec<u8>, bool) {
         let Some(state) = self.lines.get_mut(&line) else {
             return (Vec::new(), true);

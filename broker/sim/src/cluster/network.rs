@@ -1,4 +1,4 @@
-//! What gets from node to node: datagrams that may be lost, and whether anything does.
+//! The network between nodes: datagram loss, delay and partitions.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use store_memory::Rng;
 use wire_message::Instant;
 
-/// A datagram on its way: from where, to where, and its bytes.
+/// Source, destination and payload.
 type Datagram = (usize, usize, Vec<u8>);
 
 #[derive(Debug)]
 pub(super) struct Network {
-    /// Directions in which nothing gets through.
+    /// Blocked directions.
     cuts: BTreeSet<(usize, usize)>,
     /// By the time of their arrival.
     datagrams: BTreeMap<(Instant, u64), Datagram>,
@@ -44,7 +44,7 @@ impl Network {
         !self.cuts.contains(&(from, to))
     }
 
-    /// When something arrives that leaves now.
+    /// Draws the arrival time of data sent now.
     pub(super) fn arrival(&self, now: Instant, rng: &mut Rng) -> Instant {
         now + rng.delay(self.longest_delay)
     }

@@ -1,4 +1,4 @@
-//! A node: its machine, its gossip, and what the control side makes of that.
+//! A node: its machine, gossip membership and a model of the control plane.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -18,7 +18,7 @@ use super::network::Network;
 /// How long clients wait for their sessions on nodes that do not answer.
 const SESSION_WAIT: Duration = Duration::from_secs(3);
 
-/// How many clients a node takes, relative to others.
+/// The node's relative share of clients.
 pub(super) const WEIGHT: u16 = 100;
 
 pub(super) struct Node {
@@ -28,32 +28,32 @@ pub(super) struct Node {
     weight: u16,
     membership: Membership,
     told: Outputs,
-    /// Other nodes by their numbers here.
-    pub(super) known: Vec<Known>,
+    /// Indexed by local peer number.
+    pub(super) known: Vec<KnownPeer>,
 }
 
 /// Another node.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct KnownPeer {
     pub(super) place: usize,
     run: u64,
     weight: u16,
     is_up: bool,
 }
 
-/// What the gossip says of other nodes.
+/// A membership change reported by gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum MemberEvent {
     Down(usize),
     Up(usize),
 }
 
 pub(super) fn id(place: usize) -> NodeId {
-    NodeId([u8::try_from(place + 1).expect("few nodes"); 16])
+    NodeId([u8::try_from(place + 1).expect("the node count fits in a byte"); 16])
 }
 
 fn address(place: usize) -> SocketAddr {
-    let host = u8::try_from(place + 1).expect("few nodes");
+    let host = u8::try_from(place + 1).expect("the node count fits in a byte");
     SocketAddr::from(([10, 0, 0, host], 7946))
 }
 
@@ -66,10 +66,10 @@ fn place_of(address: SocketAddr) -> Option<usize> {
 }
 
 impl Node {
-    /// A process that begins; `run` is higher than that of the one before, which `knew` other nodes.
+    /// Starts a node. `run` exceeds the previous incarnation, whose peers are in `knew`.
     pub(super) fn new(
         (place, run): (usize, u64),
-        (machine, knew): (Machine, Vec<Known>),
+        (machine, knew): (Machine, Vec<KnownPeer>),
         now: Instant,
         rng: &mut Rng,
     ) -> Self {
@@ -102,49 +102,49 @@ impl Node {
         };
         for other in knew {
             let number = node.number(other.place, now);
-            node.known[usize::from(number.0)] = Known {
+            node.known[usize::from(number.0)] = KnownPeer {
                 is_up: false,
                 ..other
             };
             node.each(now, |engine, _, _| engine.recall_node(number));
         }
-        node.tell_roster(now);
+        node.update_members(now);
         node
     }
 
-    /// The node as others see it, but for its number.
-    pub(super) fn as_partner(&self) -> PeerIncarnation {
+    /// This node's incarnation, with a placeholder peer number.
+    pub(super) fn incarnation(&self) -> PeerIncarnation {
         PeerIncarnation {
             peer: Peer(0),
             run: self.run,
-            shards: u16::try_from(self.machine.engines.len()).expect("few shards"),
+            shards: u16::try_from(self.machine.engines.len()).expect("the shard count is small"),
         }
     }
 
-    /// The node of a number.
+    /// The node index of a peer.
     pub(super) fn place_of(&self, peer: Peer) -> Option<usize> {
         let known = self.known.get(usize::from(peer.0))?;
         Some(known.place)
     }
 
-    /// Whether there is something to connect to.
+    /// Whether an incarnation of the node is known, so that it can be dialed.
     pub(super) fn knows(&self, place: usize) -> bool {
         let mut known = self.known.iter();
         known.any(|known| known.place == place && known.run > 0)
     }
 
-    /// Whether the gossip takes all of these to be up, and no other.
+    /// Whether gossip reports exactly these nodes as up.
     pub(super) fn sees(&self, places: &[usize]) -> bool {
         let up = self.known.iter().filter(|known| known.is_up);
         let up: Vec<usize> = up.map(|known| known.place).collect();
         up.len() + 1 == places.len() && up.iter().all(|place| places.contains(place))
     }
 
-    /// The number of another node here; a new one if it was never heard of.
+    /// The local peer number of a node, allocated on first use.
     pub(super) fn number(&mut self, place: usize, now: Instant) -> Peer {
         let known = self.known.iter().position(|known| known.place == place);
         let number = known.unwrap_or_else(|| {
-            self.known.push(Known {
+            self.known.push(KnownPeer {
                 place,
                 run: 0,
                 weight: 0,
@@ -152,7 +152,7 @@ impl Node {
             });
             self.known.len() - 1
         });
-        let peer = Peer(u8::try_from(number).expect("few nodes"));
+        let peer = Peer(u8::try_from(number).expect("the node count fits in a byte"));
         if known.is_none() {
             for shard in self.machine.shards() {
                 let expect = |engine: &mut shard_engine::Engine, _, _: &mut _| {
@@ -164,7 +164,7 @@ impl Node {
         peer
     }
 
-    fn tell_roster(&mut self, now: Instant) {
+    fn update_members(&mut self, now: Instant) {
         let own = MemberInfo {
             node: id(self.place),
             run: self.run,
@@ -179,43 +179,43 @@ impl Node {
             (voter, known.is_up)
         });
         let others: Vec<_> = others.collect();
-        let roster = Arc::new(MemberSet::new(own, &others, SESSION_WAIT));
+        let members = Arc::new(MemberSet::new(own, &others, SESSION_WAIT));
         for shard in self.machine.shards() {
-            let roster = Arc::clone(&roster);
+            let members = Arc::clone(&members);
             self.machine.call(shard, now, |engine, now, out| {
-                engine.set_members(roster, now, out);
+                engine.set_members(members, now, out);
             });
         }
     }
 
-    /// Says how many clients this node takes.
-    pub(super) fn weigh(&mut self, weight: u16, now: Instant) {
+    /// Sets and announces the node's weight.
+    pub(super) fn set_weight(&mut self, weight: u16, now: Instant) {
         self.weight = weight;
         let mut profile = Profile::new("node", address(self.place));
         profile.weight = weight;
         let told = self.membership.set_profile(profile, now, &mut self.told);
         told.expect("the profile is short");
-        self.tell_roster(now);
+        self.update_members(now);
     }
 
-    /// Says goodbye.
+    /// Announces a graceful leave.
     pub(super) fn leave(&mut self, now: Instant) {
         self.membership.leave(now, &mut self.told);
     }
 
-    pub(super) fn hear(&mut self, from: usize, datagram: &[u8], now: Instant) {
+    pub(super) fn receive_datagram(&mut self, from: usize, datagram: &[u8], now: Instant) {
         let from = address(from);
         self.membership
             .handle_datagram(from, datagram, now, &mut self.told);
     }
 
-    /// Does what is due for the gossip; what it says of other nodes.
+    /// Runs gossip timers, sends datagrams and returns membership changes.
     pub(super) fn gossip(
         &mut self,
         network: &mut Network,
         now: Instant,
         rng: &mut Rng,
-    ) -> Vec<News> {
+    ) -> Vec<MemberEvent> {
         if self.membership.next_timeout().is_some_and(|due| due <= now) {
             self.membership.handle_timeout(now, &mut self.told);
         }
@@ -235,13 +235,13 @@ impl Node {
                     let known = &mut self.known[usize::from(number.0)];
                     (known.run, known.weight) = (member.run, member.profile.weight);
                     known.is_up = true;
-                    news.push(News::Up(place));
+                    news.push(MemberEvent::Up(place));
                 }
                 Event::Down(node) => {
                     let known = self.known.iter_mut().find(|known| id(known.place) == node);
                     if let Some(known) = known {
                         known.is_up = false;
-                        news.push(News::Down(known.place));
+                        news.push(MemberEvent::Down(known.place));
                     }
                 }
                 Event::Removed | Event::Superseded { .. } => unreachable!("{event:?}"),
@@ -249,12 +249,12 @@ impl Node {
         }
         self.told.clear();
         if !news.is_empty() {
-            self.tell_roster(now);
+            self.update_members(now);
         }
         news
     }
 
-    /// Shards, for whoever calls all engines.
+    /// Calls every engine.
     pub(super) fn each(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! What must hold.
+//! The properties checked in cluster runs.
 //!
 //! | property | in short |
 //! | --- | --- |
@@ -12,9 +12,10 @@
 //! | `single` | each client has one session and one connection in the whole cluster |
 //! | `tapped` | in the end a rule sees each message once in the whole cluster |
 //!
-//! A client that has to begin anew may miss what was published between the fault and its new session. So may groups that it is a
-//! member of; and until all see each other, if it changes its node while just two nodes do not. After the loss of a node nothing
-//! is owed to anybody until then.
+//! A client that gets a new session may miss messages published between the fault and that session,
+//! and so may its groups. If it migrates while exactly two nodes are partitioned, its groups may
+//! miss messages until the cluster converges. After a node loss, no delivery is required until it
+//! converges.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,12 +24,12 @@ use shard_engine::{Gauges, RuleCount};
 use wire_message::Qos;
 
 use super::node::Node;
-use super::person::Person;
+use super::person::ClusterClient;
 use super::world::{COUNTED, World};
 use crate::violation::{Checked, ensure};
 
-/// Whether a filter of the simulation wants a topic.
-pub(super) fn wants(filter: &str, topic: &str) -> bool {
+/// Topic matching, for the simulation's filters only.
+pub(super) fn filter_matches(filter: &str, topic: &str) -> bool {
     let below = filter
         .strip_suffix('+')
         .or_else(|| filter.strip_suffix('#'));
@@ -41,7 +42,7 @@ impl Node {
         engines.map(|engine| figure(&engine.gauges())).sum()
     }
 
-    /// Whether everybody has left who is to.
+    /// Whether evacuation is complete.
     pub(super) fn is_empty(&self) -> bool {
         let mut engines = self.machine.engines.iter();
         engines.all(|engine| engine.departing() == Some(0) && engine.spooled_for_nodes() == 0)
@@ -54,7 +55,7 @@ impl World {
         nodes.map(|node| node.sum(figure)).sum()
     }
 
-    /// What there is on each node, for whoever reads why a run has failed.
+    /// Describes each node and the missing messages, for failure reports.
     pub(super) fn state(&self) -> String {
         let mut state = Vec::new();
         for place in self.alive() {
@@ -78,12 +79,12 @@ impl World {
                 message.publisher, message.topic, message.sent_at
             ));
         }
-        for person in &self.persons {
-            for number in self.missed(person) {
+        for client in &self.clients {
+            for number in self.missed(client) {
                 let message = &self.messages[number];
                 state.push(format!(
                     "{} has not got {number}, sent by p{} to {} at {:?}",
-                    person.id, message.publisher, message.topic, message.sent_at
+                    client.id, message.publisher, message.topic, message.sent_at
                 ));
             }
         }
@@ -101,52 +102,52 @@ impl World {
     }
 
     pub(super) fn is_served(&self) -> bool {
-        self.persons.iter().all(Person::is_served)
+        self.clients.iter().all(ClusterClient::is_served)
     }
 
     pub(super) fn is_single(&self) -> bool {
-        let persons = self.persons.len() as u64;
-        self.sum(|it| it.sessions) == persons && self.sum(|it| it.live_connections) == persons
+        let clients = self.clients.len() as u64;
+        self.sum(|it| it.sessions) == clients && self.sum(|it| it.live_connections) == clients
     }
 
-    /// Whether nothing waits on a disk for another node.
+    /// Whether all spools are empty.
     pub(super) fn is_settled(&self) -> bool {
         let nodes = self.nodes.iter().flatten();
         let mut engines = nodes.flat_map(|node| &node.machine.engines);
         engines.all(|engine| engine.spooled_for_nodes() == 0)
     }
 
-    /// What a client was to get and has not got.
-    fn missed(&self, person: &Person) -> Vec<usize> {
-        let got: BTreeSet<usize> = person.got.iter().map(|got| got.message).collect();
+    /// Required messages that a client has not received.
+    fn missed(&self, client: &ClusterClient) -> Vec<usize> {
+        let got: BTreeSet<usize> = client.got.iter().map(|got| got.message).collect();
         let messages = self.messages.iter().enumerate();
         let owed = messages.filter(|(_, message)| {
-            let is_wanted = !message.retain && wants(&person.filter, &message.topic);
+            let is_wanted = !message.retain && filter_matches(&client.filter, &message.topic);
             let taken_at = message.taken_at.filter(|_| is_wanted);
-            taken_at.is_some_and(|taken_at| !person.may_miss(message.sent_at, taken_at))
+            taken_at.is_some_and(|taken_at| !client.may_miss(message.sent_at, taken_at))
         });
         let missed = owed.filter(|(number, _)| !got.contains(number));
         missed.map(|(number, _)| number).collect()
     }
 
     pub(super) fn has_all(&self) -> bool {
-        let mut persons = self.persons.iter();
-        persons.all(|person| self.missed(person).is_empty()) && self.missed_by_groups().is_empty()
+        let mut clients = self.clients.iter();
+        clients.all(|client| self.missed(client).is_empty()) && self.missed_by_groups().is_empty()
     }
 
     pub(super) fn check(&self) -> Checked {
-        for person in &self.persons {
-            let missed = self.missed(person);
+        for client in &self.clients {
+            let missed = self.missed(client);
             ensure(missed.is_empty(), "acknowledged", || {
-                format!("{} has not got {missed:?}", person.id)
+                format!("{} has not got {missed:?}", client.id)
             })?;
         }
         let alone = self
-            .persons
+            .clients
             .iter()
             .filter(|it| !it.filter.starts_with("$share/"));
-        let alone = alone.map(|person| (&*person.id, vec![person]));
-        // A node that is away can't tell which groups it has served, and one that is lost never will.
+        let alone = alone.map(|client| (&*client.id, vec![client]));
+        // An unreachable or lost node cannot report which groups it has served.
         let is_known = !self.were_two_away && self.lost.is_none();
         let groups = self.groups().into_iter().filter(|_| is_known);
         for (name, receivers) in alone.chain(groups) {
@@ -160,20 +161,20 @@ impl World {
         Ok(())
     }
 
-    /// What a client, or the members of a group, have got twice though they must not.
-    fn doubled(&self, receivers: &[&Person]) -> Vec<usize> {
-        if receivers.iter().any(|person| person.is_unsteady()) {
+    /// Forbidden duplicates received by a client or a group.
+    fn doubled(&self, receivers: &[&ClusterClient]) -> Vec<usize> {
+        if receivers.iter().any(|client| client.is_unsteady()) {
             return Vec::new();
         }
         let mut seen = BTreeSet::new();
-        let got = receivers.iter().flat_map(|person| &person.got);
+        let got = receivers.iter().flat_map(|client| &client.got);
         let again = got.filter(|got| !got.retain && !seen.insert(got.message));
         let is_once = |number: &usize| {
             let message = &self.messages[*number];
             match message.qos {
                 Qos::AtMostOnce => true,
                 Qos::AtLeastOnce => false,
-                Qos::ExactlyOnce => !self.persons[message.publisher].is_unsteady(),
+                Qos::ExactlyOnce => !self.clients[message.publisher].is_unsteady(),
             }
         };
         again.map(|got| got.message).filter(is_once).collect()
@@ -186,20 +187,20 @@ impl World {
                 self.sum(|it| it.sessions),
                 self.sum(|it| it.live_connections),
             );
-            let persons = self.persons.len();
-            format!("{persons} clients have {sessions} sessions and {live} connections")
+            let clients = self.clients.len();
+            format!("{clients} clients have {sessions} sessions and {live} connections")
         })?;
-        for person in &self.persons {
-            for publisher in 0..self.persons.len() {
+        for client in &self.clients {
+            for publisher in 0..self.clients.len() {
                 let is_one = |number: &usize| {
                     let message = &self.messages[*number];
-                    message.publisher == publisher && wants(&person.filter, &message.topic)
+                    message.publisher == publisher && filter_matches(&client.filter, &message.topic)
                 };
-                let got = person.got.iter().filter(|got| got.message >= from);
+                let got = client.got.iter().filter(|got| got.message >= from);
                 let got: Vec<usize> = got.map(|got| got.message).filter(is_one).collect();
                 let sent: Vec<usize> = (from..self.messages.len()).filter(is_one).collect();
                 ensure(got == sent, "once", || {
-                    format!("{} got {got:?} of {publisher}, not {sent:?}", person.id)
+                    format!("{} got {got:?} of {publisher}, not {sent:?}", client.id)
                 })?;
             }
         }
@@ -224,8 +225,8 @@ impl World {
         })
     }
 
-    pub(super) fn check_retained(&self, readers: &[Person]) -> Checked {
-        let kept = |reader: &Person| {
+    pub(super) fn check_retained(&self, readers: &[ClusterClient]) -> Checked {
+        let kept = |reader: &ClusterClient| {
             let retained = reader.got.iter().filter(|got| got.retain);
             let retained = retained.map(|got| (&*self.messages[got.message].topic, got.message));
             retained.collect::<BTreeMap<_, _>>()

@@ -1,4 +1,4 @@
-//! A client that wants its session wherever it connects.
+//! A client that resumes its persistent session on any node.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -12,48 +12,48 @@ use wire_mqtt::{
 
 use super::machine::LineId;
 
-/// Which node a connection goes to, and which one it is there.
-pub(super) type Call = (usize, LineId);
+/// A node index and a connection on that node.
+pub(super) type Endpoint = (usize, LineId);
 
-/// A message that arrived.
+/// A received message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Got {
+pub(super) struct ReceivedMessage {
     pub(super) message: usize,
     pub(super) retain: bool,
 }
 
-/// What a person was told, kept until the next look.
+/// An event for the world to process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Told {
-    /// The connection stands; whether the session was there.
+pub(super) enum ClientEvent {
+    /// CONNACK, with its Session Present flag.
     Connected(bool),
-    /// The broker has a message.
+    /// The broker acknowledged a message.
     Taken(usize),
 }
 
 #[derive(Debug)]
-pub(super) struct Person {
+pub(super) struct ClusterClient {
     pub(super) id: String,
     pub(super) filter: String,
     protocol: Client,
-    pub(super) call: Option<Call>,
-    /// The node that it has gone to last.
+    pub(super) call: Option<Endpoint>,
+    /// The node that it last connected to.
     pub(super) home: Option<usize>,
     /// Whether it has changed its node while not all nodes saw each other.
     pub(super) has_roamed: bool,
-    /// Connections to other nodes of a client that is in two places at once.
-    pub(super) ghosts: Vec<Call>,
-    /// When it has made the last one.
-    haunted_at: Instant,
+    /// Concurrent connections with the same client id.
+    pub(super) duplicates: Vec<Endpoint>,
+    /// When the last duplicate connection was opened.
+    raced_at: Instant,
     subscribing: Option<PacketId>,
     pub(super) is_subscribed: bool,
-    under_way: BTreeMap<PacketId, usize>,
-    pub(super) got: Vec<Got>,
-    /// When the client may miss something: since when, and until when, if that is over.
+    inflight: BTreeMap<PacketId, usize>,
+    pub(super) got: Vec<ReceivedMessage>,
+    /// Intervals in which the client may miss messages; open ones have no end.
     gaps: Vec<(Instant, Option<Instant>)>,
 }
 
-impl Person {
+impl ClusterClient {
     pub(super) fn new(id: String, filter: String) -> Self {
         Self {
             id,
@@ -65,17 +65,17 @@ impl Person {
             call: None,
             home: None,
             has_roamed: false,
-            ghosts: Vec::new(),
-            haunted_at: Instant::ZERO,
+            duplicates: Vec::new(),
+            raced_at: Instant::ZERO,
             subscribing: None,
             is_subscribed: false,
-            under_way: BTreeMap::new(),
+            inflight: BTreeMap::new(),
             got: Vec::new(),
             gaps: Vec::new(),
         }
     }
 
-    /// The client may miss what is taken from `broken_at` on, until all nodes see each other again.
+    /// Opens a gap at `broken_at`, which lasts until the cluster converges.
     pub(super) fn begin_gap(&mut self, broken_at: Instant) {
         let last = self.gaps.last();
         if last.is_none_or(|(begin, end)| end.is_some() || broken_at < *begin) {
@@ -83,55 +83,59 @@ impl Person {
         }
     }
 
-    /// The client is told that it has a new session, which need not get what was published until `now`.
-    pub(super) fn begin_anew(&mut self, broken_at: Instant, now: Instant) {
+    /// Records a new session, which may miss messages published up to `now`.
+    pub(super) fn record_new_session(&mut self, broken_at: Instant, now: Instant) {
         self.gaps.push((broken_at, Some(now)));
     }
 
-    /// All nodes see each other again.
+    /// Closes all gaps once the cluster has converged.
     pub(super) fn end_gap(&mut self, now: Instant) {
         for (_, end) in &mut self.gaps {
             end.get_or_insert(now);
         }
     }
 
-    /// Whether the client has ever changed its node, or begun anew, while not all saw each other.
+    /// Whether the client ever migrated or lost its session during a fault.
     pub(super) const fn is_unsteady(&self) -> bool {
         self.has_roamed || !self.gaps.is_empty()
     }
 
-    /// Whether a message may have passed the client by that was on its way for so long.
+    /// Whether a gap overlaps the time from a publish to its acknowledgement.
     pub(super) fn may_miss(&self, sent_at: Instant, taken_at: Instant) -> bool {
         let mut gaps = self.gaps.iter();
         gaps.any(|(begin, end)| taken_at >= *begin && end.is_none_or(|end| sent_at <= end))
     }
 
-    /// Goes somewhere; what to send first.
-    pub(super) fn connect(&mut self, call: Call, now: Instant) -> Vec<u8> {
+    /// Starts a connection and returns its CONNECT.
+    pub(super) fn connect(&mut self, call: Endpoint, now: Instant) -> Vec<u8> {
         let mut out = Vec::new();
-        let written = self.protocol.connect(&lasting(&self.id), now, &mut out);
-        written.expect("it is short");
+        let written = self
+            .protocol
+            .connect(&persistent_connect(&self.id), now, &mut out);
+        written.expect("the size is within the limit");
         self.subscribing = None;
         (self.call, self.home) = (Some(call), Some(call.0));
         out
     }
 
-    /// Is somewhere else at the same time; what to send there.
-    pub(super) fn haunt(&mut self, call: Call, now: Instant) -> Vec<u8> {
+    /// Starts a duplicate connection and returns its CONNECT.
+    pub(super) fn connect_duplicate(&mut self, call: Endpoint, now: Instant) -> Vec<u8> {
         let mut out = Vec::new();
-        let packet = Packet::Connect(lasting(&self.id));
-        packet.encode(Version::V5, &mut out).expect("it is short");
-        self.ghosts.push(call);
-        self.haunted_at = now;
+        let packet = Packet::Connect(persistent_connect(&self.id));
+        packet
+            .encode(Version::V5, &mut out)
+            .expect("the size is within the limit");
+        self.duplicates.push(call);
+        self.raced_at = now;
         out
     }
 
-    /// Whether another node may still be about to fetch the session for a ghost.
+    /// Whether a duplicate connection may still trigger a session migration.
     pub(super) fn is_awaited_elsewhere(&self, now: Instant) -> bool {
-        !self.ghosts.is_empty() && now.since(self.haunted_at) < Duration::from_secs(1)
+        !self.duplicates.is_empty() && now.since(self.raced_at) < Duration::from_secs(1)
     }
 
-    /// Whether a ghost was told that there was no session.
+    /// Whether `bytes` start with a successful CONNACK without Session Present.
     pub(super) fn is_new_to(bytes: &[u8]) -> bool {
         let Ok(Frame::Whole { size }) = frame(bytes, u32::MAX) else {
             return false;
@@ -141,7 +145,7 @@ impl Person {
             if connack.reason == ReasonCode::Success && !connack.session_present)
     }
 
-    pub(super) fn lose(&mut self) -> Option<Call> {
+    pub(super) fn lose(&mut self) -> Option<Endpoint> {
         self.protocol.connection_lost();
         self.subscribing = None;
         self.call.take()
@@ -151,12 +155,12 @@ impl Person {
         self.protocol.state() == State::Connected
     }
 
-    /// Whether nothing is awaited.
+    /// Whether no work is pending.
     pub(super) fn is_served(&self) -> bool {
         self.is_connected() && self.is_subscribed && self.protocol.unfinished() == 0
     }
 
-    /// Subscribes, if the session does not know; what to send.
+    /// Returns a SUBSCRIBE if the session lacks the subscription.
     pub(super) fn subscribe(&mut self, now: Instant) -> Vec<u8> {
         let mut out = Vec::new();
         if self.is_connected() && !self.is_subscribed && self.subscribing.is_none() {
@@ -170,14 +174,16 @@ impl Person {
         out
     }
 
-    /// Publishes a message; what to send, or nothing if too many are under way.
+    /// Returns a PUBLISH, or `None` if the in-flight window is full.
     pub(super) fn publish(
         &mut self,
         message: usize,
         (topic, qos, retain): (&str, Qos, bool),
         now: Instant,
     ) -> Option<Vec<u8>> {
-        let number = u32::try_from(message).expect("few messages").to_le_bytes();
+        let number = u32::try_from(message)
+            .expect("the message count fits in 32 bits")
+            .to_le_bytes();
         let topic = TopicRef::new(topic).expect("it is a topic");
         let publish = Publish {
             qos,
@@ -187,21 +193,26 @@ impl Person {
         let mut out = Vec::new();
         let id = self.protocol.publish(&publish, now, &mut out).ok()?;
         if let Some(id) = id {
-            self.under_way.insert(id, message);
+            self.inflight.insert(id, message);
         }
         Some(out)
     }
 
-    /// Takes what the broker sent; what to answer.
+    /// Handles bytes from the broker and returns the reply.
     ///
     /// # Panics
     ///
-    /// If it broke a rule.
-    pub(super) fn take(&mut self, bytes: &[u8], now: Instant, told: &mut Vec<Told>) -> Vec<u8> {
+    /// If the broker violates the protocol.
+    pub(super) fn take(
+        &mut self,
+        bytes: &[u8],
+        now: Instant,
+        told: &mut Vec<ClientEvent>,
+    ) -> Vec<u8> {
         let mut out = Vec::new();
         let Self {
             protocol,
-            under_way,
+            inflight,
             got,
             subscribing,
             is_subscribed,
@@ -209,27 +220,27 @@ impl Person {
         } = self;
         let result = protocol.handle_input(bytes, now, &mut out, |event| match event {
             Event::Abandoned(id) => {
-                under_way.remove(&id);
+                inflight.remove(&id);
             }
             Event::Connected(connack) => {
                 *is_subscribed &= connack.session_present;
-                told.push(Told::Connected(connack.session_present));
+                told.push(ClientEvent::Connected(connack.session_present));
             }
             Event::Delivered(delivery) => {
                 let publish = delivery.publish;
                 let number = publish.payload.first_chunk().copied().unwrap_or_default();
-                got.push(Got {
+                got.push(ReceivedMessage {
                     message: u32::from_le_bytes(number) as usize,
                     retain: publish.retain,
                 });
             }
             Event::Published(id, reason) => {
-                let message = under_way.remove(&id).filter(|_| !reason.is_error());
-                told.extend(message.map(Told::Taken));
+                let message = inflight.remove(&id).filter(|_| !reason.is_error());
+                told.extend(message.map(ClientEvent::Taken));
             }
             Event::Received(id, reason) => {
-                let message = under_way.get(&id).filter(|_| !reason.is_error());
-                told.extend(message.copied().map(Told::Taken));
+                let message = inflight.get(&id).filter(|_| !reason.is_error());
+                told.extend(message.copied().map(ClientEvent::Taken));
             }
             Event::Subscribed(suback) => {
                 if *subscribing == Some(suback.packet_id) {
@@ -244,13 +255,13 @@ impl Person {
             | Event::Stray(..)
             | Event::Unsubscribed(_) => {}
         });
-        result.expect("the broker keeps the rules");
+        result.expect("the broker follows the protocol");
         out
     }
 }
 
-/// The CONNECT of a client that wants its session back.
-fn lasting(id: &str) -> Connect<'_> {
+/// A CONNECT that resumes the session.
+fn persistent_connect(id: &str) -> Connect<'_> {
     let mut connect = Connect {
         clean_start: false,
         keep_alive_s: 0,

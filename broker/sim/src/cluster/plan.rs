@@ -1,10 +1,10 @@
-//! What a run looks like: everything that the seed decides before the first event.
+//! Run parameters, derived from the seed before the first event.
 
 use core::time::Duration;
 
 use store_memory::Rng;
 
-/// What goes wrong on purpose, to prove that the oracle sees it.
+/// An injected defect that the oracle must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterDefect {
     /// A node that loses its power loses its disk, too.
@@ -13,14 +13,14 @@ pub enum ClusterDefect {
     FramesLost,
 }
 
-/// What happens to the cluster in a round.
+/// The fault of one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// Some nodes and the others do not see each other; one way only: the others hear them.
+    /// A network partition, in one or both directions.
     Cut { is_one_way: bool },
     /// A node joins that was not there before.
     Join,
-    /// A node is gone for good, and its disk with it. The others are told when they have got over it.
+    /// A node and its disk are lost. It is removed once the others have recovered.
     Loss,
     /// Two nodes do not see each other, and all others see both.
     Pair,
@@ -28,36 +28,36 @@ pub(super) enum Fault {
     Power,
 }
 
-/// Where clients go while not all nodes see each other.
+/// Which node a client reconnects to during a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Habit {
-    /// To their own node, when that is there.
-    Loyal,
-    /// The same; but if that has ended they wait until all is well, and go to any.
-    Patient,
-    /// To any.
+pub(super) enum ReconnectPolicy {
+    /// Its previous node, once that is up.
+    Sticky,
+    /// Its previous node; if that crashed, any node after the cluster has healed.
+    WaitForHeal,
+    /// Any node.
     Roaming,
 }
 
-/// What a run looks like.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(super) struct ClusterPlan {
     pub(super) seed: u64,
     /// Nodes at the start.
     pub(super) nodes: usize,
     /// Clients.
-    pub(super) persons: usize,
-    /// Further ones, which are members of shared subscriptions.
+    pub(super) clients: usize,
+    /// Additional clients that are members of shared subscriptions.
     pub(super) members: usize,
     /// One for each round, and how long it lasts.
     pub(super) faults: Vec<(Fault, Duration)>,
-    /// Datagrams that are lost, of a thousand.
+    /// Datagram loss, per mille.
     pub(super) lost: u32,
-    /// The longest way between two nodes.
+    /// Maximum network delay.
     pub(super) delay: Duration,
-    /// Whether a node gives its clients away in the end.
-    pub(super) is_left: bool,
-    pub(super) habit: Habit,
+    /// Whether a node is evacuated at the end.
+    pub(super) has_evacuation: bool,
+    pub(super) reconnect_policy: ReconnectPolicy,
     pub(super) defect: Option<ClusterDefect>,
 }
 
@@ -84,16 +84,20 @@ impl ClusterPlan {
         Self {
             seed,
             nodes: rng.pick(&[3, 3, 3, 4, 4, 5, 8]),
-            persons: 4 + rng.below(6),
+            clients: 4 + rng.below(6),
             faults,
             lost: rng.pick(&[0, 10, 50]),
             delay: Duration::from_millis(rng.pick(&[1, 1, 5, 30])),
-            is_left: rng.chance(400),
+            has_evacuation: rng.chance(400),
             members: rng.pick(&[1, 2, 3, 5]),
-            habit: if rng.chance(300) {
-                Habit::Loyal
+            reconnect_policy: if rng.chance(300) {
+                ReconnectPolicy::Sticky
             } else {
-                rng.pick(&[Habit::Patient, Habit::Roaming, Habit::Roaming])
+                rng.pick(&[
+                    ReconnectPolicy::WaitForHeal,
+                    ReconnectPolicy::Roaming,
+                    ReconnectPolicy::Roaming,
+                ])
             },
             defect,
         }

@@ -1,4 +1,4 @@
-//! All nodes, links and clients, and what happens in a moment.
+//! The state of the simulated cluster, and its tick.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,22 +11,22 @@ use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, Qos, ShardId};
 
 use super::groups::Loss;
-use super::inlet::Inlet;
+use super::inlet::InboundLink;
 use super::link::{Link, LinkKey};
 use super::machine::{Machine, Start};
 use super::network::Network;
-use super::node::{Known, News, Node, id};
-use super::person::Person;
+use super::node::{KnownPeer, MemberEvent, Node, id};
+use super::person::ClusterClient;
 use super::plan::{ClusterDefect, ClusterPlan, Fault};
 use crate::trace::Trace;
 
 /// The topic that a rule selects.
 pub(super) const COUNTED: &str = "t/0";
 
-/// How often nodes compare what they know of each other.
+/// Anti-entropy interval for interest.
 const COMPARE: Duration = Duration::from_secs(30);
 
-/// A message that somebody has published.
+/// A published message.
 #[derive(Clone, Debug)]
 pub(super) struct Message {
     pub(super) publisher: usize,
@@ -34,22 +34,22 @@ pub(super) struct Message {
     pub(super) qos: Qos,
     pub(super) retain: bool,
     pub(super) sent_at: Instant,
-    /// When the broker has said that it has it.
+    /// When the broker acknowledged it.
     pub(super) taken_at: Option<Instant>,
 }
 
-/// How often things happened that the properties are about.
+/// Coverage counters for the events that the properties depend on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterStats {
-    /// Messages that the broker has taken.
+    /// Acknowledged messages.
     pub taken: u64,
-    /// Sessions that came from other nodes.
+    /// Migrated sessions.
     pub moved: u64,
-    /// Older sessions whose messages the present one has got.
+    /// Stale sessions merged into the current one.
     pub merged: u64,
-    /// Messages that waited on a disk for another node.
+    /// Messages spooled for another node.
     pub kept: u64,
-    /// Clients that a node has sent to others.
+    /// Clients redirected to other nodes.
     pub sent_away: u64,
 }
 
@@ -59,29 +59,29 @@ pub(super) struct World {
     pub(super) now: Instant,
     pub(super) network: Network,
     pub(super) nodes: Vec<Option<Node>>,
-    /// Of nodes that are without power.
+    /// Disks of crashed nodes.
     pub(super) disks: BTreeMap<usize, Disk>,
-    /// Nodes that those without power knew.
-    remembered: BTreeMap<usize, Vec<Known>>,
-    /// Boxed, because each is taken out in every moment.
+    /// Persisted peers of crashed nodes.
+    remembered: BTreeMap<usize, Vec<KnownPeer>>,
+    /// Boxed, because every tick removes and reinserts each link.
     pub(super) links: BTreeMap<LinkKey, Box<Link>>,
-    pub(super) persons: Vec<Person>,
+    pub(super) clients: Vec<ClusterClient>,
     pub(super) messages: Vec<Message>,
-    /// When the last fault began, if not all nodes have seen each other since.
+    /// Start of the last fault, until the cluster has recovered from it.
     pub(super) broken_at: Option<Instant>,
-    /// Whether they have, and older sessions are all that is left of it.
-    pub(super) is_mended: bool,
-    /// What it was.
+    /// Whether membership has converged; stale sessions may remain.
+    pub(super) is_healed: bool,
+    /// The last fault.
     pub(super) fault: Option<Fault>,
-    /// Nodes that have lost their power since it began.
+    /// Nodes that have crashed since the fault began.
     pub(super) ended: Vec<usize>,
-    /// Whether one has ever lost it while another one was without power, or cut off.
+    /// Whether a node ever crashed while another was down or partitioned.
     pub(super) were_two_away: bool,
-    /// From when until when a node did not know who is a member of which group elsewhere.
+    /// Intervals in which a node did not know the remote group members.
     pub(super) blind: Vec<(Instant, Option<Instant>)>,
     /// The last node that was lost for good.
     pub(super) lost: Option<Loss>,
-    /// The first of the messages by which all is tried in the end.
+    /// Index of the first probe message.
     pub(super) probed_from: Option<usize>,
     /// The rules of all nodes, which count the messages of one topic together.
     pub(super) rules: Arc<RuleSet>,
@@ -102,10 +102,10 @@ impl World {
             disks: BTreeMap::new(),
             remembered: BTreeMap::new(),
             links: BTreeMap::new(),
-            persons: Vec::new(),
+            clients: Vec::new(),
             messages: Vec::new(),
             broken_at: None,
-            is_mended: true,
+            is_healed: true,
             fault: None,
             ended: Vec::new(),
             were_two_away: false,
@@ -121,7 +121,7 @@ impl World {
         }
     }
 
-    /// Places of nodes that run.
+    /// Indices of the running nodes.
     pub(super) fn alive(&self) -> Vec<usize> {
         let nodes = self.nodes.iter().enumerate();
         let alive = nodes.filter(|(_, node)| node.is_some());
@@ -132,7 +132,7 @@ impl World {
         self.nodes.get(place).is_some_and(Option::is_some)
     }
 
-    /// A node begins, with what is on its disk.
+    /// Starts a node from its disk.
     pub(super) fn start(&mut self, place: usize) {
         let mut disk = self.disks.remove(&place).unwrap_or_default();
         if self.plan.defect == Some(ClusterDefect::DiskLost) {
@@ -143,7 +143,7 @@ impl World {
             ..Settings::default()
         };
         if self.plan.seed.is_multiple_of(3) {
-            // Queues of connected clients continue on the disk after a few messages.
+            // Queues of connected clients spill to disk after a few messages.
             settings.mqtt.queue.spill_bytes = 200;
         }
         // Clocks of machines differ a little.
@@ -167,11 +167,11 @@ impl World {
         self.trace
             .line(self.now, format_args!("node {place} starts"));
         for other in awaited {
-            self.hear_news(place, News::Down(other));
+            self.handle_member_event(place, MemberEvent::Down(other));
         }
     }
 
-    /// A node ends without a word; its disk is kept.
+    /// Crashes a node and keeps its disk.
     pub(super) fn cut_power(&mut self, place: usize) {
         let Some(node) = self.nodes[place].take() else {
             return;
@@ -187,13 +187,13 @@ impl World {
         for ((.., to), link) in &mut self.links {
             if *to == place {
                 link.close(now);
-                link.inlet = Inlet::default();
+                link.inbound = InboundLink::default();
             }
         }
-        for person in &mut self.persons {
-            person.ghosts.retain(|(node, _)| *node != place);
-            if person.call.is_some_and(|(node, _)| node == place) {
-                person.lose();
+        for client in &mut self.clients {
+            client.duplicates.retain(|(node, _)| *node != place);
+            if client.call.is_some_and(|(node, _)| node == place) {
+                client.lose();
             }
         }
     }
@@ -208,7 +208,7 @@ impl World {
         self.stats.sent_away += sum.client_sent_away;
     }
 
-    /// Counts what the nodes have done that still run.
+    /// Adds the counters of the running nodes to the statistics.
     pub(super) fn count_all(&mut self) {
         for place in self.alive() {
             if let Some(node) = self.nodes[place].take() {
@@ -220,13 +220,13 @@ impl World {
         self.stats.taken = taken.filter(|it| it.taken_at.is_some()).count() as u64;
     }
 
-    /// A moment passes.
+    /// Advances time by one random step.
     pub(super) fn tick(&mut self) {
         self.now = self.now + Duration::from_micros(self.rng.between(500, 20_000).into());
         let now = self.now;
         while let Some((from, to, datagram)) = self.network.arrived(now) {
             if let Some(Some(node)) = self.nodes.get_mut(to) {
-                node.hear(from, &datagram, now);
+                node.receive_datagram(from, &datagram, now);
             }
         }
         let is_due = now.since(self.compared_at) >= COMPARE;
@@ -243,34 +243,34 @@ impl World {
                 node.each(now, |engine, _, out| engine.compare_interest(out));
             }
             for one in news {
-                self.hear_news(place, one);
+                self.handle_member_event(place, one);
             }
         }
         self.pass_entries();
         self.serve_links();
-        self.serve_persons();
+        self.serve_clients();
     }
 
-    /// What the control side does when nodes come and go.
-    fn hear_news(&mut self, here: usize, news: News) {
+    /// Models the control plane's reaction to a membership change.
+    fn handle_member_event(&mut self, here: usize, news: MemberEvent) {
         let now = self.now;
         self.trace
             .line(now, format_args!("node {here} hears {news:?}"));
-        let (News::Up(other) | News::Down(other)) = news;
+        let (MemberEvent::Up(other) | MemberEvent::Down(other)) = news;
         self.make_links(here, other);
         for ((from, shard, to), link) in &mut self.links {
             if (*from, *to) == (here, other) {
-                if news == News::Up(other) {
+                if news == MemberEvent::Up(other) {
                     link.dial_at(now);
                     continue;
                 }
                 link.close(now);
                 if let Some(node) = &mut self.nodes[here] {
                     node.machine.call(*shard, now, |engine, now, _| {
-                        engine.give_up_node(&mut link.outlet, now);
+                        engine.give_up_node(&mut link.outbound, now);
                     });
                 }
-            } else if (*from, *to) == (other, here) && news == News::Down(other) {
+            } else if (*from, *to) == (other, here) && news == MemberEvent::Down(other) {
                 link.close(now);
             }
         }
@@ -288,12 +288,12 @@ impl World {
                 node: id(here),
                 run: node.run,
                 shard: *shard,
-                shards: u16::try_from(shards.len()).expect("few shards"),
+                shards: u16::try_from(shards.len()).expect("the shard count is small"),
             };
             let link = || {
                 Box::new(Link::new(
                     OutboundLink::new(origin, peer, now),
-                    Inlet::default(),
+                    InboundLink::default(),
                     now,
                 ))
             };
@@ -301,7 +301,7 @@ impl World {
         }
     }
 
-    /// Gives the links what shards have for other nodes.
+    /// Moves messages for other nodes onto their links.
     fn pass_entries(&mut self) {
         for here in self.alive() {
             let posted = self.nodes[here]
@@ -322,7 +322,7 @@ impl World {
             return;
         };
         if !self.links.contains_key(&(here, shard, there)) {
-            // It was connected to before the gossip has heard of it.
+            // The peer connected before gossip reported it.
             self.make_links(here, there);
         }
         let link = self.links.get_mut(&(here, shard, there));
@@ -330,7 +330,7 @@ impl World {
             return;
         };
         let placed = node.machine.call(shard, now, |engine, now, _| {
-            engine.push_to_node(&mut link.outlet, entry, now, &mut Vec::new())
+            engine.push_to_node(&mut link.outbound, entry, now, &mut Vec::new())
         });
         self.stats.kept += u64::from(placed == Placed::Kept);
     }

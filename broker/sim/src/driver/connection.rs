@@ -1,11 +1,11 @@
-//! What the driver holds for a connection.
+//! Per-connection driver state.
 
 use wire_message::Instant;
 
 use crate::links::LinkId;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 
-/// What the engine said about reading.
+/// The read state requested by the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// Feed the rest again.
@@ -19,17 +19,15 @@ pub(super) enum State {
 /// A connection of this shard.
 #[derive(Debug)]
 pub(super) struct Connection {
-    /// Its transport.
     pub(super) link: LinkId,
     /// Bytes read and not consumed.
     pub(super) rest: Vec<u8>,
-    /// How long the packet at the front of the rest is, as far as the engine knows.
+    /// Length of the first packet in `rest`, as far as the engine knows.
     pub(super) wanted: usize,
-    /// What the engine said about reading.
     pub(super) state: State,
     /// Bytes to send.
     pub(super) unsent: Vec<u8>,
-    /// Bytes sent of which the engine has not been told.
+    /// Bytes sent and not yet reported to the engine.
     pub(super) unreported: u32,
 }
 
@@ -46,59 +44,58 @@ impl Connection {
         }
     }
 
-    /// Passes to the transport what it takes.
-    pub(super) fn flush(&mut self, outside: &mut Outside) {
-        let sent = send(self.link, &mut self.unsent, outside);
+    /// Writes as many bytes as the transport accepts.
+    pub(super) fn flush(&mut self, context: &mut SimContext) {
+        let sent = send(self.link, &mut self.unsent, context);
         self.unreported += u32::try_from(sent).expect("a transport takes little at once");
     }
 
-    /// Whether the engine has all it is to have.
+    /// Whether no work is pending.
     pub(super) fn is_quiet(&self) -> bool {
         self.state == State::Reading && self.unsent.is_empty() && self.unreported == 0
     }
 }
 
-/// A connection that the engine closed and whose last bytes are not out.
+/// A connection closed by the engine that still has bytes to flush.
 #[derive(Debug)]
 pub(super) struct Closing {
-    /// Its transport.
     pub(super) link: LinkId,
     /// The last bytes.
     pub(super) unsent: Vec<u8>,
-    /// When it is cut off.
+    /// Deadline after which it is aborted.
     pub(super) until: Instant,
 }
 
 impl Closing {
-    /// Passes to the transport what it takes; true once it is closed.
-    pub(super) fn flush(&mut self, outside: &mut Outside) -> bool {
-        send(self.link, &mut self.unsent, outside);
-        let now = outside.now;
+    /// Writes as many bytes as the transport accepts. Returns true once closed.
+    pub(super) fn flush(&mut self, context: &mut SimContext) -> bool {
+        send(self.link, &mut self.unsent, context);
+        let now = context.now;
         if self.unsent.is_empty() {
-            outside
+            context
                 .links
-                .close_by_broker(self.link, now, &mut outside.rng);
+                .close_by_broker(self.link, now, &mut context.rng);
         } else if self.until <= now {
-            outside
+            context
                 .links
-                .close_by_broker(self.link, now, &mut outside.rng);
-            outside.links[self.link].break_off(now);
+                .close_by_broker(self.link, now, &mut context.rng);
+            context.links[self.link].abort(now);
         } else {
             return false;
         }
-        outside.moved += 1;
+        context.moved += 1;
         true
     }
 }
 
-fn send(link: LinkId, unsent: &mut Vec<u8>, outside: &mut Outside) -> usize {
+fn send(link: LinkId, unsent: &mut Vec<u8>, context: &mut SimContext) -> usize {
     if unsent.is_empty() {
         return 0;
     }
-    let sent = outside.links[link]
+    let sent = context.links[link]
         .down
-        .write(unsent, outside.now, &mut outside.rng);
+        .write(unsent, context.now, &mut context.rng);
     unsent.drain(..sent);
-    outside.moved += sent as u64;
+    context.moved += sent as u64;
     sent
 }

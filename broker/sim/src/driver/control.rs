@@ -1,13 +1,13 @@
-//! The control side: it answers questions late, allows everything, and keeps the rest.
+//! A control plane model that allows every request after a delay and collects reports.
 
 use shard_engine::{ControlInput, ControlOutput, Grant, Input, Permission, RuleReport};
 use wire_message::Instant;
 
 use super::Driver;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::Checked;
 
-/// An answer on its way to the engine.
+/// A delayed reply to the engine.
 #[derive(Debug)]
 pub(super) struct Reply {
     due: Instant,
@@ -15,9 +15,9 @@ pub(super) struct Reply {
 }
 
 impl Driver {
-    /// Takes what the engine tells or asks the control side.
-    pub(super) fn tell_control(&mut self, output: ControlOutput, outside: &mut Outside) {
-        let due = outside.now + outside.rng.delay(outside.plan.control_delay);
+    /// Handles a request or report from the engine.
+    pub(super) fn handle_control(&mut self, output: ControlOutput, context: &mut SimContext) {
+        let due = context.now + context.rng.delay(context.plan.control_delay);
         let input = match output {
             ControlOutput::Authenticate { connection, .. } => ControlInput::Authenticated {
                 connection,
@@ -34,13 +34,13 @@ impl Driver {
                     connection,
                     occasion,
                     verdicts,
-                    lasts: outside.plan.control_delay,
+                    lasts: context.plan.control_delay,
                 }
             }
             ControlOutput::Rule(RuleReport::Append(append)) => {
-                return outside.history.buffered.push(append.output);
+                return context.history.buffered.push(append.output);
             }
-            // Nobody is watched.
+            // The oracle does not use these events.
             ControlOutput::Denied(_)
             | ControlOutput::DeniedMore(_)
             | ControlOutput::Hook { .. }
@@ -59,12 +59,12 @@ impl Driver {
     }
 
     /// Gives the engine the answers that are due; the connection may be gone by now.
-    pub(super) fn hear_control(&mut self, outside: &mut Outside) -> Checked {
+    pub(super) fn poll_control(&mut self, context: &mut SimContext) -> Checked {
         for place in (0..self.replies.len()).rev() {
-            if self.replies[place].due <= outside.now {
+            if self.replies[place].due <= context.now {
                 let reply = self.replies.swap_remove(place);
-                outside.moved += 1;
-                self.input(Input::Control(Box::new(reply.input)), outside)?;
+                context.moved += 1;
+                self.input(Input::Control(Box::new(reply.input)), context)?;
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Whose messages were dropped because too much waited, as operators are told.
+//! Attribution of queue overflow drops to clients, through the admin query.
 
 use std::collections::BTreeSet;
 
@@ -6,43 +6,47 @@ use shard_engine::{AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, I
 
 use super::Driver;
 use crate::history::ClientNumber;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::property::dropped_full;
 use crate::violation::{Checked, Violation};
 
-/// The number of the question after a client's troubles.
+/// The id of the client diagnostics query.
 const QUESTION: QuestionId = QuestionId(2);
 
 impl Driver {
-    /// Notes for each client what was dropped since the last call.
-    pub(crate) fn note_drops(&mut self, outside: &mut Outside) -> Checked {
+    /// Records each client's drops since the last call.
+    pub(crate) fn record_drops(&mut self, context: &mut SimContext) -> Checked {
         let counted = dropped_full(self.engine.counters());
         let new = counted - core::mem::replace(&mut self.dropped, counted);
         if new == 0 {
             return Ok(());
         }
-        let clients = outside.history.connections.iter();
+        let clients = context.history.connections.iter();
         let clients: BTreeSet<ClientNumber> = clients.filter_map(|one| one.client).collect();
         let mut told = 0;
         for client in clients {
-            let drops = self.drops_of(client, outside)?;
+            let drops = self.drops_of(client, context)?;
             let known = self.drops.insert(client, drops).unwrap_or(0);
             let more = drops.saturating_sub(known);
-            *outside.history.drops.entry(client).or_default() += more;
+            *context.history.drops.entry(client).or_default() += more;
             told += more;
         }
-        // An engine remembers a few troubles of some clients.
-        outside.history.drops_untold += new.saturating_sub(told);
+        // The engine's diagnostics are bounded, so some drops cannot be attributed.
+        context.history.drops_unattributed += new.saturating_sub(told);
         Ok(())
     }
 
-    /// How many the engine remembers.
-    fn drops_of(&mut self, client: ClientNumber, outside: &mut Outside) -> Result<u64, Violation> {
+    /// The drop count in a client's diagnostics.
+    fn drops_of(
+        &mut self,
+        client: ClientNumber,
+        context: &mut SimContext,
+    ) -> Result<u64, Violation> {
         let request = ControlInput::Inquire {
             question: QUESTION,
             inquiry: AdminQuery::Troubles(client.id().into()),
         };
-        self.input(Input::Control(Box::new(request)), outside)?;
+        self.input(Input::Control(Box::new(request)), context)?;
         let is_answer = |report: &ControlOutput| matches!(report, ControlOutput::Found { question, .. } if *question == QUESTION);
         let answer = self.reports.iter().position(is_answer);
         let Some(ControlOutput::Found {

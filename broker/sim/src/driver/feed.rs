@@ -1,10 +1,10 @@
-//! What clients send, read and given to the engine.
+//! Feeding of client bytes to the engine.
 
 use shard_engine::{ConnectionKey, Input, Next};
 
 use super::Driver;
 use super::connection::State;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, ensure};
 
 /// Bytes read from a transport at once.
@@ -14,16 +14,16 @@ const READ_BYTES_MAX: usize = 4096;
 const DISCONNECT: u8 = 14;
 
 impl Driver {
-    pub(super) fn feed_all(&mut self, outside: &mut Outside) -> Checked {
+    pub(super) fn feed_all(&mut self, context: &mut SimContext) -> Checked {
         let keys: Vec<ConnectionKey> = self.connections.keys().copied().collect();
         for key in keys {
-            self.feed(key, outside)?;
+            self.feed(key, context)?;
         }
         Ok(())
     }
 
-    /// Reads what a connection's client sent, or the end of it, and tells the engine.
-    fn feed(&mut self, key: ConnectionKey, outside: &mut Outside) -> Checked {
+    /// Passes a connection's new bytes or end of stream to the engine.
+    fn feed(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
         let Some(connection) = self.connections.get_mut(&key) else {
             return Ok(());
         };
@@ -31,33 +31,33 @@ impl Driver {
         if connection.state == State::Paused {
             return Ok(());
         }
-        let limit = 1 + outside.rng.below(READ_BYTES_MAX);
-        let link = &mut outside.links[connection.link];
-        let read = link.up.read(&mut connection.rest, limit, outside.now);
-        outside.moved += read as u64;
+        let limit = 1 + context.rng.below(READ_BYTES_MAX);
+        let link = &mut context.links[connection.link];
+        let read = link.up.read(&mut connection.rest, limit, context.now);
+        context.moved += read as u64;
         if read == 0 && !is_due {
-            if link.up.is_at_end(outside.now) {
-                return self.tell_closed(key, outside);
+            if link.up.is_at_end(context.now) {
+                return self.report_closed(key, context);
             }
             return Ok(());
         }
-        // The driver knows how much the packet needs; asking earlier must do no harm.
-        if connection.rest.len() < connection.wanted && outside.rng.chance(800) {
+        // Sometimes feed an incomplete packet, which must be harmless.
+        if connection.rest.len() < connection.wanted && context.rng.chance(800) {
             return Ok(());
         }
-        self.give(key, outside)
+        self.give(key, context)
     }
 
     /// Gives the engine the bytes that it has not consumed.
-    fn give(&mut self, key: ConnectionKey, outside: &mut Outside) -> Checked {
+    fn give(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
         let Some(connection) = self.connections.get_mut(&key) else {
             return Ok(());
         };
         let bytes = core::mem::take(&mut connection.rest);
         let received = self
             .engine
-            .received(key, &bytes, outside.time(), &mut self.outputs);
-        outside.note(format_args!(
+            .received(key, &bytes, context.time(), &mut self.outputs);
+        context.note(format_args!(
             "shard {}: {:?} of {} bytes of {:?}",
             self.shard,
             received,
@@ -74,13 +74,13 @@ impl Driver {
         ensure(consumed <= bytes.len(), "contract", || {
             "consumed more than there was".into()
         })?;
-        let behind = outside.is_disk_behind();
-        let link = &mut outside.links[connection.link];
+        let behind = context.is_disk_behind();
+        let link = &mut context.links[connection.link];
         link.consumed += consumed as u64;
-        outside
+        context
             .history
-            .consume(connection.link, link.consumed, outside.now, behind);
-        outside.moved += consumed as u64;
+            .consume(connection.link, link.consumed, context.now, behind);
+        context.moved += consumed as u64;
         connection.rest.extend_from_slice(&bytes[consumed..]);
         let left = connection.rest.len();
         connection.wanted = 0;
@@ -96,32 +96,32 @@ impl Driver {
             }
             Next::Paused => {
                 connection.state = State::Paused;
-                outside.stats.paused += 1;
+                context.stats.paused += 1;
             }
         }
-        self.perform(outside)?;
+        self.perform(context)?;
         let is_gone = !self.connections.contains_key(&key);
         ensure(received.next != Next::Gone || is_gone, "contract", || {
             format!("{key:?} is said to be gone, and no output says so")
         })
     }
 
-    fn tell_closed(&mut self, key: ConnectionKey, outside: &mut Outside) -> Checked {
+    fn report_closed(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
         let connection = self
             .connections
             .remove(&key)
-            .expect("it was just looked at");
-        outside.note(format_args!(
+            .expect("the caller found the connection");
+        context.note(format_args!(
             "shard {}: {:?} ended",
             self.shard, connection.link
         ));
-        let now = outside.now;
-        outside
+        let now = context.now;
+        context
             .links
-            .close_by_broker(connection.link, now, &mut outside.rng);
-        outside.watches.closed(connection.link);
-        outside.links[connection.link].detached_at = Some(outside.now);
-        outside.moved += 1;
-        self.input(Input::Closed { connection: key }, outside)
+            .close_by_broker(connection.link, now, &mut context.rng);
+        context.monitors.closed(connection.link);
+        context.links[connection.link].detached_at = Some(context.now);
+        context.moved += 1;
+        self.input(Input::Closed { connection: key }, context)
     }
 }

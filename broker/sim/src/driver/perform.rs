@@ -1,4 +1,4 @@
-//! Does what the engine wants done.
+//! Execution of engine outputs.
 
 use core::ops::Range;
 
@@ -10,28 +10,28 @@ use wire_mqtt::PacketId;
 use super::connection::{Closing, Connection, State};
 use super::{CLOSE_GRACE, Driver};
 use crate::defect::Defect;
-use crate::outside::Outside;
-use crate::rings::Cargo;
+use crate::outside::SimContext;
+use crate::rings::HandoverState;
 use crate::violation::{Checked, Violation, ensure};
 
 /// Bytes of a PUBLISH without its payload.
 const HEADER_BYTES_MAX: usize = 256;
 
-/// Bytes that may wait for a client above what the engine goes by: one answer.
+/// Allowance above the engine's send buffer limit: one response packet.
 const ANSWER_BYTES_MAX: usize = 256;
 
 impl Driver {
-    /// Takes all outputs, in order.
-    pub(super) fn perform(&mut self, outside: &mut Outside) -> Checked {
+    /// Performs all outputs in order.
+    pub(super) fn perform(&mut self, context: &mut SimContext) -> Checked {
         let mut outputs = core::mem::take(&mut self.outputs);
         for output in outputs.actions.drain(..) {
-            outside.moved += 1;
+            context.moved += 1;
             match output {
-                Output::Answer { to, answer } => self.answer(to, answer, outside)?,
-                Output::Ask(request, read) => self.ask(request, read, outside)?,
-                Output::Close { connection, .. } => self.close(connection, outside)?,
-                Output::Control(control) => self.tell_control(*control, outside),
-                Output::Durable { to, through } => self.tell_durable(to, through, outside),
+                Output::Answer { to, answer } => self.answer(to, answer, context)?,
+                Output::Ask(request, read) => self.ask(request, read, context)?,
+                Output::Close { connection, .. } => self.close(connection, context)?,
+                Output::Control(control) => self.handle_control(*control, context),
+                Output::Durable { to, through } => self.send_watermark(to, through, context),
                 Output::HandOver {
                     connection,
                     to,
@@ -42,34 +42,34 @@ impl Driver {
                     ensure(is_unused, "contract", || {
                         "sent before it was handed over".into()
                     })?;
-                    outside.stats.handed_over += 1;
-                    outside.note(format_args!(
+                    context.stats.handed_over += 1;
+                    context.note(format_args!(
                         "shard {}: {:?} goes to {to}",
                         self.shard, gone.link
                     ));
-                    let cargo = Cargo {
+                    let cargo = HandoverState {
                         link: gone.link,
                         rest: gone.rest,
                     };
                     let entry = RingMessage::Adopt(handover);
-                    self.push(to, entry, Some(Box::new(cargo)), outside)?;
+                    self.push(to, entry, Some(Box::new(cargo)), context)?;
                 }
-                Output::Push { to, entry } => self.push_or_spoil(to, entry, outside)?,
-                Output::Resume { connection } => self.resume(connection, outside)?,
+                Output::Push { to, entry } => self.push_with_defect(to, entry, context)?,
+                Output::Resume { connection } => self.resume(connection, context)?,
                 Output::Send {
                     connection,
                     range,
                     packet_id,
                 } => {
-                    self.send(connection, &outputs.bytes, range, packet_id, outside)?;
+                    self.send(connection, &outputs.bytes, range, packet_id, context)?;
                 }
                 Output::SendPayload {
                     connection,
                     message,
                 } => {
-                    self.append(connection, message.payload(), outside)?;
+                    self.append(connection, message.payload(), context)?;
                 }
-                Output::Store(batch) => self.submit(batch, outside)?,
+                Output::Store(batch) => self.submit(batch, context)?,
             }
         }
         outputs.clear();
@@ -77,7 +77,7 @@ impl Driver {
         Ok(())
     }
 
-    /// A connection's key is void from here on.
+    /// Removes a connection and invalidates its key.
     fn void(&mut self, key: ConnectionKey) -> Result<Connection, Violation> {
         self.connections
             .remove(&key)
@@ -90,24 +90,24 @@ impl Driver {
             .ok_or_else(|| Violation::new("contract", format!("{key:?} is void and was named")))
     }
 
-    fn answer(&mut self, to: ShardId, answer: RingReply, outside: &mut Outside) -> Checked {
-        let (now, rng) = (outside.now, &mut outside.rng);
-        let held = outside.rings.answer(self.shard, to, answer, now, rng);
+    fn answer(&mut self, to: ShardId, answer: RingReply, context: &mut SimContext) -> Checked {
+        let (now, rng) = (context.now, &mut context.rng);
+        let held = context.rings.answer(self.shard, to, answer, now, rng);
         ensure(held <= REQUESTS_PER_PEER_MAX, "bounds", || {
             format!("{held} answers in a ring")
         })
     }
 
-    fn close(&mut self, key: ConnectionKey, outside: &mut Outside) -> Checked {
+    fn close(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
         let gone = self.void(key)?;
-        outside.note(format_args!("shard {}: closes {:?}", self.shard, gone.link));
-        if outside.strikes(Defect::CloseForgotten, 500) {
-            outside.stats.harmed += 1;
+        context.note(format_args!("shard {}: closes {:?}", self.shard, gone.link));
+        if context.injects(Defect::CloseForgotten, 500) {
+            context.stats.harmed += 1;
             return Ok(());
         }
-        outside.watches.closed(gone.link);
-        outside.links[gone.link].detached_at = Some(outside.now);
-        let until = outside.now + CLOSE_GRACE;
+        context.monitors.closed(gone.link);
+        context.links[gone.link].detached_at = Some(context.now);
+        let until = context.now + CLOSE_GRACE;
         self.closing.push(Closing {
             link: gone.link,
             unsent: gone.unsent,
@@ -116,41 +116,41 @@ impl Driver {
         Ok(())
     }
 
-    fn resume(&mut self, key: ConnectionKey, outside: &mut Outside) -> Checked {
-        if outside.strikes(Defect::ResumeForgotten, 100) {
-            outside.stats.harmed += 1;
+    fn resume(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
+        if context.injects(Defect::ResumeForgotten, 100) {
+            context.stats.harmed += 1;
             return Ok(());
         }
         self.named(key)?.state = State::Again;
         Ok(())
     }
 
-    /// Puts an entry into a ring; the engine has counted the room.
+    /// Pushes an entry to a ring in which the engine has reserved a slot.
     pub(super) fn push(
         &mut self,
         to: ShardId,
         entry: RingMessage,
-        cargo: Option<Box<Cargo>>,
-        outside: &mut Outside,
+        cargo: Option<Box<HandoverState>>,
+        context: &mut SimContext,
     ) -> Checked {
         match &entry {
             RingMessage::Packets(packets) => {
-                outside.stats.guessed += u64::from(packets.has_guess);
-                outside.stats.retained_ahead += u64::from(packets.messages().any(|it| it.retain));
+                context.stats.guessed += u64::from(packets.has_guess);
+                context.stats.retained_ahead += u64::from(packets.messages().any(|it| it.retain));
                 for message in packets.messages() {
-                    outside.stats.entries += 1;
-                    outside.watches.entry(self.shard, to, message.payload);
+                    context.stats.entries += 1;
+                    context.monitors.entry(self.shard, to, message.payload);
                 }
             }
-            RingMessage::Publish(publish) => self.note_publish(to, publish, outside),
+            RingMessage::Publish(publish) => self.record_publish(to, publish, context),
             RingMessage::Publishes(all) => {
-                outside.stats.entries_shared += 1;
+                context.stats.entries_shared += 1;
                 for publish in all {
-                    self.note_publish(to, publish, outside);
+                    self.record_publish(to, publish, context);
                 }
             }
             RingMessage::RouteQuery(_, query) => {
-                outside.stats.prefetched += u64::from(query.is_batch());
+                context.stats.prefetched += u64::from(query.is_batch());
             }
             RingMessage::Adopt(_)
             | RingMessage::ExclusiveClaim(..)
@@ -170,21 +170,21 @@ impl Driver {
             | RingMessage::StoreBehind(_) => {}
         }
         ensure(to != self.shard, "contract", || "an entry to itself".into())?;
-        let (now, rng) = (outside.now, &mut outside.rng);
-        let held = outside.rings.push(self.shard, to, (entry, cargo), now, rng);
+        let (now, rng) = (context.now, &mut context.rng);
+        let held = context.rings.push(self.shard, to, (entry, cargo), now, rng);
         self.rooms[to.index()] = self.rooms[to.index()].saturating_sub(1);
-        let capacity = outside.plan.ring_entries;
+        let capacity = context.plan.ring_entries;
         ensure(held <= capacity, "bounds", || {
             format!("{held} entries in a ring of {capacity}")
         })
     }
 
-    fn note_publish(&self, to: ShardId, publish: &Publish, outside: &mut Outside) {
-        outside.stats.entries += 1;
-        // Messages to groups go again when a member leaves.
+    fn record_publish(&self, to: ShardId, publish: &Publish, context: &mut SimContext) {
+        context.stats.entries += 1;
+        // Shared deliveries are redispatched when a member leaves, so they are not counted.
         if publish.picks.is_none() {
             let payload = publish.message.payload();
-            outside.watches.entry(self.shard, to, payload);
+            context.monitors.entry(self.shard, to, payload);
         }
     }
 
@@ -194,10 +194,10 @@ impl Driver {
         bytes: &[u8],
         range: Range<u32>,
         packet_id: Option<(u32, PacketId)>,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
         let range = range.start as usize..range.end as usize;
-        outside.note(format_args!(
+        context.note(format_args!(
             "shard {}: {key:?} {range:?} {packet_id:?}",
             self.shard
         ));
@@ -206,19 +206,19 @@ impl Driver {
             let offset = offset as usize;
             copy[offset..offset + 2].copy_from_slice(&id.value().to_be_bytes());
         }
-        self.append(key, &copy, outside)
+        self.append(key, &copy, context)
     }
 
-    fn append(&mut self, key: ConnectionKey, bytes: &[u8], outside: &mut Outside) -> Checked {
-        // Deliveries stop at the listener's limit and a packet, answers at twice that limit.
-        let settings = &outside.plan.settings;
+    fn append(&mut self, key: ConnectionKey, bytes: &[u8], context: &mut SimContext) -> Checked {
+        // Deliveries stop one packet past the listener's limit, responses at twice the limit.
+        let settings = &context.plan.settings;
         let unsent_max = settings.listeners[0].unsent_bytes_max as usize;
         let packet_max = settings.mqtt.connect.packet_bytes_max as usize;
         let mut limit = 2 * unsent_max + packet_max + ANSWER_BYTES_MAX;
-        if outside.storage.is_some() {
-            // What waits for the disk leaves at once: a window of messages.
+        if context.storage.is_some() {
+            // A whole in-flight window can become durable and be sent at once.
             let window = usize::from(settings.mqtt.connect.inflight_max);
-            limit += window * (outside.plan.payload_bytes_max as usize + HEADER_BYTES_MAX);
+            limit += window * (context.plan.payload_bytes_max as usize + HEADER_BYTES_MAX);
         }
         let connection = self.named(key)?;
         let link = connection.link;
@@ -227,12 +227,12 @@ impl Driver {
         ensure(unsent <= limit, "bounds", || {
             format!("{unsent} bytes wait for {link:?}")
         })?;
-        if outside.strikes(Defect::BytesLost, 5) {
-            outside.stats.harmed += 1;
+        if context.injects(Defect::BytesLost, 5) {
+            context.stats.harmed += 1;
             let connection = self.named(key)?;
             connection.unsent.truncate(unsent - bytes.len());
             return Ok(());
         }
-        outside.sent(link, bytes)
+        context.sent(link, bytes)
     }
 }

@@ -1,4 +1,4 @@
-//! Defects in the way of an entry: only in runs that must fail.
+//! Defect injection into inter-shard rings.
 
 use std::sync::Arc;
 
@@ -7,48 +7,48 @@ use wire_message::{Message, ShardId};
 
 use super::Driver;
 use crate::defect::Defect;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::Checked;
 
 impl Driver {
     /// Puts an entry into a ring, unless the run's defect does something else with it.
-    pub(super) fn push_or_spoil(
+    pub(super) fn push_with_defect(
         &mut self,
         to: ShardId,
         entry: RingMessage,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
         match entry {
             RingMessage::Packets(packets) => {
                 let first = packets.messages().next().map(|it| it.to_message().into());
-                self.push_or_spoil_messages(to, (packets, RingMessage::Packets), first, outside)
+                self.push_messages_with_defect(to, (packets, RingMessage::Packets), first, context)
             }
             RingMessage::Publish(publish) => {
                 let first = Some(Arc::clone(&publish.message));
-                self.push_or_spoil_messages(to, (publish, RingMessage::Publish), first, outside)
+                self.push_messages_with_defect(to, (publish, RingMessage::Publish), first, context)
             }
             RingMessage::Publishes(all) => {
                 let first = all.first().map(|it| Arc::clone(&it.message));
-                self.push_or_spoil_messages(to, (all, RingMessage::Publishes), first, outside)
+                self.push_messages_with_defect(to, (all, RingMessage::Publishes), first, context)
             }
             RingMessage::InterestAdd(request, interested) => {
-                let is_early = outside.strikes(Defect::SubackEarly, 1_000);
+                let is_early = context.injects(Defect::SubackEarly, 1_000);
                 self.push(
                     to,
                     RingMessage::InterestAdd(request, interested),
                     None,
-                    outside,
+                    context,
                 )?;
                 if is_early {
-                    outside.stats.harmed += 1;
+                    context.stats.harmed += 1;
                     self.forged.push((to, request));
                     self.early.push(known(to, request));
                 }
                 Ok(())
             }
             RingMessage::RetainedStore(request, message, retaining, is_urgent) => {
-                if outside.strikes(Defect::RetainedForgotten, 200) {
-                    outside.stats.harmed += 1;
+                if context.injects(Defect::RetainedForgotten, 200) {
+                    context.stats.harmed += 1;
                     self.early.push(Input::Answer {
                         from: to,
                         answer: RingReply::Stored(request, 0),
@@ -59,7 +59,7 @@ impl Driver {
                     to,
                     RingMessage::RetainedStore(request, message, retaining, is_urgent),
                     None,
-                    outside,
+                    context,
                 )
             }
             other @ (RingMessage::Adopt(_)
@@ -76,32 +76,32 @@ impl Driver {
             | RingMessage::RouteQuery(..)
             | RingMessage::RetainedQuery(..)
             | RingMessage::Backpressure(_)
-            | RingMessage::StoreBehind(_)) => self.push(to, other, None, outside),
+            | RingMessage::StoreBehind(_)) => self.push(to, other, None, context),
         }
     }
 
-    /// What befalls an entry befalls all of its messages, of which `first` is one.
-    fn push_or_spoil_messages<T: Clone>(
+    /// Applies the defect to a whole entry, whose first message is `first`.
+    fn push_messages_with_defect<T: Clone>(
         &mut self,
         to: ShardId,
-        (content, entry): (T, fn(T) -> RingMessage),
+        (payload, entry): (T, fn(T) -> RingMessage),
         first: Option<Arc<Message>>,
-        outside: &mut Outside,
+        context: &mut SimContext,
     ) -> Checked {
-        if outside.strikes(Defect::EntryDropped, 50) {
-            outside.stats.harmed += 1;
+        if context.injects(Defect::EntryDropped, 50) {
+            context.stats.harmed += 1;
             return Ok(());
         }
-        self.push(to, entry(content.clone()), None, outside)?;
-        if outside.strikes(Defect::EntryDoubled, 50) {
-            outside.stats.harmed += 1;
-            return self.push(to, entry(content), None, outside);
+        self.push(to, entry(payload.clone()), None, context)?;
+        if context.injects(Defect::EntryDoubled, 50) {
+            context.stats.harmed += 1;
+            return self.push(to, entry(payload), None, context);
         }
-        if outside.strikes(Defect::EntryPerSubscriber, 50)
+        if context.injects(Defect::EntryPerSubscriber, 50)
             && let Some(message) = first
         {
-            outside.stats.harmed += 1;
-            // For nobody, so that only the number of entries is wrong.
+            context.stats.harmed += 1;
+            // The copy has no recipient, so only the entry count is wrong.
             let copy = Publish {
                 message,
                 picks: None,
@@ -110,27 +110,27 @@ impl Driver {
                 stored: false,
                 urgent: false,
             };
-            return self.push(to, RingMessage::Publish(copy), None, outside);
+            return self.push(to, RingMessage::Publish(copy), None, context);
         }
-        self.swap_or_leave(to, outside);
+        self.maybe_swap_last(to, context);
         Ok(())
     }
 
     /// Swaps the last two entries with messages, if the defect strikes.
-    fn swap_or_leave(&mut self, to: ShardId, outside: &mut Outside) {
-        if outside.strikes(Defect::EntriesSwapped, 300) {
+    fn maybe_swap_last(&mut self, to: ShardId, context: &mut SimContext) {
+        if context.injects(Defect::EntriesSwapped, 300) {
             let is_message = |entry: &RingMessage| {
                 matches!(
                     entry,
                     RingMessage::Packets(_) | RingMessage::Publish(_) | RingMessage::Publishes(_)
                 )
             };
-            let is_swapped = outside.rings.swap_last(self.shard, to, is_message);
-            outside.stats.harmed += u64::from(is_swapped);
+            let is_swapped = context.rings.swap_last(self.shard, to, is_message);
+            context.stats.harmed += u64::from(is_swapped);
         }
     }
 
-    /// Whether an answer was given in the owner's place before.
+    /// Whether a forged reply already replaced this one.
     pub(super) fn is_forged(&mut self, from: ShardId, answer: &RingReply) -> bool {
         let RingReply::Known(request) = answer else {
             return false;

@@ -1,5 +1,4 @@
-//! What was acknowledged to its publisher reaches every session that stays, however often its
-//! client comes and goes.
+//! An acknowledged message reaches every surviving session, across any number of reconnects.
 //!
 //! Source: \[v5 4.3.2-4\], \[v5 4.3.3-8\], \[v5 4.4.0-1\], \[v5 4.5.0-1\], \[v311 4.3.2-2\],
 //! \[v311 4.3.3-2\], \[v311 4.4.0-1\], and what an acknowledgement promises.
@@ -11,9 +10,9 @@ use wire_message::Qos;
 use crate::history::{ClientNumber, History, PublishId, Published, Session};
 use crate::violation::{Violation, ensure};
 
-/// Checks the property: a client misses no more than the engines say that they dropped of its messages.
+/// Checks that no client misses more messages than the engines report as dropped for it.
 ///
-/// Returns how many deliveries it looked for.
+/// Returns the number of required deliveries.
 pub(super) fn check(history: &History) -> Result<u64, Violation> {
     let (mut missed, mut owed) = (BTreeMap::<ClientNumber, Vec<_>>::new(), 0);
     for session in history
@@ -28,7 +27,7 @@ pub(super) fn check(history: &History) -> Result<u64, Violation> {
             .collect();
         for (number, message) in history.published.iter().enumerate() {
             let id = PublishId(number);
-            if owed_qos(session, message).is_some_and(|qos| qos > Qos::AtMostOnce) {
+            if required_qos(session, message).is_some_and(|qos| qos > Qos::AtMostOnce) {
                 owed += 1;
                 if !arrived.contains(&id) {
                     let topic = message.topic.clone();
@@ -37,7 +36,7 @@ pub(super) fn check(history: &History) -> Result<u64, Violation> {
             }
         }
     }
-    let (drops, untold) = (&history.drops, history.drops_untold);
+    let (drops, untold) = (&history.drops, history.drops_unattributed);
     let silent = missed.iter().map(|(client, missed)| {
         let dropped = drops.get(client).copied().unwrap_or(0);
         (missed.len() as u64).saturating_sub(dropped)
@@ -49,7 +48,7 @@ pub(super) fn check(history: &History) -> Result<u64, Violation> {
 }
 
 /// The quality of service at which the session must get the message, if it must.
-pub(super) fn owed_qos(session: &Session, message: &Published) -> Option<Qos> {
+pub(super) fn required_qos(session: &Session, message: &Published) -> Option<Qos> {
     let sent = message.first_sent()?;
     let may_expire = message.expiry_s.is_some() || message.payload_bytes == 0;
     if !message.is_certain() || may_expire {
@@ -65,12 +64,12 @@ pub(super) fn owed_qos(session: &Session, message: &Published) -> Option<Qos> {
     };
     let applying = || matching().filter(|subscription| subscription.applies(sent));
     let one = applying().find(|subscription| {
-        // All that replaced it must want the message, too.
+        // No subscription that replaced it may exclude the message.
         let mut same = matching().filter(|other| other.filter == subscription.filter);
         !own || !same.any(|other| other.no_local)
     })?;
     let same = matching().filter(|other| other.filter == one.filter);
-    // The lowest of those that replaced each other.
+    // Use the lowest QoS of all subscriptions to this filter.
     let granted = same.map(|subscription| subscription.qos).min()?;
     Some(granted.min(message.qos))
 }

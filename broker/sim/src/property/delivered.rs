@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use shard_engine::Counters;
 
-use super::acknowledged::owed_qos;
+use super::acknowledged::required_qos;
 use crate::history::{History, PublishId, SessionId};
 use crate::violation::{Checked, ensure};
 
@@ -30,12 +30,12 @@ pub(super) fn check(history: &History, counters: &Counters) -> Checked {
         for (number, message) in history.published.iter().enumerate() {
             let id = PublishId(number);
             let is_later = message.first_sent().is_some_and(|sent| sent > connected);
-            if is_later && owed_qos(session, message).is_some() && !arrived.contains(&id) {
+            if is_later && required_qos(session, message).is_some() && !arrived.contains(&id) {
                 missed.push((session.client, id, message.topic.clone()));
             }
         }
     }
-    // What comes at QoS 0 while a session is read from the disk need not be kept.
+    // QoS 0 messages may be dropped while a session is loading from disk.
     let dropped = super::dropped_full(counters) + counters.delivery_dropped_qos0_msg;
     ensure(missed.len() as u64 <= dropped, "delivered", || {
         format!("{dropped} dropped, but missed were {missed:?}")

@@ -1,4 +1,4 @@
-//! QoS 2 messages arrive once, whatever is cut or ends; others arrive again only where they may.
+//! QoS 2 messages are never duplicated, despite faults; others only where MQTT allows it.
 //!
 //! Source: \[v5 4.3.3-7\] to \[v5 4.3.3-12\], \[v311 4.3.3-2\], \[v5 4.4.0-1\] (resent only after
 //! reconnecting), \[v5 3.3.1-1\] (with DUP), \[v5 3.3.1-3\], \[v5 4.3.1-1\].
@@ -11,9 +11,9 @@ use crate::history::{ClientNumber, Delivery, History, PublishId};
 use crate::links::LinkId;
 use crate::violation::{Checked, ensure};
 
-/// Who may get a message once: a client over all its sessions. After a start, a message that was
-/// not acknowledged is another one to a client whose session is, and what is sent at once may be
-/// sent before it is known on the disk, unless it is sent at QoS 2.
+/// The scope of duplicate detection: client, session and process. After a restart, an
+/// unacknowledged message is new to a new session. Below QoS 2 a delivery may be sent before it is
+/// durable, so each process counts separately.
 type Receiver = (ClientNumber, Option<usize>, Option<u32>);
 
 /// Checks the property for each client.
@@ -21,10 +21,10 @@ pub(super) fn check(history: &History) -> Checked {
     let mut in_all = BTreeMap::<(Receiver, PublishId), usize>::new();
     let mut in_one = BTreeMap::<(LinkId, PublishId), usize>::new();
     let has_started = !history.restarts.is_empty();
-    // After a start it is not known which member of a group has what was not acknowledged.
+    // A restart loses track of which member had an unacknowledged message.
     let mut again = BTreeMap::<(ClientNumber, PublishId), usize>::new();
     for (number, session) in history.sessions.iter().enumerate() {
-        // What a member of a group has not acknowledged comes again as new if it is alone.
+        // A group's only member gets its unacknowledged messages again as new ones.
         let is_shared = session.subscriptions.iter().any(|one| one.group.is_some());
         for delivery in session
             .deliveries
@@ -37,13 +37,13 @@ pub(super) fn check(history: &History) -> Checked {
             if is_shared {
                 again.insert((session.client, id), starts);
             }
-            if !may_come_again(delivery, is_shared) {
+            if !may_be_redelivered(delivery, is_shared) {
                 let is_once = delivery.qos == Qos::ExactlyOnce;
                 let process = (!is_once).then(|| history.process_of(delivery.link));
                 let receiver = (session.client, has_started.then_some(number), process);
                 *in_all.entry((receiver, id)).or_default() += 1;
             }
-            // A member may be given what it left, while it comes back to it.
+            // A resuming member may also get its own redispatched messages.
             if !(is_shared && (delivery.dup || starts > 0)) {
                 *in_one.entry((delivery.link, id)).or_default() += 1;
             }
@@ -65,7 +65,7 @@ pub(super) fn check(history: &History) -> Checked {
     Ok(())
 }
 
-/// Whether a delivery may be a repetition that the application sees.
-const fn may_come_again(delivery: &Delivery, is_shared: bool) -> bool {
+/// Whether a delivery may be a duplicate that is visible to the application.
+const fn may_be_redelivered(delivery: &Delivery, is_shared: bool) -> bool {
     matches!(delivery.qos, Qos::AtLeastOnce) && (delivery.dup || is_shared)
 }

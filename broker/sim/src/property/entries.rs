@@ -3,12 +3,12 @@
 //! Source: ARCHITECTURE.md, "Overview".
 
 use crate::history::History;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, ensure};
 
 /// Checks the property for every pair of shards.
-pub(crate) fn check(history: &History, outside: &Outside) -> Checked {
-    for ((id, from, to), count) in outside.watches.entries() {
+pub(crate) fn check(history: &History, context: &SimContext) -> Checked {
+    for ((id, from, to), count) in context.monitors.entries() {
         let copies = history.copies(*id);
         ensure(*count <= copies, "entries", || {
             format!("{id:?}, sent {copies} times, went {count} times from shard {from} to {to}")

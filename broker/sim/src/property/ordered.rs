@@ -1,7 +1,6 @@
 //! Messages of one publisher on one topic and QoS arrive in the order in which they were sent.
 //!
-//! Repetitions may follow later ones, first arrivals may not. Messages of shared subscriptions and
-//! retained ones are not of one stream, and left out.
+//! Only first deliveries are ordered. Shared subscriptions and retained messages are excluded.
 //!
 //! Source: \[v5 4.6.0-5\], \[v5 4.6.0-6\], \[v311 4.6.0-5\], \[v311 4.6.0-6\].
 
@@ -38,7 +37,7 @@ pub(super) fn check(history: &History, was_full: bool, has_dropped: bool) -> Che
                 delivery.qos,
             );
             let before = last.insert(stream, id);
-            // What was sent again may have matched nothing the first time.
+            // The first transmission of a resent message may have matched no subscription.
             let is_repeated = message.copies() > 1 || was_full && message.transmissions.len() > 1;
             let is_restored = has_dropped && history.starts_since(message.first_sent()) > 0;
             ensure(

@@ -1,8 +1,7 @@
-//! A new subscriber gets the last retained message of every topic, and nobody who was there ends
+//! A new subscriber gets the latest retained message of each topic, and no existing subscriber ends
 //! with an older one.
 //!
-//! Messages of different publishers that were on their way at once have no order: any of them may
-//! be the last.
+//! Concurrent messages from different publishers are unordered, so any of them may win.
 //!
 //! Source: \[v5 3.3.1-5\] to \[v5 3.3.1-9\], \[v311 3.3.1-5\] to \[v311 3.3.1-11\], and
 //! invariant 4 of ARCHITECTURE.md: store, then route.
@@ -13,12 +12,12 @@ use wire_message::Qos;
 
 use crate::history::{History, PublishId, Published, Session};
 use crate::links::LinkId;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, ensure};
 
-/// Checks the property by what the newcomer got, which is the last client of all.
-pub(crate) fn check(outside: &Outside) -> Checked {
-    let history = &outside.history;
+/// Checks the deliveries of the final subscriber, which has the last session.
+pub(crate) fn check(context: &SimContext) -> Checked {
+    let history = &context.history;
     let Some(newcomer) = history.sessions.last() else {
         return Ok(());
     };
@@ -65,11 +64,11 @@ pub(crate) fn check(outside: &Outside) -> Checked {
     })
 }
 
-/// Nobody sees an older value after a newer one, at the end.
+/// Checks that a session's final value is not older than one that it received earlier.
 ///
-/// Different qualities of service have no order among each other, nor have publishers, except that
-/// no retained copy may come after what has replaced it. Repetitions may come late. A connection that
-/// ends may take the newest with it, so it must be the last one.
+/// There is no order across QoS levels or publishers, except that a retained copy must not follow
+/// its replacement. Duplicates may be late. A closed connection may have lost the newest value, so
+/// only open ones are checked.
 fn check_live(history: &History, session: &Session, topic: &str) -> Checked {
     let seen: Vec<(PublishId, Qos, bool)> = session
         .deliveries
@@ -91,7 +90,7 @@ fn check_live(history: &History, session: &Session, topic: &str) -> Checked {
     let Some(((last, qos, is_copy), before)) = seen.split_last() else {
         return Ok(());
     };
-    // With Retain As Published what is new has the flag, too.
+    // With Retain As Published, live messages have the flag too.
     let is_told_apart = !session
         .subscriptions
         .iter()
@@ -140,7 +139,7 @@ fn supersedes(newer: &Published, older: &Published) -> bool {
     let (Some(sent), Some(before)) = (newer.first_sent(), older.transmissions.last()) else {
         return false;
     };
-    // What was sent again came at an unknown time.
+    // The arrival time of a resent message is unknown.
     let is_same_stream =
         newer.publisher == older.publisher && sent > before.sent && older.transmissions.len() == 1;
     let is_after = older

@@ -1,5 +1,4 @@
-//! Nothing of an ended session comes back: a session that began after a start gets nothing that
-//! was published before it.
+//! An ended session stays ended: a session created after a restart gets no message from before it.
 //!
 //! Source: \[v5 3.1.2-4\], \[v5 4.1.0-2\], \[v311 3.1.2-6\], and design/persistence.md: no message is
 //! left that no session waits for.
@@ -10,7 +9,7 @@ use crate::violation::{Checked, ensure};
 /// Checks the property for every delivery after a start.
 pub(super) fn check(history: &History) -> Checked {
     for session in &history.sessions {
-        // What a member leaves behind when its session ends, another one may get.
+        // Messages of an ended member session may be redispatched.
         if session.subscriptions.iter().any(|one| one.group.is_some()) {
             continue;
         }

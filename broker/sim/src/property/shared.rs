@@ -6,7 +6,7 @@
 use shard_engine::Counters;
 use wire_message::Qos;
 
-use super::acknowledged::owed_qos;
+use super::acknowledged::required_qos;
 use crate::history::{Delivery, History, PublishId, Published, Session, Subscription};
 use crate::violation::{Checked, ensure};
 
@@ -54,14 +54,14 @@ fn check_one(
         Qos::AtMostOnce => 0,
         Qos::AtLeastOnce | Qos::ExactlyOnce => counters.delivery_redispatched,
     };
-    // After a start it is not known who was sent what was not acknowledged.
+    // A restart loses track of which member had an unacknowledged message.
     let starts = history.starts_since(message.first_sent());
     ensure(
         fresh as u64 <= (message.copies() as u64 + again) * (1 + starts as u64),
         "shared",
         || format!("group {group} got {id:?} {fresh} times"),
     )?;
-    // What a session that is not stored has when the process ends, is lost.
+    // A restart loses the messages of non-persistent sessions.
     let may_move = message.qos == Qos::AtLeastOnce && history.restarts.is_empty() && !reads_fail;
     let is_safe = members.iter().all(|session| {
         let mut own = session.subscriptions.iter().filter(|one| is_in(one, group));
@@ -96,7 +96,7 @@ fn is_owed(session: &Session, message: &Published, group: &str) -> bool {
         deliveries: Vec::new(),
         ..*session
     };
-    session.ended.is_none() && owed_qos(&alone, message).is_some()
+    session.ended.is_none() && required_qos(&alone, message).is_some()
 }
 
 fn is_in(subscription: &Subscription, group: &str) -> bool {

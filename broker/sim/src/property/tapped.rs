@@ -1,4 +1,5 @@
-//! Rules see each message once, and what they make of an acknowledged one is as durable as the message.
+//! Rules see each message once, and their output for an acknowledged message is as durable as the
+//! message.
 //!
 //! Exception: after a restart, a message that its publisher repeats is seen again, also at QoS 2.
 
@@ -10,12 +11,12 @@ use store_model::{BufferKey, Number, walk_buffer};
 use wire_message::Qos;
 
 use crate::history::{History, PublishId, number_in};
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::rules::BUFFER;
 use crate::violation::{Violation, ensure};
 
 /// How often each message is in the buffer.
-fn buffered(outside: &Outside) -> BTreeMap<PublishId, usize> {
+fn buffered(context: &SimContext) -> BTreeMap<PublishId, usize> {
     let (mut scratch, environment) = (Scratch::new([1; 32]), Environment::default());
     let template = Template::compile("${payload}");
     let template = template.expect("the template is a constant that compiles");
@@ -24,16 +25,20 @@ fn buffered(outside: &Outside) -> BTreeMap<PublishId, usize> {
         let output = scratch
             .restore(output, &environment)
             .expect("a rule wrote it");
-        if let Some(id) = number_in(template.render(&output).expect("it is short")) {
+        if let Some(id) = number_in(
+            template
+                .render(&output)
+                .expect("the size is within the limit"),
+        ) {
             *counts.entry(id).or_default() += 1;
         }
     };
-    outside
+    context
         .history
         .buffered
         .iter()
         .for_each(|output| count(output));
-    if let Some(storage) = &outside.storage {
+    if let Some(storage) = &context.storage {
         let start = BufferKey {
             action: BUFFER,
             position: Number(0),
@@ -47,11 +52,11 @@ fn buffered(outside: &Outside) -> BTreeMap<PublishId, usize> {
 }
 
 /// Checks the property if the run has rules, and returns how many messages it looked for.
-pub(crate) fn check(history: &History, outside: &Outside) -> Result<u64, Violation> {
-    if outside.plan.settings.rules.entries().is_empty() {
+pub(crate) fn check(history: &History, context: &SimContext) -> Result<u64, Violation> {
+    if context.plan.settings.rules.entries().is_empty() {
         return Ok(0);
     }
-    let (counts, mut owed) = (buffered(outside), 0);
+    let (counts, mut owed) = (buffered(context), 0);
     for (number, message) in history.published.iter().enumerate() {
         let id = PublishId(number);
         let count = counts.get(&id).copied().unwrap_or(0);
@@ -61,7 +66,7 @@ pub(crate) fn check(history: &History, outside: &Outside) -> Result<u64, Violati
             })?;
             continue;
         }
-        let is_promised = message.qos != Qos::AtMostOnce || outside.storage.is_none();
+        let is_promised = message.qos != Qos::AtMostOnce || context.storage.is_none();
         let is_due = message.delay_s.is_none() && message.payload_bytes > 0;
         let least = usize::from(is_promised && is_due && message.is_certain());
         let most = history.copies(id)

@@ -1,5 +1,4 @@
-//! Nobody gets what he did not subscribe to, nor at a higher QoS, and deliveries say which
-//! subscriptions they are for.
+//! Every delivery matches a subscription, respects its QoS and carries its identifier.
 //!
 //! Source: \[v5 3.10.4-2\], \[v5 3.8.3-3\] (No Local), \[v5 3.8.4-8\], \[v5 3.3.4-2\] to
 //! \[v5 3.3.4-5\] (identifiers), \[v5 3.3.1-12\] and \[v5 3.3.1-13\] (RETAIN), \[v311 3.3.1-9\].

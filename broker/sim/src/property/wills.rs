@@ -8,11 +8,11 @@ use wire_message::Qos;
 
 use crate::history::{Connection, Ending, History, PublishId, Session};
 use crate::links::LinkId;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::violation::{Checked, ensure};
 
-/// Checks the property by what the observer got, which is always there.
-pub(super) fn check(history: &History, outside: &Outside, counters: &Counters) -> Checked {
+/// Checks the wills received by the observer.
+pub(super) fn check(history: &History, context: &SimContext, counters: &Counters) -> Checked {
     let Some(observer) = history
         .sessions
         .iter()
@@ -24,7 +24,7 @@ pub(super) fn check(history: &History, outside: &Outside, counters: &Counters) -
     let Some(granted) = granted else {
         return Ok(());
     };
-    // What comes while the observer is away may be lost with QoS 0.
+    // QoS 0 wills may be lost while the observer is offline.
     let back = history.connections.iter().rev();
     let mut back = back.filter(|connection| connection.client == Some(observer.client));
     let back = back.find_map(|connection| connection.connected);
@@ -35,14 +35,14 @@ pub(super) fn check(history: &History, outside: &Outside, counters: &Counters) -
         };
         let link = LinkId(number);
         let count = arrived(observer, will);
-        // After a start it may be published anew, and below QoS 2 what the observer had of the former one be sent anew.
+        // Each restart may republish the will and, below QoS 2, also redeliver the earlier copy.
         let starts = (history.process() - connection.process) as usize;
         let is_once = history.message(will).qos == Qos::ExactlyOnce;
         let again = if is_once { starts } else { 2 * starts };
         ensure(count <= 1 + again, "wills", || {
             format!("the will of {link:?} came {count} times")
         })?;
-        let forbidden = is_forbidden(history, outside, link, connection, delay_s);
+        let forbidden = is_forbidden(history, context, link, connection, delay_s);
         ensure(count == 0 || !forbidden, "wills", || {
             format!("the will of {link:?} came")
         })?;
@@ -60,8 +60,7 @@ pub(super) fn check(history: &History, outside: &Outside, counters: &Counters) -
     Ok(())
 }
 
-/// How often a will came: the first time, since DUP may be all that is seen of it, and what was
-/// sent anew.
+/// Counts deliveries of a will: the first, even with DUP, and all later ones without DUP.
 fn arrived(observer: &Session, will: PublishId) -> usize {
     let mut all = observer
         .deliveries
@@ -73,7 +72,7 @@ fn arrived(observer: &Session, will: PublishId) -> usize {
 
 fn is_forbidden(
     history: &History,
-    outside: &Outside,
+    context: &SimContext,
     link: LinkId,
     connection: &Connection,
     delay_s: u32,
@@ -81,11 +80,11 @@ fn is_forbidden(
     if connection.ended.is_none() {
         return true;
     }
-    // What nobody is told of may be undone when the process ends.
+    // A restart may undo unacknowledged changes.
     if connection.process < history.process() {
         return false;
     }
-    let was = &outside.links[link];
+    let was = &context.links[link];
     if connection
         .disconnect_end
         .is_some_and(|end| was.consumed >= end)

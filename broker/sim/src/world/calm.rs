@@ -1,4 +1,4 @@
-//! After the faults: everybody comes back, everything arrives, and then all leave.
+//! The phases after the faults: reconnection, quiescence and shutdown.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -7,80 +7,80 @@ use shard_engine::{DeliveryRates, Input};
 use store_model::StoreState;
 
 use super::World;
-use crate::client::{Client, Kind, Mood};
+use crate::client::{Behavior, Client, Kind};
 use crate::driver::Driver;
 use crate::history::{ClientNumber, Delivery, PublishId};
 use crate::plan::End;
 use crate::storage::Storage;
 use crate::violation::{Checked, Violation, ensure};
 
-/// Rounds until nothing may move any more. More: something waits for ever.
+/// Rounds allowed to reach quiescence before liveness is violated.
 const ROUNDS_MAX: usize = 60_000;
 
-/// Things that the store does in a round at the most.
+/// Maximum store steps per round.
 const STORE_STEPS_PER_ROUND: usize = 64;
 
 /// Time per round.
 const ROUND: Duration = Duration::from_millis(5);
 
 impl World {
-    /// Faults end; everybody is connected and has all.
-    pub(super) fn calm_down(&mut self) -> Checked {
-        self.outside.plan.stall = 0;
-        // Whoever waits for silence does not see what waits for its rate.
-        let listener = &mut self.outside.plan.settings.listeners[0];
+    /// Ends the faults and runs until all clients are connected and all messages delivered.
+    pub(super) fn quiesce(&mut self) -> Checked {
+        self.context.plan.stall = 0;
+        // Rate-limited deliveries would look like quiescence.
+        let listener = &mut self.context.plan.settings.listeners[0];
         listener.delivery_rates = DeliveryRates::default();
         for driver in &mut self.drivers {
             driver.listen(listener.clone());
         }
-        let storage = self.outside.storage.as_ref();
+        let storage = self.context.storage.as_ref();
         if storage.is_some_and(|storage| storage.state() == StoreState::Failed) {
             self.restart(End::Killed)?;
         }
-        if let Some(storage) = &mut self.outside.storage {
-            storage.calm_down();
+        if let Some(storage) = &mut self.context.storage {
+            storage.quiesce();
         }
-        for vandal in &mut self.vandals {
-            vandal.go(&mut self.outside);
+        for vandal in &mut self.faulty_clients {
+            vandal.go(&mut self.context);
         }
-        self.outside.note(format_args!("calm"));
-        self.settle(Mood::Calm, Client::is_settled)?;
-        // Delayed wills and short sessions come to their end.
-        self.let_pass(Duration::from_secs(10), Mood::Calm)?;
-        self.settle(Mood::Calm, Client::is_settled)?;
-        self.outside.is_calm = true;
-        let now = self.outside.history.next();
-        self.outside.history.calm = Some(now);
+        self.context.note(format_args!("calm"));
+        self.settle(Behavior::Calm, Client::is_settled)?;
+        // Let will delays and short sessions expire.
+        self.advance_time(Duration::from_secs(10), Behavior::Calm)?;
+        self.settle(Behavior::Calm, Client::is_settled)?;
+        self.context.is_calm = true;
+        let now = self.context.history.next();
+        self.context.history.calm = Some(now);
         Ok(())
     }
 
-    /// While some members of a group are away and one is not, that one gets everything.
+    /// Checks that a group's offline members get nothing while one member is online.
     ///
     /// Source: what shard/README.md says of groups.
-    pub(super) fn do_without_some(&mut self) -> Checked {
+    pub(super) fn probe_offline_members(&mut self) -> Checked {
         let mut present = BTreeSet::new();
         let mut away = Vec::new();
         for client in &mut self.clients {
-            let Some(group) = client.membership(&self.outside) else {
+            let Some(group) = client.membership(&self.context) else {
                 continue;
             };
             if !present.insert(group) {
-                away.push(client.stay_away(&mut self.outside)?);
+                away.push(client.stay_away(&mut self.context)?);
             }
         }
         if away.is_empty() {
             return Ok(());
         }
-        self.settle(Mood::Calm, Client::is_settled)?;
-        let first = PublishId(self.outside.history.published.len());
+        self.settle(Behavior::Calm, Client::is_settled)?;
+        let first = PublishId(self.context.history.published.len());
         for number in 0..8 {
-            self.clients[1].publish_to(format!("work/{number}"), &mut self.outside)?;
+            self.clients[1].publish_to(format!("work/{number}"), &mut self.context)?;
         }
-        self.settle(Mood::Calm, Client::is_settled)?;
+        self.settle(Behavior::Calm, Client::is_settled)?;
         self.clients.iter_mut().for_each(Client::come_back);
-        self.settle(Mood::Calm, Client::is_settled)?;
-        self.let_pass(Duration::from_secs(4), Mood::Calm)?;
-        for session in &self.outside.history.sessions {
+        self.settle(Behavior::Calm, Client::is_settled)?;
+        self.advance_time(Duration::from_secs(4), Behavior::Calm)?;
+        for session in &self.context.history.sessions {
             let is_late = |one: &&Delivery| {
                 one.message.is_some_and(|id| id >= first) && !self.is_delayed(one)
             };
@@ -93,32 +93,32 @@ impl World {
         Ok(())
     }
 
-    /// Whether a delivery was published so late that everybody was back.
+    /// Whether the message was delayed, and so published after all members had returned.
     fn is_delayed(&self, delivery: &Delivery) -> bool {
-        let history = &self.outside.history;
+        let history = &self.context.history;
         delivery
             .message
             .is_some_and(|id| history.message(id).delay_s.is_some())
     }
 
-    /// A newcomer gets what is retained.
-    pub(super) fn look_at_retained(&mut self) -> Checked {
+    /// Checks the retained messages with a new subscriber.
+    pub(super) fn probe_retained(&mut self) -> Checked {
         let number = ClientNumber(self.clients.len());
-        let newcomer = Client::new(number, Kind::Observer, &mut self.outside);
+        let newcomer = Client::new(number, Kind::Observer, &mut self.context);
         self.clients.push(newcomer);
-        self.settle(Mood::Calm, Client::is_settled)?;
-        crate::property::check_retained(&self.outside)
+        self.settle(Behavior::Calm, Client::is_settled)?;
+        crate::property::check_retained(&self.context)
     }
 
-    /// The broker stops: clients are told, and nobody is left.
+    /// Shuts down gracefully, and checks that no connection remains.
     pub(super) fn stop(&mut self) -> Checked {
-        self.outside.is_stopping = true;
-        let stall = core::mem::take(&mut self.outside.plan.stall);
+        self.context.is_stopping = true;
+        let stall = core::mem::take(&mut self.context.plan.stall);
         for driver in &mut self.drivers {
-            driver.input(Input::Stop, &mut self.outside)?;
+            driver.input(Input::Stop, &mut self.context)?;
         }
         for _ in 0..ROUNDS_MAX {
-            self.round(ROUND, Mood::Calm)?;
+            self.round(ROUND, Behavior::Calm)?;
             let are_gone = self.clients.iter().all(Client::is_gone);
             if are_gone && self.drivers.iter().all(Driver::has_stopped) {
                 break;
@@ -133,16 +133,16 @@ impl World {
             let left = gauges.connections + gauges.live_connections;
             ensure(left == 0, "stop", || format!("{gauges:?}"))?;
         }
-        // What the last calls had written down goes to the store.
-        self.round(ROUND, Mood::Calm)?;
-        self.outside.plan.stall = stall;
+        // Flush the last writes to the store.
+        self.round(ROUND, Behavior::Calm)?;
+        self.context.plan.stall = stall;
         Ok(())
     }
 
-    /// All sessions end; nothing is left of them.
-    pub(super) fn see_everybody_off(&mut self) -> Checked {
-        self.settle(Mood::Leaving, Client::has_left)?;
-        self.let_pass(Duration::from_secs(1), Mood::Leaving)?;
+    /// Ends all sessions and checks for leaks.
+    pub(super) fn end_all_sessions(&mut self) -> Checked {
+        self.settle(Behavior::Leaving, Client::has_left)?;
+        self.advance_time(Duration::from_secs(1), Behavior::Leaving)?;
         for (index, (_, gauges)) in self.reports()?.into_iter().enumerate() {
             let left = gauges.connections
                 + gauges.live_connections
@@ -158,21 +158,21 @@ impl World {
         Ok(())
     }
 
-    /// Goes on until nothing moves, and everybody `is_done`.
-    fn settle(&mut self, mood: Mood, is_done: fn(&Client) -> bool) -> Checked {
+    /// Runs until the system is quiescent and every client `is_done`.
+    fn settle(&mut self, behavior: Behavior, is_done: fn(&Client) -> bool) -> Checked {
         let mut still = 0;
-        let patience = 3 + 2 * self.outside.plan.pipe_delay.as_micros() / ROUND.as_micros();
+        let patience = 3 + 2 * self.context.plan.pipe_delay.as_micros() / ROUND.as_micros();
         for _ in 0..ROUNDS_MAX {
-            let before = self.outside.moved;
-            self.round(ROUND, mood)?;
+            let before = self.context.moved;
+            self.round(ROUND, behavior)?;
             let is_quiet = self
                 .clients
                 .iter()
                 .all(|client| is_done(client) && client.is_quiet())
                 && self.drivers.iter().all(Driver::is_quiet)
-                && self.outside.rings.is_empty()
-                && self.outside.storage.as_ref().is_none_or(Storage::is_quiet);
-            let is_still = is_quiet && self.outside.moved == before;
+                && self.context.rings.is_empty()
+                && self.context.storage.as_ref().is_none_or(Storage::is_quiet);
+            let is_still = is_quiet && self.context.moved == before;
             still = if is_still { still + 1 } else { 0 };
             if still > patience {
                 return Ok(());
@@ -191,23 +191,23 @@ impl World {
         ))
     }
 
-    /// Lets time pass, everybody awake.
-    fn let_pass(&mut self, time: Duration, mood: Mood) -> Checked {
+    /// Runs all actors for `time`.
+    fn advance_time(&mut self, time: Duration, behavior: Behavior) -> Checked {
         for _ in 0..time.as_millis() / 100 {
-            self.round(Duration::from_millis(100), mood)?;
+            self.round(Duration::from_millis(100), behavior)?;
         }
         Ok(())
     }
 
-    pub(super) fn round(&mut self, time: Duration, mood: Mood) -> Checked {
-        self.outside.now = self.outside.now + time;
+    pub(super) fn round(&mut self, time: Duration, behavior: Behavior) -> Checked {
+        self.context.now = self.context.now + time;
         for index in 0..self.clients.len() {
-            self.let_act(index, mood)?;
+            self.step_client(index, behavior)?;
         }
         for driver in &mut self.drivers {
-            driver.turn(&mut self.outside)?;
+            driver.turn(&mut self.context)?;
         }
-        if let Some(storage) = &mut self.outside.storage {
+        if let Some(storage) = &mut self.context.storage {
             for _ in 0..STORE_STEPS_PER_ROUND {
                 if !storage.step() {
                     break;

@@ -1,4 +1,4 @@
-//! The broker's process ends, in one way or another, and the next one begins with what is left.
+//! Process exit and restart from the surviving disk.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -11,37 +11,37 @@ use wire_message::ShardId;
 use super::World;
 use crate::defect::Defect;
 use crate::driver::Driver;
-use crate::outside::Outside;
+use crate::outside::SimContext;
 use crate::plan::End;
 use crate::property::check_entries;
 use crate::rings::Rings;
 use crate::storage::Storage;
 use crate::violation::{Checked, Violation, ensure};
 
-/// Steps in which the store does all that is left to do.
+/// Steps allowed for the store to finish its remaining work.
 const REST_STEPS_MAX: usize = 10_000;
 
-/// Shards at the most.
+/// Maximum number of shards.
 const SHARDS_MAX: usize = 4;
 
 impl World {
     /// How the process is to end before step `number`, if it is.
     pub(super) fn end_due(&mut self, number: usize) -> Option<End> {
-        let outside = &mut self.outside;
-        let ends = &mut outside.plan.store.as_mut()?.ends;
+        let context = &mut self.context;
+        let ends = &mut context.plan.store.as_mut()?.ends;
         let due = ends.first().filter(|(step, _)| *step <= number).copied();
         if let Some((_, end)) = due {
             ends.remove(0);
             return Some(end);
         }
-        // Somebody sees that the disk has failed.
-        let has_failed = outside.storage.as_ref()?.state() == StoreState::Failed;
-        (has_failed && outside.rng.chance(3)).then_some(End::Killed)
+        // An operator eventually notices the failed disk.
+        let has_failed = context.storage.as_ref()?.state() == StoreState::Failed;
+        (has_failed && context.rng.chance(3)).then_some(End::Killed)
     }
 
     /// The process ends, and another one begins.
     pub(super) fn restart(&mut self, end: End) -> Checked {
-        let storage = self.outside.storage.as_ref();
+        let storage = self.context.storage.as_ref();
         let has_failed = storage.is_some_and(|storage| storage.state() == StoreState::Failed);
         let end = match end {
             End::Stopped if has_failed => End::Killed,
@@ -53,61 +53,61 @@ impl World {
         let Some(disk) = self.end(end)? else {
             return Ok(());
         };
-        let longest = self.outside.rng.pick(&[1, 100, 20_000]);
-        let outside = &mut self.outside;
-        outside.now = outside.now + outside.rng.delay(Duration::from_millis(longest));
+        let longest = self.context.rng.pick(&[1, 100, 20_000]);
+        let context = &mut self.context;
+        context.now = context.now + context.rng.delay(Duration::from_millis(longest));
         self.start(disk)
     }
 
-    /// The process ends; what it leaves, if anything lasts.
+    /// Ends the process and returns the surviving disk.
     fn end(&mut self, end: End) -> Result<Option<Disk>, Violation> {
         self.past = self.counters()?;
-        check_entries(&self.outside.history, &self.outside)?;
+        check_entries(&self.context.history, &self.context)?;
         self.drivers.clear();
-        let outside = &mut self.outside;
-        outside.note(format_args!("the process ends: {end:?}"));
-        let now = outside.now;
-        outside.links.end_of_process(now, &mut outside.rng);
-        outside.watches.end_of_process();
-        outside.history.end_process(now);
+        let context = &mut self.context;
+        context.note(format_args!("the process ends: {end:?}"));
+        let now = context.now;
+        context.links.end_of_process(now, &mut context.rng);
+        context.monitors.end_of_process();
+        context.history.end_process(now);
         let ended = match end {
-            End::Killed => &mut outside.stats.killed,
-            End::PowerLost => &mut outside.stats.power_lost,
-            End::Stopped => &mut outside.stats.stopped,
+            End::Killed => &mut context.stats.killed,
+            End::PowerLost => &mut context.stats.power_lost,
+            End::Stopped => &mut context.stats.stopped,
         };
         *ended += 1;
-        let storage = outside.storage.take();
+        let storage = context.storage.take();
         Ok(storage.map(|storage| {
-            outside.stats.disk_full += storage.full();
+            context.stats.disk_full += storage.full();
             storage.end(end)
         }))
     }
 
-    /// A process begins with what is on the disk.
+    /// Starts a process from `disk`.
     pub(super) fn start(&mut self, disk: Disk) -> Checked {
-        let outside = &mut self.outside;
-        outside.is_stopping = false;
-        outside.is_calm = false;
-        if outside.history.process() > 0 {
-            let is_clock_new = outside.rng.chance(500);
-            outside.process = outside.process.next(outside.now, is_clock_new);
-            let before = outside.plan.shards;
-            let other = 1 + outside.rng.below(SHARDS_MAX);
-            outside.plan.shards = outside.rng.pick(&[before, before, other]);
-            outside.stats.shards_changed += u64::from(before != outside.plan.shards);
+        let context = &mut self.context;
+        context.is_stopping = false;
+        context.is_calm = false;
+        if context.history.process() > 0 {
+            let is_clock_new = context.rng.chance(500);
+            context.process = context.process.next(context.now, is_clock_new);
+            let before = context.plan.shards;
+            let other = 1 + context.rng.below(SHARDS_MAX);
+            context.plan.shards = context.rng.pick(&[before, before, other]);
+            context.stats.shards_changed += u64::from(before != context.plan.shards);
         }
-        let shards = outside.plan.shards;
-        outside.rings = Rings::new(shards, outside.plan.ring_entries, outside.plan.ring_delay);
-        if let Some(store) = &mut outside.plan.store {
-            store.renew(outside.rng.number());
-            let (process, seed) = (&outside.process, outside.plan.seed);
+        let shards = context.plan.shards;
+        context.rings = Rings::new(shards, context.plan.ring_entries, context.plan.ring_delay);
+        if let Some(store) = &mut context.plan.store {
+            store.renew(context.rng.number());
+            let (process, seed) = (&context.process, context.plan.seed);
             let storage = Storage::open(disk, store.clone(), shards, process, seed)?;
-            outside.storage = Some(storage);
+            context.storage = Some(storage);
         }
-        let process = outside.process;
-        outside.note(format_args!("{process:?} begins with {shards} shards"));
-        self.drivers = drivers(outside);
-        let Some(storage) = &outside.storage else {
+        let process = context.process;
+        context.note(format_args!("{process:?} begins with {shards} shards"));
+        self.drivers = drivers(context);
+        let Some(storage) = &context.storage else {
             return Ok(());
         };
         let (image, seed) = (storage.image().clone(), storage.opened().seed);
@@ -115,8 +115,8 @@ impl World {
     }
 
     /// When all sessions have ended, nothing of them is left on the disk.
-    pub(super) fn look_at_the_rest(&mut self) -> Checked {
-        let Some(storage) = &mut self.outside.storage else {
+    pub(super) fn check_disk_leaks(&mut self) -> Checked {
+        let Some(storage) = &mut self.context.storage else {
             return Ok(());
         };
         for _ in 0..REST_STEPS_MAX {
@@ -124,7 +124,7 @@ impl World {
                 break;
             }
         }
-        // A receipt may be left of a message that was on its way when its publisher's session ended.
+        // A deduplication record may remain if its message was in flight when the session ended.
         let families = [
             Family::Sessions,
             Family::Queue,
@@ -146,19 +146,19 @@ impl World {
 }
 
 /// Shards without connections.
-fn drivers(outside: &mut Outside) -> Vec<Driver> {
-    let opened = outside.storage.as_ref().map(Storage::opened);
-    let shards = outside.plan.shards;
+fn drivers(context: &mut SimContext) -> Vec<Driver> {
+    let opened = context.storage.as_ref().map(Storage::opened);
+    let shards = context.plan.shards;
     let common = Arc::new(Epochs::new(shards));
     let driver = |index| {
-        let shard = ShardId(u8::try_from(index).expect("few shards"));
-        let is_stale = outside.plan.defect == Some(Defect::RoutesStale);
+        let shard = ShardId(u8::try_from(index).expect("the shard count is small"));
+        let is_stale = context.plan.defect == Some(Defect::RoutesStale);
         let epochs = if is_stale {
             Arc::new(Epochs::new(shards))
         } else {
             common.clone()
         };
-        Driver::new(shard, epochs, opened, outside)
+        Driver::new(shard, epochs, opened, context)
     };
     (0..shards).map(driver).collect()
 }

@@ -1,4 +1,4 @@
-//! What is on the disk goes back into the engines, before they turn.
+//! Recovery of stored state into the engines before their first turn.
 
 use std::convert::Infallible;
 
@@ -14,7 +14,7 @@ use crate::violation::{Checked, Violation};
 impl World {
     /// Gives the engines what is on the disk.
     pub(super) fn restore(&mut self, image: &Image, seed: Seed) -> Checked {
-        let mut reader = Reader::new(image, self.outside.process.clock());
+        let mut reader = Reader::new(image, self.context.process.clock());
         let mut read = |read: &Read| {
             let Ok(answer): Result<_, Infallible> = reader.answer(read);
             answer
@@ -40,7 +40,7 @@ impl World {
             for retained in chunk.messages {
                 let topic = TopicKey::new(retained.message.topic(), seed);
                 let owner = topic.owner(self.drivers.len());
-                self.drivers[owner.index()].restore_retained(retained, &self.outside);
+                self.drivers[owner.index()].restore_retained(retained, &self.context);
             }
             after = chunk.after;
             if after.is_none() {
@@ -55,7 +55,7 @@ impl World {
             for delayed in chunk.messages {
                 let index = delayed.key.number.0 % self.drivers.len() as u64;
                 let index = usize::try_from(index).expect("below the number of shards");
-                self.drivers[index].restore_delayed(delayed, &self.outside);
+                self.drivers[index].restore_delayed(delayed, &self.context);
             }
             after = chunk.after;
             if after.is_none() {
@@ -65,15 +65,15 @@ impl World {
     }
 
     fn restore_session(&mut self, session: &StoredSession, seed: Seed) {
-        let outside = &mut self.outside;
-        outside.note(format_args!("restored: {session:?}"));
-        if outside.strikes(Defect::SessionForgotten, 200) {
-            outside.stats.harmed += 1;
+        let context = &mut self.context;
+        context.note(format_args!("restored: {session:?}"));
+        if context.injects(Defect::SessionForgotten, 200) {
+            context.stats.harmed += 1;
             return;
         }
-        outside.stats.restored += 1;
+        context.stats.restored += 1;
         let home = ClientId::home(session.client.as_str(), self.drivers.len(), seed);
-        let others = self.drivers[home.index()].restore_session(session, &self.outside);
+        let others = self.drivers[home.index()].restore_session(session, &self.context);
         for (shard, restored) in others {
             self.drivers[shard.index()].restore_for(home, &restored);
         }

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-/// Those that `SIM_SEED` or `SIM_SEEDS` names, if one of them is set.
+/// The seeds selected by `SIM_SEED` or `SIM_SEEDS`, if either is set.
 #[expect(
     clippy::disallowed_methods,
     reason = "which seeds to run comes from outside"
 )]
-pub(crate) fn wanted() -> Option<Range<u64>> {
+pub(crate) fn selected() -> Option<Range<u64>> {
     if let Ok(seed) = std::env::var("SIM_SEED") {
         let seed = seed.parse().expect("SIM_SEED is a number");
         return Some(seed..seed + 1);
@@ -23,19 +23,19 @@ pub(crate) fn wanted() -> Option<Range<u64>> {
 /// Seeds of a full run.
 pub(crate) const ALL: Range<u64> = 0..1_000;
 
-/// Those of a run for which none are named: all, or the first `SIM_SEED_COUNT`.
+/// The default seeds: all, or the first `SIM_SEED_COUNT`.
 #[expect(
     clippy::disallowed_methods,
     reason = "which seeds to run comes from outside"
 )]
-pub(crate) fn usual() -> Range<u64> {
+pub(crate) fn default_seeds() -> Range<u64> {
     std::env::var("SIM_SEED_COUNT").map_or(ALL, |count| {
         0..count.parse().expect("SIM_SEED_COUNT is a number")
     })
 }
 
 /// The last lines of a trace.
-pub(crate) fn end_of(trace: &str, lines: usize) -> &str {
+pub(crate) fn tail(trace: &str, lines: usize) -> &str {
     let start = trace.rmatch_indices('\n').nth(lines);
     &trace[start.map_or(0, |(place, _)| place + 1)..]
 }

@@ -1,4 +1,4 @@
-//! Does what the engines of a node want done.
+//! Execution of engine outputs.
 
 use cluster_link::Peer;
 use shard_engine::{Input, Output};
@@ -62,7 +62,7 @@ impl Machine {
                     (state.place, state.is_closed) = (None, true);
                 }
             }
-            // Nobody asks anything.
+            // This simulation makes no control plane requests.
             Output::Control(_) | Output::Resume { .. } => {}
             Output::Durable { to, through } => {
                 self.rings.push_back((shard, to, Item::Durable(through)));
@@ -82,7 +82,7 @@ impl Machine {
             }
             Output::Push { to, entry } => match to.index().checked_sub(self.engines.len()) {
                 Some(peer) => {
-                    let peer = Peer(u8::try_from(peer).expect("few nodes"));
+                    let peer = Peer(u8::try_from(peer).expect("the node count fits in a byte"));
                     self.posted.push((shard, peer, entry));
                 }
                 None => self.rings.push_back((shard, to, Item::Entry(entry))),
@@ -110,7 +110,7 @@ impl Machine {
         }
     }
 
-    /// Bytes for a client, who takes them at once.
+    /// Delivers bytes to a client without backpressure.
     fn sent(&mut self, shard: ShardId, connection: shard_engine::ConnectionKey, bytes: &[u8]) {
         let line = self.keys.get(&(shard, connection));
         if let Some(state) = line.and_then(|line| self.lines.get_mut(line)) {

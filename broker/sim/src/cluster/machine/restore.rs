@@ -1,4 +1,4 @@
-//! What is on the disk of a node goes back into its engines, before they turn.
+//! Recovery of stored state into the engines before their first turn.
 
 use std::convert::Infallible;
 
@@ -23,7 +23,7 @@ impl Machine {
         }
     }
 
-    /// Takes a part in; what to read next.
+    /// Restores one chunk and returns the next read.
     fn restore_part(&mut self, answer: Answer, now: Instant) -> Option<Read> {
         let shards = self.engines.len();
         match answer {
