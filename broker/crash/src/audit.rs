@@ -1,7 +1,7 @@
-//! Judges a history by the rules of MQTT and by what an acknowledgement promises.
+//! Checks a history against MQTT and the guarantees of an acknowledgement.
 //!
-//! Shares no code with the broker. Each check is a file; `tests.rs` shows each of them a history
-//! that it must refuse.
+//! Shares no code with the broker. Each check has its own file, and `tests.rs` has a history that
+//! it must reject.
 
 mod books;
 mod delays;
@@ -17,43 +17,43 @@ use std::fmt::Write as _;
 use wire_message::Qos;
 
 use crate::history::{ClientId, Event, History, MessageId};
-use books::Books;
+use books::HistoryIndex;
 
 pub(crate) use delays::delays;
 
-/// A promise that was not kept, or something that must not happen.
+/// The kind of a violation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Wrong {
+pub(crate) enum ViolationKind {
     /// A payload or topic that no client of this round has sent.
     Damaged,
-    /// A message that was acknowledged did not come to a session that was subscribed.
+    /// An acknowledged message did not reach a subscribed session.
     Lost,
-    /// It came for the first time after a later one of the same publisher, topic and QoS.
+    /// Its first delivery followed a later message of the same publisher, topic and QoS.
     Misordered { after: MessageId },
     /// No subscription of the session can have matched it when it was published.
     NotSubscribed,
-    /// Deliveries on one connection went back to older messages more often than there is reason.
+    /// Deliveries on one connection rewound more often than publisher reconnects explain.
     Repeated { times: usize },
-    /// Instead of what was acknowledged last, an older value is retained, or none.
+    /// The retained value is missing, or older than the last acknowledged one.
     RetainedLost {
         topic: String,
         instead_of: MessageId,
     },
-    /// The broker broke a rule or refused something.
+    /// The broker violated the protocol or refused a valid request.
     Rule(String),
     /// A session that was acknowledged is not present.
     SessionLost,
-    /// A session is present that has expired.
+    /// An expired or discarded session is present.
     SessionUndead,
-    /// A delayed message or a will came before its time.
+    /// A delayed message or will arrived early.
     TooEarly,
-    /// A message came after it had expired.
+    /// A message arrived after its expiry.
     TooLate,
-    /// A message of QoS 1 came more often on one connection than it was sent.
+    /// A QoS 1 message arrived more often on one connection than it was sent.
     TooOften { times: usize },
-    /// A message of QoS 2 came more than once to one session.
+    /// A QoS 2 message reached one session more than once.
     Twice,
-    /// A will came that its client had taken back.
+    /// A will was published after a normal DISCONNECT.
     Withdrawn,
     /// A subscription identifier that belongs to none of the session's matching subscriptions.
     OtherIdentifier,
@@ -61,25 +61,25 @@ pub(crate) enum Wrong {
     OtherQos(Qos),
 }
 
-/// What is wrong, and with whom.
+/// A violation, with the affected client and message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Violation {
-    pub(crate) wrong: Wrong,
+    pub(crate) wrong: ViolationKind,
     pub(crate) client: ClientId,
     pub(crate) message: Option<MessageId>,
 }
 
-/// Violations told in full; the rest is counted.
-const TOLD_MAX: usize = 8;
+/// Number of violations reported with their event history.
+const DETAILED_MAX: usize = 8;
 
-/// Everything that is wrong with a round that is over.
+/// Returns all violations of a finished round.
 pub(crate) fn audit(history: &History) -> Vec<Violation> {
-    let books = Books::of(history);
+    let index = HistoryIndex::of(history);
     let mut found = Vec::new();
     sessions::check(history, &mut found);
-    deliveries::check(&books, &mut found);
-    order::check(&books, &mut found);
-    retained::check(&books, &mut found);
+    deliveries::check(&index, &mut found);
+    order::check(&index, &mut found);
+    retained::check(&index, &mut found);
     found.extend(missing(history));
     let forgets = |(_, event): &(_, Event)| matches!(event, Event::Forgotten { .. });
     if history.events.iter().any(forgets) {
@@ -89,37 +89,37 @@ pub(crate) fn audit(history: &History) -> Vec<Violation> {
     found
 }
 
-/// What was promised and has not come yet; while a round goes on it may still come.
+/// Required deliveries that have not arrived yet.
 pub(crate) fn missing(history: &History) -> Vec<Violation> {
-    deliveries::missing(&Books::of(history))
+    deliveries::missing(&HistoryIndex::of(history))
 }
 
-/// Whether a client that looks at what is retained has seen all that it must. If nodes of a cluster don't retain the same
-/// yet, another one may look later.
+/// Whether a probe has received all required retained messages. If the cluster has not converged,
+/// the caller may probe again.
 pub(crate) fn has_seen_all(history: &History, client: ClientId) -> bool {
-    retained::has_seen_all(&Books::of(history), client)
+    retained::has_seen_all(&HistoryIndex::of(history), client)
 }
 
-/// The violations with the lives of their messages.
+/// Formats the violations with the events of their messages.
 pub(crate) fn tell(history: &History, violations: &[Violation]) -> String {
     let mut text = format!("{} violations\n", violations.len());
-    for violation in violations.iter().take(TOLD_MAX) {
-        // A String takes everything.
-        let _ = writeln!(text, "  {}", violation.sentence(history));
+    for violation in violations.iter().take(DETAILED_MAX) {
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "  {}", violation.describe(history));
         text.push_str(&history.life(violation.message, Some(violation.client)));
     }
-    if violations.len() > TOLD_MAX {
+    if violations.len() > DETAILED_MAX {
         let _ = writeln!(text, "  and:");
     }
-    for violation in violations.iter().skip(TOLD_MAX).take(10 * TOLD_MAX) {
-        let _ = writeln!(text, "  {}", violation.sentence(history));
+    for violation in violations.iter().skip(DETAILED_MAX).take(10 * DETAILED_MAX) {
+        let _ = writeln!(text, "  {}", violation.describe(history));
     }
     text
 }
 
-impl Wrong {
-    /// Whether it is wrong even of a broker that is as it was some time ago: what was over may then
-    /// come again, and what had ended go on.
+impl ViolationKind {
+    /// Whether this remains a violation after a rollback to an earlier state, which may repeat
+    /// deliveries and revive sessions.
     const fn is_loss(&self) -> bool {
         match self {
             Self::Damaged
@@ -143,13 +143,13 @@ impl Wrong {
 }
 
 impl Violation {
-    fn sentence(&self, history: &History) -> String {
+    fn describe(&self, history: &History) -> String {
         let name = &history.client(self.client).name;
         let mut text = format!("{:?}: client {name}", self.wrong);
         let message = self.message.and_then(|id| Some((id, history.message(id)?)));
         if let Some((id, message)) = message {
             let publisher = &history.client(message.publisher).name;
-            // A String takes everything.
+            // Writing to a String cannot fail.
             let _ = write!(
                 text,
                 ", message {} of {publisher} to {}, {:?}, {:?}",

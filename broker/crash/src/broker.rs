@@ -1,4 +1,4 @@
-//! A process of the broker on a data folder, perhaps with its calls recorded.
+//! A broker process on a data directory, optionally under strace.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -13,16 +13,16 @@ use nix::unistd::Pid;
 use crate::Durability;
 use crate::recording;
 
-/// What a start with a log to read may need on a loaded machine.
-const START_WITHIN: Duration = Duration::from_secs(40);
+/// Allows for log replay on a loaded machine.
+const START_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// What an end may need, with a recording that is written to its end.
-const END_WITHIN: Duration = Duration::from_secs(20);
+/// Allows for strace to finish its recording.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Between two looks at a process.
-const PACE: Duration = Duration::from_millis(2);
+/// Polling interval for the process state.
+const INTERVAL: Duration = Duration::from_millis(2);
 
-/// What a broker is started with.
+/// Launch parameters of a broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Launch {
     pub(crate) binary: PathBuf,
@@ -30,15 +30,15 @@ pub(crate) struct Launch {
     pub(crate) folder: PathBuf,
     pub(crate) shards: u32,
     pub(crate) durability: Durability,
-    /// More of its configuration.
+    /// Additional configuration.
     pub(crate) more: String,
-    /// Where its calls are recorded, if they are.
+    /// The strace output file, if any.
     pub(crate) recording: Option<PathBuf>,
 }
 
-/// A running broker; ended when this is dropped.
+/// A running broker, killed on drop.
 pub(crate) struct Broker {
-    /// The broker, or what records it.
+    /// The broker, or strace.
     child: Child,
     /// The broker.
     pid: Pid,
@@ -57,7 +57,7 @@ impl Launch {
 
     /// Starts the broker, and waits until it listens.
     pub(crate) fn start(&self) -> Result<Broker, String> {
-        // Somebody else may take the port in between; then the broker ends and another one is tried.
+        // Another process may take the port first; the broker then exits, so retry with a new one.
         for _ in 0..5 {
             let mut broker = self.spawn()?;
             if broker.listens() {
@@ -68,7 +68,7 @@ impl Launch {
         Err(format!("the broker does not start:\n{log}"))
     }
 
-    /// Starts the broker and waits for nothing.
+    /// Starts the broker without waiting for it to listen.
     pub(crate) fn spawn(&self) -> Result<Broker, String> {
         let failed = |error: std::io::Error| format!("start the broker: {error}");
         let port = free_port().map_err(failed)?;
@@ -107,7 +107,7 @@ impl Launch {
 }
 
 impl Broker {
-    /// Runs a command that becomes the broker which listens at `address`, and waits for nothing.
+    /// Spawns a command that runs a broker on `address`, without waiting.
     pub(crate) fn run(
         mut command: Command,
         log: &Path,
@@ -127,22 +127,22 @@ impl Broker {
     }
 
     fn listens(&mut self) -> bool {
-        let deadline = Instant::now() + START_WITHIN;
+        let deadline = Instant::now() + START_TIMEOUT;
         while Instant::now() < deadline && !self.has_ended() {
             if TcpStream::connect(self.address).is_ok() {
                 return true;
             }
-            thread::sleep(PACE);
+            thread::sleep(INTERVAL);
         }
         false
     }
 
-    /// Whether it ended by itself.
+    /// Whether the process has exited.
     pub(crate) fn has_ended(&mut self) -> bool {
         !matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Its threads: name, where the kernel has them wait (0: nowhere), and how long they have run and waited to run, in
+    /// Describes each thread: name, wait channel (0 for none), and run and run queue time in
     /// nanoseconds.
     pub(crate) fn threads(&self) -> String {
         let tell = |task: fs::DirEntry| {
@@ -168,18 +168,18 @@ impl Broker {
         }
     }
 
-    /// Ends it at once, as it is.
+    /// Sends SIGKILL and waits for the exit.
     pub(crate) fn kill(&mut self) -> Result<(), String> {
         self.signal(Signal::SIGKILL)?;
         self.wait().map(|_| ())
     }
 
-    /// Has it end in peace; [`Self::stopped`] must follow.
-    pub(crate) fn ask_to_stop(&mut self) -> Result<(), String> {
+    /// Sends SIGTERM; [`Self::stopped`] must follow.
+    pub(crate) fn terminate(&mut self) -> Result<(), String> {
         self.signal(Signal::SIGTERM)
     }
 
-    /// Waits until it has ended, in peace.
+    /// Waits for a successful exit.
     pub(crate) fn stopped(mut self) -> Result<(), String> {
         let status = self.wait()?;
         status
@@ -197,11 +197,11 @@ impl Broker {
     }
 
     fn wait(&mut self) -> Result<ExitStatus, String> {
-        let deadline = Instant::now() + END_WITHIN;
+        let deadline = Instant::now() + EXIT_TIMEOUT;
         loop {
             match self.child.try_wait() {
                 Ok(Some(status)) => return Ok(status),
-                Ok(None) if Instant::now() < deadline => thread::sleep(PACE),
+                Ok(None) if Instant::now() < deadline => thread::sleep(INTERVAL),
                 Ok(None) => return Err("the broker goes on after a signal".to_owned()),
                 Err(error) => return Err(format!("wait for the broker: {error}")),
             }
@@ -212,7 +212,7 @@ impl Broker {
 impl Drop for Broker {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
-            // It may end at this very moment.
+            // It may exit concurrently.
             let _ = kill(self.pid, Signal::SIGKILL);
             let _ = self.child.kill();
             let _ = self.child.wait();
@@ -230,17 +230,17 @@ fn tasks(pid: Pid) -> impl Iterator<Item = fs::DirEntry> {
 fn recorded(parent: &mut Child, pid: Pid, binary: &Path) -> Result<Pid, String> {
     let binary = fs::canonicalize(binary).map_err(|error| format!("find the broker: {error}"))?;
     let list = format!("/proc/{pid}/task/{pid}/children");
-    let deadline = Instant::now() + END_WITHIN;
+    let deadline = Instant::now() + EXIT_TIMEOUT;
     while Instant::now() < deadline && matches!(parent.try_wait(), Ok(None)) {
         let text = fs::read_to_string(&list).unwrap_or_default();
-        // strace tries things in children of its own first, and a child is strace until it is not.
+        // strace first forks children to probe features, and every child is strace until its exec.
         for child in text.split_whitespace() {
             let program = fs::read_link(format!("/proc/{child}/exe"));
             if let (Ok(id), true) = (child.parse(), program.is_ok_and(|path| path == binary)) {
                 return Ok(Pid::from_raw(id));
             }
         }
-        thread::sleep(PACE);
+        thread::sleep(INTERVAL);
     }
     let _ = parent.kill();
     let _ = parent.wait();

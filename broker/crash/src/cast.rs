@@ -6,14 +6,12 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-use crate::chance::Chance;
-use crate::device::{Card, Device, Draft, Wish};
+use crate::chance::Rng;
+use crate::device::{Device, FilterSpec, MessageSpec, Profile};
 use crate::history::Kind;
 use crate::log::Log;
-use crate::part::Attendance::{Always, Away, Flapping};
-use crate::part::{
-    Attendance, Departure, NEVER, Part, Progress, Publisher, Subscriber, WillBearer,
-};
+use crate::part::Presence::{Always, Away, Flapping};
+use crate::part::{Departure, NEVER, Presence, Progress, Publisher, Role, Subscriber, WillClient};
 use crate::told::qos;
 
 /// Topics that all publishers share.
@@ -28,65 +26,65 @@ const EXPIRY_S: u32 = 3600;
 /// The session expiry of a client before 5.0, which the broker sets.
 const EXPIRY_BEFORE_V5_S: u32 = 7200;
 
-/// Everybody who plays while the broker has so many `lives`.
-pub(crate) fn cast(lives: usize, chance: &mut Chance, log: &mut Log) -> Vec<(Device, Part)> {
+/// Creates all clients for a round with `lives` broker runs.
+pub(crate) fn cast(lives: usize, rng: &mut Rng, log: &mut Log) -> Vec<(Device, Role)> {
     let mut clients = Vec::new();
-    let mut add = |card: Card, part: Part| clients.push((Device::new(card, log), part));
+    let mut add = |profile: Profile, role: Role| clients.push((Device::new(profile, log), role));
     for number in 0..PUBLISHERS {
-        let (card, publisher) = publisher(number, chance);
-        add(card, Part::Publisher(publisher));
+        let (profile, publisher) = publisher(number, rng);
+        add(profile, Role::Publisher(publisher));
     }
     for number in 0..12 {
-        let (card, subscriber) = subscriber(number, chance);
-        add(card, Part::Subscriber(subscriber));
+        let (profile, subscriber) = subscriber(number, rng);
+        add(profile, Role::Subscriber(subscriber));
     }
-    for (number, attendance) in (0..).zip([Always, Away]) {
+    for (number, presence) in (0..).zip([Always, Away]) {
         for (filter, name) in [("r/#", "retained"), ("d/#", "delayed"), ("w/#", "wills")] {
-            let card = card(&format!("{name}-{number}"), number, chance);
-            let wishes = vec![wish(filter, qos(1 + number), 1)];
-            add(card, Part::Subscriber(steady(attendance, wishes)));
+            let profile = profile(&format!("{name}-{number}"), number, rng);
+            let specs = vec![spec(filter, qos(1 + number), 1)];
+            add(profile, Role::Subscriber(steady(presence, specs)));
         }
     }
-    for (number, attendance) in (0..).zip([Always, Flapping, Away]) {
-        let card = card(&format!("sharing-{number}"), number, chance);
-        let wishes = vec![wish("$share/group/t/3", qos(2), 1)];
-        add(card, Part::Subscriber(steady(attendance, wishes)));
+    for (number, presence) in (0..).zip([Always, Flapping, Away]) {
+        let profile = profile(&format!("sharing-{number}"), number, rng);
+        let specs = vec![spec("$share/group/t/3", qos(2), 1)];
+        add(profile, Role::Subscriber(steady(presence, specs)));
     }
-    let short = Card {
+    let short = Profile {
         expiry_s: 2,
-        ..card("short", 1, chance)
+        ..profile("short", 1, rng)
     };
-    let wishes = vec![wish("t/#", qos(chance.within(1, 2)), 1)];
-    add(short, Part::Subscriber(steady(Away, wishes)));
-    let short = Card {
+    let specs = vec![spec("t/#", qos(rng.within(1, 2)), 1)];
+    add(short, Role::Subscriber(steady(Away, specs)));
+    let short = Profile {
         expiry_s: 2,
-        ..card("short-online", 1, chance)
+        ..profile("short-online", 1, rng)
     };
-    let wishes = vec![wish("t/1", qos(chance.within(1, 2)), 1)];
-    add(short, Part::Subscriber(steady(Flapping, wishes)));
+    let specs = vec![spec("t/1", qos(rng.within(1, 2)), 1)];
+    add(short, Role::Subscriber(steady(Flapping, specs)));
     for life in 0..lives {
-        for (name, bearer) in bearers(life, chance) {
-            add(card(&name, 1, chance), Part::WillBearer(bearer));
+        for (name, will_client) in will_clients(life, rng) {
+            add(profile(&name, 1, rng), Role::WillClient(will_client));
         }
     }
     clients
 }
 
 /// Even numbers speak 3.1.1, odd ones 5.0.
-pub(crate) fn card(name: &str, number: u64, chance: &mut Chance) -> Card {
+pub(crate) fn profile(name: &str, number: u64, rng: &mut Rng) -> Profile {
     let is_v5 = number % 2 == 1;
-    Card {
+    Profile {
         name: name.to_owned(),
         version: if is_v5 { Version::V5 } else { Version::V311 },
         expiry_s: if is_v5 { EXPIRY_S } else { EXPIRY_BEFORE_V5_S },
-        receive_maximum: (is_v5 && chance.once_in(3)).then_some(4),
+        receive_maximum: (is_v5 && rng.once_in(3)).then_some(4),
         window: 16,
         node: 0,
     }
 }
 
-pub(crate) fn wish(filter: &str, qos: Qos, identifier: u32) -> Wish {
-    Wish {
+pub(crate) fn spec(filter: &str, qos: Qos, identifier: u32) -> FilterSpec {
+    FilterSpec {
         filter: Rc::from(filter),
         qos,
         identifier,
@@ -97,11 +95,11 @@ fn topic(number: u64) -> Rc<str> {
     Rc::from(format!("t/{number}"))
 }
 
-pub(crate) fn publisher(number: u64, chance: &mut Chance) -> (Card, Publisher) {
-    let window = *chance.pick(&[1, 4, 16, 64]);
-    let card = Card {
+pub(crate) fn publisher(number: u64, rng: &mut Rng) -> (Profile, Publisher) {
+    let window = *rng.pick(&[1, 4, 16, 64]);
+    let profile = Profile {
         window,
-        ..card(&format!("publisher-{number}"), number, chance)
+        ..profile(&format!("publisher-{number}"), number, rng)
     };
     let retained = |one: u64| (Rc::from(format!("r/{number}/{one}")), qos(1 + one % 2));
     let publisher = Publisher {
@@ -110,81 +108,81 @@ pub(crate) fn publisher(number: u64, chance: &mut Chance) -> (Card, Publisher) {
         delayed: Rc::from(format!("d/{number}")),
         left: 0,
         window: window.into(),
-        is_restless: chance.once_in(3),
+        is_flapping: rng.once_in(3),
     };
-    (card, publisher)
+    (profile, publisher)
 }
 
-fn subscriber(number: u64, chance: &mut Chance) -> (Card, Subscriber) {
-    let attendances = [Always, Away, Flapping];
-    let attendance = *chance.pick(&attendances);
-    let one = |chance: &mut Chance| format!("t/{}", chance.within(0, TOPICS - 1));
-    let mut wishes = match chance.within(0, 4) {
-        0 => vec![wish("t/#", qos(2), 1)],
-        1 => vec![wish("t/+", qos(1), 1)],
+fn subscriber(number: u64, rng: &mut Rng) -> (Profile, Subscriber) {
+    let presences = [Always, Away, Flapping];
+    let presence = *rng.pick(&presences);
+    let one = |rng: &mut Rng| format!("t/{}", rng.within(0, TOPICS - 1));
+    let mut specs = match rng.within(0, 4) {
+        0 => vec![spec("t/#", qos(2), 1)],
+        1 => vec![spec("t/+", qos(1), 1)],
         // Overlapping ones, where the higher QoS counts.
-        2 => vec![wish("t/#", qos(1), 1), wish("t/2", qos(2), 2)],
-        _ => vec![wish(&one(chance), qos(chance.within(1, 2)), 1)],
+        2 => vec![spec("t/#", qos(1), 1), spec("t/2", qos(2), 2)],
+        _ => vec![spec(&one(rng), qos(rng.within(1, 2)), 1)],
     };
-    let changes = attendance != Away && chance.once_in(2);
-    let mut whims = Vec::new();
+    let changes = presence != Away && rng.once_in(2);
+    let mut transient = Vec::new();
     if changes {
-        // A filter of its own for each topic, and none of the wishes.
-        whims.extend((0..TOPICS).map(|number| wish(&format!("+/{number}"), qos(1), 3)));
+        // One filter per topic, distinct from the permanent subscriptions.
+        transient.extend((0..TOPICS).map(|number| spec(&format!("+/{number}"), qos(1), 3)));
     }
     // Before 5.0 a session that starts clean ends with its connection: there is nothing to audit.
-    let forgets = number % 2 == 1 && attendance == Flapping && chance.once_in(2);
-    if chance.once_in(4) {
-        for wish in &mut wishes {
-            wish.identifier = 0;
+    let forgets = number % 2 == 1 && presence == Flapping && rng.once_in(2);
+    if rng.once_in(4) {
+        for spec in &mut specs {
+            spec.identifier = 0;
         }
     }
     let name = format!("subscriber-{number}");
     let settled = false;
     let subscriber = Subscriber {
-        attendance,
-        wishes,
-        whims,
+        presence,
+        specs,
+        transient,
         forgets,
         settled,
     };
-    (card(&name, number, chance), subscriber)
+    (profile(&name, number, rng), subscriber)
 }
 
-pub(crate) fn steady(attendance: Attendance, wishes: Vec<Wish>) -> Subscriber {
+pub(crate) fn steady(presence: Presence, specs: Vec<FilterSpec>) -> Subscriber {
     Subscriber {
-        attendance,
-        wishes,
-        whims: Vec::new(),
+        presence,
+        specs,
+        transient: Vec::new(),
         forgets: false,
         settled: false,
     }
 }
 
-/// Clients with wills for one life of the broker.
-fn bearers(life: usize, chance: &mut Chance) -> Vec<(String, WillBearer)> {
+/// Clients with wills for one broker run.
+fn will_clients(life: usize, rng: &mut Rng) -> Vec<(String, WillClient)> {
     let plan = [
         ("due", Duration::from_secs(1), Departure::Killed),
         ("at-once", Duration::ZERO, Departure::Killed),
         ("not-due", NEVER, Departure::Killed),
-        ("peaceful", Duration::ZERO, Departure::Peaceful),
+        ("peaceful", Duration::ZERO, Departure::Graceful),
     ];
-    let bearers = plan.into_iter().map(|(name, delay, departure)| {
+    let will_clients = plan.into_iter().map(|(name, delay, departure)| {
         let kind = Kind::Will(delay);
         let topic = Rc::from(format!("w/{name}/{life}"));
-        let will = Draft {
+        let will = MessageSpec {
             topic,
-            qos: qos(chance.within(1, 2)),
+            qos: qos(rng.within(1, 2)),
             kind,
             padding: 30,
         };
-        let bearer = WillBearer {
+        let will_client = WillClient {
             will,
             departure,
             life,
             progress: Progress::default(),
         };
-        (format!("{name}-{life}"), bearer)
+        (format!("{name}-{life}"), will_client)
     });
-    bearers.collect()
+    will_clients.collect()
 }

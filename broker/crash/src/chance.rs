@@ -2,9 +2,9 @@
 
 /// A stream of random numbers, `SplitMix64`.
 #[derive(Clone, Debug)]
-pub(crate) struct Chance(u64);
+pub(crate) struct Rng(u64);
 
-impl Chance {
+impl Rng {
     pub(crate) const fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -27,14 +27,14 @@ impl Chance {
         self.draw().is_multiple_of(times)
     }
 
-    /// One of `choices`, of which there must be some.
+    /// A random element of `choices`, which must not be empty.
     pub(crate) fn pick<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
         let at = self.draw() % choices.len() as u64;
         let at = usize::try_from(at).unwrap_or(0);
         choices.get(at).expect("the index is below the length")
     }
 
-    /// A stream of its own for somebody else.
+    /// Derives an independent stream.
     pub(crate) const fn fork(&mut self) -> Self {
         Self(self.draw())
     }
@@ -47,8 +47,8 @@ mod tests {
     #[test]
     fn the_same_seed_gives_the_same_numbers_and_another_gives_others() {
         let numbers = |seed| {
-            let mut chance = Chance::new(seed);
-            (0..8).map(|_| chance.within(3, 9)).collect::<Vec<_>>()
+            let mut rng = Rng::new(seed);
+            (0..8).map(|_| rng.within(3, 9)).collect::<Vec<_>>()
         };
         assert_eq!(numbers(7), numbers(7));
         assert_ne!(numbers(7), numbers(8));

@@ -1,4 +1,4 @@
-//! Three brokers as one cluster, in which one thing after the other goes wrong.
+//! Fault injection into a cluster of three brokers, one fault at a time.
 
 mod act;
 mod cast;
@@ -14,19 +14,19 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use act::Act;
+use act::Phase;
 use network::Network;
 use node::{Node, Plan};
 use trouble::{KINDS, Kind};
 
-use crate::chance::Chance;
+use crate::chance::Rng;
 
 const NODES: usize = 3;
 
-/// What nodes may need to start and to find each other.
-const FORM_WITHIN: Duration = Duration::from_secs(40);
+/// Time allowed for the nodes to start and form a cluster.
+const FORM_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// What a cluster is played with.
+/// The settings of a cluster round.
 #[derive(Clone, Debug)]
 pub struct ClusterSettings {
     /// The binary `skein`.
@@ -35,25 +35,26 @@ pub struct ClusterSettings {
     pub other: PathBuf,
 }
 
-/// The nodes and what is between them.
+/// The nodes and their network.
 struct Cluster {
     nodes: Vec<Node>,
     network: Network,
     /// Whether SUBACK waits for all nodes.
     waits: bool,
-    /// What the next node that is stopped in peace is started as.
+    /// The binary for the next graceful restart.
     other: PathBuf,
-    /// Whether that is another version. Earlier ones do not know who has a message that is repeated on another node, or for a group.
+    /// Whether the versions differ. Earlier versions do not deduplicate across nodes or within
+    /// groups.
     is_mixed: bool,
 }
 
-/// Plays a round: a cluster is formed, loses a connection of which one end does not hear, and each thing that can go wrong does once, in any order. `say` is told how
-/// far it is, a line at a time.
+/// Forms a cluster, tests a half-open link, and injects every kind of fault once in random order.
+/// `say` receives progress lines.
 ///
 /// # Errors
 ///
-/// The promises that were not kept, or what kept the round from being judged. Logs and data of the nodes and the
-/// histories of the clients stay behind then, and the text says where.
+/// The violations, or the error that prevented the audit. Logs, data and histories are kept in the
+/// directory that the message names.
 pub fn play_cluster(
     settings: &ClusterSettings,
     seed: u64,
@@ -77,8 +78,8 @@ fn play(
     seed: u64,
     say: &mut dyn FnMut(&str),
 ) -> Result<(), String> {
-    let mut chance = Chance::new(seed);
-    let mut cluster = Cluster::form(settings, folder, &mut chance)?;
+    let mut rng = Rng::new(seed);
+    let mut cluster = Cluster::form(settings, folder, &mut rng)?;
     say("  node 0 gives a connection up, and node 1 does not hear of it");
     let prelude = unheard::play(&mut cluster).and_then(|()| {
         if !cluster.is_mixed {
@@ -96,25 +97,19 @@ fn play(
     let (mut kinds, mut wrong) = (KINDS.to_vec(), String::new());
     kinds.retain(|kind| !cluster.is_mixed || *kind != Kind::Scatter);
     for number in 0..kinds.len() {
-        let at = chance.draw() % kinds.len() as u64;
+        let at = rng.draw() % kinds.len() as u64;
         // The upgrade comes first, so that all other faults hit a cluster of two versions.
         let upgrade = kinds.iter().position(|kind| *kind == Kind::Restart);
         let upgrade = upgrade.filter(|_| cluster.is_mixed);
         let kind = kinds.remove(upgrade.unwrap_or(usize::try_from(at).unwrap_or(0)));
-        let mut act = Act::new(&mut cluster, number, kind, chance.draw());
-        let trouble = act.trouble();
-        say(&format!("  {trouble}"));
+        let mut act = Phase::new(&mut cluster, number, kind, rng.draw());
+        let fault = act.fault();
+        say(&format!("  {fault}"));
         match act.play() {
             Ok(summary) => say(&format!("    {summary}")),
             Err(error) => {
                 say("    that broke a promise");
-                wrong.extend([
-                    "act ",
-                    &number.to_string(),
-                    ", ",
-                    &trouble.to_string(),
-                    ": ",
-                ]);
+                wrong.extend(["act ", &number.to_string(), ", ", &fault.to_string(), ": "]);
                 wrong.extend([error.as_str(), "\n"]);
                 let history = act.stage.log.history.whole();
                 let written = fs::write(folder.join(format!("history{number}")), history);
@@ -134,11 +129,7 @@ fn play(
 
 impl Cluster {
     /// Starts the nodes, and waits until they know each other.
-    fn form(
-        settings: &ClusterSettings,
-        folder: &Path,
-        chance: &mut Chance,
-    ) -> Result<Self, String> {
+    fn form(settings: &ClusterSettings, folder: &Path, rng: &mut Rng) -> Result<Self, String> {
         let key = folder.join("cluster.key");
         let mut command = Command::new(&settings.binary);
         let made = command.args(["cluster", "keygen"]).arg(&key).output();
@@ -150,8 +141,8 @@ impl Cluster {
             binary: &settings.binary,
             key: &key,
             folder,
-            shards: &[(); NODES].map(|()| *chance.pick(&[1, 2])),
-            waits: chance.once_in(2),
+            shards: &[(); NODES].map(|()| *rng.pick(&[1, 2])),
+            waits: rng.once_in(2),
             is_mixed: settings.other != settings.binary,
         };
         let network = Network::new(NODES)?;
@@ -166,8 +157,8 @@ impl Cluster {
         for node in &mut cluster.nodes {
             node.start()?;
         }
-        let end = Instant::now() + FORM_WITHIN;
-        while !cluster.is_whole() || !cluster.nodes.iter().all(Node::is_ready) {
+        let end = Instant::now() + FORM_TIMEOUT;
+        while !cluster.is_fully_connected() || !cluster.nodes.iter().all(Node::is_ready) {
             if Instant::now() > end || cluster.nodes.iter_mut().any(Node::has_ended) {
                 return Err("the nodes do not form a cluster".to_owned());
             }
@@ -177,7 +168,7 @@ impl Cluster {
     }
 
     /// Whether all nodes are connected with each other.
-    fn is_whole(&self) -> bool {
+    fn is_fully_connected(&self) -> bool {
         let mut nodes = self.nodes.iter();
         nodes.all(|node| node.linked() == NODES - 1)
     }

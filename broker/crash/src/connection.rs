@@ -4,13 +4,13 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// What a broker on a loaded machine may need to accept.
-const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+/// Allows for a slow accept on a loaded machine.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bytes read at once.
 const READ_BYTES: usize = 1 << 14;
 
-/// A connection, and what it has not taken yet.
+/// A socket and its send buffer.
 #[derive(Debug)]
 pub(crate) struct Connection {
     stream: TcpStream,
@@ -23,7 +23,7 @@ pub(crate) struct Ended;
 
 impl Connection {
     pub(crate) fn open(address: SocketAddr) -> Option<Self> {
-        let stream = TcpStream::connect_timeout(&address, CONNECT_WITHIN).ok()?;
+        let stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).ok()?;
         stream.set_nodelay(true).ok()?;
         stream.set_nonblocking(true).ok()?;
         Some(Self {
@@ -32,7 +32,7 @@ impl Connection {
         })
     }
 
-    /// Sends `bytes` after those that wait, as far as there is room.
+    /// Appends `bytes` to the send buffer and writes as much as possible.
     pub(crate) fn send(&mut self, bytes: &mut Vec<u8>) -> Result<(), Ended> {
         self.unsent.append(bytes);
         while !self.unsent.is_empty() {
@@ -46,7 +46,7 @@ impl Connection {
         Ok(())
     }
 
-    /// What has come, and whether more may come.
+    /// Reads all available bytes. Fails once the connection has ended.
     pub(crate) fn receive(&mut self, into: &mut Vec<u8>) -> Result<(), Ended> {
         let mut buffer = [0; READ_BYTES];
         loop {

@@ -1,4 +1,4 @@
-//! One MQTT client that notes all it does, and keeps its session as the standard demands.
+//! An MQTT client that keeps standard session state and records all its events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,26 +17,26 @@ use crate::connection::{Connection, Ended};
 use crate::history::{Client, ClientId, Event, Kind, MessageId};
 use crate::log::Log;
 use crate::payload;
-use crate::told::{Mqtt, Told};
+use crate::told::{ClientEvent, Mqtt};
 
-/// How a client presents itself.
+/// The connection parameters of a client.
 #[derive(Clone, Debug)]
-pub(crate) struct Card {
+pub(crate) struct Profile {
     pub(crate) name: String,
     pub(crate) version: Version,
     /// Seconds that the session outlives a connection; before 5.0 the broker's default of two hours.
     pub(crate) expiry_s: u32,
-    /// Messages that the broker may have under way, 5.0 only.
+    /// Receive Maximum, MQTT 5 only.
     pub(crate) receive_maximum: Option<u16>,
-    /// Messages that the client has under way at most.
+    /// Maximum in-flight publishes.
     pub(crate) window: u16,
     /// Where it connects, see [`Client::node`].
     pub(crate) node: usize,
 }
 
-/// A filter with what it is subscribed with.
+/// A topic filter and its subscription options.
 #[derive(Clone, Debug)]
-pub(crate) struct Wish {
+pub(crate) struct FilterSpec {
     pub(crate) filter: Rc<str>,
     pub(crate) qos: Qos,
     /// 0 for none.
@@ -45,14 +45,14 @@ pub(crate) struct Wish {
 
 /// A message to publish.
 #[derive(Debug)]
-pub(crate) struct Draft {
+pub(crate) struct MessageSpec {
     pub(crate) topic: Rc<str>,
     pub(crate) qos: Qos,
     pub(crate) kind: Kind,
     pub(crate) padding: usize,
 }
 
-/// A SUBSCRIBE or UNSUBSCRIBE without an answer.
+/// A pending SUBSCRIBE or UNSUBSCRIBE.
 #[derive(Debug)]
 struct Request {
     filter: Rc<str>,
@@ -62,10 +62,10 @@ struct Request {
 /// The client.
 pub(crate) struct Device {
     pub(crate) id: ClientId,
-    card: Card,
+    profile: Profile,
     mqtt: Mqtt,
     connection: Option<Connection>,
-    /// Messages under way, and whether the broker answers for them.
+    /// In-flight publishes, and whether each is acknowledged.
     publishing: BTreeMap<PacketId, (MessageId, bool)>,
     requests: BTreeMap<PacketId, Request>,
     /// Filters with a SUBACK and without an UNSUBSCRIBE.
@@ -73,22 +73,22 @@ pub(crate) struct Device {
     /// The next connection starts clean, until one was accepted.
     pub(crate) clean: bool,
     /// The will of the next connection.
-    pub(crate) will: Option<Draft>,
+    pub(crate) will: Option<MessageSpec>,
     /// The will of the last connection.
     pub(crate) left_will: Option<MessageId>,
 }
 
 impl Device {
-    pub(crate) fn new(card: Card, log: &mut Log) -> Self {
+    pub(crate) fn new(profile: Profile, log: &mut Log) -> Self {
         let known = Client {
-            name: card.name.clone(),
-            expiry: Duration::from_secs(card.expiry_s.into()),
-            node: card.node,
+            name: profile.name.clone(),
+            expiry: Duration::from_secs(profile.expiry_s.into()),
+            node: profile.node,
         };
         Self {
             id: log.history.add_client(known),
-            mqtt: Mqtt::new(log.seed, card.window),
-            card,
+            mqtt: Mqtt::new(log.seed, profile.window),
+            profile,
             connection: None,
             publishing: BTreeMap::new(),
             requests: BTreeMap::new(),
@@ -100,11 +100,11 @@ impl Device {
     }
 
     pub(crate) fn version(&self) -> Version {
-        self.card.version
+        self.profile.version
     }
 
     pub(crate) const fn node(&self) -> usize {
-        self.card.node
+        self.profile.node
     }
 
     /// Whether there is a connection, accepted or not.
@@ -112,17 +112,18 @@ impl Device {
         self.connection.is_some()
     }
 
-    /// Whether CONNACK came.
+    /// Whether CONNACK has arrived.
     pub(crate) fn is_connected(&self) -> bool {
         self.mqtt.client.state() == State::Connected
     }
 
-    /// Messages whose delivery to the broker is not over.
+    /// Number of in-flight publishes.
     pub(crate) fn unfinished(&self) -> usize {
         self.mqtt.client.unfinished()
     }
 
-    /// The broker may have lost for what packet ids were in use, see [`wire_client::Client`].
+    /// Discards inbound QoS 2 packet ids that the broker may have lost, see
+    /// [`wire_client::Client`].
     pub(crate) fn forget_unreleased(&mut self) {
         self.mqtt.client.forget_unreleased();
     }
@@ -131,7 +132,7 @@ impl Device {
         self.granted.contains(filter)
     }
 
-    pub(crate) fn is_asking(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         !self.requests.is_empty()
     }
 
@@ -144,19 +145,19 @@ impl Device {
             let id = log.message(self.id, &will.topic, will.qos, will.kind);
             (id, payload::encode(log.seed, id, will.padding))
         });
-        let is_v5 = self.card.version == Version::V5;
+        let is_v5 = self.profile.version == Version::V5;
         let properties = ConnectProperties {
-            session_expiry_interval_s: is_v5.then_some(self.card.expiry_s),
-            receive_maximum: self.card.receive_maximum.and_then(NonZeroU16::new),
+            session_expiry_interval_s: is_v5.then_some(self.profile.expiry_s),
+            receive_maximum: self.profile.receive_maximum.and_then(NonZeroU16::new),
             ..ConnectProperties::default()
         };
         let mut connect = Connect {
             clean_start: self.clean,
             properties,
-            ..Connect::new(self.card.version, &self.card.name)
+            ..Connect::new(self.profile.version, &self.profile.name)
         };
         if let (Some(draft), Some((_, bytes))) = (&self.will, &will) {
-            connect.will = Some(testament(draft, bytes));
+            connect.will = Some(build_will(draft, bytes));
         }
         let written = self
             .mqtt
@@ -175,7 +176,7 @@ impl Device {
         self.connection = Some(connection);
     }
 
-    /// Closes without a word.
+    /// Closes without DISCONNECT.
     pub(crate) fn close(&mut self, log: &mut Log) {
         if self.connection.take().is_some() {
             self.mqtt.client.connection_lost();
@@ -184,9 +185,9 @@ impl Device {
         }
     }
 
-    /// Says goodbye; the broker closes when it has heard it.
+    /// Sends DISCONNECT and lets the broker close.
     pub(crate) fn leave(&mut self) {
-        // If it is not connected there is nobody to say it to.
+        // Without a connection there is nothing to do.
         let _ = self
             .mqtt
             .client
@@ -194,7 +195,7 @@ impl Device {
     }
 
     /// Publishes if the window allows.
-    pub(crate) fn publish(&mut self, draft: &Draft, log: &mut Log) {
+    pub(crate) fn publish(&mut self, draft: &MessageSpec, log: &mut Log) {
         let id = log.message(self.id, &draft.topic, draft.qos, draft.kind);
         let mut expiry_interval_s = None;
         let mut topic = draft.topic.to_string();
@@ -219,16 +220,16 @@ impl Device {
             .mqtt
             .client
             .publish(&publish, Instant::ZERO, &mut self.mqtt.out);
-        // A full window: the message never leaves, and nothing is noted of it.
+        // If the window is full, the message is not sent and no event is recorded.
         if let Ok(Some(packet_id)) = sent {
             self.publishing.insert(packet_id, (id, false));
             log.note(Event::Sent(id));
         }
     }
 
-    pub(crate) fn subscribe(&mut self, wish: &Wish, log: &mut Log) {
-        let identifier = if self.card.version == Version::V5 {
-            wish.identifier
+    pub(crate) fn subscribe(&mut self, spec: &FilterSpec, log: &mut Log) {
+        let identifier = if self.profile.version == Version::V5 {
+            spec.identifier
         } else {
             0
         };
@@ -236,11 +237,11 @@ impl Device {
             subscription_id: Some(identifier).filter(|identifier| *identifier > 0),
             ..SubscribeProperties::default()
         };
-        let request = [FilterRequest::new(&wish.filter, wish.qos)];
+        let request = [FilterRequest::new(&spec.filter, spec.qos)];
         let client = &mut self.mqtt.client;
         let asked = client.subscribe(&request, properties, Instant::ZERO, &mut self.mqtt.out);
         if let Ok(packet_id) = asked {
-            let filter = Rc::clone(&wish.filter);
+            let filter = Rc::clone(&spec.filter);
             self.requests.insert(
                 packet_id,
                 Request {
@@ -248,7 +249,7 @@ impl Device {
                     subscribes: true,
                 },
             );
-            let (client, filter, qos) = (self.id, Rc::clone(&wish.filter), wish.qos);
+            let (client, filter, qos) = (self.id, Rc::clone(&spec.filter), spec.qos);
             log.note(Event::Subscribing {
                 client,
                 filter,
@@ -273,13 +274,13 @@ impl Device {
         }
     }
 
-    /// Sends what waits and takes what came.
+    /// Flushes output and handles input.
     pub(crate) fn serve(&mut self, log: &mut Log) {
         let Some(connection) = &mut self.connection else {
             return;
         };
         let mut bytes = Vec::new();
-        // What came before the end counts, and a broken pipe may still hold something.
+        // Read even after a send error: bytes received before the close still count.
         let sent = connection.send(&mut self.mqtt.out);
         let received = connection.receive(&mut bytes);
         for told in self.mqtt.take(&bytes) {
@@ -295,13 +296,13 @@ impl Device {
         }
     }
 
-    fn told(&mut self, told: Told, log: &mut Log) {
+    fn told(&mut self, told: ClientEvent, log: &mut Log) {
         match told {
-            Told::Abandoned(packet_id) => drop(self.publishing.remove(&packet_id)),
-            Told::Connected(present) => self.connected(present, log),
-            Told::Delivered(delivery) => log.note(Event::Delivered(self.id, delivery)),
-            Told::Ended => self.close(log),
-            Told::Finished(packet_id, reason) => {
+            ClientEvent::Abandoned(packet_id) => drop(self.publishing.remove(&packet_id)),
+            ClientEvent::Connected(present) => self.connected(present, log),
+            ClientEvent::Delivered(delivery) => log.note(Event::Delivered(self.id, delivery)),
+            ClientEvent::Ended => self.close(log),
+            ClientEvent::Finished(packet_id, reason) => {
                 let ended = self.publishing.remove(&packet_id);
                 match ended {
                     Some((id, false)) if !reason.is_error() => log.note(Event::Taken(id)),
@@ -315,12 +316,12 @@ impl Device {
                     Some((_, true)) | None => {}
                 }
             }
-            Told::Refused(why) => {
+            ClientEvent::Refused(why) => {
                 log.note(Event::Fault(self.id, why));
                 self.close(log);
             }
-            Told::Requested(packet_id, granted) => self.requested(packet_id, granted, log),
-            Told::Taken(packet_id) => {
+            ClientEvent::Requested(packet_id, granted) => self.requested(packet_id, granted, log),
+            ClientEvent::Taken(packet_id) => {
                 if let Some((id, taken)) = self.publishing.get_mut(&packet_id) {
                     *taken = true;
                     log.note(Event::Taken(*id));
@@ -338,7 +339,7 @@ impl Device {
         if !present {
             self.granted.clear();
         }
-        // The client has just written them again.
+        // The client has just retransmitted these.
         for (id, _) in self.publishing.values().filter(|(_, taken)| !taken) {
             log.note(Event::Sent(*id));
         }
@@ -363,7 +364,7 @@ impl Device {
     }
 }
 
-fn testament<'a>(draft: &'a Draft, payload: &'a [u8]) -> Will<'a> {
+fn build_will<'a>(draft: &'a MessageSpec, payload: &'a [u8]) -> Will<'a> {
     let mut delay_interval_s = None;
     if let Kind::Will(delay) = draft.kind {
         delay_interval_s = u32::try_from(delay.as_secs()).ok();

@@ -1,4 +1,4 @@
-//! What happened in a round, in the order in which one thread saw and did it.
+//! The events of a round, totally ordered by the one thread that drives all clients.
 
 use std::fmt::Write as _;
 use std::rc::Rc;
@@ -6,36 +6,36 @@ use std::time::Duration;
 
 use wire_message::Qos;
 
-/// A client, by its place in [`History::clients`].
+/// An index into [`History::clients`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClientId(pub(crate) usize);
 
-/// A message, by its place in [`History::messages`]; later ones of a publisher have higher numbers.
+/// An index into [`History::messages`], increasing in publish order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MessageId(pub(crate) u32);
 
-/// A client as the audit must know it.
+/// The client properties that the audit needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     pub(crate) name: String,
     /// How long its session outlives a connection.
     pub(crate) expiry: Duration,
-    /// The node of a cluster that it uses; 0 of a broker alone.
+    /// Its cluster node; 0 for a standalone broker.
     pub(crate) node: usize,
 }
 
 /// How a message is to be treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// An empty message that ends a retained one.
+    /// An empty message that clears a retained one.
     Clear,
-    /// Published by the broker so much after it took the message.
+    /// A delayed publish, with its delay.
     Delayed(Duration),
-    /// Not to be delivered later than this after it was sent.
+    /// A message with an expiry interval.
     Expiring(Duration),
     Plain,
     Retained,
-    /// Published by the broker so much after it lost the client.
+    /// A will, with its delay.
     Will(Duration),
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Message {
 /// A message as a subscriber's application saw it.
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
-    /// `None` if the payload is none of this round's.
+    /// `None` if the payload is corrupt or from another round.
     pub(crate) message: Option<MessageId>,
     pub(crate) topic: Rc<str>,
     pub(crate) qos: Qos,
@@ -64,29 +64,29 @@ pub(crate) struct Delivery {
     pub(crate) identifiers: Vec<u32>,
 }
 
-/// Something that happened.
+/// An event in the history.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     /// The connection ended, whoever ended it.
     Closed(ClientId),
-    /// CONNACK came.
+    /// CONNACK arrived.
     Connected { client: ClientId, present: bool },
     /// CONNECT was written.
     Connecting { client: ClientId, clean: bool },
     /// The application was given a message.
     Delivered(ClientId, Delivery),
-    /// The broker broke the rules of the protocol, or refused what it must accept.
+    /// The broker violated the protocol or refused a valid request.
     Fault(ClientId, String),
-    /// What the broker has answered for since that time of the round may be gone with it.
+    /// Data acknowledged after this time may have been lost in a crash.
     Forgotten { since: Duration },
     /// The broker was ended; its log is not to be trusted from here on.
     Killed,
-    /// The client has seen all retained messages that there are for it.
+    /// A probe of the retained messages has finished.
     Looked(ClientId),
-    /// The client begins to look at all retained messages.
+    /// A probe of the retained messages has started.
     Looking(ClientId),
-    /// A node of a cluster has ended: what it was not done with comes again. If that is in peace, it is noted when the node is
-    /// asked to, and when it has.
+    /// A node exited, so peers retransmit what it had not acknowledged. A graceful stop is recorded
+    /// at both the signal and the exit.
     NodeEnded(usize),
     /// A node of a cluster has lost its disk, and the sessions there.
     NodeWiped(usize),
@@ -94,7 +94,7 @@ pub(crate) enum Event {
     Sent(MessageId),
     /// The broker listens.
     Started { shards: u32 },
-    /// SUBACK came.
+    /// SUBACK arrived.
     Subscribed(ClientId, Rc<str>),
     /// SUBSCRIBE was written; `identifier` 0 for none.
     Subscribing {
@@ -103,28 +103,28 @@ pub(crate) enum Event {
         qos: Qos,
         identifier: u32,
     },
-    /// PUBACK or PUBREC came: the broker answers for the message.
+    /// PUBACK or PUBREC arrived: the broker owns the message.
     Taken(MessageId),
-    /// UNSUBACK came.
+    /// UNSUBACK arrived.
     Unsubscribed(ClientId, Rc<str>),
     /// UNSUBSCRIBE was written.
     Unsubscribing(ClientId, Rc<str>),
-    /// A will that will not be published: CONNACK came after its client said goodbye.
+    /// A will was discarded: its client reconnected after a normal DISCONNECT.
     Withdrawn(MessageId),
 }
 
-/// A round from its begin.
+/// The record of one round.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) clients: Vec<Client>,
     pub(crate) messages: Vec<Message>,
-    /// With the time since the round began, which never goes back.
+    /// Timestamps are monotonic and relative to the start of the round.
     pub(crate) events: Vec<(Duration, Event)>,
     /// How long after its SUBACK a subscription may be unknown to other nodes.
     pub(crate) known_after: Duration,
-    /// Whether a message of QoS 2 comes to one member of a group only, unless that has handed it on.
+    /// Whether a QoS 2 message must reach only one member of a group, unless it is redispatched.
     pub(crate) are_groups_exact: bool,
-    /// Whether nodes may have stopped waiting for one, and given others what was on its way to its members of groups.
+    /// Whether a failover may have redispatched shared deliveries that were in transit.
     pub(crate) has_given_up: bool,
 }
 
@@ -145,7 +145,7 @@ impl History {
     }
 
     pub(crate) fn add_message(&mut self, message: Message) -> MessageId {
-        let id = u32::try_from(self.messages.len()).expect("a round has few messages");
+        let id = u32::try_from(self.messages.len()).expect("the message count fits the id type");
         self.messages.push(message);
         MessageId(id)
     }
@@ -159,7 +159,7 @@ impl History {
         lines.collect()
     }
 
-    /// All that concerns a message and one of its receivers, a line each.
+    /// The events of one message and one receiver, one per line.
     pub(crate) fn life(&self, message: Option<MessageId>, client: Option<ClientId>) -> String {
         let mut lines = String::new();
         for (at, event) in &self.events {
@@ -185,7 +185,7 @@ impl History {
                 | Event::Unsubscribing(id, _) => client == Some(*id),
             };
             if concerns {
-                // A String takes everything.
+                // Writing to a String cannot fail.
                 let _ = writeln!(lines, "    {:9.3} s  {event:?}", at.as_secs_f64());
             }
         }

@@ -1,15 +1,15 @@
-//! Ends the binary `skein` under load, starts it again, and audits that it kept its promises.
+//! Crash tests: kills `skein` under load, restarts it and audits its guarantees.
 //!
-//! A round is made from a seed. Clients of many kinds publish, subscribe, come and go; the broker
-//! is killed at random points, or the power "fails", which takes from the data folder what was not
-//! synced. One thread drives all clients and notes what it does and sees, so the history has one
-//! order. The audit then judges the history by the rules of MQTT, and shares no code with the broker.
+//! A round derives from a seed. Clients publish, subscribe and reconnect while the broker is killed
+//! at random points. A simulated power loss also removes unsynced data. One thread drives all
+//! clients, so the history is totally ordered. The audit checks it against MQTT and shares no code
+//! with the broker.
 //!
-//! It is not a load generator and measures nothing. A seed fixes what clients intend and when the
-//! broker is ended, not how threads of the broker interleave: a violation may need several tries.
+//! This is not a benchmark. The seed fixes client actions and kill times, but not the interleaving
+//! of the broker's threads, so reproducing a violation may take several runs.
 //!
-//! Start at `round.rs`, then `audit.rs`. [`play`] is the way in; [`play_cluster`] does the same with three
-//! brokers that are one cluster, and the network between them. [`play_operations`] puts a cluster through what operators do.
+//! Start at `round.rs`, then `audit.rs`. [`play`] tests one broker, [`play_cluster`] a cluster of
+//! three with network faults, and [`play_operations`] routine cluster operations.
 #![allow(clippy::disallowed_methods, reason = "drives I/O")]
 
 mod audit;

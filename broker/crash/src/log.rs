@@ -1,4 +1,4 @@
-//! Where everything that happens is noted.
+//! The event recorder.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -7,11 +7,11 @@ use wire_message::Qos;
 
 use crate::history::{ClientId, Event, History, Kind, Message, MessageId};
 
-/// The history while it is made.
+/// Records the history.
 #[derive(Debug)]
 pub(crate) struct Log {
     pub(crate) history: History,
-    /// What the round's payloads are made from.
+    /// The seed of the round's payloads.
     pub(crate) seed: u64,
     began: Instant,
 }
@@ -34,7 +34,7 @@ impl Log {
         self.began.elapsed()
     }
 
-    /// Notes a message that is about to be sent.
+    /// Registers a message that is about to be sent.
     pub(crate) fn message(
         &mut self,
         publisher: ClientId,

@@ -1,30 +1,30 @@
-//! New clients look at all retained messages, one on each node.
+//! Probes of all retained messages, with one new client per node.
 
 use std::ops::Range;
 use std::rc::Rc;
 
 use wire_mqtt::Version;
 
-use crate::device::{Card, Device, Wish};
+use crate::device::{Device, FilterSpec, Profile};
 use crate::history::{ClientId, Event};
-use crate::part::{Attendance, Mode, Part, Subscriber};
-use crate::stage::{QUIET, Stage};
+use crate::part::{Mode, Presence, Role, Subscriber};
+use crate::stage::{ClientSet, QUIET};
 use crate::told::qos;
 
-/// A look that is under way. Nobody else does anything meanwhile.
-pub(crate) struct Look {
-    /// The places of those who look among the clients: the last ones.
+/// A running probe. All other clients are paused.
+pub(crate) struct RetainedProbe {
+    /// The indices of the probing clients, at the end of the client list.
     places: Range<usize>,
     filter: Rc<str>,
 }
 
-impl Look {
-    /// Has a new client come to each broker, for what is retained below `filter`; `number` tells them from others.
-    pub(crate) fn begin(number: usize, filter: &str, stage: &mut Stage) -> Self {
+impl RetainedProbe {
+    /// Adds one client per broker to read `filter`. `number` makes their ids unique.
+    pub(crate) fn begin(number: usize, filter: &str, stage: &mut ClientSet) -> Self {
         stage.mode = Mode::Pause;
         let first = stage.clients.len();
         for node in 0..stage.addresses.len() {
-            let card = Card {
+            let profile = Profile {
                 name: format!("look-{number}-{node}"),
                 version: Version::V5,
                 expiry_s: 0,
@@ -32,10 +32,10 @@ impl Look {
                 window: 1,
                 node,
             };
-            let mut device = Device::new(card, &mut stage.log);
+            let mut device = Device::new(profile, &mut stage.log);
             device.clean = true;
-            let part = Part::Subscriber(onlooker());
-            stage.clients.push((device, part));
+            let role = Role::Subscriber(passive_subscriber());
+            stage.clients.push((device, role));
         }
         Self {
             places: first..stage.clients.len(),
@@ -43,10 +43,10 @@ impl Look {
         }
     }
 
-    /// Does the next step; whether all have seen what there is.
-    pub(crate) fn is_over(&self, stage: &mut Stage) -> bool {
+    /// Advances the probe and returns whether it is complete.
+    pub(crate) fn is_over(&self, stage: &mut ClientSet) -> bool {
         let quiet = stage.log.quiet();
-        let Stage {
+        let ClientSet {
             clients,
             log,
             addresses,
@@ -56,37 +56,37 @@ impl Look {
         for (device, _) in &mut clients[self.places.clone()] {
             are_over &= device.has(&self.filter);
             if !device.is_open() {
-                // A broker that is about to listen may close what comes too early.
+                // A starting broker may close early connections.
                 device.connect(addresses[device.node()], log);
-            } else if device.is_connected() && !device.has(&self.filter) && !device.is_asking() {
+            } else if device.is_connected() && !device.has(&self.filter) && !device.is_waiting() {
                 log.note(Event::Looking(device.id));
-                let wish = Wish {
+                let spec = FilterSpec {
                     filter: Rc::clone(&self.filter),
                     qos: qos(2),
                     identifier: 0,
                 };
-                device.subscribe(&wish, log);
+                device.subscribe(&spec, log);
             }
         }
         are_over && quiet > QUIET
     }
 
-    /// Those who look.
-    pub(crate) fn clients(&self, stage: &Stage) -> Vec<ClientId> {
+    /// The probing clients.
+    pub(crate) fn clients(&self, stage: &ClientSet) -> Vec<ClientId> {
         let clients = stage.clients[self.places.clone()].iter();
         clients.map(|(device, _)| device.id).collect()
     }
 
-    /// What they have seen counts.
-    pub(crate) fn end(self, stage: &mut Stage) {
+    /// Ends the probe and marks its results for the audit.
+    pub(crate) fn end(self, stage: &mut ClientSet) {
         for client in self.clients(stage) {
             stage.log.note(Event::Looked(client));
         }
         self.leave(stage);
     }
 
-    /// They go; what they have seen is not judged unless [`Self::end`] said so.
-    pub(crate) fn leave(self, stage: &mut Stage) {
+    /// Removes the clients. Their results are audited only after [`Self::end`].
+    pub(crate) fn leave(self, stage: &mut ClientSet) {
         for (mut device, _) in stage.clients.drain(self.places) {
             device.close(&mut stage.log);
         }
@@ -94,11 +94,11 @@ impl Look {
 }
 
 /// Does nothing by itself.
-fn onlooker() -> Subscriber {
+fn passive_subscriber() -> Subscriber {
     Subscriber {
-        attendance: Attendance::Always,
-        wishes: Vec::new(),
-        whims: Vec::new(),
+        presence: Presence::Always,
+        specs: Vec::new(),
+        transient: Vec::new(),
         forgets: false,
         settled: true,
     }

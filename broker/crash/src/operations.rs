@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use self::node::Node;
-use crate::chance::Chance;
+use crate::chance::Rng;
 
 /// Operations in a round.
 const STEPS: usize = 3;
@@ -23,14 +23,15 @@ const STEPS: usize = 3;
 /// The size of the largest cluster, in which all nodes still vote.
 const NODES_MAX: usize = 5;
 
-/// What a condition may need on a loaded machine.
-const WITHIN: Duration = Duration::from_secs(40);
+/// Time allowed for a condition on a loaded machine.
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The pause between two checks of a condition.
-const PACE: Duration = Duration::from_millis(100);
+const INTERVAL: Duration = Duration::from_millis(100);
 
-/// `cluster.join_wait` of a node that must find its cluster: longer than [`WITHIN`], so that a wait in vain fails the round.
-const PATIENT: &str = "5m";
+/// `cluster.join_wait` of a node that must find its cluster. It exceeds [`TIMEOUT`], so a needless
+/// wait fails the round.
+const LONG_WAIT: &str = "5m";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operation {
@@ -51,7 +52,7 @@ enum Operation {
 struct Round<'a> {
     binary: &'a Path,
     folder: &'a Path,
-    chance: Chance,
+    rng: Rng,
     nodes: Vec<Node>,
     /// The address that was given out last.
     address: u32,
@@ -74,7 +75,7 @@ pub fn play_operations(binary: &Path, seed: u64) -> Result<String, String> {
     let mut round = Round {
         binary,
         folder: folder.path(),
-        chance: Chance::new(seed),
+        rng: Rng::new(seed),
         nodes: Vec::new(),
         address: Ipv4Addr::new(127, high | 128, low, 0).to_bits(),
         rules: BTreeSet::new(),
@@ -104,7 +105,7 @@ impl Round<'_> {
         for _ in 0..3 {
             self.scale_up()?;
         }
-        if self.chance.once_in(2) {
+        if self.rng.once_in(2) {
             steps.push("a stop right after forming".to_owned());
             self.check_tolerance()?;
         }
@@ -142,12 +143,12 @@ impl Round<'_> {
         if self.nodes.len() < NODES_MAX {
             possible.push(Operation::ScaleUp);
         }
-        *self.chance.pick(&possible)
+        *self.rng.pick(&possible)
     }
 
     /// The index of a random node.
     fn any(&mut self) -> usize {
-        *self.chance.pick(&(0..self.nodes.len()).collect::<Vec<_>>())
+        *self.rng.pick(&(0..self.nodes.len()).collect::<Vec<_>>())
     }
 
     fn next_address(&mut self) -> Ipv4Addr {
@@ -158,7 +159,7 @@ impl Round<'_> {
     /// Adds or deletes a rule through one node, at the first attempt.
     fn change(&mut self, node: usize) -> Result<(), String> {
         let node = &self.nodes[node % self.nodes.len()];
-        if self.chance.once_in(3)
+        if self.rng.once_in(3)
             && let Some(id) = self.rules.pop_first()
         {
             return node
@@ -182,7 +183,14 @@ impl Round<'_> {
 
     /// Starts a node that is new to the cluster. It must have the configuration as soon as it is ready.
     fn join(&mut self, node: usize) -> Result<(), String> {
-        self.start(node, if self.nodes.len() == 1 { "0s" } else { PATIENT })?;
+        self.start(
+            node,
+            if self.nodes.len() == 1 {
+                "0s"
+            } else {
+                LONG_WAIT
+            },
+        )?;
         self.check_rules(&self.nodes[node])
     }
 
@@ -195,11 +203,11 @@ impl Round<'_> {
     }
 
     fn scale_down(&mut self) -> Result<(), String> {
-        for _ in 0..self.chance.within(1, self.nodes.len() as u64 - 1) {
+        for _ in 0..self.rng.within(1, self.nodes.len() as u64 - 1) {
             let node = self.any();
             let mut node = self.nodes.remove(node);
             evacuate(&node)?;
-            node.stop(self.chance.once_in(2))?;
+            node.stop(self.rng.once_in(2))?;
             node.check_log()?;
             until(|| self.nodes[0].cluster(&format!("remove {}", node.name)))?;
         }
@@ -216,7 +224,7 @@ impl Round<'_> {
         if self.nodes.len() == 2 {
             evacuate(&self.nodes[node])?;
         }
-        self.nodes[node].stop(self.chance.once_in(2))?;
+        self.nodes[node].stop(self.rng.once_in(2))?;
         if operation == Operation::RestoreOne {
             self.nodes[node].restore()?;
         } else {
@@ -245,14 +253,14 @@ impl Round<'_> {
         for turn in 0..count {
             self.start(
                 (first + turn) % count,
-                if turn == 0 { "0s" } else { PATIENT },
+                if turn == 0 { "0s" } else { LONG_WAIT },
             )?;
         }
         Ok(())
     }
 
     fn restart_all(&mut self) -> Result<(), String> {
-        let is_drained = self.nodes.len() > 1 && self.chance.once_in(2);
+        let is_drained = self.nodes.len() > 1 && self.rng.once_in(2);
         for node in 0..self.nodes.len() {
             if is_drained {
                 evacuate(&self.nodes[node])?;
@@ -261,7 +269,7 @@ impl Round<'_> {
             if self.nodes.len() > 2 {
                 self.change(node + 1)?;
             }
-            self.start(node, PATIENT)?;
+            self.start(node, LONG_WAIT)?;
             self.until_up()?;
         }
         Ok(())
@@ -315,9 +323,9 @@ impl Round<'_> {
             return Ok(());
         }
         let node = self.any();
-        self.nodes[node].stop(self.chance.once_in(2))?;
+        self.nodes[node].stop(self.rng.once_in(2))?;
         self.change(node + 1)?;
-        self.start(node, PATIENT)?;
+        self.start(node, LONG_WAIT)?;
         self.until_up()?;
         self.check_agreement()
     }
@@ -329,10 +337,10 @@ fn evacuate(node: &Node) -> Result<(), String> {
 
 /// Repeats `attempt` until it succeeds; its last error if it never does.
 fn until(mut attempt: impl FnMut() -> Result<(), String>) -> Result<(), String> {
-    let end = Instant::now() + WITHIN;
+    let end = Instant::now() + TIMEOUT;
     loop {
         match attempt() {
-            Err(_) if Instant::now() < end => thread::sleep(PACE),
+            Err(_) if Instant::now() < end => thread::sleep(INTERVAL),
             result => return result,
         }
     }

@@ -1,59 +1,59 @@
-//! What clients do by themselves: the parts they play, a step at a time.
+//! Client roles, each advanced one step at a time.
 
 mod publisher;
 mod subscriber;
 mod will_bearer;
 
 pub(crate) use publisher::Publisher;
-pub(crate) use subscriber::{Attendance, Subscriber};
-pub(crate) use will_bearer::{Departure, NEVER, Progress, WillBearer};
+pub(crate) use subscriber::{Presence, Subscriber};
+pub(crate) use will_bearer::{Departure, NEVER, Progress, WillClient};
 
 use std::net::SocketAddr;
 
-use crate::chance::Chance;
+use crate::chance::Rng;
 use crate::device::Device;
 use crate::log::Log;
 
-/// What everybody is to do.
+/// The workload mode of all clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Everybody comes and takes what is there; nothing new.
+    /// All subscribers connect and drain their queues; nothing is published.
     Drain,
-    /// Publishers finish what they began.
+    /// Publishers complete their in-flight messages.
     Finish,
-    /// Everything happens.
+    /// The full workload.
     Load,
-    /// Nobody does anything.
+    /// No client acts.
     Pause,
 }
 
-/// The world as a part sees it.
-pub(crate) struct Scene<'a> {
+/// The context of one client step.
+pub(crate) struct StepContext<'a> {
     pub(crate) address: SocketAddr,
     pub(crate) mode: Mode,
-    /// Counts the broker's lives.
+    /// The number of the current broker run.
     pub(crate) life: usize,
-    pub(crate) chance: &'a mut Chance,
+    pub(crate) rng: &'a mut Rng,
     pub(crate) log: &'a mut Log,
 }
 
-/// The part of a client.
-pub(crate) enum Part {
+/// The role of a client.
+pub(crate) enum Role {
     Publisher(Publisher),
     Subscriber(Subscriber),
-    WillBearer(WillBearer),
+    WillClient(WillClient),
 }
 
-impl Part {
+impl Role {
     /// Does the next step, if there is one.
-    pub(crate) fn act(&mut self, device: &mut Device, scene: &mut Scene<'_>) {
-        if scene.mode == Mode::Pause {
+    pub(crate) fn act(&mut self, device: &mut Device, context: &mut StepContext<'_>) {
+        if context.mode == Mode::Pause {
             return;
         }
         match self {
-            Self::Publisher(publisher) => publisher.act(device, scene),
-            Self::Subscriber(subscriber) => subscriber.act(device, scene),
-            Self::WillBearer(bearer) => bearer.act(device, scene),
+            Self::Publisher(publisher) => publisher.act(device, context),
+            Self::Subscriber(subscriber) => subscriber.act(device, context),
+            Self::WillClient(will_client) => will_client.act(device, context),
         }
     }
 }

@@ -1,8 +1,7 @@
-//! What a data folder would hold if the power had failed when the process was killed.
+//! Simulates a power loss on the data directory of a killed process.
 //!
-//! A recording tells how many bytes of each file were covered by a sync that had ended, and which
-//! names by one of their folder. The rest is taken away, or replaced by garbage: what a disk may
-//! have of it.
+//! The strace recording shows which bytes and directory entries a completed sync covered. The rest
+//! may be removed or replaced by garbage, as on a real disk.
 
 mod cut;
 mod ledger;

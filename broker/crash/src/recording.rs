@@ -1,4 +1,4 @@
-//! The calls of a process that change files, recorded by strace and read again.
+//! Recording and parsing of file system calls with strace.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ const CALLS: &str = "trace=write,pwrite64,writev,pwritev,pwritev2,ftruncate,trun
     copy_file_range,sendfile,open,openat,openat2,creat,link,linkat,symlink,symlinkat,rename,\
     renameat,renameat2,unlink,unlinkat,mkdir,mkdirat,rmdir,fsync,fdatasync,sync,syncfs,msync";
 
-/// `binary` under strace, which stops it at these calls only and writes `recording`.
+/// Runs `binary` under strace, which traces only these calls into `recording`.
 ///
-/// A call is written down before the process goes on, so what follows from its end (such as an
-/// acknowledgement) comes later than its line.
+/// Each call is logged before the process resumes, so its line precedes any effect such as an
+/// acknowledgement.
 pub(crate) fn command(recording: &Path, binary: &Path) -> Command {
     let mut command = Command::new("strace");
     // No contents of files; each descriptor with its path.
@@ -34,10 +34,10 @@ pub(crate) fn command(recording: &Path, binary: &Path) -> Command {
     command
 }
 
-/// A call, or the begin of one that did not return.
+/// A system call, possibly unfinished.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
-    /// When it was begun, since 1970; 0 if that is not recorded.
+    /// Its start as Unix time, or 0 if not recorded.
     pub(crate) at: Duration,
     pub(crate) thread: u32,
     pub(crate) name: String,
@@ -45,14 +45,14 @@ pub(crate) struct Call {
     pub(crate) arguments: String,
 }
 
-/// What a line of a recording says.
+/// A parsed line of a recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Line {
-    /// The call was made; the rest comes later or never.
+    /// An unfinished call, which may never resume.
     Begun(Call),
-    /// A call that was begun has ended, with the result, if it is one of success.
+    /// A resumed call, with its result if it succeeded.
     Ended(Call, Option<u64>),
-    /// Begun and ended at once, as far as others are concerned.
+    /// A call that completed on one line.
     Whole(Call, Option<u64>),
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn lines(text: &str) -> Vec<Line> {
         .collect()
 }
 
-/// `open`: what each thread has begun, and when.
+/// `open` holds each thread's unfinished call and its start time.
 fn read(line: &str, open: &mut BTreeMap<u32, (Duration, String)>) -> Option<Line> {
     let (thread, rest) = line.split_once(' ')?;
     let thread = thread.parse().ok()?;
@@ -119,7 +119,7 @@ impl Call {
         Some(PathBuf::from(path))
     }
 
-    /// The path among the arguments at place `index`, counted from 0.
+    /// The path argument at `index`.
     pub(crate) fn path(&self, index: usize) -> Option<PathBuf> {
         self.arguments
             .split('"')

@@ -1,58 +1,58 @@
-//! A round: a broker with several lives on one data folder, and the audit of all of them.
+//! A round: several broker runs on one data directory, followed by an audit.
 
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::audit::{Violation, Wrong, audit, missing, tell};
+use crate::audit::{Violation, ViolationKind, audit, missing, tell};
 use crate::broker::{Broker, Launch};
 use crate::cast::cast;
-use crate::chance::Chance;
+use crate::chance::Rng;
 use crate::history::Event;
 use crate::log::Log;
-use crate::look::Look;
-use crate::part::{Mode, Part};
+use crate::look::RetainedProbe;
+use crate::part::{Mode, Role};
 use crate::power::{Cut, Ledger, cut};
-use crate::stage::{QUIET, Stage};
+use crate::stage::{ClientSet, QUIET};
 use crate::target::{self, Target};
 use crate::{Durability, Ending, Outcome, Settings, recording};
 
-/// What publishers may need to finish what they began.
-const FINISH_WITHIN: Duration = Duration::from_secs(40);
+/// Time allowed for in-flight publishes to complete.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// As long as something comes, a round goes on; but not for ever.
-const DRAIN_WITHIN: Duration = Duration::from_mins(2);
+/// Upper bound on the drain, which continues while messages arrive.
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// What may pass on a loaded machine until something is written that was acknowledged before.
-const WRITING_TAKES: Duration = Duration::from_millis(300);
+/// Maximum time from an acknowledgement to its write on a loaded machine.
+const WRITE_LAG_MAX: Duration = Duration::from_millis(300);
 
-/// What a sync may take there.
-const SYNCING_TAKES: Duration = Duration::from_secs(3);
+/// Maximum duration of a sync on a loaded machine.
+const SYNC_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// What is missing and does not come for so long is lost: longer than wills and delays take.
+/// Idle time after which a missing message counts as lost; longer than will and publish delays.
 const LOST_AFTER: Duration = Duration::from_secs(6);
 
 struct Round<'a> {
     settings: &'a Settings,
-    chance: Chance,
+    rng: Rng,
     launch: Launch,
-    stage: Stage,
+    stage: ClientSet,
     lives: usize,
     lost: Cut,
-    /// Since when the log was not synced when the power failed last; by the clock of the history.
+    /// History time of the oldest unsynced log write at the last power loss.
     unsynced_since: Option<Duration>,
     /// Whether it was being synced then.
     was_syncing: bool,
-    looks: usize,
+    probes: usize,
     /// The server behind the bridge, if there is one, and the seed that its payloads carry.
     target: Option<(Target, u64)>,
 }
 
-/// Plays the round of `seed`.
+/// Runs the round of `seed`.
 ///
 /// # Errors
 ///
-/// What kept the round from being judged, such as a broker that does not start.
+/// If the round cannot be audited, for example because the broker does not start.
 pub fn play(settings: &Settings, seed: u64) -> Result<Outcome, String> {
     let began = Instant::now();
     let folder = tempfile::Builder::new().prefix("skein-crash-").tempdir();
@@ -81,7 +81,7 @@ pub fn play(settings: &Settings, seed: u64) -> Result<Outcome, String> {
         report += "\n";
     }
     if played.is_err() || told > 0 && !settings.is_control() {
-        // What is needed to find out why stays behind.
+        // Keep the evidence for debugging.
         let kept = folder.keep();
         report += "  log and data are kept in ";
         report += &kept.to_string_lossy();
@@ -102,10 +102,10 @@ fn is_alarm(line: &str) -> bool {
 
 impl<'a> Round<'a> {
     fn new(settings: &'a Settings, seed: u64, folder: PathBuf) -> Self {
-        let mut chance = Chance::new(seed);
-        let lives = usize::try_from(chance.within(2, 4)).unwrap_or(2);
+        let mut rng = Rng::new(seed);
+        let lives = usize::try_from(rng.within(2, 4)).unwrap_or(2);
         let mut log = Log::new(seed);
-        let clients = cast(lives, &mut chance, &mut log);
+        let clients = cast(lives, &mut rng, &mut log);
         let recorded = settings.ending == Ending::PowerLoss;
         let launch = Launch {
             binary: settings.binary.clone(),
@@ -115,35 +115,35 @@ impl<'a> Round<'a> {
             durability: settings.durability,
             more: String::new(),
         };
-        let stage = Stage {
+        let stage = ClientSet {
             log,
             clients,
-            chance: chance.fork(),
+            rng: rng.fork(),
             addresses: Vec::new(),
             mode: Mode::Pause,
             life: 0,
         };
         Self {
             settings,
-            chance,
+            rng,
             launch,
             stage,
             lives,
             lost: Cut::default(),
             unsynced_since: None,
             was_syncing: false,
-            looks: 0,
+            probes: 0,
             target: None,
         }
     }
 
     fn play(&mut self) -> Result<(), String> {
-        let changes = self.chance.once_in(2);
-        self.launch.shards = *self.chance.pick(&[1, 2, 3]);
+        let changes = self.rng.once_in(2);
+        self.launch.shards = *self.rng.pick(&[1, 2, 3]);
         let mut running = None;
         for life in 0..self.lives {
             if changes {
-                self.launch.shards = *self.chance.pick(&[1, 2, 3]);
+                self.launch.shards = *self.rng.pick(&[1, 2, 3]);
             }
             let (mut broker, ledger) = match running.take() {
                 Some(running) => running,
@@ -156,11 +156,11 @@ impl<'a> Round<'a> {
             self.load(&mut broker)?;
             if life + 1 == self.lives {
                 self.finish(&mut broker)?;
-                broker.ask_to_stop()?;
+                broker.terminate()?;
                 return broker.stopped();
             }
             if self.settings.ending == Ending::Never {
-                self.stage.hang_up();
+                self.stage.close_all();
                 running = Some((broker, ledger));
             } else {
                 self.end(broker, &ledger)?;
@@ -169,9 +169,9 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
-    /// Starts the broker, with what was on its disk then.
+    /// Starts the broker and returns it with the initial state of its disk.
     fn start(&mut self, life: usize) -> Result<(Broker, Ledger), String> {
-        if life > 0 && self.chance.once_in(3) {
+        if life > 0 && self.rng.once_in(3) {
             self.die_while_starting()?;
         }
         let ledger = self.ledger()?;
@@ -189,26 +189,26 @@ impl<'a> Round<'a> {
         self.stage.log.note(Event::Started { shards });
     }
 
-    /// Publishers publish and subscribers come and go, for a time that chance chooses.
+    /// Runs the workload for a random time.
     fn load(&mut self, broker: &mut Broker) -> Result<(), String> {
-        for (_, part) in &mut self.stage.clients {
-            if let Part::Publisher(publisher) = part {
-                publisher.left = self.chance.within(50, 600);
+        for (_, role) in &mut self.stage.clients {
+            if let Role::Publisher(publisher) = role {
+                publisher.left = self.rng.within(50, 600);
             }
         }
-        // Mostly in the thick of it, sometimes while the first subscribe.
-        let longest = if self.chance.once_in(4) { 150 } else { 1500 };
-        let time = Duration::from_millis(self.chance.within(10, longest));
+        // Usually end under full load, sometimes during the first subscriptions.
+        let longest = if self.rng.once_in(4) { 150 } else { 1500 };
+        let time = Duration::from_millis(self.rng.within(10, longest));
         self.stage.mode = Mode::Load;
-        self.go_on(broker, time, |_| false).map(|_| ())
+        self.run_until(broker, time, |_| false).map(|_| ())
     }
 
-    /// Lets the clients go on until `condition` holds, at most for `limit`; whether it held.
-    fn go_on(
+    /// Drives the clients until `condition` holds or `limit` passes. Returns whether it held.
+    fn run_until(
         &mut self,
         broker: &mut Broker,
         limit: Duration,
-        mut condition: impl FnMut(&mut Stage) -> bool,
+        mut condition: impl FnMut(&mut ClientSet) -> bool,
     ) -> Result<bool, String> {
         let mut ended = false;
         let held = self.stage.until(limit, |stage| {
@@ -222,57 +222,57 @@ impl<'a> Round<'a> {
         Ok(held)
     }
 
-    /// Ends the broker's life as the settings say.
+    /// Ends the broker run as configured.
     fn end(&mut self, mut broker: Broker, ledger: &Ledger) -> Result<(), String> {
-        // Now and then in peace, which must lose nothing either.
-        let peaceful = self.settings.ending != Ending::Wiped && self.chance.once_in(6);
+        // Sometimes stop gracefully, which must lose nothing either.
+        let graceful = self.settings.ending != Ending::Wiped && self.rng.once_in(6);
         // The store syncs while it preallocates its logs. That holds up writes for as long as the disk takes.
         let (stage, settings) = (&mut self.stage, self.settings);
         let waits = settings.ending == Ending::Kill && settings.durability != Durability::Strict;
-        let mut has_caught_up = broker.unblocked_for(WRITING_TAKES);
-        if waits && !stage.until(FINISH_WITHIN, |_| has_caught_up()) {
+        let mut has_caught_up = broker.unblocked_for(WRITE_LAG_MAX);
+        if waits && !stage.until(FINISH_TIMEOUT, |_| has_caught_up()) {
             return Err("the store never catches up".to_owned());
         }
         let now = self.stage.log.now();
-        if peaceful {
-            broker.ask_to_stop()?;
+        if graceful {
+            broker.terminate()?;
         } else {
             broker.kill()?;
             self.after_kill(ledger)?;
         }
-        // When a connection ends is noted as it happens, while the broker stops.
+        // Record each connection's close as it happens, while the broker stops.
         if !self.stage.broker_ended() {
             return Err("connections outlive the broker".to_owned());
         }
-        if let Some(since) = self.forgotten_since(now).filter(|_| !peaceful) {
+        if let Some(since) = self.forgotten_since(now).filter(|_| !graceful) {
             self.stage.log.note(Event::Forgotten { since });
-            // Or they would take a new message under such an id for one that they have.
+            // Otherwise a reused packet id would look like a duplicate.
             for (device, _) in &mut self.stage.clients {
                 device.forget_unreleased();
             }
         }
-        if peaceful { broker.stopped() } else { Ok(()) }
+        if graceful { broker.stopped() } else { Ok(()) }
     }
 
-    /// From when on acknowledgements need not survive an end `now`; `None` if all must. A control is judged as if all
-    /// had to.
+    /// The time after which acknowledged data may be lost in a crash at `now`. `None` if none may
+    /// be, which includes negative controls.
     fn forgotten_since(&self, now: Duration) -> Option<Duration> {
         if self.settings.is_control() {
             return None;
         }
         let interval = self.settings.durability.sync_interval()?;
-        let unwritten = now.saturating_sub(WRITING_TAKES);
+        let unwritten = now.saturating_sub(WRITE_LAG_MAX);
         match self.settings.ending {
             // The kernel has what was written, synced or not.
             Ending::Kill => Some(unwritten),
-            // What a sync has covered must be there, and syncs must come when they are due.
+            // Synced data must survive, and syncs must not be overdue.
             Ending::PowerLoss => {
                 let unsynced = self.unsynced_since.unwrap_or(now);
-                let unsynced = unsynced.saturating_sub(WRITING_TAKES).min(unwritten);
+                let unsynced = unsynced.saturating_sub(WRITE_LAG_MAX).min(unwritten);
                 let late = if self.was_syncing {
-                    SYNCING_TAKES
+                    SYNC_TIME_MAX
                 } else {
-                    WRITING_TAKES
+                    WRITE_LAG_MAX
                 };
                 Some(unsynced.max(now.saturating_sub(interval + late)))
             }
@@ -280,11 +280,11 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Ends the broker at some time of its start, when nobody has asked it for anything.
+    /// Kills the broker during startup, before any client request.
     fn die_while_starting(&mut self) -> Result<(), String> {
         let ledger = self.ledger()?;
         let mut broker = self.launch.spawn()?;
-        let time = Duration::from_millis(self.chance.within(0, 300));
+        let time = Duration::from_millis(self.rng.within(0, 300));
         self.stage.until(time, |_| false);
         broker.kill()?;
         self.stage.log.note(Event::Killed);
@@ -310,7 +310,7 @@ impl<'a> Round<'a> {
                 self.unsynced_since =
                     unsynced.map(|since| (self.stage.log.now() + since).saturating_sub(now));
                 self.was_syncing = ledger.is_log_syncing();
-                let lost = cut(&ledger, &mut self.chance)?;
+                let lost = cut(&ledger, &mut self.rng)?;
                 self.lost.log_bytes += lost.log_bytes;
                 self.lost.bytes += lost.bytes;
                 self.lost.names += lost.names;
@@ -324,17 +324,17 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Everybody comes to an end and takes what there is.
+    /// Completes in-flight publishes and drains all queues.
     fn finish(&mut self, broker: &mut Broker) -> Result<(), String> {
         self.stage.mode = Mode::Finish;
-        if !self.go_on(broker, FINISH_WITHIN, |stage| stage.unfinished() == 0)? {
+        if !self.run_until(broker, FINISH_TIMEOUT, |stage| stage.unfinished() == 0)? {
             let left = self.stage.unfinished();
             return Err(format!(
                 "{left} messages of publishers are never acknowledged"
             ));
         }
         self.stage.mode = Mode::Drain;
-        self.go_on(broker, DRAIN_WITHIN, |stage| {
+        self.run_until(broker, DRAIN_TIMEOUT, |stage| {
             let quiet = stage.log.quiet();
             quiet > LOST_AFTER || quiet > QUIET && missing(&stage.log.history).is_empty()
         })?;
@@ -342,14 +342,14 @@ impl<'a> Round<'a> {
         if let Some((target, _)) = &self.target {
             target.set_up(true);
         }
-        let until = Instant::now() + FINISH_WITHIN;
+        let until = Instant::now() + FINISH_TIMEOUT;
         while Instant::now() < until
             && self
                 .bridge_violations()
                 .iter()
-                .any(|it| it.wrong == Wrong::Lost)
+                .any(|it| it.wrong == ViolationKind::Lost)
         {
-            self.go_on(broker, QUIET, |_| false)?;
+            self.run_until(broker, QUIET, |_| false)?;
         }
         self.look(broker)
     }
@@ -363,11 +363,11 @@ impl<'a> Round<'a> {
             })
     }
 
-    /// New clients look at all retained messages, while nobody else does anything.
+    /// Probes all retained messages while the other clients are paused.
     fn look(&mut self, broker: &mut Broker) -> Result<(), String> {
-        self.looks += 1;
-        let look = Look::begin(self.looks, "r/#", &mut self.stage);
-        let seen = self.go_on(broker, FINISH_WITHIN, |stage| look.is_over(stage))?;
+        self.probes += 1;
+        let look = RetainedProbe::begin(self.probes, "r/#", &mut self.stage);
+        let seen = self.run_until(broker, FINISH_TIMEOUT, |stage| look.is_over(stage))?;
         if !seen {
             return Err("a new client can't connect or subscribe".to_owned());
         }

@@ -1,37 +1,37 @@
-//! What a round is played with, and how it ended.
+//! The settings and outcome of a round.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How the broker's lives end, but for the last.
+/// How each broker run except the last ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// `SIGKILL`.
     Kill,
-    /// Not at all: all connections are cut. What is found then has nothing to do with a crash.
+    /// The broker keeps running and all connections are cut: a control without crashes.
     Never,
-    /// `SIGKILL`, and what was not synced is taken from the data folder. Needs strace.
+    /// `SIGKILL`, followed by the loss of unsynced data. Needs strace.
     PowerLoss,
-    /// `SIGKILL`, and the data folder is emptied: a control, which must be found out.
+    /// `SIGKILL`, followed by deletion of the data: a negative control that must fail the audit.
     Wiped,
 }
 
 /// When the broker syncs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// After it acknowledges, later than most lives last: a control with [`Ending::PowerLoss`].
+    /// Less often than most runs last: a negative control with [`Ending::PowerLoss`].
     Late,
-    /// After it acknowledges, a fifth of a second later at most: what is older must be there.
+    /// At most 200 ms after the acknowledgement; older data must survive.
     Relaxed,
     /// Before it acknowledges, its default.
     Strict,
 }
 
 impl Durability {
-    /// How long the broker may leave something unsynced; `None` if it acknowledges nothing before.
+    /// The sync interval, or `None` if acknowledgements wait for the sync.
     pub(crate) const fn sync_interval(self) -> Option<Duration> {
         match self {
-            // Shorter than a publish is held when there is too much to sync.
+            // Shorter than the time for which a sync backlog may park a publish.
             Self::Late => Some(Duration::from_secs(5)),
             Self::Relaxed => Some(Duration::from_millis(200)),
             Self::Strict => None,
@@ -39,21 +39,21 @@ impl Durability {
     }
 }
 
-/// What a round is played with.
+/// The settings of a round.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The binary `skein`.
     pub binary: PathBuf,
-    /// How its lives end.
+    /// How each broker run except the last ends.
     pub ending: Ending,
     /// When it syncs.
     pub durability: Durability,
-    /// Whether a rule sends messages through a bridge to a server that is down in some lives.
+    /// Whether a rule forwards messages to a server that is down during some broker runs.
     pub has_bridge: bool,
 }
 
 impl Settings {
-    /// Whether the round must be found out.
+    /// Whether this is a negative control, which must fail the audit.
     pub(crate) fn is_control(&self) -> bool {
         let is_late = self.durability == Durability::Late;
         self.ending == Ending::Wiped || is_late && self.ending == Ending::PowerLoss
@@ -63,12 +63,12 @@ impl Settings {
 /// How a round ended.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// Broken promises, and errors in the broker's log.
+    /// Number of violations and logged errors.
     pub violations: usize,
-    /// The violations in words.
+    /// A description of the violations.
     pub report: String,
-    /// The round in a line.
+    /// A one-line summary.
     pub summary: String,
-    /// Bytes of the store's log that a power loss took.
+    /// Bytes of the store's log removed by power losses.
     pub log_bytes_lost: u64,
 }

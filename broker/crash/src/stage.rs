@@ -1,50 +1,50 @@
-//! All clients, driven by one thread: what it sees and does first is first in the history.
+//! All clients, driven by one thread so that their events are totally ordered.
 
 use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::chance::Chance;
+use crate::chance::Rng;
 use crate::device::Device;
 use crate::history::Event;
 use crate::log::Log;
-use crate::part::{Mode, Part, Scene};
+use crate::part::{Mode, Role, StepContext};
 
-/// Between two looks at the sockets. They are few, so asking each is simple and cheap.
-const PACE: Duration = Duration::from_millis(1);
+/// Socket polling interval. With so few sockets, polling each is cheap.
+const INTERVAL: Duration = Duration::from_millis(1);
 
-/// Without an event for so long, nothing more will come.
+/// Idle time after which no more deliveries are expected.
 pub(crate) const QUIET: Duration = Duration::from_millis(700);
 
-/// The clients with their parts.
-pub(crate) struct Stage {
+/// The clients and their roles.
+pub(crate) struct ClientSet {
     pub(crate) log: Log,
-    pub(crate) clients: Vec<(Device, Part)>,
-    pub(crate) chance: Chance,
-    /// Of the nodes of a cluster, or of the broker alone.
+    pub(crate) clients: Vec<(Device, Role)>,
+    pub(crate) rng: Rng,
+    /// One address per node.
     pub(crate) addresses: Vec<SocketAddr>,
     pub(crate) mode: Mode,
     pub(crate) life: usize,
 }
 
-impl Stage {
-    /// Lets everybody do a step.
+impl ClientSet {
+    /// Advances every client by one step.
     pub(crate) fn turn(&mut self) {
-        for (device, part) in &mut self.clients {
-            let mut scene = Scene {
+        for (device, role) in &mut self.clients {
+            let mut context = StepContext {
                 address: self.addresses[device.node()],
                 mode: self.mode,
                 life: self.life,
-                chance: &mut self.chance,
+                rng: &mut self.rng,
                 log: &mut self.log,
             };
-            part.act(device, &mut scene);
-            device.serve(scene.log);
+            role.act(device, &mut context);
+            device.serve(context.log);
         }
-        thread::sleep(PACE);
+        thread::sleep(INTERVAL);
     }
 
-    /// Goes on until `condition` holds, or for `limit`; whether it held.
+    /// Drives the clients until `condition` holds or `limit` passes. Returns whether it held.
     pub(crate) fn until(
         &mut self,
         limit: Duration,
@@ -61,25 +61,26 @@ impl Stage {
     }
 
     /// Cuts all connections.
-    pub(crate) fn hang_up(&mut self) {
-        self.bury();
+    pub(crate) fn close_all(&mut self) {
+        self.record_due_wills();
         for (device, _) in &mut self.clients {
             device.close(&mut self.log);
         }
     }
 
-    /// Notes which wills must now be published.
-    fn bury(&mut self) {
-        for (device, part) in &mut self.clients {
-            if let Part::WillBearer(bearer) = part {
-                bearer.cut_off(device, &mut self.log);
+    /// Records which wills must be published.
+    fn record_due_wills(&mut self) {
+        for (device, role) in &mut self.clients {
+            if let Role::WillClient(will_client) = role {
+                will_client.cut_off(device, &mut self.log);
             }
         }
     }
 
-    /// Notes that the broker was ended, and reads what it had sent before; whether all sockets ended.
+    /// Records the broker's exit and reads its remaining output. Returns whether all sockets
+    /// closed.
     pub(crate) fn broker_ended(&mut self) -> bool {
-        self.bury();
+        self.record_due_wills();
         self.log.note(Event::Killed);
         self.mode = Mode::Pause;
         self.until(Duration::from_secs(10), |stage| {
@@ -87,7 +88,7 @@ impl Stage {
         })
     }
 
-    /// Messages of all publishers that the broker has not taken to the end.
+    /// In-flight publishes of all clients.
     pub(crate) fn unfinished(&self) -> usize {
         self.clients
             .iter()

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::audit::{Violation, Wrong};
+use crate::audit::{Violation, ViolationKind};
 use crate::history::{Event, History, Kind, MessageId};
 use crate::payload;
 
@@ -112,37 +112,37 @@ pub(crate) fn audit(history: &History, arrivals: &[Option<MessageId>]) -> Vec<Vi
             None
         }
     });
-    let mut owed: BTreeMap<_, _> = taken
+    let mut required: BTreeMap<_, _> = taken
         .filter_map(|id| Some((id, history.message(id)?)))
         .collect();
-    owed.retain(|_, message| {
+    required.retain(|_, message| {
         message.topic.starts_with("t/") && matches!(message.kind, Kind::Plain | Kind::Expiring(_))
     });
     let (mut found, mut seen, mut last) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
     for arrival in arrivals {
         let Some(id) = *arrival else {
             found.push(Violation {
-                wrong: Wrong::Damaged,
+                wrong: ViolationKind::Damaged,
                 client: crate::history::ClientId(0),
                 message: None,
             });
             continue;
         };
-        if let Some(message) = owed.get(&id).filter(|_| seen.insert(id))
+        if let Some(message) = required.get(&id).filter(|_| seen.insert(id))
             && let Some(after) = last
                 .insert(message.publisher, id)
                 .filter(|after| *after > id)
         {
             found.push(Violation {
-                wrong: Wrong::Misordered { after },
+                wrong: ViolationKind::Misordered { after },
                 client: message.publisher,
                 message: Some(id),
             });
         }
     }
-    let missing = owed.iter().filter(|(id, _)| !seen.contains(*id));
+    let missing = required.iter().filter(|(id, _)| !seen.contains(*id));
     found.extend(missing.map(|(id, message)| Violation {
-        wrong: Wrong::Lost,
+        wrong: ViolationKind::Lost,
         client: message.publisher,
         message: Some(*id),
     }));
@@ -169,17 +169,20 @@ mod tests {
             history.events.push((Duration::ZERO, Event::Taken(id)));
             id
         });
-        let wrongs = |arrivals: &[Option<MessageId>]| {
+        let kinds = |arrivals: &[Option<MessageId>]| {
             audit(&history, arrivals)
                 .into_iter()
                 .map(|found| found.wrong)
                 .collect::<Vec<_>>()
         };
-        assert_eq!(wrongs(&[first, second, first].map(Some)), []);
+        assert_eq!(kinds(&[first, second, first].map(Some)), []);
         assert_eq!(
-            wrongs(&[second, first].map(Some)),
-            [Wrong::Misordered { after: second }]
+            kinds(&[second, first].map(Some)),
+            [ViolationKind::Misordered { after: second }]
         );
-        assert_eq!(wrongs(&[Some(first), None]), [Wrong::Damaged, Wrong::Lost]);
+        assert_eq!(
+            kinds(&[Some(first), None]),
+            [ViolationKind::Damaged, ViolationKind::Lost]
+        );
     }
 }

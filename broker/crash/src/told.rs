@@ -1,4 +1,4 @@
-//! What the MQTT client tells, as values that outlive the bytes they came in.
+//! Owned copies of the MQTT client's events.
 
 use std::rc::Rc;
 
@@ -11,11 +11,11 @@ use crate::payload;
 
 /// An event of the client.
 #[derive(Debug)]
-pub(crate) enum Told {
+pub(crate) enum ClientEvent {
     Abandoned(PacketId),
     Connected(bool),
     Delivered(Delivery),
-    /// The broker stops, or is not ready yet: no fault.
+    /// The broker is stopping or not ready, which is not a violation.
     Ended,
     /// PUBACK, PUBCOMP, or a PUBREC with an error.
     Finished(PacketId, ReasonCode),
@@ -26,7 +26,7 @@ pub(crate) enum Told {
     Taken(PacketId),
 }
 
-/// The client with its session, its buffer for the socket and what it told.
+/// The protocol state machine and its output buffer.
 pub(crate) struct Mqtt {
     pub(crate) client: wire_client::Client,
     pub(crate) out: Vec<u8>,
@@ -46,22 +46,22 @@ impl Mqtt {
         }
     }
 
-    /// Takes what came; a broken rule of the protocol ends what was told.
-    pub(crate) fn take(&mut self, bytes: &[u8]) -> Vec<Told> {
+    /// Decodes input into events. A protocol error becomes the last event.
+    pub(crate) fn take(&mut self, bytes: &[u8]) -> Vec<ClientEvent> {
         let (mut told, seed) = (Vec::new(), self.seed);
         let taken = self
             .client
             .handle_input(bytes, Instant::ZERO, &mut self.out, |event| {
-                told.extend(Told::of(&event, seed));
+                told.extend(ClientEvent::of(&event, seed));
             });
         if let Err(error) = taken {
-            told.push(Told::Refused(error.to_string()));
+            told.push(ClientEvent::Refused(error.to_string()));
         }
         told
     }
 }
 
-impl Told {
+impl ClientEvent {
     fn of(event: &Event<'_>, seed: u64) -> Option<Self> {
         let told = match event {
             Event::Abandoned(id) => Self::Abandoned(*id),
@@ -93,17 +93,17 @@ impl Told {
     }
 }
 
-/// The end of a connection, by the broker.
-fn ended(how: &str, reason: ReasonCode) -> Told {
+/// Classifies a refusal or disconnect by the broker.
+fn ended(how: &str, reason: ReasonCode) -> ClientEvent {
     let passing = [
         ReasonCode::ServerShuttingDown,
         ReasonCode::ServerUnavailable,
         ReasonCode::ServerBusy,
     ];
     if passing.contains(&reason) {
-        return Told::Ended;
+        return ClientEvent::Ended;
     }
-    Told::Refused(format!("{how}: {reason:?}"))
+    ClientEvent::Refused(format!("{how}: {reason:?}"))
 }
 
 /// QoS 1 and 2, by number.

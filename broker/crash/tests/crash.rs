@@ -16,14 +16,14 @@ fn number(name: &str) -> Option<u64> {
     Some(text.parse().expect("the variable is a number"))
 }
 
-/// Where the seeds of a test begin: `CRASH_SEED`, or any.
+/// The first seed: `CRASH_SEED`, or a random one.
 fn first_seed() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let any = u64::from(now.expect("the clock is right").subsec_nanos());
     number("CRASH_SEED").unwrap_or(any)
 }
 
-/// Plays the round of a seed.
+/// Runs the round of a seed.
 fn round(ending: Ending, durability: Durability, seed: u64) -> Outcome {
     round_with(ending, durability, seed, false)
 }
@@ -42,7 +42,7 @@ fn round_with(ending: Ending, durability: Durability, seed: u64, has_bridge: boo
     outcome
 }
 
-/// Plays `count` rounds.
+/// Runs `count` rounds.
 fn rounds(ending: Ending, durability: Durability, count: u64) -> Vec<Outcome> {
     let first = first_seed();
     let seeds = first..first + count;
@@ -86,7 +86,7 @@ fn keeps_through_power_losses(durability: Durability) {
     let first = first_seed();
     let mut lost = 0;
     for (played, seed) in (first..first + count + 10).enumerate() {
-        // In some rounds all was synced. As long as nothing was taken, nothing was tried.
+        // A round in which everything was synced tests nothing, so continue until bytes are lost.
         if played as u64 >= count && lost > 0 {
             return;
         }
@@ -97,21 +97,20 @@ fn keeps_through_power_losses(durability: Durability) {
     assert!(lost > 0, "no power loss took anything from the log");
 }
 
-/// A broker that hardly ever syncs has its writes kept by the kernel when only the process ends. Syncs would hold up writes, for as
-/// long as the disk takes.
+/// The page cache survives a process kill. Syncs are rare here because they would stall writes.
 #[test]
 fn what_was_written_is_there_without_a_sync_when_the_broker_is_killed() {
     let count = number("CRASH_ROUNDS").unwrap_or(3);
     assert_kept(&rounds(Ending::Kill, Durability::Late, count));
 }
 
-/// The power takes no more of it than what was not due to be synced.
+/// A power loss may lose only data whose sync was not yet due.
 #[test]
 fn what_was_acknowledged_before_the_last_sync_is_there_when_the_power_fails() {
     keeps_through_power_losses(Durability::Relaxed);
 }
 
-/// Control: what this finds has nothing to do with crashes.
+/// Control: a violation here is unrelated to crashes.
 #[test]
 fn nothing_is_lost_when_nobody_is_killed() {
     assert_kept(&rounds(Ending::Never, Durability::Strict, 1));
@@ -130,8 +129,8 @@ fn the_audit_finds_what_is_lost_with_unsynced_bytes() {
     assert_found(Ending::PowerLoss, Durability::Late, &["Lost"]);
 }
 
-/// Plays rounds until the audit has named each of these violations. One round need not have them all: a broker may end before
-/// anything is retained, or just after a sync.
+/// Runs rounds until each violation has been reported. One round may miss some: the broker may exit
+/// before anything is retained, or just after a sync.
 fn assert_found(ending: Ending, durability: Durability, violations: &[&str]) {
     let mut missed = violations.to_vec();
     let first = first_seed();

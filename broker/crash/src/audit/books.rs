@@ -1,4 +1,4 @@
-//! A history sorted by message, by subscription and by receiver.
+//! A history indexed by message, subscription and receiver.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -7,167 +7,166 @@ use wire_message::Qos;
 
 use crate::history::{ClientId, Delivery, Event, History, Kind, Message, MessageId};
 
-/// Begins a filter that a group of sessions shares; the group's name and its filter follow.
+/// The prefix of a shared subscription.
 const SHARED: &str = "$share/";
 
-/// A place in the history; smaller is earlier.
-pub(super) type At = usize;
+/// An index into the history's events.
+pub(super) type Position = usize;
 
-/// What became of a message.
+/// The events of one message.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Fate {
-    pub(super) sent: Vec<At>,
-    pub(super) taken: Option<At>,
-    pub(super) withdrawn: Option<At>,
-    /// From here on nobody need know that it was taken.
-    pub(super) forgotten: Option<At>,
+pub(super) struct Lifecycle {
+    pub(super) sent: Vec<Position>,
+    pub(super) taken: Option<Position>,
+    pub(super) withdrawn: Option<Position>,
+    /// When a permitted rollback voided its acknowledgement.
+    pub(super) forgotten: Option<Position>,
 }
 
-/// A subscription from the first that may know of it to the last.
+/// The lifetime of a subscription.
 #[derive(Clone, Debug)]
 pub(super) struct Subscription {
     pub(super) filter: Rc<str>,
     pub(super) qos: Qos,
     pub(super) identifier: u32,
-    pub(super) asked: At,
-    pub(super) granted: Option<At>,
-    /// From here on nothing is promised.
-    pub(super) left: Option<At>,
-    /// From here on nothing may come that was published later.
-    pub(super) gone: Option<At>,
+    pub(super) asked: Position,
+    pub(super) granted: Option<Position>,
+    /// When its delivery guarantee ended.
+    pub(super) left: Option<Position>,
+    /// Messages published after this must not be delivered.
+    pub(super) gone: Option<Position>,
 }
 
-/// A message that came to a client.
+/// A delivery to a client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Arrival<'a> {
-    pub(super) at: At,
+    pub(super) at: Position,
     pub(super) delivery: &'a Delivery,
-    /// Counts the sessions of the client.
+    /// The ordinal of the client's session.
     pub(super) session: usize,
-    /// Counts the connections of the client.
+    /// The ordinal of the client's connection.
     pub(super) connection: usize,
     /// When the connection before this one ended, and when this one began.
-    pub(super) away: (At, At),
+    pub(super) away: (Position, Position),
     /// When CONNACK came on this connection.
-    pub(super) accepted: At,
+    pub(super) accepted: Position,
 }
 
-/// What concerns one client.
+/// The subscriptions and deliveries of one client.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Account<'a> {
+pub(super) struct ClientRecord<'a> {
     pub(super) subscriptions: Vec<Subscription>,
     pub(super) arrivals: Vec<Arrival<'a>>,
     pub(super) connections: usize,
     sessions: usize,
-    last_closed: At,
-    away: (At, At),
-    accepted: At,
+    last_closed: Position,
+    away: (Position, Position),
+    accepted: Position,
 }
 
-/// The whole history.
+/// The indexed history.
 #[derive(Debug)]
-pub(super) struct Books<'a> {
+pub(super) struct HistoryIndex<'a> {
     pub(super) history: &'a History,
-    pub(super) fates: Vec<Fate>,
-    pub(super) accounts: Vec<Account<'a>>,
-    /// How often the broker was ended.
+    pub(super) lifecycles: Vec<Lifecycle>,
+    pub(super) records: Vec<ClientRecord<'a>>,
+    /// Number of broker exits.
     ends: usize,
-    /// When which node of a cluster was ended.
-    ended: Vec<(At, usize)>,
+    /// Node exits, with the node's number.
+    ended: Vec<(Position, usize)>,
 }
 
-impl<'a> Books<'a> {
+impl<'a> HistoryIndex<'a> {
     pub(super) fn of(history: &'a History) -> Self {
-        let mut books = Self {
+        let mut index = Self {
             history,
-            fates: vec![Fate::default(); history.messages.len()],
-            accounts: vec![Account::default(); history.clients.len()],
+            lifecycles: vec![Lifecycle::default(); history.messages.len()],
+            records: vec![ClientRecord::default(); history.clients.len()],
             ends: 0,
             ended: Vec::new(),
         };
         for (at, (_, event)) in history.events.iter().enumerate() {
-            books.enter(at, event);
+            index.enter(at, event);
         }
-        books
+        index
     }
 
-    /// Message, number and fate of each.
-    pub(super) fn messages(&self) -> impl Iterator<Item = (MessageId, &Message, &Fate)> {
-        let fated = self.history.messages.iter().zip(&self.fates);
+    /// The id, content and lifecycle of each message.
+    pub(super) fn messages(&self) -> impl Iterator<Item = (MessageId, &Message, &Lifecycle)> {
+        let fated = self.history.messages.iter().zip(&self.lifecycles);
         (0..)
             .map(MessageId)
             .zip(fated)
             .map(|(id, (m, f))| (id, m, f))
     }
 
-    pub(super) fn clients(&self) -> impl Iterator<Item = (ClientId, &Account<'a>)> {
-        self.accounts
+    pub(super) fn clients(&self) -> impl Iterator<Item = (ClientId, &ClientRecord<'a>)> {
+        self.records
             .iter()
             .enumerate()
-            .map(|(at, account)| (ClientId(at), account))
+            .map(|(at, record)| (ClientId(at), record))
     }
 
-    pub(super) fn fate(&self, id: MessageId) -> Option<&Fate> {
-        self.fates.get(usize::try_from(id.0).ok()?)
+    pub(super) fn lifecycle(&self, id: MessageId) -> Option<&Lifecycle> {
+        self.lifecycles.get(usize::try_from(id.0).ok()?)
     }
 
-    /// The place in the history so much after another.
-    pub(super) fn later(&self, at: At, by: Duration) -> At {
+    /// The first position more than `by` after `at`.
+    pub(super) fn later(&self, at: Position, by: Duration) -> Position {
         let events = &self.history.events;
         let until = events.get(at).map_or(by, |(time, _)| *time + by);
         events.partition_point(|(time, _)| *time <= until)
     }
 
-    /// Times that the broker may lawfully publish a message.
-    pub(super) fn sends(&self, message: &Message, fate: &Fate) -> usize {
+    /// How many times the broker may publish a message.
+    pub(super) fn sends(&self, message: &Message, lifecycle: &Lifecycle) -> usize {
         let by_broker = matches!(message.kind, Kind::Delayed(_) | Kind::Will(_));
         match (message.qos, by_broker) {
             (Qos::ExactlyOnce, _) => 1,
-            // The broker notes that it has published when others have it, so both may be there after
-            // a crash.
-            (Qos::AtMostOnce | Qos::AtLeastOnce, true) => fate.sent.len() + self.ends,
-            (Qos::AtMostOnce | Qos::AtLeastOnce, false) => fate.sent.len(),
+            // The broker records the publish after routing it, so a crash in between repeats it.
+            (Qos::AtMostOnce | Qos::AtLeastOnce, true) => lifecycle.sent.len() + self.ends,
+            (Qos::AtMostOnce | Qos::AtLeastOnce, false) => lifecycle.sent.len(),
         }
     }
 
-    /// Whether the node of a client was ended between these two: what others had sent it, and what it was not done
-    /// with, comes again.
-    pub(super) fn comes_again(&self, client: ClientId, sent: At, arrived: At) -> bool {
+    /// Whether the client's node exited between `sent` and `arrived`. Peers then retransmit what it
+    /// had not acknowledged.
+    pub(super) fn may_replay(&self, client: ClientId, sent: Position, arrived: Position) -> bool {
         let node = self.history.client(client).node;
         let mut ended = self.ended.iter();
         ended.any(|(at, ended)| *ended == node && (sent..arrived).contains(at))
     }
 
-    fn end(&mut self, at: At, node: usize) {
+    fn end(&mut self, at: Position, node: usize) {
         self.ends += 1;
         self.ended.push((at, node));
     }
 
-    fn enter(&mut self, at: At, event: &'a Event) {
+    fn enter(&mut self, at: Position, event: &'a Event) {
         match event {
-            Event::Sent(id) => self.change(*id, |fate| fate.sent.push(at)),
-            Event::Taken(id) => self.change(*id, |fate| {
-                fate.taken.get_or_insert(at);
+            Event::Sent(id) => self.change(*id, |lifecycle| lifecycle.sent.push(at)),
+            Event::Taken(id) => self.change(*id, |lifecycle| {
+                lifecycle.taken.get_or_insert(at);
             }),
-            Event::Withdrawn(id) => self.change(*id, |fate| fate.withdrawn = Some(at)),
+            Event::Withdrawn(id) => self.change(*id, |lifecycle| lifecycle.withdrawn = Some(at)),
             Event::Forgotten { since } => self.forget(at, *since),
             Event::Killed => self.ends += 1,
             Event::NodeEnded(node) => self.end(at, *node),
             Event::NodeWiped(node) => {
-                let clients = self.history.clients.iter().zip(&mut self.accounts);
-                for (_, account) in clients.filter(|(client, _)| client.node == *node) {
-                    for subscription in &mut account.subscriptions {
+                let clients = self.history.clients.iter().zip(&mut self.records);
+                for (_, record) in clients.filter(|(client, _)| client.node == *node) {
+                    for subscription in &mut record.subscriptions {
                         subscription.left.get_or_insert(at);
                     }
                 }
             }
             Event::Closed(client) => {
                 let ends = self.history.client(*client).expiry.is_zero();
-                self.account(*client).closed(at, ends);
+                self.record(*client).closed(at, ends);
             }
-            Event::Connecting { client, clean } => self.account(*client).connecting(at, *clean),
-            Event::Connected { client, present } => self.account(*client).connected(at, *present),
-            Event::Delivered(client, delivery) => self.account(*client).delivered(at, delivery),
+            Event::Connecting { client, clean } => self.record(*client).connecting(at, *clean),
+            Event::Connected { client, present } => self.record(*client).connected(at, *present),
+            Event::Delivered(client, delivery) => self.record(*client).delivered(at, delivery),
             Event::Subscribing {
                 client,
                 filter,
@@ -183,7 +182,7 @@ impl<'a> Books<'a> {
                     left: None,
                     gone: None,
                 };
-                self.account(*client).subscriptions.push(subscription);
+                self.record(*client).subscriptions.push(subscription);
             }
             Event::Subscribed(client, filter) => {
                 let known_after = self.history.known_after;
@@ -192,18 +191,18 @@ impl<'a> Books<'a> {
                 } else {
                     self.later(at, known_after)
                 };
-                let asked = self.account(*client).with(filter).next_back();
+                let asked = self.record(*client).with(filter).next_back();
                 if let Some(subscription) = asked {
                     subscription.granted.get_or_insert(at);
                 }
             }
             Event::Unsubscribing(client, filter) => {
-                self.account(*client).with(filter).for_each(|one| {
+                self.record(*client).with(filter).for_each(|one| {
                     one.left.get_or_insert(at);
                 });
             }
             Event::Unsubscribed(client, filter) => {
-                self.account(*client).with(filter).for_each(|one| {
+                self.record(*client).with(filter).for_each(|one| {
                     one.gone.get_or_insert(at);
                 });
             }
@@ -211,24 +210,25 @@ impl<'a> Books<'a> {
         }
     }
 
-    /// What was answered since that time is promised no more.
-    fn forget(&mut self, at: At, since: Duration) {
+    /// Voids the guarantees of acknowledgements sent after `since`.
+    fn forget(&mut self, at: Position, since: Duration) {
         let events = &self.history.events;
         let first = events.partition_point(|(time, _)| *time < since);
-        for (message, fate) in self.history.messages.iter().zip(&mut self.fates) {
-            // A will is answered for when its client is accepted, and noted when that one is gone.
+        for (message, lifecycle) in self.history.messages.iter().zip(&mut self.lifecycles) {
+            // A will is acknowledged by CONNACK, but its `Taken` event is recorded at the
+            // disconnect.
             let is_will = matches!(message.kind, Kind::Will(_));
             let answered = if is_will {
-                fate.sent.last()
+                lifecycle.sent.last()
             } else {
-                fate.taken.as_ref()
+                lifecycle.taken.as_ref()
             };
             if answered.is_some_and(|answered| *answered >= first) {
-                fate.forgotten.get_or_insert(at);
+                lifecycle.forgotten.get_or_insert(at);
             }
         }
-        for account in &mut self.accounts {
-            for subscription in &mut account.subscriptions {
+        for record in &mut self.records {
+            for subscription in &mut record.subscriptions {
                 if subscription.granted.is_some_and(|granted| granted >= first) {
                     subscription.left.get_or_insert(at);
                 }
@@ -236,24 +236,24 @@ impl<'a> Books<'a> {
         }
     }
 
-    fn change(&mut self, id: MessageId, change: impl FnOnce(&mut Fate)) {
-        let at = usize::try_from(id.0).expect("a round has few messages");
+    fn change(&mut self, id: MessageId, change: impl FnOnce(&mut Lifecycle)) {
+        let at = usize::try_from(id.0).expect("the message count fits the id type");
         change(
-            self.fates
+            self.lifecycles
                 .get_mut(at)
                 .expect("the history knows its messages"),
         );
     }
 
-    fn account(&mut self, client: ClientId) -> &mut Account<'a> {
-        self.accounts
+    fn record(&mut self, client: ClientId) -> &mut ClientRecord<'a> {
+        self.records
             .get_mut(client.0)
             .expect("the history knows its clients")
     }
 }
 
-impl<'a> Account<'a> {
-    fn connecting(&mut self, at: At, clean: bool) {
+impl<'a> ClientRecord<'a> {
+    fn connecting(&mut self, at: Position, clean: bool) {
         self.connections += 1;
         self.away = (self.last_closed, at);
         if clean {
@@ -263,21 +263,21 @@ impl<'a> Account<'a> {
         }
     }
 
-    fn closed(&mut self, at: At, ends: bool) {
+    fn closed(&mut self, at: Position, ends: bool) {
         self.last_closed = at;
         if ends {
             self.end_session(at);
         }
     }
 
-    fn connected(&mut self, at: At, present: bool) {
+    fn connected(&mut self, at: Position, present: bool) {
         self.accepted = at;
         if !present {
             self.end_session(at);
         }
     }
 
-    fn end_session(&mut self, at: At) {
+    fn end_session(&mut self, at: Position) {
         self.sessions += 1;
         for subscription in &mut self.subscriptions {
             subscription.left.get_or_insert(self.last_closed);
@@ -285,7 +285,7 @@ impl<'a> Account<'a> {
         }
     }
 
-    fn delivered(&mut self, at: At, delivery: &'a Delivery) {
+    fn delivered(&mut self, at: Position, delivery: &'a Delivery) {
         self.arrivals.push(Arrival {
             at,
             delivery,
@@ -296,7 +296,7 @@ impl<'a> Account<'a> {
         });
     }
 
-    /// The subscriptions with `filter` that may be there, oldest first.
+    /// The possibly active subscriptions to `filter`, oldest first.
     fn with(&mut self, filter: &str) -> impl DoubleEndedIterator<Item = &mut Subscription> {
         self.subscriptions
             .iter_mut()
@@ -305,18 +305,18 @@ impl<'a> Account<'a> {
 }
 
 impl Subscription {
-    /// Whether others share it: then what matches comes to one of them.
+    /// Whether it is a shared subscription.
     pub(super) fn is_shared(&self) -> bool {
         self.filter.starts_with(SHARED)
     }
 
-    /// Whether it promises what was first sent at `sent`.
-    pub(super) fn promises(&self, sent: At) -> bool {
+    /// Whether it guarantees delivery of a message first sent at `sent`.
+    pub(super) fn promises(&self, sent: Position) -> bool {
         self.left.is_none() && self.granted.is_some_and(|granted| granted < sent)
     }
 
-    /// Whether it may have been there at some time between these two.
-    pub(super) fn overlaps(&self, from: At, to: At) -> bool {
+    /// Whether it may have been active between `from` and `to`.
+    pub(super) fn overlaps(&self, from: Position, to: Position) -> bool {
         self.asked < to && self.gone.is_none_or(|gone| from < gone)
     }
 

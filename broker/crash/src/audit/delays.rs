@@ -1,34 +1,34 @@
-//! How long clients waited that had nothing to do with what went wrong.
+//! Latency of clients that the fault should not affect.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::books::{At, Books, Subscription};
+use super::books::{HistoryIndex, Position, Subscription};
 use crate::history::{ClientId, Event, History, Kind, MessageId};
 
-/// The longest that any client waited.
+/// Maximum latencies over all clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Delays {
     /// From CONNECT to CONNACK.
     pub(crate) connected: Duration,
-    /// From PUBLISH to the word that the broker answers for the message.
+    /// From PUBLISH to its acknowledgement.
     pub(crate) acknowledged: Duration,
-    /// From PUBLISH until the message came to a subscriber that was connected all the time.
+    /// From PUBLISH to delivery, for subscribers that stayed connected.
     pub(crate) delivered: Duration,
-    /// Which one that was.
+    /// The slowest delivery.
     pub(crate) slowest: Option<(ClientId, MessageId)>,
 }
 
-/// Looks at messages that were sent once: at their acknowledgements by nodes that went on all the time, as `spares` says,
-/// and at their way from one node to another, or the same, if nothing was in it.
+/// Measures messages that were sent once: acknowledgements on nodes for which `is_unaffected`
+/// holds, and deliveries on paths for which `is_reachable` holds.
 pub(crate) fn delays(
     history: &History,
-    spares: impl Fn(usize) -> bool,
-    lets_through: impl Fn(usize, usize) -> bool,
+    is_unaffected: impl Fn(usize) -> bool,
+    is_reachable: impl Fn(usize, usize) -> bool,
 ) -> Delays {
-    let (books, mut delays) = (Books::of(history), Delays::default());
-    let between = |from: At, to: At| {
-        let time = |at: At| {
+    let (index, mut delays) = (HistoryIndex::of(history), Delays::default());
+    let between = |from: Position, to: Position| {
+        let time = |at: Position| {
             history
                 .events
                 .get(at)
@@ -42,41 +42,41 @@ pub(crate) fn delays(
             connecting.insert(*client, *now);
         } else if let Event::Connected { client, .. } = event
             && let Some(since) = connecting.remove(client)
-            && spares(history.client(*client).node)
+            && is_unaffected(history.client(*client).node)
         {
             delays.connected = delays.connected.max(now.saturating_sub(since));
         }
     }
-    for (_, message, fate) in books.messages() {
+    for (_, message, lifecycle) in index.messages() {
         let node = history.client(message.publisher).node;
-        if let (&[sent], Some(taken)) = (&fate.sent[..], fate.taken)
-            && spares(node)
+        if let (&[sent], Some(taken)) = (&lifecycle.sent[..], lifecycle.taken)
+            && is_unaffected(node)
         {
             delays.acknowledged = delays.acknowledged.max(between(sent, taken));
         }
     }
-    for (client, account) in books.clients() {
-        // What another member of a group had first may come late.
-        if account.subscriptions.iter().any(Subscription::is_shared) {
+    for (client, record) in index.clients() {
+        // A message redispatched from another group member may be late.
+        if record.subscriptions.iter().any(Subscription::is_shared) {
             continue;
         }
         let to = history.client(client).node;
-        for arrival in &account.arrivals {
+        for arrival in &record.arrivals {
             let id = arrival
                 .delivery
                 .message
                 .filter(|_| !arrival.delivery.retain);
-            let Some((message, fate)) =
-                id.and_then(|id| Some((history.message(id)?, books.fate(id)?)))
+            let Some((message, lifecycle)) =
+                id.and_then(|id| Some((history.message(id)?, index.lifecycle(id)?)))
             else {
                 continue;
             };
             let is_direct = matches!(message.kind, Kind::Plain | Kind::Retained);
             let from = history.client(message.publisher).node;
-            if let &[sent] = &fate.sent[..]
+            if let &[sent] = &lifecycle.sent[..]
                 && is_direct
                 && arrival.accepted < sent
-                && lets_through(from, to)
+                && is_reachable(from, to)
             {
                 let took = between(sent, arrival.at);
                 if took > delays.delivered {

@@ -1,72 +1,72 @@
-//! What came and what did not: nothing lost, doubled, stray, too early or too late.
+//! Checks for lost, duplicate, unsolicited, early and late deliveries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use wire_message::Qos;
 
-use super::books::{Account, Arrival, At, Books, Fate, Subscription};
-use super::{Violation, Wrong};
+use super::books::{Arrival, ClientRecord, HistoryIndex, Lifecycle, Position, Subscription};
+use super::{Violation, ViolationKind};
 use crate::history::{ClientId, Event, Kind, Message, MessageId};
 
-/// Clocks of two processes and the rounding to milliseconds.
-const EARLY: Duration = Duration::from_millis(50);
+/// Allows for clock differences between processes and rounding to milliseconds.
+const EARLY_TOLERANCE: Duration = Duration::from_millis(50);
 
-/// What a loaded machine may need to deliver what was due in time.
-const LATE: Duration = Duration::from_millis(2500);
+/// Allows for late delivery on a loaded machine.
+const LATE_TOLERANCE: Duration = Duration::from_millis(2500);
 
-/// What the broker may need to see that a connection has ended.
-const DOUBT: Duration = Duration::from_millis(300);
+/// Time the broker may need to detect a closed connection.
+const CLOSE_TOLERANCE: Duration = Duration::from_millis(300);
 
-/// What a broker may take to bring an acknowledged message to where its subscribers are: one that
-/// subscribes meanwhile may get it.
-const ON_ITS_WAY: Duration = Duration::from_millis(500);
+/// Maximum routing time after the acknowledgement. A subscription made meanwhile may match.
+const ROUTING_DELAY_MAX: Duration = Duration::from_millis(500);
 
-/// Messages that were promised to a session, or to a group of them, and have not come.
-pub(super) fn missing(books: &Books<'_>) -> Vec<Violation> {
+/// Required messages that a session or group has not received.
+pub(super) fn missing(index: &HistoryIndex<'_>) -> Vec<Violation> {
     let mut found = Vec::new();
     let mut groups = BTreeMap::<&str, Group<'_>>::new();
-    for (client, account) in books.clients() {
-        if account.subscriptions.is_empty() {
+    for (client, record) in index.clients() {
+        if record.subscriptions.is_empty() {
             continue;
         }
-        let came = arrived(account);
-        for (id, message, fate) in books.messages() {
-            let mut owed = account
+        let came = arrived(record);
+        for (id, message, lifecycle) in index.messages() {
+            let mut required = record
                 .subscriptions
                 .iter()
-                .filter(|one| is_owed(one, message, fate));
-            if !came.contains(&id) && owed.any(|one| !one.is_shared()) {
+                .filter(|one| is_required(one, message, lifecycle));
+            if !came.contains(&id) && required.any(|one| !one.is_shared()) {
                 found.push(lost(client, id));
             }
         }
-        for shared in account.subscriptions.iter().filter(|one| one.is_shared()) {
+        for shared in record.subscriptions.iter().filter(|one| one.is_shared()) {
             let group = groups.entry(&shared.filter).or_default();
             group.came.extend(&came);
             group.members.push((client, shared));
         }
     }
     for group in groups.values() {
-        for (id, message, fate) in books.messages().filter(|(id, ..)| !group.came.contains(id)) {
-            let mut owed = group
+        for (id, message, lifecycle) in index.messages().filter(|(id, ..)| !group.came.contains(id))
+        {
+            let mut required = group
                 .members
                 .iter()
-                .filter(|(_, one)| is_owed(one, message, fate));
-            found.extend(owed.next().map(|(client, _)| lost(*client, id)));
+                .filter(|(_, one)| is_required(one, message, lifecycle));
+            found.extend(required.next().map(|(client, _)| lost(*client, id)));
         }
     }
     found
 }
 
-/// Sessions that share a subscription, and what came to any of them.
+/// The members of a shared subscription and their combined deliveries.
 #[derive(Default)]
 struct Group<'a> {
     members: Vec<(ClientId, &'a Subscription)>,
     came: BTreeSet<MessageId>,
 }
 
-fn arrived(account: &Account<'_>) -> BTreeSet<MessageId> {
-    let published = account
+fn arrived(record: &ClientRecord<'_>) -> BTreeSet<MessageId> {
+    let published = record
         .arrivals
         .iter()
         .filter(|arrival| !arrival.delivery.retain);
@@ -77,32 +77,32 @@ fn arrived(account: &Account<'_>) -> BTreeSet<MessageId> {
 
 fn lost(client: ClientId, id: MessageId) -> Violation {
     Violation {
-        wrong: Wrong::Lost,
+        wrong: ViolationKind::Lost,
         client,
         message: Some(id),
     }
 }
 
-fn is_owed(subscription: &Subscription, message: &Message, fate: &Fate) -> bool {
+fn is_required(subscription: &Subscription, message: &Message, lifecycle: &Lifecycle) -> bool {
     let promised = match message.kind {
         Kind::Clear | Kind::Expiring(_) => false,
         Kind::Delayed(_) | Kind::Plain | Kind::Retained | Kind::Will(_) => true,
     };
     promised
-        && fate.taken.is_some()
-        && fate.forgotten.is_none()
-        && fate
+        && lifecycle.taken.is_some()
+        && lifecycle.forgotten.is_none()
+        && lifecycle
             .sent
             .first()
             .is_some_and(|sent| subscription.promises(*sent))
         && subscription.matches(&message.topic)
 }
 
-/// Judges everything that came.
-pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
-    for (_, event) in &books.history.events {
+/// Checks all deliveries.
+pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
+    for (_, event) in &index.history.events {
         if let Event::Fault(client, text) = event {
-            let wrong = Wrong::Rule(text.clone());
+            let wrong = ViolationKind::Rule(text.clone());
             found.push(Violation {
                 wrong,
                 client: *client,
@@ -110,31 +110,32 @@ pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
             });
         }
     }
-    if books.history.are_groups_exact {
-        check_groups(books, found);
+    if index.history.are_groups_exact {
+        check_groups(index, found);
     }
-    for (client, account) in books.clients() {
+    for (client, record) in index.clients() {
         let mut counts = Counts {
-            is_shared: account.subscriptions.iter().any(Subscription::is_shared),
+            is_shared: record.subscriptions.iter().any(Subscription::is_shared),
             ..Counts::default()
         };
-        for arrival in &account.arrivals {
-            // An empty one can't say which it is.
+        for arrival in &record.arrivals {
+            // An empty payload has no message id.
             if arrival.delivery.empty {
                 continue;
             }
-            match judge(books, account, arrival) {
-                // A session knows a message of QoS 2 that comes again; a group does not.
-                Ok((_, _, fate))
+            match judge(index, record, arrival) {
+                // Sessions deduplicate retransmitted QoS 2 messages; groups do not.
+                Ok((_, _, lifecycle))
                     if !arrival.delivery.retain
                         && (arrival.delivery.qos != Qos::ExactlyOnce || counts.is_shared)
-                        && books.comes_again(client, fate.sent[0], arrival.at) => {}
-                Ok((id, message, fate)) if !arrival.delivery.retain => {
-                    let mut sends = books.sends(message, fate);
+                        && index.may_replay(client, lifecycle.sent[0], arrival.at) => {}
+                Ok((id, message, lifecycle)) if !arrival.delivery.retain => {
+                    let mut sends = index.sends(message, lifecycle);
                     if counts.is_shared {
-                        // A group is served again if a crash, or a node that is given up, leaves open whether it was.
-                        sends =
-                            sends.max(fate.sent.len()) + usize::from(books.history.has_given_up);
+                        // A group gets the message again if a crash or failover leaves its delivery
+                        // in doubt.
+                        sends = sends.max(lifecycle.sent.len())
+                            + usize::from(index.history.has_given_up);
                     }
                     counts.count(client, arrival, id, sends, found);
                 }
@@ -151,10 +152,10 @@ pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
     }
 }
 
-/// Messages of QoS 2 that came to a group twice. What a member leaves unsent goes to another one, and a node that ends at that
-/// moment has it still: so groups are not judged of which one had left before a node ended.
-fn check_groups(books: &Books<'_>, found: &mut Vec<Violation>) {
-    let events = books.history.events.iter().map(|(_, event)| event);
+/// Finds QoS 2 duplicates within a group. A node that exits during a redispatch still holds the
+/// message, so groups in which a member disconnected before a node exit are skipped.
+fn check_groups(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
+    let events = index.history.events.iter().map(|(_, event)| event);
     let end = events
         .clone()
         .position(|event| matches!(event, Event::NodeEnded(_)));
@@ -165,25 +166,25 @@ fn check_groups(books: &Books<'_>, found: &mut Vec<Violation>) {
             .any(|it| matches!(it, Event::Closed(who) if *who == client))
     };
     let mut groups = BTreeMap::<&str, Vec<_>>::new();
-    for (client, account) in books.clients() {
-        if let Some(shared) = account.subscriptions.iter().find(|one| one.is_shared()) {
+    for (client, record) in index.clients() {
+        if let Some(shared) = record.subscriptions.iter().find(|one| one.is_shared()) {
             groups
                 .entry(&shared.filter)
                 .or_default()
-                .push((client, account));
+                .push((client, record));
         }
     }
     groups.retain(|_, members| !members.iter().any(|(client, _)| has_left(*client)));
     for members in groups.values() {
         let mut came = BTreeSet::new();
-        for (client, account) in members {
-            let deliveries = account.arrivals.iter().map(|arrival| arrival.delivery);
+        for (client, record) in members {
+            let deliveries = record.arrivals.iter().map(|arrival| arrival.delivery);
             let once = deliveries.filter(|delivery| delivery.qos == Qos::ExactlyOnce);
             let again = once
                 .filter_map(|it| it.message)
                 .filter(|id| !came.insert(*id));
             found.extend(again.map(|id| Violation {
-                wrong: Wrong::Twice,
+                wrong: ViolationKind::Twice,
                 client: *client,
                 message: Some(id),
             }));
@@ -191,43 +192,43 @@ fn check_groups(books: &Books<'_>, found: &mut Vec<Violation>) {
     }
 }
 
-/// Whether an arrival is right by itself.
+/// Checks one delivery in isolation.
 fn judge<'b>(
-    books: &'b Books<'_>,
-    account: &Account<'_>,
+    index: &'b HistoryIndex<'_>,
+    record: &ClientRecord<'_>,
     arrival: &Arrival<'_>,
-) -> Result<(MessageId, &'b Message, &'b Fate), Wrong> {
+) -> Result<(MessageId, &'b Message, &'b Lifecycle), ViolationKind> {
     let delivery = arrival.delivery;
-    let id = delivery.message.ok_or(Wrong::Damaged)?;
-    let message = books.history.message(id).ok_or(Wrong::Damaged)?;
-    let fate = books.fate(id).ok_or(Wrong::Damaged)?;
-    let first = *fate.sent.first().ok_or(Wrong::Damaged)?;
+    let id = delivery.message.ok_or(ViolationKind::Damaged)?;
+    let message = index.history.message(id).ok_or(ViolationKind::Damaged)?;
+    let lifecycle = index.lifecycle(id).ok_or(ViolationKind::Damaged)?;
+    let first = *lifecycle.sent.first().ok_or(ViolationKind::Damaged)?;
     if *message.topic != *delivery.topic {
-        return Err(Wrong::Damaged);
+        return Err(ViolationKind::Damaged);
     }
-    if fate
+    if lifecycle
         .withdrawn
         .is_some_and(|withdrawn| withdrawn < arrival.at)
     {
-        return Err(Wrong::Withdrawn);
+        return Err(ViolationKind::Withdrawn);
     }
-    // Those that the broker publishes are matched when it does so.
+    // Wills and delayed messages are matched when the broker publishes them.
     let by_broker = matches!(message.kind, Kind::Delayed(_) | Kind::Will(_));
-    let matched = fate.taken.filter(|_| !by_broker && !delivery.retain);
-    let matched = matched.map_or(arrival.at, |taken| books.later(taken, ON_ITS_WAY));
-    let fitting = account
+    let matched = lifecycle.taken.filter(|_| !by_broker && !delivery.retain);
+    let matched = matched.map_or(arrival.at, |taken| index.later(taken, ROUTING_DELAY_MAX));
+    let fitting = record
         .subscriptions
         .iter()
         .filter(|one| one.overlaps(first, matched.max(first + 1)) && one.matches(&message.topic));
     let fitting: Vec<_> = fitting.collect();
     if fitting.is_empty() {
-        return Err(Wrong::NotSubscribed);
+        return Err(ViolationKind::NotSubscribed);
     }
     if !fitting
         .iter()
         .any(|one| one.qos.min(message.qos) == delivery.qos)
     {
-        return Err(Wrong::OtherQos(delivery.qos));
+        return Err(ViolationKind::OtherQos(delivery.qos));
     }
     let known = |identifier| fitting.iter().any(|one| one.identifier == identifier);
     let named = !delivery.identifiers.is_empty() || known(0);
@@ -237,52 +238,54 @@ fn judge<'b>(
             .iter()
             .all(|identifier| known(*identifier))
     {
-        return Err(Wrong::OtherIdentifier);
+        return Err(ViolationKind::OtherIdentifier);
     }
-    in_time(books, message, fate, arrival)?;
-    Ok((id, message, fate))
+    in_time(index, message, lifecycle, arrival)?;
+    Ok((id, message, lifecycle))
 }
 
 fn in_time(
-    books: &Books<'_>,
+    index: &HistoryIndex<'_>,
     message: &Message,
-    fate: &Fate,
+    lifecycle: &Lifecycle,
     arrival: &Arrival<'_>,
-) -> Result<(), Wrong> {
-    let (events, at) = (&books.history.events, arrival.at);
-    let time = |at: At| events.get(at).map_or(Duration::ZERO, |(time, _)| *time);
-    let first = fate.sent.first().copied().unwrap_or(0);
-    let latest = fate
+) -> Result<(), ViolationKind> {
+    let (events, at) = (&index.history.events, arrival.at);
+    let time = |at: Position| events.get(at).map_or(Duration::ZERO, |(time, _)| *time);
+    let first = lifecycle.sent.first().copied().unwrap_or(0);
+    let latest = lifecycle
         .sent
         .iter()
         .rfind(|sent| **sent < at)
         .copied()
         .unwrap_or(first);
     match message.kind {
-        Kind::Delayed(delay) if time(at) + EARLY < time(first) + delay => Err(Wrong::TooEarly),
+        Kind::Delayed(delay) if time(at) + EARLY_TOLERANCE < time(first) + delay => {
+            Err(ViolationKind::TooEarly)
+        }
         Kind::Expiring(life) => {
-            // A delivery that was begun in time is ended whenever the client comes back.
+            // A delivery that began before expiry completes whenever the client reconnects.
             let (closed, opened) = arrival.away;
-            let begun = time(first) < time(closed) + DOUBT;
-            // While nodes lose each other, what is on its way between them does not age.
-            let from = fate.taken.map_or(latest, |taken| taken.max(latest));
-            let late = time(opened) > time(from) + life + LATE;
+            let begun = time(first) < time(closed) + CLOSE_TOLERANCE;
+            // Messages in transit between partitioned nodes do not age.
+            let from = lifecycle.taken.map_or(latest, |taken| taken.max(latest));
+            let late = time(opened) > time(from) + life + LATE_TOLERANCE;
             if late && !begun {
-                Err(Wrong::TooLate)
+                Err(ViolationKind::TooLate)
             } else {
                 Ok(())
             }
         }
         Kind::Will(delay) => {
             let mut later = events.iter().skip(first);
-            // A broker that stops ends connections in its own time.
+            // During shutdown, the broker may close a connection before the client notices.
             let lost = later.find(|(_, event)| {
                 matches!(event, Event::Killed)
                     || matches!(event, Event::Closed(client) if *client == message.publisher)
             });
             let due = lost.map_or(Duration::MAX, |(time, _)| *time + delay);
-            if time(at) + EARLY < due {
-                Err(Wrong::TooEarly)
+            if time(at) + EARLY_TOLERANCE < due {
+                Err(ViolationKind::TooEarly)
             } else {
                 Ok(())
             }
@@ -291,10 +294,10 @@ fn in_time(
     }
 }
 
-/// How often messages came: of QoS 2 to a session, of QoS 1 on a connection.
+/// Delivery counts: per session for QoS 2, per connection for QoS 1.
 #[derive(Default)]
 struct Counts {
-    /// What goes from one member of a group to another may, in a crash, be with both, and go back.
+    /// After a crash, a redispatched message may be held by both members and move back.
     is_shared: bool,
     to_session: BTreeMap<(usize, MessageId), usize>,
     on_connection: BTreeMap<(usize, MessageId), usize>,
@@ -320,8 +323,8 @@ impl Counts {
         *times += 1;
         let wrong = match *times {
             times if times != sends + 1 => return,
-            _ if exactly_once => Wrong::Twice,
-            times if !self.is_shared => Wrong::TooOften { times },
+            _ if exactly_once => ViolationKind::Twice,
+            times if !self.is_shared => ViolationKind::TooOften { times },
             _ => return,
         };
         found.push(Violation {

@@ -1,36 +1,36 @@
-//! Order: messages of one publisher, topic and QoS come as they were sent.
+//! Checks that messages of one publisher, topic and QoS arrive in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::Qos;
 
-use super::books::{Account, Arrival, Books, Subscription};
-use super::{Violation, Wrong};
+use super::books::{Arrival, ClientRecord, HistoryIndex, Subscription};
+use super::{Violation, ViolationKind};
 use crate::history::{ClientId, Kind, Message, MessageId};
 
-/// What is ordered: session, publisher, topic, QoS of the message and of the delivery.
-type Row<'a> = (usize, ClientId, &'a str, Qos, Qos);
+/// An ordered stream: session, publisher, topic, message QoS and delivery QoS.
+type StreamKey<'a> = (usize, ClientId, &'a str, Qos, Qos);
 
-/// Where a row stands.
+/// The state of one stream.
 #[derive(Default)]
 struct Progress {
     seen: BTreeSet<MessageId>,
     newest: Option<MessageId>,
-    /// The last one that came and the connection on which it did.
+    /// The last message and its connection.
     last: Option<(MessageId, usize)>,
-    /// Steps back on this connection.
+    /// Rewinds on this connection.
     steps: usize,
 }
 
-pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
-    for (client, account) in books.clients() {
-        // What another member of a group had first may come late.
-        if account.subscriptions.iter().any(Subscription::is_shared) {
+pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
+    for (client, record) in index.clients() {
+        // A message redispatched from another group member may be late.
+        if record.subscriptions.iter().any(Subscription::is_shared) {
             continue;
         }
-        let mut rows = BTreeMap::<Row<'_>, Progress>::new();
-        for arrival in &account.arrivals {
-            let Some((id, message)) = ordered(books, arrival) else {
+        let mut rows = BTreeMap::<StreamKey<'_>, Progress>::new();
+        for arrival in &record.arrivals {
+            let Some((id, message)) = ordered(index, arrival) else {
                 continue;
             };
             let publisher = message.publisher;
@@ -42,18 +42,20 @@ pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
                 message.qos,
                 delivered,
             );
-            let publishing = books
-                .accounts
+            let publishing = index
+                .records
                 .get(publisher.0)
                 .map_or(0, |one| one.connections);
             let progress = rows.entry(row).or_default();
             let wrong = progress.advance(id, arrival.connection, publishing);
             let wrong = wrong.filter(|wrong| {
-                let misordered = matches!(wrong, Wrong::Misordered { .. });
-                let sent = books.fate(id).and_then(|fate| fate.sent.first());
-                let comes_again =
-                    sent.is_some_and(|sent| books.comes_again(client, *sent, arrival.at));
-                !(misordered && is_new(books, account, id)) && (misordered || !comes_again)
+                let misordered = matches!(wrong, ViolationKind::Misordered { .. });
+                let sent = index
+                    .lifecycle(id)
+                    .and_then(|lifecycle| lifecycle.sent.first());
+                let may_replay =
+                    sent.is_some_and(|sent| index.may_replay(client, *sent, arrival.at));
+                !(misordered && is_new(index, record, id)) && (misordered || !may_replay)
             });
             if let Some(wrong) = wrong {
                 found.push(Violation {
@@ -66,33 +68,41 @@ pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
     }
 }
 
-/// What a publisher sent by itself, and not what was retained or published by the broker.
-fn ordered<'b>(books: &'b Books<'_>, arrival: &Arrival<'_>) -> Option<(MessageId, &'b Message)> {
+/// The message, if it is subject to ordering: a live delivery of a client's own publish.
+fn ordered<'b>(
+    index: &'b HistoryIndex<'_>,
+    arrival: &Arrival<'_>,
+) -> Option<(MessageId, &'b Message)> {
     let id = arrival.delivery.message?;
-    let message = books.history.message(id)?;
+    let message = index.history.message(id)?;
     let plain = matches!(message.kind, Kind::Plain | Kind::Retained);
     (plain && !arrival.delivery.retain).then_some((id, message))
 }
 
-/// Whether what was sent first may have found no subscription, so that only its repetition came.
-/// Of QoS 1 that is another message, and of QoS 2 nobody had to remember the first.
-fn is_new(books: &Books<'_>, account: &Account<'_>, id: MessageId) -> bool {
-    let (Some(message), Some(fate)) = (books.history.message(id), books.fate(id)) else {
+/// Whether the first transmission may have matched no subscription, so that only the retransmission
+/// arrived. At QoS 1 that is a new message; at QoS 2 the first needed no deduplication record.
+fn is_new(index: &HistoryIndex<'_>, record: &ClientRecord<'_>, id: MessageId) -> bool {
+    let (Some(message), Some(lifecycle)) = (index.history.message(id), index.lifecycle(id)) else {
         return false;
     };
-    let [first, .., last] = fate.sent[..] else {
+    let [first, .., last] = lifecycle.sent[..] else {
         return false;
     };
     let stood = |one: &Subscription| {
         let granted = one.granted.is_some_and(|granted| granted < first);
         granted && one.left.is_none_or(|left| last < left) && one.matches(&message.topic)
     };
-    !account.subscriptions.iter().any(stood)
+    !record.subscriptions.iter().any(stood)
 }
 
 impl Progress {
-    /// Takes the next message; `publishing` connections of its publisher are reasons to go back.
-    fn advance(&mut self, id: MessageId, connection: usize, publishing: usize) -> Option<Wrong> {
+    /// Checks the next message. `publishing`, the publisher's connection count, bounds the rewinds.
+    fn advance(
+        &mut self,
+        id: MessageId,
+        connection: usize,
+        publishing: usize,
+    ) -> Option<ViolationKind> {
         let first = self.seen.insert(id);
         let newest = self.newest.max(Some(id));
         let overtaken = self.newest.filter(|newest| first && *newest > id);
@@ -107,10 +117,10 @@ impl Progress {
         self.last = Some((id, connection));
         self.steps += usize::from(back);
         if let Some(after) = overtaken {
-            return Some(Wrong::Misordered { after });
+            return Some(ViolationKind::Misordered { after });
         }
-        // Each connection of the publisher but the first may send again what is unacknowledged.
+        // Each reconnect of the publisher may resend unacknowledged messages.
         let repeated = back && self.steps == publishing.max(1);
-        repeated.then_some(Wrong::Repeated { times: self.steps })
+        repeated.then_some(ViolationKind::Repeated { times: self.steps })
     }
 }

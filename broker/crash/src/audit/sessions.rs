@@ -2,26 +2,26 @@
 
 use std::time::Duration;
 
-use super::{Violation, Wrong};
+use super::{Violation, ViolationKind};
 use crate::history::{ClientId, Event, History};
 
-/// Clocks of two processes, and a broker that is slow to note that a connection ended.
-const DOUBT: Duration = Duration::from_secs(1);
+/// Allows for clock differences and for late detection of a closed connection.
+const CLOSE_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// What is known of a client's session.
 #[derive(Clone, Copy, Debug, Default)]
-struct Known {
+struct SessionState {
     /// CONNACK was received, and the session was not replaced since.
     confirmed: bool,
     /// CONNECT was written with a clean start.
     clean: bool,
-    /// CONNACK came on this connection.
+    /// CONNACK arrived on this connection.
     accepted: bool,
-    /// When the last connection ended that was accepted.
+    /// When the last accepted connection ended.
     left: Duration,
-    /// When the last connection ended, of which the broker may not have known.
+    /// When the last connection ended, accepted or not.
     closed: Duration,
-    /// When the session was made, and when its client last came.
+    /// When the session was created, and when its client last connected.
     made: Duration,
     came: Duration,
     /// When the connection before the last one ended.
@@ -29,7 +29,7 @@ struct Known {
 }
 
 pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
-    let mut known = vec![Known::default(); history.clients.len()];
+    let mut known = vec![SessionState::default(); history.clients.len()];
     let mut started = Duration::ZERO;
     for (now, event) in &history.events {
         match event {
@@ -89,7 +89,7 @@ pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
     }
 }
 
-fn change(known: &mut [Known], client: ClientId, change: impl FnOnce(&mut Known)) {
+fn change(known: &mut [SessionState], client: ClientId, change: impl FnOnce(&mut SessionState)) {
     change(
         known
             .get_mut(client.0)
@@ -97,8 +97,8 @@ fn change(known: &mut [Known], client: ClientId, change: impl FnOnce(&mut Known)
     );
 }
 
-impl Known {
-    /// What the broker has noted since that time may be gone.
+impl SessionState {
+    /// Allows the loss of state that the broker recorded after `since`.
     fn forget(&mut self, since: Duration) {
         self.confirmed &= self.made < since;
         if self.came >= since {
@@ -112,13 +112,13 @@ impl Known {
         expiry: Duration,
         now: Duration,
         started: Duration,
-    ) -> Option<Wrong> {
-        let must = self.confirmed && now + DOUBT < self.left + expiry;
-        // A broker that died may not know when a connection ended, and counts from its start.
-        let expired = now > self.closed.max(started) + expiry + DOUBT;
+    ) -> Option<ViolationKind> {
+        let must = self.confirmed && now + CLOSE_TOLERANCE < self.left + expiry;
+        // After a crash the disconnect time may be unknown, so expiry counts from the restart.
+        let expired = now > self.closed.max(started) + expiry + CLOSE_TOLERANCE;
         match present {
-            false if must => Some(Wrong::SessionLost),
-            true if self.clean || expired => Some(Wrong::SessionUndead),
+            false if must => Some(ViolationKind::SessionLost),
+            true if self.clean || expired => Some(ViolationKind::SessionUndead),
             _ => None,
         }
     }

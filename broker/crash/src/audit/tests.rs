@@ -1,4 +1,4 @@
-//! A made-up history for each violation, beside one that is right.
+//! A synthetic history for each violation, paired with a valid one.
 
 mod times;
 
@@ -14,37 +14,37 @@ const TWO: Qos = Qos::ExactlyOnce;
 const PUBLISHER: ClientId = ClientId(0);
 const SUBSCRIBER: ClientId = ClientId(1);
 
-/// A history in the making: a publisher and a subscriber, a second between events unless told.
-struct Tale {
+/// Builds a history with one publisher and one subscriber. Events are 10 ms apart by default.
+struct Fixture {
     history: History,
     now: Duration,
 }
 
-impl Tale {
+impl Fixture {
     /// Both are connected.
     fn new() -> Self {
-        let mut tale = Self {
+        let mut fixture = Self {
             history: History::default(),
             now: Duration::ZERO,
         };
         for name in ["publisher", "subscriber"] {
-            let client = tale.history.add_client(Client {
+            let client = fixture.history.add_client(Client {
                 name: name.to_owned(),
                 expiry: Duration::from_secs(100),
                 node: 0,
             });
-            tale.tell(Event::Started { shards: 1 });
-            tale.connect(client, false);
+            fixture.tell(Event::Started { shards: 1 });
+            fixture.connect(client, false);
         }
-        tale
+        fixture
     }
 
-    /// And the subscriber is subscribed to `t`.
+    /// Like `new`, with a subscription to `t`.
     fn subscribed(qos: Qos) -> Self {
-        let mut tale = Self::new();
-        tale.ask("t", qos, 0);
-        tale.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
-        tale
+        let mut fixture = Self::new();
+        fixture.ask("t", qos, 0);
+        fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
+        fixture
     }
 
     fn tell(&mut self, event: Event) {
@@ -118,8 +118,8 @@ impl Tale {
         self.tell(Event::Delivered(SUBSCRIBER, delivery));
     }
 
-    /// What is wrong with it, and that it can be told.
-    fn wrongs(&self) -> Vec<Wrong> {
+    /// Returns the violation kinds, and asserts that the report names each.
+    fn kinds(&self) -> Vec<ViolationKind> {
         let violations = audit(&self.history);
         let text = tell(&self.history, &violations);
         assert!(
@@ -137,315 +137,324 @@ impl Tale {
 #[test]
 fn a_message_that_was_acknowledged_must_come_before_or_after_the_crash() {
     for qos in [ONE, TWO] {
-        let mut tale = Tale::subscribed(TWO);
-        let (first, second) = (tale.publish(qos), tale.publish(qos));
-        tale.deliver(first, qos);
-        tale.tell(Event::Killed);
-        assert_eq!(tale.wrongs(), [Wrong::Lost]);
-        tale.reconnect(SUBSCRIBER);
-        tale.deliver(second, qos);
-        assert_eq!(tale.wrongs(), []);
+        let mut fixture = Fixture::subscribed(TWO);
+        let (first, second) = (fixture.publish(qos), fixture.publish(qos));
+        fixture.deliver(first, qos);
+        fixture.tell(Event::Killed);
+        assert_eq!(fixture.kinds(), [ViolationKind::Lost]);
+        fixture.reconnect(SUBSCRIBER);
+        fixture.deliver(second, qos);
+        assert_eq!(fixture.kinds(), []);
     }
 }
 
 #[test]
 fn a_message_without_acknowledgement_may_come_or_not() {
-    let mut tale = Tale::subscribed(ONE);
-    let id = tale.send(ONE, Kind::Plain);
-    assert_eq!(tale.wrongs(), []);
-    tale.deliver(id, ONE);
-    assert_eq!(tale.wrongs(), []);
+    let mut fixture = Fixture::subscribed(ONE);
+    let id = fixture.send(ONE, Kind::Plain);
+    assert_eq!(fixture.kinds(), []);
+    fixture.deliver(id, ONE);
+    assert_eq!(fixture.kinds(), []);
 }
 
 #[test]
 fn nothing_is_promised_before_suback_and_after_unsubscribe() {
-    let mut tale = Tale::new();
-    tale.ask("t", ONE, 0);
-    tale.publish(ONE);
-    tale.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
-    assert_eq!(tale.wrongs(), []);
-    tale.publish(ONE);
-    assert_eq!(tale.wrongs(), [Wrong::Lost]);
-    tale.leave();
-    assert_eq!(tale.wrongs(), []);
+    let mut fixture = Fixture::new();
+    fixture.ask("t", ONE, 0);
+    fixture.publish(ONE);
+    fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
+    assert_eq!(fixture.kinds(), []);
+    fixture.publish(ONE);
+    assert_eq!(fixture.kinds(), [ViolationKind::Lost]);
+    fixture.leave();
+    assert_eq!(fixture.kinds(), []);
 }
 
 #[test]
 fn who_subscribes_long_after_a_message_must_not_get_it() {
     let with = |pause_ms: u64| {
-        let mut tale = Tale::new();
-        let id = tale.publish(ONE);
-        tale.now += Duration::from_millis(pause_ms);
-        tale.ask("t", ONE, 0);
-        tale.deliver(id, ONE);
-        tale.wrongs()
+        let mut fixture = Fixture::new();
+        let id = fixture.publish(ONE);
+        fixture.now += Duration::from_millis(pause_ms);
+        fixture.ask("t", ONE, 0);
+        fixture.deliver(id, ONE);
+        fixture.kinds()
     };
-    // It may have been on its way.
+    // The message may still have been in routing.
     assert_eq!(with(100), []);
-    assert_eq!(with(600), [Wrong::NotSubscribed]);
+    assert_eq!(with(600), [ViolationKind::NotSubscribed]);
 }
 
 #[test]
 fn what_was_published_after_unsuback_or_in_a_former_session_must_not_come() {
-    let mut tale = Tale::subscribed(ONE);
-    tale.leave();
-    let id = tale.publish(ONE);
-    tale.deliver(id, ONE);
-    assert_eq!(tale.wrongs(), [Wrong::NotSubscribed]);
-    let mut tale = Tale::subscribed(ONE);
-    tale.tell(Event::Closed(SUBSCRIBER));
-    tale.tell(Event::Connecting {
+    let mut fixture = Fixture::subscribed(ONE);
+    fixture.leave();
+    let id = fixture.publish(ONE);
+    fixture.deliver(id, ONE);
+    assert_eq!(fixture.kinds(), [ViolationKind::NotSubscribed]);
+    let mut fixture = Fixture::subscribed(ONE);
+    fixture.tell(Event::Closed(SUBSCRIBER));
+    fixture.tell(Event::Connecting {
         client: SUBSCRIBER,
         clean: true,
     });
-    tale.tell(Event::Connected {
+    fixture.tell(Event::Connected {
         client: SUBSCRIBER,
         present: false,
     });
-    let id = tale.publish(ONE);
-    assert_eq!(tale.wrongs(), []);
-    tale.deliver(id, ONE);
-    assert_eq!(tale.wrongs(), [Wrong::NotSubscribed]);
+    let id = fixture.publish(ONE);
+    assert_eq!(fixture.kinds(), []);
+    fixture.deliver(id, ONE);
+    assert_eq!(fixture.kinds(), [ViolationKind::NotSubscribed]);
 }
 
 #[test]
 fn a_session_that_ends_with_its_connection_is_promised_nothing() {
-    let mut tale = Tale::subscribed(ONE);
-    tale.publish(ONE);
-    assert_eq!(tale.wrongs(), [Wrong::Lost]);
-    tale.history.clients[SUBSCRIBER.0].expiry = Duration::ZERO;
-    tale.tell(Event::Closed(SUBSCRIBER));
-    assert_eq!(tale.wrongs(), []);
+    let mut fixture = Fixture::subscribed(ONE);
+    fixture.publish(ONE);
+    assert_eq!(fixture.kinds(), [ViolationKind::Lost]);
+    fixture.history.clients[SUBSCRIBER.0].expiry = Duration::ZERO;
+    fixture.tell(Event::Closed(SUBSCRIBER));
+    assert_eq!(fixture.kinds(), []);
 }
 
 #[test]
 fn what_a_group_shares_comes_to_one_of_its_sessions() {
-    let mut tale = Tale::new();
-    tale.ask("$share/g/t", ONE, 0);
-    tale.tell(Event::Subscribed(SUBSCRIBER, Rc::from("$share/g/t")));
-    let (first, second) = (tale.publish(ONE), tale.publish(ONE));
-    assert_eq!(tale.wrongs(), [Wrong::Lost, Wrong::Lost]);
+    let mut fixture = Fixture::new();
+    fixture.ask("$share/g/t", ONE, 0);
+    fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("$share/g/t")));
+    let (first, second) = (fixture.publish(ONE), fixture.publish(ONE));
+    assert_eq!(fixture.kinds(), [ViolationKind::Lost, ViolationKind::Lost]);
     // The publisher is a member, too.
     let (filter, qos) = (Rc::from("$share/g/t"), ONE);
-    tale.tell(Event::Subscribing {
+    fixture.tell(Event::Subscribing {
         client: PUBLISHER,
         filter,
         qos,
         identifier: 0,
     });
-    tale.deliver(second, ONE);
-    assert_eq!(tale.wrongs(), [Wrong::Lost]);
-    tale.deliver(first, ONE);
-    let Some((_, Event::Delivered(client, _))) = tale.history.events.last_mut() else {
+    fixture.deliver(second, ONE);
+    assert_eq!(fixture.kinds(), [ViolationKind::Lost]);
+    fixture.deliver(first, ONE);
+    let Some((_, Event::Delivered(client, _))) = fixture.history.events.last_mut() else {
         unreachable!("it was the last to happen")
     };
     *client = PUBLISHER;
-    assert_eq!(tale.wrongs(), []);
-    // It may have been given to the other and, after a crash, to this one again.
-    tale.deliver(second, ONE);
-    assert_eq!(tale.wrongs(), []);
+    assert_eq!(fixture.kinds(), []);
+    // It may have been redispatched, and returned after a crash.
+    fixture.deliver(second, ONE);
+    assert_eq!(fixture.kinds(), []);
 }
 
 #[test]
 fn a_group_is_served_again_only_if_the_publisher_sent_again() {
     let with = |repeats: bool| {
-        let mut tale = Tale::new();
-        tale.ask("$share/g/t", TWO, 0);
-        let id = tale.publish(TWO);
-        tale.deliver(id, TWO);
-        tale.tell(Event::Killed);
+        let mut fixture = Fixture::new();
+        fixture.ask("$share/g/t", TWO, 0);
+        let id = fixture.publish(TWO);
+        fixture.deliver(id, TWO);
+        fixture.tell(Event::Killed);
         if repeats {
-            tale.tell(Event::Sent(id));
+            fixture.tell(Event::Sent(id));
         }
-        tale.reconnect(SUBSCRIBER);
-        tale.deliver(id, TWO);
-        tale.wrongs()
+        fixture.reconnect(SUBSCRIBER);
+        fixture.deliver(id, TWO);
+        fixture.kinds()
     };
     assert_eq!(with(true), []);
-    assert_eq!(with(false), [Wrong::Twice]);
+    assert_eq!(with(false), [ViolationKind::Twice]);
 }
 
 #[test]
 fn where_groups_are_exact_two_members_must_not_get_the_same_unless_one_had_left() {
     for has_left in [false, true] {
-        let mut tale = Tale::new();
-        tale.history.are_groups_exact = true;
-        tale.ask("$share/g/t", TWO, 0);
-        tale.tell(Event::Subscribing {
+        let mut fixture = Fixture::new();
+        fixture.history.are_groups_exact = true;
+        fixture.ask("$share/g/t", TWO, 0);
+        fixture.tell(Event::Subscribing {
             client: PUBLISHER,
             filter: Rc::from("$share/g/t"),
             qos: TWO,
             identifier: 0,
         });
         if has_left {
-            tale.reconnect(SUBSCRIBER);
+            fixture.reconnect(SUBSCRIBER);
         }
-        let id = tale.publish(TWO);
-        tale.tell(Event::NodeEnded(0));
-        tale.deliver(id, TWO);
-        tale.deliver(id, TWO);
-        let Some((_, Event::Delivered(client, _))) = tale.history.events.last_mut() else {
+        let id = fixture.publish(TWO);
+        fixture.tell(Event::NodeEnded(0));
+        fixture.deliver(id, TWO);
+        fixture.deliver(id, TWO);
+        let Some((_, Event::Delivered(client, _))) = fixture.history.events.last_mut() else {
             unreachable!("it was the last to happen")
         };
         *client = PUBLISHER;
-        let twice = (!has_left).then_some(Wrong::Twice);
-        assert_eq!(tale.wrongs(), Vec::from_iter(twice));
+        let twice = (!has_left).then_some(ViolationKind::Twice);
+        assert_eq!(fixture.kinds(), Vec::from_iter(twice));
     }
 }
 
 #[test]
 fn a_message_of_qos_2_must_not_come_twice_to_a_session() {
-    let mut tale = Tale::subscribed(TWO);
-    let id = tale.publish(TWO);
-    tale.deliver(id, TWO);
-    tale.tell(Event::Killed);
-    tale.reconnect(SUBSCRIBER);
-    assert_eq!(tale.wrongs(), []);
-    tale.deliver(id, TWO);
-    assert_eq!(tale.wrongs(), [Wrong::Twice]);
+    let mut fixture = Fixture::subscribed(TWO);
+    let id = fixture.publish(TWO);
+    fixture.deliver(id, TWO);
+    fixture.tell(Event::Killed);
+    fixture.reconnect(SUBSCRIBER);
+    assert_eq!(fixture.kinds(), []);
+    fixture.deliver(id, TWO);
+    assert_eq!(fixture.kinds(), [ViolationKind::Twice]);
 }
 
 #[test]
 fn a_message_of_qos_1_may_come_again_for_a_reason_only() {
-    let mut tale = Tale::subscribed(ONE);
-    let id = tale.publish(ONE);
-    tale.deliver(id, ONE);
-    tale.reconnect(SUBSCRIBER);
-    tale.deliver(id, ONE);
-    assert_eq!(tale.wrongs(), []);
-    tale.deliver(id, ONE);
+    let mut fixture = Fixture::subscribed(ONE);
+    let id = fixture.publish(ONE);
+    fixture.deliver(id, ONE);
+    fixture.reconnect(SUBSCRIBER);
+    fixture.deliver(id, ONE);
+    assert_eq!(fixture.kinds(), []);
+    fixture.deliver(id, ONE);
     assert_eq!(
-        tale.wrongs(),
-        [Wrong::Repeated { times: 1 }, Wrong::TooOften { times: 2 }]
+        fixture.kinds(),
+        [
+            ViolationKind::Repeated { times: 1 },
+            ViolationKind::TooOften { times: 2 }
+        ]
     );
-    let mut tale = Tale::subscribed(ONE);
-    let id = tale.send(ONE, Kind::Plain);
-    tale.deliver(id, ONE);
-    tale.reconnect(PUBLISHER);
-    tale.tell(Event::Sent(id));
-    tale.tell(Event::Taken(id));
-    tale.deliver(id, ONE);
-    assert_eq!(tale.wrongs(), []);
+    let mut fixture = Fixture::subscribed(ONE);
+    let id = fixture.send(ONE, Kind::Plain);
+    fixture.deliver(id, ONE);
+    fixture.reconnect(PUBLISHER);
+    fixture.tell(Event::Sent(id));
+    fixture.tell(Event::Taken(id));
+    fixture.deliver(id, ONE);
+    assert_eq!(fixture.kinds(), []);
 }
 
 #[test]
 fn first_arrivals_keep_the_order_of_their_publisher() {
-    let mut tale = Tale::subscribed(ONE);
-    let (first, second) = (tale.publish(ONE), tale.publish(ONE));
-    tale.deliver(second, ONE);
-    tale.deliver(first, ONE);
+    let mut fixture = Fixture::subscribed(ONE);
+    let (first, second) = (fixture.publish(ONE), fixture.publish(ONE));
+    fixture.deliver(second, ONE);
+    fixture.deliver(first, ONE);
     let after = second;
-    assert_eq!(tale.wrongs(), [Wrong::Misordered { after }]);
+    assert_eq!(fixture.kinds(), [ViolationKind::Misordered { after }]);
     // Across connections, too.
-    let mut tale = Tale::subscribed(ONE);
-    let (first, second) = (tale.publish(ONE), tale.publish(ONE));
-    tale.deliver(second, ONE);
-    tale.reconnect(SUBSCRIBER);
-    tale.deliver(first, ONE);
-    assert_eq!(tale.wrongs(), [Wrong::Misordered { after: second }]);
+    let mut fixture = Fixture::subscribed(ONE);
+    let (first, second) = (fixture.publish(ONE), fixture.publish(ONE));
+    fixture.deliver(second, ONE);
+    fixture.reconnect(SUBSCRIBER);
+    fixture.deliver(first, ONE);
+    assert_eq!(
+        fixture.kinds(),
+        [ViolationKind::Misordered { after: second }]
+    );
 }
 
 #[test]
 fn the_repetition_of_what_came_before_the_subscription_may_come_late() {
     let with = |qos: Qos, repeats: bool| {
-        let mut tale = Tale::new();
-        let first = tale.send(qos, Kind::Plain);
-        tale.ask("t", TWO, 0);
-        tale.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
-        let second = tale.publish(qos);
-        tale.deliver(second, qos);
+        let mut fixture = Fixture::new();
+        let first = fixture.send(qos, Kind::Plain);
+        fixture.ask("t", TWO, 0);
+        fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
+        let second = fixture.publish(qos);
+        fixture.deliver(second, qos);
         if repeats {
-            tale.reconnect(PUBLISHER);
-            tale.tell(Event::Sent(first));
-            tale.tell(Event::Taken(first));
+            fixture.reconnect(PUBLISHER);
+            fixture.tell(Event::Sent(first));
+            fixture.tell(Event::Taken(first));
         }
-        tale.deliver(first, qos);
-        (tale.wrongs(), second)
+        fixture.deliver(first, qos);
+        (fixture.kinds(), second)
     };
     for qos in [ONE, TWO] {
-        let (wrongs, _) = with(qos, true);
-        assert_eq!(wrongs, []);
-        let (wrongs, after) = with(qos, false);
-        assert_eq!(wrongs, [Wrong::Misordered { after }]);
+        let (kinds, _) = with(qos, true);
+        assert_eq!(kinds, []);
+        let (kinds, after) = with(qos, false);
+        assert_eq!(kinds, [ViolationKind::Misordered { after }]);
     }
 }
 
 #[test]
 fn a_step_back_on_one_connection_needs_a_publisher_that_came_back() {
-    let tale = |comes_back: bool| {
-        let mut tale = Tale::subscribed(ONE);
-        let (first, second) = (tale.send(ONE, Kind::Plain), tale.publish(ONE));
-        tale.deliver(first, ONE);
-        tale.deliver(second, ONE);
+    let fixture = |comes_back: bool| {
+        let mut fixture = Fixture::subscribed(ONE);
+        let (first, second) = (fixture.send(ONE, Kind::Plain), fixture.publish(ONE));
+        fixture.deliver(first, ONE);
+        fixture.deliver(second, ONE);
         if comes_back {
-            tale.reconnect(PUBLISHER);
+            fixture.reconnect(PUBLISHER);
         }
-        tale.tell(Event::Sent(first));
-        tale.tell(Event::Taken(first));
-        tale.deliver(first, ONE);
-        tale.wrongs()
+        fixture.tell(Event::Sent(first));
+        fixture.tell(Event::Taken(first));
+        fixture.deliver(first, ONE);
+        fixture.kinds()
     };
-    assert_eq!(tale(true), []);
-    assert_eq!(tale(false), [Wrong::Repeated { times: 1 }]);
+    assert_eq!(fixture(true), []);
+    assert_eq!(fixture(false), [ViolationKind::Repeated { times: 1 }]);
 }
 
 #[test]
 fn messages_of_other_qos_are_not_ordered_with_these() {
-    let mut tale = Tale::subscribed(TWO);
-    let (first, second) = (tale.publish(TWO), tale.publish(ONE));
-    tale.deliver(second, ONE);
-    tale.deliver(first, TWO);
-    assert_eq!(tale.wrongs(), []);
+    let mut fixture = Fixture::subscribed(TWO);
+    let (first, second) = (fixture.publish(TWO), fixture.publish(ONE));
+    fixture.deliver(second, ONE);
+    fixture.deliver(first, TWO);
+    assert_eq!(fixture.kinds(), []);
 }
 
 #[test]
 fn a_payload_or_topic_that_nobody_sent_is_damage() {
-    let mut tale = Tale::subscribed(ONE);
-    tale.deliver_as(|_| {});
-    let id = tale.publish(ONE);
-    tale.deliver(id, ONE);
-    tale.deliver_as(|delivery| {
+    let mut fixture = Fixture::subscribed(ONE);
+    fixture.deliver_as(|_| {});
+    let id = fixture.publish(ONE);
+    fixture.deliver(id, ONE);
+    fixture.deliver_as(|delivery| {
         delivery.message = Some(id);
         delivery.topic = Rc::from("u");
     });
-    tale.deliver_as(|delivery| delivery.message = Some(MessageId(99)));
-    let wrongs = tale.wrongs();
+    fixture.deliver_as(|delivery| delivery.message = Some(MessageId(99)));
+    let kinds = fixture.kinds();
     assert_eq!(
-        wrongs
+        kinds
             .iter()
-            .filter(|wrong| **wrong == Wrong::Damaged)
+            .filter(|wrong| **wrong == ViolationKind::Damaged)
             .count(),
         3,
-        "{wrongs:?}"
+        "{kinds:?}"
     );
 }
 
 #[test]
 fn qos_and_identifier_are_those_of_a_matching_subscription() {
-    let mut tale = Tale::new();
-    tale.ask("t", ONE, 5);
-    tale.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
-    let id = tale.publish(TWO);
+    let mut fixture = Fixture::new();
+    fixture.ask("t", ONE, 5);
+    fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
+    let id = fixture.publish(TWO);
     let mut with = |qos, identifiers: Vec<u32>| {
-        tale.history.events.truncate(10);
-        tale.deliver_as(|delivery| {
+        fixture.history.events.truncate(10);
+        fixture.deliver_as(|delivery| {
             delivery.message = Some(id);
             delivery.qos = qos;
             delivery.identifiers = identifiers;
         });
-        tale.wrongs()
+        fixture.kinds()
     };
     assert_eq!(with(ONE, vec![5]), []);
-    assert_eq!(with(TWO, vec![5]), [Wrong::OtherQos(TWO)]);
-    assert_eq!(with(ONE, vec![6]), [Wrong::OtherIdentifier]);
-    assert_eq!(with(ONE, vec![]), [Wrong::OtherIdentifier]);
+    assert_eq!(with(TWO, vec![5]), [ViolationKind::OtherQos(TWO)]);
+    assert_eq!(with(ONE, vec![6]), [ViolationKind::OtherIdentifier]);
+    assert_eq!(with(ONE, vec![]), [ViolationKind::OtherIdentifier]);
 }
 
 #[test]
 fn a_broken_rule_of_the_protocol_is_told() {
-    let mut tale = Tale::new();
-    tale.tell(Event::Fault(SUBSCRIBER, "packet id reused".to_owned()));
-    assert_eq!(tale.wrongs(), [Wrong::Rule("packet id reused".to_owned())]);
+    let mut fixture = Fixture::new();
+    fixture.tell(Event::Fault(SUBSCRIBER, "packet id reused".to_owned()));
+    assert_eq!(
+        fixture.kinds(),
+        [ViolationKind::Rule("packet id reused".to_owned())]
+    );
 }
 
 #[test]
@@ -467,53 +476,56 @@ fn filters_match_level_by_level() {
 
 #[test]
 fn what_comes_again_after_a_node_has_ended_is_excused_at_that_node_and_for_qos_1_only() {
-    let often = vec![Wrong::Repeated { times: 1 }, Wrong::TooOften { times: 2 }];
-    for (node, qos, wrongs) in [
+    let often = vec![
+        ViolationKind::Repeated { times: 1 },
+        ViolationKind::TooOften { times: 2 },
+    ];
+    for (node, qos, kinds) in [
         (0, ONE, vec![]),
         (1, ONE, often),
-        (0, TWO, vec![Wrong::Twice]),
+        (0, TWO, vec![ViolationKind::Twice]),
     ] {
-        let mut tale = Tale::subscribed(qos);
-        let id = tale.publish(qos);
-        tale.tell(Event::NodeEnded(node));
-        tale.reconnect(SUBSCRIBER);
-        tale.deliver(id, qos);
+        let mut fixture = Fixture::subscribed(qos);
+        let id = fixture.publish(qos);
+        fixture.tell(Event::NodeEnded(node));
+        fixture.reconnect(SUBSCRIBER);
+        fixture.deliver(id, qos);
         if qos == TWO {
-            tale.reconnect(SUBSCRIBER);
+            fixture.reconnect(SUBSCRIBER);
         }
-        tale.deliver(id, qos);
-        assert_eq!(tale.wrongs(), wrongs, "node {node}, {qos:?}");
+        fixture.deliver(id, qos);
+        assert_eq!(fixture.kinds(), kinds, "node {node}, {qos:?}");
     }
 }
 
 #[test]
 fn what_is_published_again_to_a_node_that_has_ended_must_not_come_twice() {
-    let mut tale = Tale::subscribed(TWO);
-    tale.history.clients[PUBLISHER.0].node = 1;
-    let id = tale.send(TWO, Kind::Plain);
-    tale.deliver(id, TWO);
-    tale.tell(Event::NodeEnded(1));
-    tale.reconnect(PUBLISHER);
-    tale.tell(Event::Sent(id));
-    tale.tell(Event::Taken(id));
-    assert_eq!(tale.wrongs(), []);
-    tale.deliver(id, TWO);
-    assert_eq!(tale.wrongs(), [Wrong::Twice]);
+    let mut fixture = Fixture::subscribed(TWO);
+    fixture.history.clients[PUBLISHER.0].node = 1;
+    let id = fixture.send(TWO, Kind::Plain);
+    fixture.deliver(id, TWO);
+    fixture.tell(Event::NodeEnded(1));
+    fixture.reconnect(PUBLISHER);
+    fixture.tell(Event::Sent(id));
+    fixture.tell(Event::Taken(id));
+    assert_eq!(fixture.kinds(), []);
+    fixture.deliver(id, TWO);
+    assert_eq!(fixture.kinds(), [ViolationKind::Twice]);
 }
 
 #[test]
 fn delays_are_those_of_messages_that_nothing_was_in_the_way_of() {
-    let mut tale = Tale::subscribed(ONE);
-    let id = tale.send(ONE, Kind::Plain);
-    tale.now += Duration::from_secs(2);
-    tale.tell(Event::Taken(id));
-    tale.now += Duration::from_secs(1);
-    tale.deliver(id, ONE);
-    let found = delays(&tale.history, |_| true, |_, _| true);
+    let mut fixture = Fixture::subscribed(ONE);
+    let id = fixture.send(ONE, Kind::Plain);
+    fixture.now += Duration::from_secs(2);
+    fixture.tell(Event::Taken(id));
+    fixture.now += Duration::from_secs(1);
+    fixture.deliver(id, ONE);
+    let found = delays(&fixture.history, |_| true, |_, _| true);
     assert_eq!(found.acknowledged.as_secs(), 2);
     assert_eq!(found.delivered.as_secs(), 3);
     assert_eq!(
-        delays(&tale.history, |_| false, |_, _| false),
+        delays(&fixture.history, |_| false, |_, _| false),
         Delays::default()
     );
 }

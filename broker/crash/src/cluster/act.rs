@@ -1,81 +1,81 @@
-//! An act: clients on all nodes, something that goes wrong meanwhile, and the audit of what was promised.
+//! One phase of a cluster round: load on all nodes, one fault and an audit.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::Cluster;
 use super::cast::cast;
-use super::trouble::{Kind, Trouble};
-use crate::audit::{Violation, Wrong, audit, delays, has_seen_all, missing, tell};
-use crate::chance::Chance;
+use super::trouble::{Fault, Kind};
+use crate::audit::{Violation, ViolationKind, audit, delays, has_seen_all, missing, tell};
+use crate::chance::Rng;
 use crate::history::{Event, History};
 use crate::log::Log;
-use crate::look::Look;
-use crate::part::{Mode, Part};
-use crate::stage::{QUIET, Stage};
+use crate::look::RetainedProbe;
+use crate::part::{Mode, Role};
+use crate::stage::{ClientSet, QUIET};
 
-/// Between two messages of a publisher.
-const PACE: Duration = Duration::from_millis(20);
+/// Interval between two messages of a publisher.
+const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Messages that a publisher makes up for when it was held.
+/// Maximum backlog that a stalled publisher catches up on.
 const BEHIND_MAX: u64 = 20;
 
-/// What clients may need to connect and subscribe.
-const SETTLE_WITHIN: Duration = Duration::from_secs(30);
+/// Time allowed for clients to connect and subscribe.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Until other nodes know of a subscription that has its SUBACK, if that does not wait for them.
+/// Time for a subscription to propagate, if SUBACK does not wait for other nodes.
 const KNOWN_AFTER: Duration = Duration::from_millis(500);
 
-/// What publishers may need to finish what they began, and nodes to find each other.
-const RECOVER_WITHIN: Duration = Duration::from_mins(1);
+/// Time allowed for in-flight publishes to complete, and for nodes to reconnect.
+const RECOVER_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// As long as something comes, an act goes on; but not for ever.
-const DRAIN_WITHIN: Duration = Duration::from_mins(2);
+/// Upper bound on the drain, which continues while messages arrive.
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// What is missing and does not come for so long is lost.
+/// Idle time after which a missing message counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(12);
 
-/// Until all nodes retain the same, without the comparison that they make every 30 s.
-const ALIKE_WITHIN: Duration = Duration::from_secs(8);
+/// Time for retained messages to converge without anti-entropy, which runs every 30 s.
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How long CONNACK and acknowledgements may be held by what happens to other nodes. The gossip takes a node for dead after 6 s; the
-/// rest is for a loaded machine.
-pub(super) const HELD_MAX: Duration = Duration::from_secs(9);
+/// Maximum delay of CONNACK and acknowledgements from a fault on another node. Failure detection
+/// takes 6 s; the rest allows for a loaded machine.
+pub(super) const STALL_MAX: Duration = Duration::from_secs(9);
 
-/// How long messages may take that have nothing in their way.
+/// Maximum delivery latency on unaffected paths.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(2);
 
 /// A port on which no node listens.
-const NOBODY: u16 = 1;
+const CLOSED_PORT: u16 = 1;
 
-pub(super) struct Act<'a> {
+pub(super) struct Phase<'a> {
     cluster: &'a mut Cluster,
-    /// Begins names and topics.
+    /// The prefix of client ids and topics.
     name: String,
-    trouble: Trouble,
-    pub(super) stage: Stage,
-    looks: usize,
-    /// How long it took after the drain until all nodes retained the same.
-    alike_after: Duration,
+    fault: Fault,
+    pub(super) stage: ClientSet,
+    probes: usize,
+    /// Time from the drain until retained messages converged.
+    converged_after: Duration,
 }
 
-impl<'a> Act<'a> {
+impl<'a> Phase<'a> {
     pub(super) fn new(cluster: &'a mut Cluster, number: usize, kind: Kind, seed: u64) -> Self {
-        let (mut chance, mut log) = (Chance::new(seed), Log::new(seed));
+        let (mut rng, mut log) = (Rng::new(seed), Log::new(seed));
         log.history.known_after = if cluster.waits {
             Duration::ZERO
         } else {
             KNOWN_AFTER
         };
         let (name, nodes) = (format!("act{number}"), cluster.nodes.len());
-        let trouble = Trouble::choose(kind, nodes, &mut chance);
-        log.history.has_given_up = trouble.is_noticed();
+        let fault = Fault::choose(kind, nodes, &mut rng);
+        log.history.has_given_up = fault.is_noticed();
         log.history.are_groups_exact = kind != Kind::Restart && !cluster.is_mixed;
-        let clients = cast(&name, nodes, kind != Kind::Wipe, &mut chance, &mut log);
-        let stage = Stage {
+        let clients = cast(&name, nodes, kind != Kind::Wipe, &mut rng, &mut log);
+        let stage = ClientSet {
             log,
             clients,
-            chance: chance.fork(),
+            rng: rng.fork(),
             addresses: cluster.nodes.iter().map(super::Node::address).collect(),
             mode: Mode::Load,
             life: 0,
@@ -83,51 +83,51 @@ impl<'a> Act<'a> {
         Self {
             cluster,
             name,
-            trouble,
+            fault,
             stage,
-            looks: 0,
-            alike_after: Duration::ZERO,
+            probes: 0,
+            converged_after: Duration::ZERO,
         }
     }
 
-    /// Plays it.
+    /// Runs the phase and returns its summary.
     ///
     /// # Errors
     ///
-    /// What was wrong.
+    /// The violations, or the step that failed.
     pub(super) fn play(&mut self) -> Result<String, String> {
         self.settle()?;
         self.load(Duration::from_millis(500))?;
-        if self.trouble.kind == Kind::Wipe {
-            // What waits on a disk that is lost is lost.
+        if self.fault.kind == Kind::Wipe {
+            // Drain first, because queued messages are lost with the disk.
             self.finish()?;
             self.drain()?;
             self.stage.mode = Mode::Load;
         }
-        if matches!(self.trouble.kind, Kind::Kill | Kind::Scatter) {
+        if matches!(self.fault.kind, Kind::Kill | Kind::Scatter) {
             self.burst()?;
         }
         self.begin()?;
-        self.load(self.trouble.lasts)?;
+        self.load(self.fault.lasts)?;
         self.end()?;
-        if self.trouble.kind == Kind::Scatter {
+        if self.fault.kind == Kind::Scatter {
             self.recover()?;
-            self.send_clients_to(self.trouble.other);
+            self.send_clients_to(self.fault.other);
         }
         self.load(Duration::from_secs(1))?;
         self.finish()?;
         self.recover()?;
         self.drain()?;
-        self.send_clients_to(self.trouble.node);
+        self.send_clients_to(self.fault.node);
         self.look()?;
         self.judge()
     }
 
-    /// Lets clients go on until `condition` holds, at most for `limit`; whether it held.
-    fn go_on(
+    /// Drives the clients until `condition` holds or `limit` passes. Returns whether it held.
+    fn run_until(
         &mut self,
         limit: Duration,
-        mut condition: impl FnMut(&mut Stage) -> bool,
+        mut condition: impl FnMut(&mut ClientSet) -> bool,
     ) -> Result<bool, String> {
         let (nodes, mut ended) = (&mut self.cluster.nodes, None);
         let held = self.stage.until(limit, |stage| {
@@ -137,31 +137,31 @@ impl<'a> Act<'a> {
         ended.map_or(Ok(held), |node| Err(format!("node {node} ended by itself")))
     }
 
-    /// Everybody connects, and subscribes for good.
+    /// Waits until all clients are connected and have their permanent subscriptions.
     fn settle(&mut self) -> Result<(), String> {
-        let settled = self.go_on(SETTLE_WITHIN, |stage| {
-            stage.clients.iter().all(|(device, part)| match part {
-                Part::Subscriber(subscriber) => subscriber.settled,
-                Part::Publisher(_) | Part::WillBearer(_) => device.is_connected(),
+        let settled = self.run_until(SETUP_TIMEOUT, |stage| {
+            stage.clients.iter().all(|(device, role)| match role {
+                Role::Subscriber(subscriber) => subscriber.settled,
+                Role::Publisher(_) | Role::WillClient(_) => device.is_connected(),
             })
         })?;
         if !settled {
             return Err("clients can't connect and subscribe".to_owned());
         }
         if !self.cluster.waits {
-            self.go_on(KNOWN_AFTER, |_| false)?;
+            self.run_until(KNOWN_AFTER, |_| false)?;
         }
         Ok(())
     }
 
-    /// Publishers publish at their pace.
+    /// Publishes at a fixed rate for `time`.
     fn load(&mut self, time: Duration) -> Result<(), String> {
         let mut next = self.stage.log.now();
-        let fed = self.go_on(time, |stage| {
+        let fed = self.run_until(time, |stage| {
             while next < stage.log.now() {
-                next += PACE;
-                for (_, part) in &mut stage.clients {
-                    if let Part::Publisher(publisher) = part {
+                next += INTERVAL;
+                for (_, role) in &mut stage.clients {
+                    if let Role::Publisher(publisher) = role {
                         publisher.left = (publisher.left + 1).min(BEHIND_MAX);
                     }
                 }
@@ -171,24 +171,24 @@ impl<'a> Act<'a> {
         fed.map(|_| ())
     }
 
-    /// Publishers publish all that they may, so that an end finds messages half way.
+    /// Publishes a burst, so that the kill hits in-flight messages.
     fn burst(&mut self) -> Result<(), String> {
-        for (_, part) in &mut self.stage.clients {
-            if let Part::Publisher(publisher) = part {
+        for (_, role) in &mut self.stage.clients {
+            if let Role::Publisher(publisher) = role {
                 publisher.left = BEHIND_MAX;
             }
         }
-        let time = Duration::from_micros(self.stage.chance.within(500, 3_000));
-        self.go_on(time, |_| false).map(|_| ())
+        let time = Duration::from_micros(self.stage.rng.within(500, 3_000));
+        self.run_until(time, |_| false).map(|_| ())
     }
 
     fn begin(&mut self) -> Result<(), String> {
-        let node = self.trouble.node;
-        match self.trouble.kind {
+        let node = self.fault.node;
+        match self.fault.kind {
             Kind::Kill | Kind::Restart => self.stage.log.note(Event::NodeEnded(node)),
             Kind::Scatter => {
                 self.stage.log.note(Event::NodeEnded(node));
-                self.stage.addresses[node].set_port(NOBODY);
+                self.stage.addresses[node].set_port(CLOSED_PORT);
             }
             Kind::Wipe => {
                 self.stage.log.note(Event::NodeEnded(node));
@@ -197,16 +197,16 @@ impl<'a> Act<'a> {
             Kind::Cut | Kind::CutOneWay | Kind::Freeze | Kind::Isolate => {}
         }
         let Cluster { nodes, network, .. } = &mut *self.cluster;
-        self.trouble.begin(nodes, network)
+        self.fault.begin(nodes, network)
     }
 
     fn end(&mut self) -> Result<(), String> {
-        let deadline = self.stage.log.now() + SETTLE_WITHIN;
-        while !self.cluster.nodes[self.trouble.node].has_left() {
+        let deadline = self.stage.log.now() + SETUP_TIMEOUT;
+        while !self.cluster.nodes[self.fault.node].has_left() {
             if self.stage.log.now() > deadline {
                 return Err("a node goes on after a signal".to_owned());
             }
-            self.load(5 * PACE)?;
+            self.load(5 * INTERVAL)?;
         }
         let Cluster {
             nodes,
@@ -214,62 +214,62 @@ impl<'a> Act<'a> {
             other,
             ..
         } = &mut *self.cluster;
-        self.trouble.end(nodes, network, other)?;
-        if self.trouble.kind == Kind::Restart {
-            // It has taken messages until it ended.
-            let node = self.trouble.node;
+        self.fault.end(nodes, network, other)?;
+        if self.fault.kind == Kind::Restart {
+            // The node accepted messages until it exited.
+            let node = self.fault.node;
             self.stage.log.note(Event::NodeEnded(node));
         }
         Ok(())
     }
 
-    /// Clients of the node in trouble connect to this one from here on.
+    /// Redirects the clients of the faulty node to `node`.
     fn send_clients_to(&mut self, node: usize) {
-        self.stage.addresses[self.trouble.node] = self.cluster.nodes[node].address();
+        self.stage.addresses[self.fault.node] = self.cluster.nodes[node].address();
     }
 
-    /// Publishers finish what they began.
+    /// Waits for in-flight publishes to complete.
     fn finish(&mut self) -> Result<(), String> {
         self.stage.mode = Mode::Finish;
-        if self.go_on(RECOVER_WITHIN, |stage| stage.unfinished() == 0)? {
+        if self.run_until(RECOVER_TIMEOUT, |stage| stage.unfinished() == 0)? {
             return Ok(());
         }
         let left = self.stage.unfinished();
         Err(format!("{left} messages are never acknowledged"))
     }
 
-    /// Nodes find each other.
+    /// Waits until all nodes are connected again.
     fn recover(&mut self) -> Result<(), String> {
-        let end = self.stage.log.now() + RECOVER_WITHIN;
-        while !self.cluster.is_whole() {
+        let end = self.stage.log.now() + RECOVER_TIMEOUT;
+        while !self.cluster.is_fully_connected() {
             if self.stage.log.now() > end {
                 return Err("nodes do not find each other".to_owned());
             }
-            self.go_on(Duration::from_millis(200), |_| false)?;
+            self.run_until(Duration::from_millis(200), |_| false)?;
         }
         Ok(())
     }
 
-    /// Everybody comes and takes what there is.
+    /// Connects all subscribers and drains their queues.
     fn drain(&mut self) -> Result<(), String> {
         self.stage.mode = Mode::Drain;
-        let drained = self.go_on(DRAIN_WITHIN, |stage| {
+        let drained = self.run_until(DRAIN_TIMEOUT, |stage| {
             let quiet = stage.log.quiet();
             quiet > LOST_AFTER || quiet > QUIET && missing(&stage.log.history).is_empty()
         });
         drained.map(|_| ())
     }
 
-    /// New clients look at what is retained on each node, again until all nodes retain the same.
+    /// Probes the retained messages on each node until they converge.
     fn look(&mut self) -> Result<(), String> {
         let begin = self.stage.log.now();
-        let end = begin + ALIKE_WITHIN;
+        let end = begin + CONVERGE_TIMEOUT;
         loop {
-            self.alike_after = self.stage.log.now().saturating_sub(begin);
-            self.looks += 1;
+            self.converged_after = self.stage.log.now().saturating_sub(begin);
+            self.probes += 1;
             let filter = format!("{}/r/#", self.name);
-            let look = Look::begin(self.looks, &filter, &mut self.stage);
-            if !self.go_on(SETTLE_WITHIN, |stage| look.is_over(stage))? {
+            let look = RetainedProbe::begin(self.probes, &filter, &mut self.stage);
+            if !self.run_until(SETUP_TIMEOUT, |stage| look.is_over(stage))? {
                 return Err("a new client can't connect or subscribe".to_owned());
             }
             let (history, mut clients) = (
@@ -284,15 +284,15 @@ impl<'a> Act<'a> {
         }
     }
 
-    /// What was promised is kept, and nobody was held for long.
+    /// Audits the history and checks the latency bounds.
     fn judge(&self) -> Result<String, String> {
         let history = &self.stage.log.history;
         let mut violations = audit(history);
         violations.retain(|violation| is_promised(history, violation));
         let delays = delays(
             history,
-            |node| self.trouble.spares(node),
-            |from, to| self.trouble.lets_through(from, to),
+            |node| self.fault.is_unaffected(node),
+            |from, to| self.fault.is_reachable(from, to),
         );
         let events = history.events.iter();
         let count = |of: fn(&Event) -> bool| events.clone().filter(|(_, event)| of(event)).count();
@@ -304,17 +304,17 @@ impl<'a> Act<'a> {
             delays.acknowledged.as_secs_f64(),
             count(|event| matches!(event, Event::Delivered(..))),
             delays.delivered.as_secs_f64(),
-            self.alike_after.as_secs_f64(),
+            self.converged_after.as_secs_f64(),
             self.stage.log.now().as_secs_f64()
         );
         let mut wrong = String::new();
         if !violations.is_empty() {
             wrong += &tell(history, &violations);
         }
-        if delays.acknowledged.max(delays.connected) > HELD_MAX
+        if delays.acknowledged.max(delays.connected) > STALL_MAX
             || delays.delivered > DELIVERED_WITHIN
         {
-            // A String takes everything.
+            // Writing to a String cannot fail.
             let _ = writeln!(wrong, "clients of other nodes were held: {summary}");
             if let Some((client, message)) = delays.slowest {
                 wrong += &history.life(Some(message), Some(client));
@@ -327,17 +327,17 @@ impl<'a> Act<'a> {
         }
     }
 
-    /// What goes wrong in it.
-    pub(super) const fn trouble(&self) -> Trouble {
-        self.trouble
+    /// The fault of this phase.
+    pub(super) const fn fault(&self) -> Fault {
+        self.fault
     }
 }
 
-/// Whether nodes that can't reach each other promise it, too: a session that began meanwhile, and in which its client has
-/// subscribed to nothing, ends with its connection, so that an older one counts again.
+/// Whether the guarantee also holds in a partition. A session created during one, without
+/// subscriptions, ends with its connection so that an older session applies again.
 fn is_promised(history: &History, violation: &Violation) -> bool {
     let of = violation.client;
     let subscribes = |event: &Event| matches!(event, Event::Subscribed(client, _) if *client == of);
     let mut events = history.events.iter();
-    violation.wrong != Wrong::SessionLost || events.any(|(_, event)| subscribes(event))
+    violation.wrong != ViolationKind::SessionLost || events.any(|(_, event)| subscribes(event))
 }

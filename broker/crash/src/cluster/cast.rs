@@ -1,45 +1,55 @@
-//! The clients of an act, some on each node.
+//! The clients of a phase, spread over the nodes.
 
 use std::rc::Rc;
 
-use crate::cast::{card, publisher, steady, wish};
-use crate::chance::Chance;
-use crate::device::{Card, Device};
+use crate::cast::{profile, publisher, spec, steady};
+use crate::chance::Rng;
+use crate::device::{Device, Profile};
 use crate::log::Log;
-use crate::part::Attendance::{Always, Away, Flapping};
-use crate::part::Part;
+use crate::part::Presence::{Always, Away, Flapping};
+use crate::part::Role;
 use crate::told::qos;
 
 /// Publishers on each node.
 const PUBLISHERS: u64 = 2;
 
-/// Everybody who plays on so many nodes. Names and topics begin with that of the act.
+/// Creates the clients for `nodes` nodes, with `act` as the prefix of ids and topics.
 ///
-/// With `shares` some share a subscription: if a disk is lost, so is what one of them had for all.
+/// `shares` adds a shared subscription, which would lose messages with a member's disk.
 pub(super) fn cast(
     act: &str,
     nodes: usize,
     shares: bool,
-    chance: &mut Chance,
+    rng: &mut Rng,
     log: &mut Log,
-) -> Vec<(Device, Part)> {
+) -> Vec<(Device, Role)> {
     let mut clients = Vec::new();
     for (number, node) in (0..).zip(0..nodes) {
-        let mut add = |card: Card, part: Part| {
-            let name = format!("{act}-{}", card.name);
-            clients.push((Device::new(Card { name, node, ..card }, log), part));
+        let mut add = |profile: Profile, role: Role| {
+            let name = format!("{act}-{}", profile.name);
+            clients.push((
+                Device::new(
+                    Profile {
+                        name,
+                        node,
+                        ..profile
+                    },
+                    log,
+                ),
+                role,
+            ));
         };
         for one in 0..PUBLISHERS {
-            let (card, mut publisher) = publisher(number * PUBLISHERS + one, chance);
+            let (profile, mut publisher) = publisher(number * PUBLISHERS + one, rng);
             let below = |topic: &Rc<str>| Rc::from(format!("{act}/{topic}"));
             publisher.topics = publisher.topics.iter().map(below).collect();
             let retained = publisher.retained.iter();
             publisher.retained = retained.map(|(topic, qos)| (below(topic), *qos)).collect();
             publisher.delayed = below(&publisher.delayed);
-            add(card, Part::Publisher(publisher));
+            add(profile, Role::Publisher(publisher));
         }
-        let exact = format!("t/{}", chance.within(0, 5));
-        let sharing = *chance.pick(&[Always, Away, Flapping]);
+        let exact = format!("t/{}", rng.within(0, 5));
+        let sharing = *rng.pick(&[Always, Away, Flapping]);
         let plan = [
             ("all", Always, vec!["t/#"]),
             ("exact", Always, vec![&*exact]),
@@ -47,21 +57,21 @@ pub(super) fn cast(
             ("away", Away, vec!["t/+"]),
             ("flapping", Flapping, vec!["t/#"]),
         ];
-        for (place, (name, attendance, filters)) in (number..).zip(plan) {
-            let wishes = filters.into_iter().map(|filter| {
-                let qos = qos(chance.within(1, 2));
-                wish(&format!("{act}/{filter}"), qos, 1)
+        for (place, (name, presence, filters)) in (number..).zip(plan) {
+            let specs = filters.into_iter().map(|filter| {
+                let qos = qos(rng.within(1, 2));
+                spec(&format!("{act}/{filter}"), qos, 1)
             });
-            let wishes = wishes.collect();
-            let card = card(&format!("{name}-{node}"), place, chance);
-            add(card, Part::Subscriber(steady(attendance, wishes)));
+            let specs = specs.collect();
+            let profile = profile(&format!("{name}-{node}"), place, rng);
+            add(profile, Role::Subscriber(steady(presence, specs)));
         }
         if !shares {
             continue;
         }
-        let wishes = vec![wish(&format!("$share/group/{act}/t/3"), qos(2), 1)];
-        let card = card(&format!("sharing-{node}"), number, chance);
-        add(card, Part::Subscriber(steady(sharing, wishes)));
+        let specs = vec![spec(&format!("$share/group/{act}/t/3"), qos(2), 1)];
+        let profile = profile(&format!("sharing-{node}"), number, rng);
+        add(profile, Role::Subscriber(steady(sharing, specs)));
     }
     clients
 }

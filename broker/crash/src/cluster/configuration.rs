@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use super::network::Network;
 use super::node::{Cli, Node};
-use super::{Cluster, FORM_WITHIN, NODES};
+use super::{Cluster, FORM_TIMEOUT, NODES};
 
 /// The pause between two changes on one node.
-const PACE: Duration = Duration::from_millis(100);
+const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns how many changes were confirmed and how many failed.
 ///
@@ -75,7 +75,7 @@ fn add_rules(node: usize, cli: &Cli, is_over: &AtomicBool) -> Vec<(String, bool)
             .run(&["rule-engine", "add", &id, "SELECT * FROM \"unused\""])
             .is_some();
         attempts.push((id, is_confirmed));
-        thread::sleep(PACE);
+        thread::sleep(INTERVAL);
     }
     attempts
 }
@@ -88,17 +88,21 @@ fn disturb(cluster: &mut Cluster, clis: &[Cli]) -> Result<(), String> {
         cluster.nodes[killed].has_left().then_some(())
     })?;
     cluster.nodes[killed].start()?;
-    until("the cluster is whole", || cluster.is_whole().then_some(()))?;
+    until("the cluster is whole", || {
+        cluster.is_fully_connected().then_some(())
+    })?;
     let isolated = leader(clis, None)?;
-    let ways = || {
+    let directions = || {
         (0..NODES)
             .filter(|other| *other != isolated)
             .flat_map(|other| [(isolated, other), (other, isolated)])
     };
-    ways().try_for_each(|(from, to)| cluster.network.cut(from, to))?;
+    directions().try_for_each(|(from, to)| cluster.network.cut(from, to))?;
     leader(clis, Some(isolated))?;
-    ways().try_for_each(|(from, to)| Network::heal(from, to))?;
-    until("the cluster is whole", || cluster.is_whole().then_some(()))
+    directions().try_for_each(|(from, to)| Network::heal(from, to))?;
+    until("the cluster is whole", || {
+        cluster.is_fully_connected().then_some(())
+    })
 }
 
 /// Waits until three voters have committed a few more changes under a leader other than `except`, and returns that leader.
@@ -122,12 +126,12 @@ fn leader(clis: &[Cli], except: Option<usize>) -> Result<usize, String> {
 }
 
 fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T, String> {
-    let end = Instant::now() + FORM_WITHIN;
+    let end = Instant::now() + FORM_TIMEOUT;
     while Instant::now() < end {
         if let Some(value) = condition() {
             return Ok(value);
         }
-        thread::sleep(PACE);
+        thread::sleep(INTERVAL);
     }
     Err(format!("not in time: {what}"))
 }

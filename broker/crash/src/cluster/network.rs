@@ -1,32 +1,32 @@
-//! A network of its own for each node, and the wires between them, of which each direction can be cut.
+//! A network namespace per node, with links that can be cut in each direction.
 //!
-//! All of it is in the network namespace of this process, which must have nothing else in it: see
-//! `scripts/test-cluster`. A direction is cut by the address of a card that nobody has: what is sent there
-//! vanishes on the way, as on a broken wire, and what comes back arrives.
+//! This process must run in an otherwise empty network namespace: see `scripts/test-cluster`. A cut
+//! points the neighbour entry at an unused MAC address, which silently drops packets in that
+//! direction only.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::Command;
 
-/// Joins the wires.
+/// The bridge that joins the veth pairs.
 const BRIDGE: &str = "bridge";
 
-/// The networks of some nodes, with a wire from each to each and to this process.
+/// The nodes' namespaces, connected to each other and to this process.
 #[derive(Debug)]
 pub(super) struct Network {
     nodes: usize,
 }
 
 impl Network {
-    /// Makes the networks.
+    /// Creates the namespaces.
     ///
     /// # Errors
     ///
-    /// If this process has a network already, or may not make any.
+    /// If this process has an interface other than loopback, or lacks the privileges.
     pub(super) fn new(nodes: usize) -> Result<Self, String> {
         let known = fs::read_to_string("/proc/self/net/dev").map_err(|error| error.to_string())?;
-        let mut cards = known.lines().filter_map(|line| line.split_once(':'));
-        if cards.any(|(name, _)| name.trim() != "lo") {
+        let mut interfaces = known.lines().filter_map(|line| line.split_once(':'));
+        if interfaces.any(|(name, _)| name.trim() != "lo") {
             return Err(
                 "this needs a network namespace of its own: use scripts/test-cluster".into(),
             );
@@ -36,10 +36,10 @@ impl Network {
         ip(&format!("link set {BRIDGE} up"))?;
         let network = Self { nodes };
         for node in 0..nodes {
-            let (card, name) = (card(node), name(node));
+            let (mac, name) = (mac(node), name(node));
             ip(&format!("netns add {name}"))?;
             ip(&format!(
-                "link add wire{node} type veth peer name wire address {card} netns {name}"
+                "link add wire{node} type veth peer name wire address {mac} netns {name}"
             ))?;
             ip(&format!("link set wire{node} master {BRIDGE} up"))?;
             ip(&format!(
@@ -49,20 +49,20 @@ impl Network {
             ip(&format!("-n {name} link set wire up"))?;
             ip(&format!("-n {name} link set lo up"))?;
         }
-        for (from, to) in network.ways() {
+        for (from, to) in network.directions() {
             Self::heal(from, to)?;
         }
         Ok(network)
     }
 
     /// Every direction between two nodes.
-    pub(super) fn ways(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
+    pub(super) fn directions(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
         let nodes = self.nodes;
-        let ways = (0..nodes).flat_map(move |from| (0..nodes).map(move |to| (from, to)));
-        ways.filter(|(from, to)| from != to)
+        let directions = (0..nodes).flat_map(move |from| (0..nodes).map(move |to| (from, to)));
+        directions.filter(|(from, to)| from != to)
     }
 
-    /// From here on nothing arrives at `to` that `from` sends.
+    /// Drops all packets from `from` to `to`.
     pub(super) fn cut(&self, from: usize, to: usize) -> Result<(), String> {
         Self::point(from, to, self.nodes)
     }
@@ -72,13 +72,13 @@ impl Network {
         Self::point(from, to, to)
     }
 
-    /// Has `from` send to the card of node `whose` what is for `to`.
+    /// On `from`, resolves the address of `to` to the MAC address of `whose`.
     fn point(from: usize, to: usize, whose: usize) -> Result<(), String> {
         ip(&format!(
             "-n {} neighbour replace {} lladdr {} nud permanent dev wire",
             name(from),
             address(to),
-            card(whose)
+            mac(whose)
         ))
     }
 
@@ -92,7 +92,7 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // What can't be removed goes with the namespace of this process.
+        // Leftovers disappear with this process's namespace.
         for node in 0..self.nodes {
             let _ = ip(&format!("link delete wire{node}"));
             let _ = ip(&format!("netns delete {}", name(node)));
@@ -101,14 +101,14 @@ impl Drop for Network {
     }
 }
 
-/// The address of a node; behind the last one comes that of this process.
+/// The IP address of a node. The index after the last node is this process.
 pub(super) fn address(node: usize) -> IpAddr {
-    let number = u8::try_from(node + 1).expect("there are few nodes");
+    let number = u8::try_from(node + 1).expect("the node count fits in a byte");
     Ipv4Addr::new(10, 77, 0, number).into()
 }
 
-/// The address of a node's card; behind the last one comes one that nobody has.
-fn card(node: usize) -> String {
+/// The MAC address of a node. The index after the last node is unused.
+fn mac(node: usize) -> String {
     format!("02:00:00:00:00:{:02x}", node + 1)
 }
 

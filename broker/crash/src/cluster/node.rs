@@ -20,17 +20,17 @@ pub(super) struct Node {
     folder: PathBuf,
     pub(super) binary: PathBuf,
     broker: Option<Broker>,
-    /// The process before, which was asked to stop.
+    /// The previous process, if it is shutting down.
     leaving: Option<Broker>,
-    /// Or was killed.
+    /// The previous process, if it was killed.
     killed: Option<Broker>,
 }
 
-/// What nodes of a cluster have in common, and how they differ.
+/// The configuration of all nodes.
 pub(super) struct Plan<'a> {
     pub(super) binary: &'a Path,
     pub(super) key: &'a Path,
-    /// Below it each node has its folder.
+    /// The parent of the nodes' directories.
     pub(super) folder: &'a Path,
     /// The shards of each node.
     pub(super) shards: &'a [u32],
@@ -104,7 +104,7 @@ impl Node {
         (address(self.number), PORT).into()
     }
 
-    /// Starts it, and waits for nothing but the end of the process before.
+    /// Waits for the previous process to exit, then spawns a new one.
     pub(super) fn start(&mut self) -> Result<(), String> {
         self.leaving.take().map_or(Ok(()), Broker::stopped)?;
         let mut command = Network::command(self.number);
@@ -120,37 +120,38 @@ impl Node {
         broker.signal(signal)
     }
 
-    /// Ends it at once, as it is.
+    /// Sends SIGKILL.
     pub(super) fn kill(&mut self) -> Result<(), String> {
         self.signal(Signal::SIGKILL)?;
         self.killed = self.broker.take();
         Ok(())
     }
 
-    /// Whether the process before is gone. On a busy machine that takes even a killed one seconds, in which clients go on.
+    /// Whether the previous process has exited. On a busy machine that takes seconds even after
+    /// SIGKILL, and clients keep running meanwhile.
     pub(super) fn has_left(&mut self) -> bool {
         self.killed.take_if(Broker::has_ended);
         self.killed.is_none() && self.leaving.as_mut().is_none_or(Broker::has_ended)
     }
 
-    /// Has it end in peace.
-    pub(super) fn ask_to_stop(&mut self) -> Result<(), String> {
+    /// Starts a graceful shutdown.
+    pub(super) fn terminate(&mut self) -> Result<(), String> {
         self.leaving = self.broker.take();
-        self.leaving.as_mut().map_or(Ok(()), Broker::ask_to_stop)
+        self.leaving.as_mut().map_or(Ok(()), Broker::terminate)
     }
 
-    /// Ends it in peace.
+    /// Shuts down gracefully and waits for the exit.
     pub(super) fn stop(&mut self) -> Result<(), String> {
-        self.ask_to_stop()?;
+        self.terminate()?;
         self.leaving.take().map_or(Ok(()), Broker::stopped)
     }
 
-    /// Takes its disk away.
+    /// Deletes the data directory.
     pub(super) fn wipe(&self) -> Result<(), String> {
         fs::remove_dir_all(self.folder.join("data")).map_err(|error| format!("wipe: {error}"))
     }
 
-    /// Whether it ended by itself.
+    /// Whether the process has exited.
     pub(super) fn has_ended(&mut self) -> bool {
         self.broker.as_mut().is_some_and(Broker::has_ended)
     }
@@ -183,14 +184,14 @@ impl Node {
         self.folder.join("log")
     }
 
-    /// What its threads do, and what its log says that nobody wants to see: for a client that was not answered.
+    /// Thread states and logged errors, to diagnose an unresponsive node.
     pub(super) fn condition(&self) -> String {
         let threads = self.broker.as_ref().map(Broker::threads);
         let threads = threads.unwrap_or_default();
         format!("node {}: {threads}\n{}", self.number, self.alarms())
     }
 
-    /// Lines of its log that nobody wants to see.
+    /// The errors and panics in its log.
     pub(super) fn alarms(&self) -> String {
         let log = fs::read_to_string(self.log_file()).unwrap_or_default();
         let lines = log.lines();

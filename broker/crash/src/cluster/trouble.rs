@@ -1,4 +1,4 @@
-//! What goes wrong with a node or a wire, and for how long.
+//! Node and network faults.
 
 use std::fmt;
 use std::mem::swap;
@@ -9,22 +9,22 @@ use nix::sys::signal::Signal;
 
 use super::network::Network;
 use super::node::Node;
-use crate::chance::Chance;
+use crate::chance::Rng;
 
-/// What can go wrong.
+/// The kind of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The wire between two nodes.
+    /// A partition between two nodes.
     Cut,
-    /// Of the wire between two nodes, one direction.
+    /// A one-way partition between two nodes.
     CutOneWay,
-    /// A process stands still, and goes on.
+    /// A process is suspended and resumed.
     Freeze,
-    /// A node reaches no other one, but its clients.
+    /// A node is partitioned from all other nodes, but not from its clients.
     Isolate,
     /// A process is killed, and started again.
     Kill,
-    /// A process is stopped in peace, and started again: as another version, if there is one.
+    /// A graceful restart, into the other version if there is one.
     Restart,
     /// A process is killed, and started again. Its clients wait for that, and go to another node.
     Scatter,
@@ -32,7 +32,6 @@ pub(super) enum Kind {
     Wipe,
 }
 
-/// All of them.
 pub(super) const KINDS: [Kind; 8] = [
     Kind::Cut,
     Kind::CutOneWay,
@@ -44,48 +43,51 @@ pub(super) const KINDS: [Kind; 8] = [
     Kind::Wipe,
 ];
 
-/// For how long a node may say nothing without being given up by others.
+/// The longest outage that does not trigger failure detection.
 const UNNOTICED_MAX: Duration = Duration::from_secs(3);
 
-/// Something that goes wrong.
+/// A fault, its target and its duration.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Trouble {
+pub(super) struct Fault {
     pub(super) kind: Kind,
     pub(super) node: usize,
-    /// The other end, where a wire is concerned; or where clients go.
+    /// The other side of a partition, or the node that clients move to.
     pub(super) other: usize,
     pub(super) lasts: Duration,
 }
 
-impl Trouble {
-    /// Chooses where and for how long: nodes notice some troubles, and others are over before.
-    pub(super) fn choose(kind: Kind, nodes: usize, chance: &mut Chance) -> Self {
-        let node = chance.pick(&(0..nodes).collect::<Vec<_>>()).to_owned();
+impl Fault {
+    /// Draws a target and a duration, below or above the failure detection time.
+    pub(super) fn choose(kind: Kind, nodes: usize, rng: &mut Rng) -> Self {
+        let node = rng.pick(&(0..nodes).collect::<Vec<_>>()).to_owned();
         let others: Vec<_> = (0..nodes).filter(|other| *other != node).collect();
-        let (low, high) = *chance.pick(&[(100, 1_000), (1_000, 3_000), (6_000, 9_000)]);
+        let (low, high) = *rng.pick(&[(100, 1_000), (1_000, 3_000), (6_000, 9_000)]);
         Self {
             kind,
             node,
-            other: *chance.pick(&others),
-            lasts: Duration::from_millis(chance.within(low, high)),
+            other: *rng.pick(&others),
+            lasts: Duration::from_millis(rng.within(low, high)),
         }
     }
 
-    /// Lets it happen.
+    /// Injects the fault.
     pub(super) fn begin(&self, nodes: &mut [Node], network: &Network) -> Result<(), String> {
         let node = &mut nodes[self.node];
         match self.kind {
             Kind::Cut | Kind::CutOneWay | Kind::Isolate => {
-                let mut cut = network.ways().filter(|way| self.cuts(*way));
+                let mut cut = network
+                    .directions()
+                    .filter(|direction| self.cuts(*direction));
                 cut.try_for_each(|(from, to)| network.cut(from, to))
             }
             Kind::Freeze => node.signal(Signal::SIGSTOP),
             Kind::Kill | Kind::Scatter | Kind::Wipe => node.kill(),
-            Kind::Restart => node.ask_to_stop(),
+            Kind::Restart => node.terminate(),
         }
     }
 
-    /// Ends it, once a process that was ended has left. `binary` is what a node runs as that is stopped in peace; what it ran as before comes back.
+    /// Heals the fault; a stopped process must have exited. A graceful restart swaps the node's
+    /// binary with `binary`.
     pub(super) fn end(
         &self,
         nodes: &mut [Node],
@@ -95,7 +97,9 @@ impl Trouble {
         let node = &mut nodes[self.node];
         match self.kind {
             Kind::Cut | Kind::CutOneWay | Kind::Isolate => {
-                let mut cut = network.ways().filter(|way| self.cuts(*way));
+                let mut cut = network
+                    .directions()
+                    .filter(|direction| self.cuts(*direction));
                 cut.try_for_each(|(from, to)| Network::heal(from, to))
             }
             Kind::Freeze => node.signal(Signal::SIGCONT),
@@ -118,7 +122,7 @@ impl Trouble {
         }
     }
 
-    /// Whether nodes may stop waiting for another one because of it.
+    /// Whether the fault may trigger failure detection.
     pub(super) fn is_noticed(&self) -> bool {
         matches!(
             self.kind,
@@ -126,8 +130,8 @@ impl Trouble {
         ) || self.lasts > UNNOTICED_MAX
     }
 
-    /// Whether the process of a node went on all the time.
-    pub(super) fn spares(&self, node: usize) -> bool {
+    /// Whether the node's process ran without interruption.
+    pub(super) fn is_unaffected(&self, node: usize) -> bool {
         match self.kind {
             Kind::Cut | Kind::CutOneWay | Kind::Isolate => true,
             Kind::Freeze | Kind::Kill | Kind::Restart | Kind::Scatter | Kind::Wipe => {
@@ -136,14 +140,14 @@ impl Trouble {
         }
     }
 
-    /// Whether messages from clients of one node to those of another, or the same, had nothing in their way.
-    pub(super) fn lets_through(&self, from: usize, to: usize) -> bool {
+    /// Whether the path from clients of `from` to clients of `to` was unaffected.
+    pub(super) fn is_reachable(&self, from: usize, to: usize) -> bool {
         let is_cut = from != to && (self.cuts((from, to)) || self.cuts((to, from)));
-        !is_cut && self.spares(from) && self.spares(to)
+        !is_cut && self.is_unaffected(from) && self.is_unaffected(to)
     }
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (node, other) = (self.node, self.other);
         match self.kind {

@@ -1,7 +1,7 @@
-//! A connection between two nodes that only one of them knows to be over.
+//! A half-open connection between two nodes.
 //!
-//! What a node says is lost for so long that its kernel gives the connection up, without a word to the other machine.
-//! There nothing is left to be sent, and a publisher waits to hear that its message has arrived.
+//! One node's packets are dropped until its kernel aborts the connection without notifying the
+//! peer. The peer has nothing left to send, and its publisher waits for an acknowledgement.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::act::HELD_MAX;
+use super::act::STALL_MAX;
 use super::{Cluster, Network};
 
-/// A CONNECT of 3.1.1 for a session that lasts, and one for a session that does not.
+/// MQTT 3.1.1 CONNECT packets for a persistent and a clean session.
 const SUBSCRIBER: &[u8] = b"\x10\x15\0\x04MQTT\x04\0\0\0\0\x09unheard-s";
 const PUBLISHER: &[u8] = b"\x10\x15\0\x04MQTT\x04\x02\0\0\0\x09unheard-p";
 const CONNACK: &[u8] = b"\x20\x02\0\0";
@@ -27,17 +27,17 @@ const PUBLISHES: [&[u8]; 2] = [
 ];
 const PUBACKS: [&[u8]; 2] = [b"\x40\x02\0\x01", b"\x40\x02\0\x02"];
 
-/// Until a filter is known on all nodes.
+/// Time for a subscription to reach all nodes.
 const KNOWN_AFTER: Duration = Duration::from_millis(500);
 
-/// Until a packet is where it is to be.
+/// Time for a packet to arrive.
 const ARRIVED_AFTER: Duration = Duration::from_millis(100);
 
-/// By then the kernel has mostly said for the last time what got no answer, and gives the connection up soon after: 3 seconds
-/// after the first time.
+/// Usually covers the last TCP retransmission. The kernel aborts the connection 3 seconds after the
+/// first transmission.
 const UNHEARD: Duration = Duration::from_millis(2_900);
 
-/// Plays it between the first two nodes.
+/// Runs the scenario between the first two nodes.
 ///
 /// # Errors
 ///
@@ -51,7 +51,7 @@ pub(super) fn play(cluster: &mut Cluster) -> Result<(), String> {
     cluster.nodes[0].signal(Signal::SIGSTOP)?;
     let sent = publisher.write_all(PUBLISHES[1]);
     sent.map_err(|error| format!("publish: {error}"))?;
-    // The machine takes the message, and its process, when it goes on, says so in vain.
+    // The kernel receives the message; the resumed process's acknowledgement is dropped.
     sleep(ARRIVED_AFTER);
     cluster.network.cut(0, 1)?;
     cluster.nodes[0].signal(Signal::SIGCONT)?;
@@ -62,7 +62,7 @@ pub(super) fn play(cluster: &mut Cluster) -> Result<(), String> {
 
 fn connect(address: SocketAddr, packet: &[u8]) -> Result<TcpStream, String> {
     let stream = TcpStream::connect(address).and_then(|stream| {
-        stream.set_read_timeout(Some(HELD_MAX))?;
+        stream.set_read_timeout(Some(STALL_MAX))?;
         Ok(stream)
     });
     let mut stream = stream.map_err(|error| format!("connect: {error}"))?;
@@ -70,7 +70,7 @@ fn connect(address: SocketAddr, packet: &[u8]) -> Result<TcpStream, String> {
     Ok(stream)
 }
 
-/// Sends a packet, and sees that this answer comes.
+/// Sends `packet` and expects `answer`.
 fn ask(stream: &mut TcpStream, packet: &[u8], answer: &[u8]) -> Result<(), String> {
     let mut got = vec![0; answer.len()];
     let done = stream.write_all(packet);

@@ -41,7 +41,7 @@ impl Node {
         }
     }
 
-    /// Starts it, and waits for nothing.
+    /// Starts the broker without waiting for it to listen.
     pub(super) fn start(&mut self, seeds: &[Ipv4Addr], join_wait: &str) -> Result<(), String> {
         let Self { name, address, .. } = &*self;
         let seeds: Vec<_> = seeds
@@ -67,7 +67,7 @@ impl Node {
     pub(super) fn stop(&mut self, is_graceful: bool) -> Result<(), String> {
         let mut broker = self.broker.take().ok_or("the node does not run")?;
         if is_graceful {
-            broker.ask_to_stop().and_then(|()| broker.stopped())
+            broker.terminate().and_then(|()| broker.stopped())
         } else {
             broker.kill()
         }

@@ -1,4 +1,4 @@
-//! A client that publishes with a full window, and finishes what it began after every crash.
+//! A publisher that keeps its window full and completes in-flight messages after every crash.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -6,39 +6,39 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-use super::{Mode, Scene};
-use crate::chance::Chance;
-use crate::device::{Device, Draft};
+use super::{Mode, StepContext};
+use crate::chance::Rng;
+use crate::device::{Device, MessageSpec};
 use crate::history::Kind;
 use crate::told::qos;
 
-/// Messages of one step, so that others get their turn.
+/// Maximum messages per step, for fairness.
 const STEP: usize = 8;
 
 /// Publishes to many topics.
 pub(crate) struct Publisher {
     pub(crate) topics: Vec<Rc<str>>,
-    /// Topics that nobody else publishes to, each with one QoS: so it is known what comes last.
+    /// Exclusive topics with one QoS each, so that the last value is well defined.
     pub(crate) retained: Vec<(Rc<str>, Qos)>,
     /// Where delayed messages go.
     pub(crate) delayed: Rc<str>,
-    /// Messages left in this life of the broker.
+    /// Messages left to publish in this broker run.
     pub(crate) left: u64,
     pub(crate) window: usize,
-    /// Loses its connection now and then.
-    pub(crate) is_restless: bool,
+    /// Whether it randomly drops its connection.
+    pub(crate) is_flapping: bool,
 }
 
 impl Publisher {
-    pub(super) fn act(&mut self, device: &mut Device, scene: &mut Scene<'_>) {
+    pub(super) fn act(&mut self, device: &mut Device, context: &mut StepContext<'_>) {
         if !device.is_open() {
-            device.connect(scene.address, scene.log);
+            device.connect(context.address, context.log);
         }
-        if !device.is_connected() || scene.mode != Mode::Load {
+        if !device.is_connected() || context.mode != Mode::Load {
             return;
         }
-        if self.is_restless && scene.chance.once_in(150) {
-            device.close(scene.log);
+        if self.is_flapping && context.rng.once_in(150) {
+            device.close(context.log);
             return;
         }
         for _ in 0..STEP {
@@ -46,51 +46,43 @@ impl Publisher {
                 return;
             }
             self.left -= 1;
-            let draft = self.draft(device.version(), scene.chance);
-            device.publish(&draft, scene.log);
+            let draft = self.draft(device.version(), context.rng);
+            device.publish(&draft, context.log);
         }
     }
 
-    fn draft(&self, version: Version, chance: &mut Chance) -> Draft {
-        let padding = match chance.within(0, 199) {
-            0 => chance.within(10_000, 60_000),
-            1..20 => chance.within(200, 4_000),
-            _ => chance.within(0, 200),
+    fn draft(&self, version: Version, rng: &mut Rng) -> MessageSpec {
+        let padding = match rng.within(0, 199) {
+            0 => rng.within(10_000, 60_000),
+            1..20 => rng.within(200, 4_000),
+            _ => rng.within(0, 200),
         };
-        let (topic, qos, kind) = match chance.within(0, 59) {
+        let (topic, qos, kind) = match rng.within(0, 59) {
             0 if version == Version::V5 => {
-                let topic = chance.pick(&self.topics);
+                let topic = rng.pick(&self.topics);
                 (
                     topic,
-                    qos(chance.within(1, 2)),
+                    qos(rng.within(1, 2)),
                     Kind::Expiring(Duration::from_secs(1)),
                 )
             }
             1 => {
-                let delay = Duration::from_secs(chance.within(1, 2));
-                (
-                    &self.delayed,
-                    qos(chance.within(1, 2)),
-                    Kind::Delayed(delay),
-                )
+                let delay = Duration::from_secs(rng.within(1, 2));
+                (&self.delayed, qos(rng.within(1, 2)), Kind::Delayed(delay))
             }
             2..10 => {
-                let (topic, qos) = chance.pick(&self.retained);
-                let kind = if chance.once_in(8) {
+                let (topic, qos) = rng.pick(&self.retained);
+                let kind = if rng.once_in(8) {
                     Kind::Clear
                 } else {
                     Kind::Retained
                 };
                 (topic, *qos, kind)
             }
-            _ => (
-                chance.pick(&self.topics),
-                qos(chance.within(1, 2)),
-                Kind::Plain,
-            ),
+            _ => (rng.pick(&self.topics), qos(rng.within(1, 2)), Kind::Plain),
         };
         let padding = usize::try_from(padding).unwrap_or(0);
-        Draft {
+        MessageSpec {
             topic: Rc::clone(topic),
             qos,
             kind,

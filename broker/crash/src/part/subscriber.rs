@@ -1,103 +1,102 @@
-//! A client that subscribes for good, changes some subscriptions, and is there or not.
+//! A subscriber with permanent and transient subscriptions, which may go offline.
 
 use std::rc::Rc;
 
-use super::{Mode, Scene};
-use crate::device::{Device, Wish};
+use super::{Mode, StepContext};
+use crate::device::{Device, FilterSpec};
 
 /// When a subscriber is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Attendance {
+pub(crate) enum Presence {
     Always,
     /// Until it has subscribed, and at the end.
     Away,
-    /// Comes and goes.
+    /// Connects and disconnects at random.
     Flapping,
 }
 
-/// Subscribes.
 pub(crate) struct Subscriber {
-    pub(crate) attendance: Attendance,
-    /// Subscriptions for good.
-    pub(crate) wishes: Vec<Wish>,
-    /// Subscriptions that are made and ended again and again.
-    pub(crate) whims: Vec<Wish>,
-    /// Begins a new session now and then.
+    pub(crate) presence: Presence,
+    /// Permanent subscriptions.
+    pub(crate) specs: Vec<FilterSpec>,
+    /// Subscriptions that are added and removed repeatedly.
+    pub(crate) transient: Vec<FilterSpec>,
+    /// Whether it sometimes connects with a clean start.
     pub(crate) forgets: bool,
-    /// It has subscribed to all it wishes, so that it may be away.
+    /// Whether all permanent subscriptions are granted, so that it may go offline.
     pub(crate) settled: bool,
 }
 
 impl Subscriber {
-    pub(super) fn act(&mut self, device: &mut Device, scene: &mut Scene<'_>) {
-        let drains = scene.mode == Mode::Drain;
+    pub(super) fn act(&mut self, device: &mut Device, context: &mut StepContext<'_>) {
+        let drains = context.mode == Mode::Drain;
         if !device.is_open() {
-            if self.stays_away(drains, scene) {
+            if self.stays_away(drains, context) {
                 return;
             }
-            if self.forgets && !drains && scene.chance.once_in(3) {
+            if self.forgets && !drains && context.rng.once_in(3) {
                 device.clean = true;
             }
-            device.connect(scene.address, scene.log);
+            device.connect(context.address, context.log);
             return;
         }
-        if !device.is_connected() || device.is_asking() {
+        if !device.is_connected() || device.is_waiting() {
             return;
         }
-        if !self.subscribe(device, scene) {
+        if !self.subscribe(device, context) {
             return;
         }
         self.settled = true;
         if drains {
             return;
         }
-        let leaves = match self.attendance {
-            Attendance::Always => false,
-            Attendance::Away => true,
-            Attendance::Flapping => scene.chance.once_in(60),
+        let leaves = match self.presence {
+            Presence::Always => false,
+            Presence::Away => true,
+            Presence::Flapping => context.rng.once_in(60),
         };
         if leaves {
-            if scene.chance.once_in(2) {
+            if context.rng.once_in(2) {
                 device.leave();
             } else {
-                device.close(scene.log);
+                device.close(context.log);
             }
-        } else if scene.chance.once_in(40) {
-            self.change(device, scene);
+        } else if context.rng.once_in(40) {
+            self.change(device, context);
         }
     }
 
-    fn stays_away(&self, drains: bool, scene: &mut Scene<'_>) -> bool {
-        match self.attendance {
+    fn stays_away(&self, drains: bool, context: &mut StepContext<'_>) -> bool {
+        match self.presence {
             _ if drains => false,
-            Attendance::Always => false,
-            Attendance::Away => self.settled,
-            Attendance::Flapping => !scene.chance.once_in(40),
+            Presence::Always => false,
+            Presence::Away => self.settled,
+            Presence::Flapping => !context.rng.once_in(40),
         }
     }
 
-    /// Asks for what is not granted; whether all is.
-    fn subscribe(&self, device: &mut Device, scene: &mut Scene<'_>) -> bool {
+    /// Requests missing subscriptions. Returns whether all are granted.
+    fn subscribe(&self, device: &mut Device, context: &mut StepContext<'_>) -> bool {
         let mut whole = true;
-        for wish in &self.wishes {
-            if !device.has(&wish.filter) {
-                device.subscribe(wish, scene.log);
+        for spec in &self.specs {
+            if !device.has(&spec.filter) {
+                device.subscribe(spec, context.log);
                 whole = false;
             }
         }
         whole
     }
 
-    /// Makes or ends one subscription.
-    fn change(&self, device: &mut Device, scene: &mut Scene<'_>) {
-        if self.whims.is_empty() {
+    /// Toggles one transient subscription.
+    fn change(&self, device: &mut Device, context: &mut StepContext<'_>) {
+        if self.transient.is_empty() {
             return;
         }
-        let wish = scene.chance.pick(&self.whims);
-        if device.has(&wish.filter) {
-            device.unsubscribe(&Rc::clone(&wish.filter), scene.log);
+        let spec = context.rng.pick(&self.transient);
+        if device.has(&spec.filter) {
+            device.unsubscribe(&Rc::clone(&spec.filter), context.log);
         } else {
-            device.subscribe(wish, scene.log);
+            device.subscribe(spec, context.log);
         }
     }
 }

@@ -1,88 +1,88 @@
-//! A client with a will that lives in one life of the broker.
+//! A client with a will, active during one broker run.
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{Mode, Scene};
-use crate::device::{Device, Draft};
+use super::{Mode, StepContext};
+use crate::device::{Device, MessageSpec};
 use crate::history::{Event, Kind, MessageId};
 use crate::log::Log;
 
-/// A delay that no round lives to see the end of: such a will must not come.
+/// A delay longer than any round, so the will must not be published.
 pub(crate) const NEVER: Duration = Duration::from_mins(50);
 
 /// How its connection ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Departure {
-    /// With the broker: the will must be published.
+    /// The broker exits: the will must be published.
     Killed,
-    /// In peace, before: the will must not be published once it has come back without one.
-    Peaceful,
+    /// A normal DISCONNECT: the will must not be published after a reconnect without one.
+    Graceful,
 }
 
-/// Bears a will, once.
-pub(crate) struct WillBearer {
-    pub(crate) will: Draft,
+/// Registers one will.
+pub(crate) struct WillClient {
+    pub(crate) will: MessageSpec,
     pub(crate) departure: Departure,
-    /// The life of the broker in which it comes.
+    /// The broker run in which it connects.
     pub(crate) life: usize,
     pub(crate) progress: Progress,
 }
 
-/// How far a bearer has got.
+/// The state of the client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Progress {
     #[default]
     Fresh,
     /// CONNECT with the will was written.
-    Bearing,
-    /// It said goodbye, and waits until the broker has heard it.
+    Armed,
+    /// It sent DISCONNECT and waits for the broker to close.
     Leaving(MessageId),
-    /// It comes back without a will.
+    /// It reconnects without a will.
     Returning(MessageId),
     Over,
 }
 
-impl WillBearer {
-    pub(super) fn act(&mut self, device: &mut Device, scene: &mut Scene<'_>) {
-        if scene.life != self.life || scene.mode != Mode::Load {
-            // What is not over with its life never will be: nothing is known of such a will.
-            if scene.life > self.life {
+impl WillClient {
+    pub(super) fn act(&mut self, device: &mut Device, context: &mut StepContext<'_>) {
+        if context.life != self.life || context.mode != Mode::Load {
+            // If its broker run ended first, the outcome of the will is unknown.
+            if context.life > self.life {
                 self.progress = Progress::Over;
             }
             return;
         }
         match self.progress {
             Progress::Fresh => {
-                let Draft {
+                let MessageSpec {
                     ref topic,
                     qos,
                     kind,
                     padding,
                 } = self.will;
-                device.will = Some(Draft {
+                device.will = Some(MessageSpec {
                     topic: Rc::clone(topic),
                     qos,
                     kind,
                     padding,
                 });
-                device.connect(scene.address, scene.log);
+                device.connect(context.address, context.log);
                 if device.is_open() {
-                    self.progress = Progress::Bearing;
+                    self.progress = Progress::Armed;
                 }
             }
-            Progress::Bearing if !device.is_open() => self.progress = Progress::Over,
-            Progress::Bearing => self.depart(device),
+            Progress::Armed if !device.is_open() => self.progress = Progress::Over,
+            Progress::Armed => self.depart(device),
             Progress::Leaving(will) => {
-                // Another connection could overtake the goodbye on this one.
+                // A new connection could overtake the DISCONNECT.
                 if !device.is_open() {
-                    device.connect(scene.address, scene.log);
+                    device.connect(context.address, context.log);
                     self.progress = Progress::Returning(will);
                 }
             }
             Progress::Returning(will) => {
                 if device.is_connected() {
-                    scene.log.note(Event::Withdrawn(will));
+                    context.log.note(Event::Withdrawn(will));
                     self.progress = Progress::Over;
                 } else if !device.is_open() {
                     self.progress = Progress::Over;
@@ -104,7 +104,7 @@ impl WillBearer {
 
     /// If the client is connected, its connection is about to be lost, and the will is due.
     pub(crate) fn cut_off(&mut self, device: &Device, log: &mut Log) {
-        let bears = self.progress == Progress::Bearing && device.is_connected();
+        let bears = self.progress == Progress::Armed && device.is_connected();
         let comes_in_time = self.will.kind != Kind::Will(NEVER);
         if let Some(will) = device.left_will.filter(|_| bears && comes_in_time) {
             log.note(Event::Taken(will));

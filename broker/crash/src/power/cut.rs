@@ -1,43 +1,43 @@
-//! Takes from a folder what a power loss may take.
+//! Removes unsynced data from a directory.
 
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use super::ledger::{Item, Ledger, is_log};
-use crate::chance::Chance;
+use crate::chance::Rng;
 
-/// What was taken.
+/// The amount of data lost.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cut {
     /// Bytes of the store's log that were written, and are gone or garbage.
     pub(crate) log_bytes: u64,
     /// The same for all files.
     pub(crate) bytes: u64,
-    /// Files and folders whose name is gone, or is what it was before.
+    /// Directory entries that were removed or reverted.
     pub(crate) names: u64,
 }
 
-/// How hard the disk is.
+/// What happens to the unsynced tail of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Tail {
-    /// Nothing that was not synced is there.
+    /// It is lost.
     Gone,
-    /// A part of it is there.
+    /// A prefix survives.
     Partial,
-    /// A part of it is there, and behind it something that nobody wrote.
+    /// A prefix survives, followed by garbage.
     Garbage,
 }
 
-/// Makes the folder what it would be after a power loss.
+/// Applies a power loss to the directory.
 ///
 /// # Errors
 ///
 /// A file holds more than its recording says: it was written in a way that is not recorded.
-pub(crate) fn cut(ledger: &Ledger, chance: &mut Chance) -> Result<Cut, String> {
-    let tail = *chance.pick(&[Tail::Gone, Tail::Gone, Tail::Partial, Tail::Garbage]);
+pub(crate) fn cut(ledger: &Ledger, rng: &mut Rng) -> Result<Cut, String> {
+    let tail = *rng.pick(&[Tail::Gone, Tail::Gone, Tail::Partial, Tail::Garbage]);
     // File systems with a journal keep names that were never synced, in most cases.
-    let names_go = chance.once_in(2);
+    let names_go = rng.once_in(2);
     let mut cut = Cut::default();
     for (path, item) in &ledger.items {
         let done = check(path, item).and_then(|()| {
@@ -45,7 +45,7 @@ pub(crate) fn cut(ledger: &Ledger, chance: &mut Chance) -> Result<Cut, String> {
                 cut.names += 1;
                 drop_name(path, item)?;
             }
-            shorten(path, item, tail, chance, &mut cut)
+            shorten(path, item, tail, rng, &mut cut)
         });
         done.map_err(|error| format!("{}: {error}", path.display()))?;
     }
@@ -71,7 +71,7 @@ fn check(path: &Path, item: &Item) -> io::Result<()> {
     }
 }
 
-/// Gives the file its former name, or none.
+/// Reverts an unsynced rename or creation.
 fn drop_name(path: &Path, item: &Item) -> io::Result<()> {
     match &item.former {
         _ if !path.exists() => Ok(()),
@@ -81,13 +81,7 @@ fn drop_name(path: &Path, item: &Item) -> io::Result<()> {
     }
 }
 
-fn shorten(
-    path: &Path,
-    item: &Item,
-    tail: Tail,
-    chance: &mut Chance,
-    cut: &mut Cut,
-) -> io::Result<()> {
+fn shorten(path: &Path, item: &Item, tail: Tail, rng: &mut Rng, cut: &mut Cut) -> io::Result<()> {
     let path = if path.exists() {
         Some(path)
     } else {
@@ -99,12 +93,12 @@ fn shorten(
     };
     let kept = match tail {
         Tail::Gone => item.synced,
-        Tail::Partial | Tail::Garbage => chance.within(item.synced, length),
+        Tail::Partial | Tail::Garbage => rng.within(item.synced, length),
     };
     let file = File::options().write(true).open(path)?;
     file.set_len(kept)?;
     if tail == Tail::Garbage && !is_manifest(path) {
-        garble(file, kept, length - kept, chance)?;
+        garble(file, kept, length - kept, rng)?;
     }
     cut.bytes += length - kept;
     if is_log(path) {
@@ -113,22 +107,22 @@ fn shorten(
     Ok(())
 }
 
-/// The store opens with a list of its files that is cut short, but none with garbage at its end. File systems that write
-/// a file's size after its bytes leave none: ext4 as it is by default, XFS, Btrfs.
+/// The store tolerates a truncated manifest, but not trailing garbage. File systems that update the
+/// size after the data leave none: ext4 by default, XFS and Btrfs.
 fn is_manifest(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str());
     name.is_some_and(|name| name.starts_with("MANIFEST-"))
 }
 
-fn garble(mut file: File, from: u64, bytes: u64, chance: &mut Chance) -> io::Result<()> {
+fn garble(mut file: File, from: u64, bytes: u64, rng: &mut Rng) -> io::Result<()> {
     file.seek(SeekFrom::Start(from))?;
     // Blocks that were allocated and not written read as zeros on many file systems.
-    let zeros = chance.once_in(2);
+    let zeros = rng.once_in(2);
     let mut draw = || {
         if zeros {
             0
         } else {
-            chance.draw().to_le_bytes()[0]
+            rng.draw().to_le_bytes()[0]
         }
     };
     let garbage: Vec<u8> = (0..bytes).map(|_| draw()).collect();
@@ -140,9 +134,9 @@ mod tests {
     use super::*;
     use crate::recording::lines;
 
-    /// A folder with a file of 10 bytes of which `synced` are durable, cut with `seed`.
+    /// Cuts a directory with one 10-byte file. If `synced`, its name and first 4 bytes are durable.
     fn cut_one(seed: u64, recorded: u64, synced: bool) -> (Result<Cut, String>, Option<Vec<u8>>) {
-        let folder = tempfile::tempdir().expect("there is room for a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let mut ledger = Ledger::of(folder.path()).expect("it can be read");
         let path = folder.path().join("1.log");
         fs::write(&path, b"0123456789").expect("it can be written");
@@ -157,8 +151,8 @@ mod tests {
         );
         ledger
             .follow(&lines(&recording))
-            .expect("it can be followed");
-        let cut = cut(&ledger, &mut Chance::new(seed));
+            .expect("the recording replays");
+        let cut = cut(&ledger, &mut Rng::new(seed));
         (cut, fs::read(&path).ok())
     }
 

@@ -1,4 +1,4 @@
-//! For each file of a folder: how much of it is durable, and whether its name is.
+//! Tracks the durable length and directory entry of each file.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,43 +14,42 @@ pub(crate) struct Item {
     pub(crate) is_folder: bool,
     /// Bytes written.
     pub(crate) written: u64,
-    /// Bytes of these, from the begin, that a sync has covered.
+    /// Length of the synced prefix.
     pub(crate) synced: u64,
-    /// Where the next bytes go in a file that is written once more from its begin: behind them is what
-    /// it held before.
-    pub(crate) again: Option<u64>,
-    /// Whether its name is there after a power loss.
+    /// The write offset in a file that is being overwritten from its start.
+    pub(crate) overwrite_at: Option<u64>,
+    /// Whether its directory entry is durable.
     pub(crate) is_named: bool,
     /// The durable name that it had before.
     pub(crate) former: Option<PathBuf>,
-    /// A write or a change of its length had begun and not ended, so that there may be more bytes than were counted.
+    /// Whether a write or truncation was interrupted, so that the file may exceed `written`.
     pub(crate) is_torn: bool,
-    /// When the writes were begun that no sync has covered, since 1970.
+    /// Unix times at which the unsynced writes began.
     unsynced: Vec<Duration>,
 }
 
-/// The folder as a recording changes it.
+/// The directory state, reconstructed from a recording.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
     folder: PathBuf,
     pub(crate) items: BTreeMap<PathBuf, Item>,
-    /// Syncs under way, by thread: what each will have made durable when it ends.
+    /// Syncs in progress by thread, with the data that each covers.
     syncs: BTreeMap<u32, Covered>,
-    /// The last rename of each thread of which it is not known that it succeeded.
+    /// Each thread's last unconfirmed rename.
     renames: BTreeMap<u32, Call>,
 }
 
-/// What a sync covers: what was there when it began.
+/// A sync covers the state at its start.
 #[derive(Clone, Debug)]
 enum Covered {
-    /// A file, so many bytes of it, and what was written before that time.
+    /// A file, the covered length and the start time.
     Bytes(PathBuf, u64, Duration),
-    /// Names in a folder.
+    /// Directory entries.
     Names(Vec<PathBuf>),
 }
 
 impl Ledger {
-    /// The folder as it is, all of it durable.
+    /// Scans a directory and treats all of it as durable.
     pub(crate) fn of(folder: &Path) -> io::Result<Self> {
         let mut ledger = Self {
             folder: folder.to_owned(),
@@ -86,11 +85,11 @@ impl Ledger {
         Ok(())
     }
 
-    /// Follows a recording.
+    /// Replays a recording.
     ///
     /// # Errors
     ///
-    /// A call that can't be followed, so that nothing could be said of the folder.
+    /// If an unsupported system call touches the directory.
     pub(crate) fn follow(&mut self, lines: &[Line]) -> Result<(), String> {
         for line in lines {
             match line {
@@ -105,7 +104,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Follows renames in whose middle the process ended: the folder shows whether they were done.
+    /// Resolves interrupted renames by inspecting the directory.
     pub(crate) fn look(&mut self) {
         for call in core::mem::take(&mut self.renames).into_values() {
             if call.path(0).is_some_and(|from| !from.exists()) {
@@ -114,13 +113,13 @@ impl Ledger {
         }
     }
 
-    /// Since when the store's log holds something that no sync has covered, since 1970; `None` if all is durable.
+    /// Unix time of the oldest unsynced write to the store's log, if any.
     pub(crate) fn log_unsynced_since(&self) -> Option<Duration> {
         let logs = self.items.iter().filter(|(path, _)| is_log(path));
         logs.flat_map(|(_, log)| &log.unsynced).min().copied()
     }
 
-    /// Whether a log was being synced in the end.
+    /// Whether a log sync was in progress when the recording ended.
     pub(crate) fn is_log_syncing(&self) -> bool {
         let mut syncs = self.syncs.values();
         syncs.any(|covered| matches!(covered, Covered::Bytes(path, ..) if is_log(path)))
@@ -133,10 +132,10 @@ impl Ledger {
                 let covered = match self.items.get(&path) {
                     Some(item) if item.is_folder => Covered::Names(self.names_in(&path)),
                     Some(item) => {
-                        let bytes = item.again.unwrap_or(item.written);
+                        let bytes = item.overwrite_at.unwrap_or(item.written);
                         Covered::Bytes(path, bytes, call.at)
                     }
-                    // The parent of the folder: the folder's own name.
+                    // Syncing the parent makes the directory's own entry durable.
                     None if self.folder.parent() == Some(&path) => {
                         Covered::Names(vec![self.folder.clone()])
                     }
@@ -196,7 +195,7 @@ impl Ledger {
                     self.resize(&path, length);
                 }
             }
-            // Space without bytes is no content.
+            // Preallocation does not change the content.
             "fallocate" if call.arguments.contains("KEEP_SIZE") => {}
             _ if self.concerns(call) => return Err(format!("can't follow {call:?}")),
             _ => {}
@@ -233,15 +232,15 @@ impl Ledger {
         let item = call.file().and_then(|path| self.items.get_mut(&path));
         if let Some(item) = item {
             if at.is_some() {
-                // Who says where, needs no order.
-                item.again = None;
+                // Positioned writes need no offset tracking.
+                item.overwrite_at = None;
             }
-            let at = at.or(item.again);
+            let at = at.or(item.overwrite_at);
             let end = at.unwrap_or(item.written) + bytes;
             item.written = item.written.max(end);
             // Bytes that are written again are not durable until the next sync.
             item.synced = item.synced.min(at.unwrap_or(item.synced));
-            if let Some(next) = &mut item.again {
+            if let Some(next) = &mut item.overwrite_at {
                 *next = end;
             }
             item.is_torn = false;
@@ -258,12 +257,12 @@ impl Ledger {
         }
         let is_written = ["O_WRONLY", "O_RDWR"]
             .iter()
-            .any(|way| call.arguments.contains(way));
+            .any(|direction| call.arguments.contains(direction));
         if let Some(item) = self.items.get_mut(&path)
             && is_written
         {
             let goes_on = item.written == 0 || call.arguments.contains("O_APPEND");
-            item.again = (!goes_on).then_some(0);
+            item.overwrite_at = (!goes_on).then_some(0);
         }
     }
 
@@ -285,7 +284,7 @@ impl Ledger {
             return;
         };
         let replaced = self.items.remove(&to);
-        // What is replaced is not kept: then the new file has the name in every case.
+        // A replaced file cannot be restored, so a rename over a durable name always survives.
         if replaced.is_none_or(|old| !old.is_named) {
             item.former = if item.is_named {
                 Some(from)
@@ -294,7 +293,7 @@ impl Ledger {
             };
             item.is_named = false;
         } else {
-            // A journal keeps the order of names: all that were made there before stay as well.
+            // The journal orders directory changes, so all earlier entries survive too.
             item.is_named = true;
             if let Some(folder) = to.parent() {
                 self.settle(Covered::Names(self.names_in(folder)));

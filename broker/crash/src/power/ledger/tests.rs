@@ -1,4 +1,4 @@
-//! What is durable after recordings that are written here.
+//! Durability after synthetic recordings.
 
 use super::*;
 use crate::recording::lines;
@@ -16,7 +16,7 @@ fn after(recording: &str) -> Ledger {
     ledger.items.insert("/d".into(), folder);
     ledger
         .follow(&lines(recording))
-        .expect("it can be followed");
+        .expect("the recording replays");
     ledger
 }
 
@@ -97,7 +97,7 @@ fn a_name_that_replaces_another_stays_with_those_that_were_made_before() {
 #[test]
 fn the_folder_shows_whether_a_rename_was_done_in_whose_middle_the_process_ended() {
     for is_done in [false, true] {
-        let folder = tempfile::tempdir().expect("there is room for a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let place = folder.path().display();
         fs::write(folder.path().join("current"), "1").expect("it can be written");
         let mut ledger = Ledger::of(folder.path()).expect("it can be read");
@@ -110,7 +110,7 @@ fn the_folder_shows_whether_a_rename_was_done_in_whose_middle_the_process_ended(
         let recording = [create("manifest"), create("next"), rename].concat();
         ledger
             .follow(&lines(&recording))
-            .expect("it can be followed");
+            .expect("the recording replays");
         if !is_done {
             fs::write(folder.path().join("next"), "2").expect("it can be written");
         }
