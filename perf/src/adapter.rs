@@ -1,4 +1,5 @@
-//! How a broker is found, configured, started and asked for its version: one file of `perf/brokers`.
+//! Broker adapters: the files in `perf/brokers` that describe how to find, configure and start a
+//! broker.
 
 mod feature;
 mod find;
@@ -26,16 +27,16 @@ pub(crate) use transport::Transport;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Adapter {
-    /// What it is called on the command line: the name of the file.
+    /// The command line name, taken from the file name.
     #[serde(skip)]
     pub(crate) name: String,
-    /// What its makers call it.
+    /// The product name.
     pub(crate) title: String,
-    /// Where its makers describe it.
+    /// The product's home page.
     pub(crate) home: Option<String>,
-    /// The version with which somebody has seen this file work; none if nobody has.
+    /// The version that this adapter was tested with, if any.
     pub(crate) tried_with: Option<String>,
-    /// What readers of a comparison should know about the configuration.
+    /// Notes on the configuration, shown in reports.
     #[serde(default)]
     pub(crate) notes: Vec<String>,
     pub(crate) find: FindSettings,
@@ -44,29 +45,28 @@ pub(crate) struct Adapter {
     /// Files made in `{data}` before the start, by name.
     #[serde(default)]
     pub(crate) files: BTreeMap<String, String>,
-    /// What it cannot do. Everything else it can.
+    /// Missing features. All others are assumed to be supported.
     #[serde(default)]
     pub(crate) unsupported: Vec<Unsupported>,
 }
 
-/// Where its program may be.
+/// How to locate the executable.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FindSettings {
-    /// Paths, or names to look for where programs are; the first that exists is taken.
+    /// Paths, or names to search in `PATH`; the first match is used.
     pub(crate) programs: Vec<String>,
-    /// What must be there as well.
+    /// Other files that must exist.
     #[serde(default)]
     pub(crate) files: Vec<String>,
-    /// What to do if there is none, in one sentence.
+    /// A one-sentence installation hint.
     pub(crate) install: String,
 }
 
-/// How it tells its version.
+/// How to query the version.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct VersionSettings {
-    /// What to run.
     pub(crate) command: Vec<String>,
     /// A regular expression whose first group is the version, in what the command prints.
     pub(crate) pattern: String,
@@ -76,14 +76,14 @@ pub(crate) struct VersionSettings {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct StartSettings {
-    /// What to run; it must stay in the foreground.
+    /// The command, which must stay in the foreground.
     pub(crate) command: Vec<String>,
     /// Variables besides those of `perf` itself.
     #[serde(default)]
     pub(crate) environment: BTreeMap<String, String>,
     /// Where MQTT 5.0 is served, if not at `{port}`: `{port2}` to `{port4}`.
     pub(crate) mqtt5_port: Option<String>,
-    /// Where MQTT is served over `quic`, `ssl`, `ws` and `wss`, as far as it is: `{port2}` to `{port5}`.
+    /// The ports of the `quic`, `ssl`, `ws` and `wss` listeners, if any: `{port2}` to `{port5}`.
     #[serde(default)]
     pub(crate) transports: BTreeMap<Transport, String>,
     /// The signal that ends it.
@@ -92,8 +92,7 @@ pub(crate) struct StartSettings {
     /// Seconds from the start to the first CONNACK.
     #[serde(default = "ready_default_s")]
     pub(crate) ready_s: u64,
-    /// Clients that it lets in each second, if it is fewer than the load generator brings; where clients
-    /// are held, no more come then.
+    /// The broker's maximum connect rate, which caps scenarios that hold idle connections.
     pub(crate) connects_per_s: Option<u32>,
 }
 
@@ -111,7 +110,7 @@ fn ready_default_s() -> u64 {
 }
 
 impl Adapter {
-    /// Why the broker, in this version, cannot run what needs these features; none if it can.
+    /// The reason why this version lacks one of `needs`, if it does.
     pub(crate) fn refusal(&self, version: &str, needs: &[Feature]) -> Option<&str> {
         let lacks = |unsupported: &&Unsupported| {
             needs.contains(&unsupported.feature) && unsupported.holds_for(version)
@@ -120,13 +119,13 @@ impl Adapter {
         Some(&unsupported.reason)
     }
 
-    /// Why the broker cannot be reached in this way; none if it can.
-    pub(crate) fn closed_to(&self, transport: Option<Transport>) -> Option<String> {
+    /// The reason why the transport is unavailable, if it is.
+    pub(crate) fn missing_listener(&self, transport: Option<Transport>) -> Option<String> {
         let transport = transport.filter(|wanted| !self.start.transports.contains_key(wanted))?;
         Some(format!("no {transport:?} listener is set up").to_lowercase())
     }
 
-    /// Every text in which placeholders are replaced, with where it stands.
+    /// Every string that may contain placeholders, with its key.
     fn texts(&self) -> Vec<(String, &str)> {
         let mut texts = Vec::new();
         let lists = [

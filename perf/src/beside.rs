@@ -1,8 +1,8 @@
-//! `perf beside`: what it costs those who are connected that the broker has other things to do.
+//! `perf beside`: the effect of background work on the latency of connected clients.
 //!
-//! The same messages flow at the same rate, once with nothing beside them and then with company: operators who look,
-//! another process that hashes passwords, clients that log in with passwords, clients about whom a server elsewhere is
-//! asked, clients that come over TLS. All take turns, and the tail of the latency is compared within each round.
+//! The same traffic runs alone and with each background load: API requests, password hashing in
+//! another process, password logins, external authentication and TLS handshakes. Runs are
+//! interleaved, and tail latency is compared within each round.
 
 mod answerer;
 mod company;
@@ -19,12 +19,12 @@ use shard_uring::raise_open_files;
 use tempfile::TempDir;
 
 use crate::build::{BROKER, GENERATOR, Programs};
-use crate::generator::{Aim, Generator};
+use crate::generator::{Generator, RunTarget};
 use crate::interrupt::Interrupt;
 use crate::machine::Machine;
 use crate::statistics::{median_of, ratio};
 
-use company::{COMPANIES, Company, Scene};
+use company::{BACKGROUNDS, Background, Setup};
 
 /// Measures what it costs those who are connected that the broker has other things to do
 ///
@@ -39,15 +39,15 @@ pub(crate) struct BesideOptions {
     seconds: u32,
     /// Only with these beside the messages, and with nothing
     #[arg(long, value_name = "COMPANY", value_delimiter = ',')]
-    only: Vec<Company>,
+    only: Vec<Background>,
 }
 
 /// One measurement.
 #[derive(Clone, Copy, Debug)]
-struct Felt {
+struct Sample {
     p50_ns: f64,
     p99_ns: f64,
-    /// What the company did in a second, and how often it failed.
+    /// Rate and failure count of the background operations.
     done_per_s: f64,
     failed: u64,
 }
@@ -62,20 +62,26 @@ pub(crate) fn run(options: &BesideOptions) -> Result<ExitCode> {
     let interrupt = Interrupt::watch()?;
     let programs = Programs::of([BROKER, GENERATOR], &interrupt)?;
     let generator = Generator::at(programs.path(GENERATOR)?.to_owned())?;
-    let is_wanted = |company: &Company| {
+    let is_wanted = |background: &Background| {
         let mut wanted = options.only.iter();
-        *company == Company::Nobody
+        *background == Background::Nobody
             || options.only.is_empty()
-            || wanted.any(|it| it == company || it.base() == *company)
+            || wanted.any(|it| it == background || it.base() == *background)
     };
-    let companies = COMPANIES.into_iter().filter(is_wanted);
-    let mut rows: Vec<_> = companies.map(|company| (company, Vec::new())).collect();
+    let backgrounds = BACKGROUNDS.into_iter().filter(is_wanted);
+    let mut rows: Vec<_> = backgrounds
+        .map(|background| (background, Vec::new()))
+        .collect();
     for round in 1..=options.rounds {
-        for (company, row) in &mut rows {
-            let company = *company;
-            eprint!("round {round} of {}, {}: ", options.rounds, company.title());
-            let scene = Scene::open(programs.path(BROKER)?, &generator, &interrupt)?;
-            let felt = measure(scene, company, options.seconds)?;
+        for (background, row) in &mut rows {
+            let background = *background;
+            eprint!(
+                "round {round} of {}, {}: ",
+                options.rounds,
+                background.title()
+            );
+            let setup = Setup::open(programs.path(BROKER)?, &generator, &interrupt)?;
+            let felt = measure(setup, background, options.seconds)?;
             eprintln!("p99 {}", Unit::Nanoseconds.format(felt.p99_ns));
             row.push(felt);
         }
@@ -84,27 +90,29 @@ pub(crate) fn run(options: &BesideOptions) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The messages, with company beside them from before the first to after the last.
-fn measure(scene: Scene<'_>, company: Company, seconds: u32) -> Result<Felt> {
+/// Measures the traffic while the background load runs throughout.
+fn measure(setup: Setup<'_>, background: Background, seconds: u32) -> Result<Sample> {
     let folder = TempDir::with_prefix("skein-perf-").context("make a folder")?;
-    let address = scene.broker.address;
-    let beside = scene.invite(company, seconds)?;
+    let address = setup.broker.address;
+    let beside = setup.start_background(background, seconds)?;
     let load = format!("p2p --pairs 20 -q 1 -s 256 -r 2000 -V 4 --warm-up 1s -d {seconds}s");
     let load = load.split(' ').map(str::to_owned).collect::<Vec<_>>();
-    let mut aim = Aim {
-        brokers: &mut [scene.broker],
+    let mut run_target = RunTarget {
+        brokers: &mut [setup.broker],
         addresses: &[address],
         seconds,
         json: &folder.path().join("report.json"),
     };
-    let report = scene.generator.run(&load, &mut aim, scene.interrupt)?;
+    let report = setup
+        .generator
+        .run(&load, &mut run_target, setup.interrupt)?;
     if report.verdict == Verdict::Violated {
         bail!("promises were broken: {:?}", report.checks.violations);
     }
     let measured = report.measured().next().context("nothing was measured")?;
     let felt = measured.felt().context("nothing was delivered")?;
     let done = beside.end()?;
-    Ok(Felt {
+    Ok(Sample {
         p50_ns: float(felt.p50_ns),
         p99_ns: float(felt.p99_ns),
         done_per_s: done.per_s,
@@ -112,28 +120,29 @@ fn measure(scene: Scene<'_>, company: Company, seconds: u32) -> Result<Felt> {
     })
 }
 
-/// A row for each company, with medians over the rounds.
-fn render(rows: &[(Company, Vec<Felt>)]) -> String {
+/// One row per background load, with medians over the rounds.
+fn render(rows: &[(Background, Vec<Sample>)]) -> String {
     let mut text = String::from(
         "| beside | that was, a second | failed | p50 | p99 | p99 to quiet | goal | |\n\
          | --- | ---: | ---: | ---: | ---: | ---: | --- | --- |\n",
     );
-    let p99 = |row: &[Felt]| row.iter().map(|it| Some(it.p99_ns)).collect::<Vec<_>>();
-    for (company, row) in rows {
-        let of = |figure: fn(&Felt) -> f64| median_of(row, figure);
-        let to = |base: Company| {
-            let base = rows.iter().find(|(company, _)| *company == base);
+    let p99 = |row: &[Sample]| row.iter().map(|it| Some(it.p99_ns)).collect::<Vec<_>>();
+    for (background, row) in rows {
+        let of = |figure: fn(&Sample) -> f64| median_of(row, figure);
+        let to = |base: Background| {
+            let base = rows.iter().find(|(background, _)| *background == base);
             base.and_then(|(_, base)| ratio(&p99(row), &p99(base)))
                 .unwrap_or(f64::NAN)
         };
-        let times = to(Company::Nobody);
+        let times = to(Background::Nobody);
         let failed = row.iter().map(|it| it.failed).sum::<u64>();
-        let (goal, is_reached) = company.goal(to(company.base()), of(|it| it.done_per_s), failed);
-        // A String takes everything.
+        let (goal, is_reached) =
+            background.goal(to(background.base()), of(|it| it.done_per_s), failed);
+        // Writing to a String cannot fail.
         _ = writeln!(
             text,
             "| {} | {} | {failed} | {} | {} | {times:.2}x | {goal} | {} |",
-            company.title(),
+            background.title(),
             Unit::Count.format(of(|it| it.done_per_s)),
             Unit::Nanoseconds.format(of(|it| it.p50_ns)),
             Unit::Nanoseconds.format(of(|it| it.p99_ns)),
@@ -151,8 +160,8 @@ fn render(rows: &[(Company, Vec<Felt>)]) -> String {
 mod tests {
     use super::*;
 
-    fn felt(p99_ns: f64, done_per_s: f64, failed: u64) -> Felt {
-        Felt {
+    fn felt(p99_ns: f64, done_per_s: f64, failed: u64) -> Sample {
+        Sample {
             p50_ns: 1e3,
             p99_ns,
             done_per_s,
@@ -190,7 +199,7 @@ mod tests {
             guests,
             shaken,
         ];
-        let rows = COMPANIES.into_iter().zip(rows).collect::<Vec<_>>();
+        let rows = BACKGROUNDS.into_iter().zip(rows).collect::<Vec<_>>();
         let text = render(&rows);
         let verdicts = text.lines().skip(2).map(|line| line.rsplit('|').nth(1));
         let verdicts = verdicts.flatten().map(str::trim).collect::<Vec<_>>();

@@ -21,7 +21,7 @@ use wire_message::Qos;
 use crate::adapter::{Folder, Found};
 use crate::build::{BROKER, GENERATOR, Programs};
 use crate::client::Client;
-use crate::generator::{Aim, Generator};
+use crate::generator::{Generator, RunTarget};
 use crate::interrupt::Interrupt;
 use crate::machine::Machine;
 use crate::process::Running;
@@ -136,7 +136,7 @@ impl Bench {
         } else {
             for number in 0..PUBLISHERS {
                 let (name, filter) = (format!("away-{number}"), format!("out/{number}"));
-                Client::leave_session(broker.address, &name, &filter, Qos::AtLeastOnce)?;
+                Client::create_offline_session(broker.address, &name, &filter, Qos::AtLeastOnce)?;
             }
         }
         let started = Instant::now();
@@ -178,13 +178,13 @@ impl Bench {
         seconds: u32,
     ) -> Result<Report> {
         let folder = TempDir::with_prefix("skein-perf-").context("make a folder")?;
-        let mut aim = Aim {
+        let mut run_target = RunTarget {
             brokers,
             addresses: &[address],
             seconds,
             json: &folder.path().join("report.json"),
         };
-        let report = self.generator.run(load, &mut aim, &self.interrupt)?;
+        let report = self.generator.run(load, &mut run_target, &self.interrupt)?;
         ensure!(
             report.verdict != Verdict::Violated,
             "violations: {:?}",

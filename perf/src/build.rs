@@ -37,13 +37,13 @@ impl Target {
     }
 }
 
-/// The broker as users have it.
+/// The broker executable.
 pub(crate) const BROKER: Program = Program {
     package: "broker-server",
     target: Target::Bin("skein"),
 };
 
-/// The load generator as users have it.
+/// The load generator executable.
 pub(crate) const GENERATOR: Program = Program {
     package: "loadgen-cli",
     target: Target::Bin("loadgen"),
@@ -80,11 +80,11 @@ impl Profile {
     }
 }
 
-/// Where the programs built so far are.
+/// Paths of the built programs.
 #[derive(Debug, Default)]
 pub(crate) struct Programs(BTreeMap<Program, PathBuf>);
 
-/// A line of what cargo says of its work.
+/// A JSON message from cargo.
 #[derive(Deserialize)]
 struct Line {
     reason: String,
@@ -116,12 +116,12 @@ impl Programs {
 
     /// Builds further programs.
     ///
-    /// Features of libraries, and with them the results, must not depend on what else is measured. So all have the features
-    /// of the workspace, and share what is compiled with `scripts/test`.
+    /// Results must not depend on which programs are selected, so all use the workspace's features
+    /// and share build artifacts with `scripts/test`.
     ///
     /// # Errors
     ///
-    /// If one does not compile (the compiler has said why), or the user interrupts.
+    /// If the build fails or is interrupted.
     pub(crate) fn add(
         &mut self,
         programs: impl IntoIterator<Item = Program>,
@@ -145,7 +145,7 @@ impl Programs {
             .current_dir(root())
             .env_clear()
             .envs(env::vars_os().filter(|(name, _)| !is_about_this_package(name)))
-            // An incremental build is split finely, and slower for it.
+            // Incremental builds use more codegen units and produce slower code.
             .envs((profile != Profile::Dev).then_some(("CARGO_INCREMENTAL", "0")))
             .stdin(Stdio::null())
             .stderr(Stdio::inherit())
@@ -153,10 +153,10 @@ impl Programs {
             .context("run cargo")?;
         interrupt.check()?;
         ensure!(output.status.success(), "the build failed, see above");
-        let said = String::from_utf8_lossy(&output.stdout);
+        let printed = String::from_utf8_lossy(&output.stdout);
         for program in programs {
             let (package, (_, name)) = (program.package, program.target.selection());
-            let path = executable(&said, package, name)
+            let path = executable(&printed, package, name)
                 .with_context(|| format!("cargo does not say where {name} of {package} is"))?;
             self.0.insert(program, path);
         }
@@ -189,13 +189,13 @@ pub(crate) fn compiler() -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// The tool that cargo names to programs that it runs, else the one on the path.
+/// The tool named by cargo's environment variable, or else the one in `PATH`.
 fn tool(variable: &str, name: &str) -> OsString {
     env::var_os(variable).unwrap_or_else(|| name.into())
 }
 
-/// Whether a variable is one with which cargo tells a program that it runs about its package. The build script of `ring` watches
-/// them: passed on, they would have all that needs it compiled anew, and once more by the next build without them.
+/// Whether cargo set this variable to describe the running package. The build script of `ring`
+/// tracks these, so passing them on would rebuild its dependents now and again in the next build.
 fn is_about_this_package(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
     name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
@@ -206,11 +206,11 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// A package's program of this name among the lines that cargo said.
-fn executable(said: &str, package: &str, name: &str) -> Option<PathBuf> {
+/// Finds a package's executable in cargo's output.
+fn executable(printed: &str, package: &str, name: &str) -> Option<PathBuf> {
     // A package's name is its path.
     let manifest = format!("-{package}-Cargo.toml");
-    let lines = said
+    let lines = printed
         .lines()
         .filter_map(|line| serde_json::from_str(line).ok());
     let mut built = lines.filter(|line: &Line| {
@@ -230,15 +230,15 @@ mod tests {
 
     #[test]
     fn the_program_is_found_among_libraries_and_others() {
-        let said = r#"{"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"cost"},"executable":null}
+        let printed = r#"{"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"cost"},"executable":null}
 {"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"other"},"executable":"/a/other-1"}
 {"reason":"compiler-artifact","manifest_path":"/a/c/Cargo.toml","target":{"name":"cost"},"executable":"/a/cost-2"}
 {"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"cost"},"executable":"/a/cost-1"}
 {"reason":"build-script-executed","package_id":"x"}
 {"reason":"build-finished","success":true}
 "#;
-        assert_eq!(executable(said, "a-b", "cost"), Some("/a/cost-1".into()));
-        assert_eq!(executable(said, "a-b", "none"), None);
+        assert_eq!(executable(printed, "a-b", "cost"), Some("/a/cost-1".into()));
+        assert_eq!(executable(printed, "a-b", "none"), None);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A client over a socket that blocks, for traffic that goes step by step.
+//! A blocking MQTT client for lockstep traffic.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -11,23 +11,22 @@ use wire_mqtt::{
     Version,
 };
 
-/// How long an answer may take.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
+/// Read timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const DISCONNECT: [u8; 2] = [0xe0, 0];
 
-/// A client of MQTT 3.1.1 that was greeted.
+/// A connected MQTT 3.1.1 client.
 #[derive(Debug)]
 pub(crate) struct Client(TcpStream);
 
 impl Client {
-    /// Has the broker make a session that outlives its connection and gets what is published to
-    /// `filter`, and leaves.
+    /// Creates a persistent session subscribed to `filter`, and disconnects.
     ///
     /// # Errors
     ///
     /// If the broker refuses, or does not answer in time.
-    pub(crate) fn leave_session(
+    pub(crate) fn create_offline_session(
         address: SocketAddr,
         name: &str,
         filter: &str,
@@ -35,10 +34,10 @@ impl Client {
     ) -> Result<()> {
         let mut connect = Connect::new(Version::V311, name);
         connect.clean_start = false;
-        let mut client = Self::greet(address, &connect)?;
+        let mut client = Self::handshake(address, &connect)?;
         client.subscribe(filter, qos)?;
         client.send(&DISCONNECT)?;
-        // The end of the stream: the broker knows that the client is away.
+        // End of stream confirms that the broker has processed the DISCONNECT.
         let left = client.0.read(&mut [0]).context("leave")?;
         ensure!(left == 0, "something comes after DISCONNECT");
         Ok(())
@@ -50,13 +49,13 @@ impl Client {
     ///
     /// If the broker refuses, or does not answer in time.
     pub(crate) fn connect(address: SocketAddr, name: &str) -> Result<Self> {
-        Self::greet(address, &Connect::new(Version::V311, name))
+        Self::handshake(address, &Connect::new(Version::V311, name))
     }
 
-    fn greet(address: SocketAddr, connect: &Connect<'_>) -> Result<Self> {
+    fn handshake(address: SocketAddr, connect: &Connect<'_>) -> Result<Self> {
         let stream = TcpStream::connect(address).context("connect")?;
         stream.set_nodelay(true).context("connect")?;
-        let time = Some(ANSWER_TIME);
+        let time = Some(RESPONSE_TIMEOUT);
         stream.set_read_timeout(time).context("connect")?;
         let mut client = Self(stream);
         let connect = encoded(&Packet::Connect(*connect))?;
@@ -80,11 +79,11 @@ impl Client {
     /// # Errors
     ///
     /// If the connection is gone, or the id is 0.
-    pub(crate) fn begin_to_subscribe(&mut self, id: u16, filter: &str) -> Result<()> {
+    pub(crate) fn send_subscribe(&mut self, id: u16, filter: &str) -> Result<()> {
         self.send(&subscribe(id, filter, Qos::AtMostOnce)?)
     }
 
-    /// The same connection once more, so that one thread sends and another one receives.
+    /// Clones the socket, so that separate threads can send and receive.
     ///
     /// # Errors
     ///
@@ -143,7 +142,7 @@ fn subscribe(id: u16, filter: &str, qos: Qos) -> Result<Vec<u8>> {
 ///
 /// # Errors
 ///
-/// If it has something that 3.1.1 has no place for.
+/// If MQTT 3.1.1 cannot encode it.
 pub(crate) fn encoded(packet: &Packet<'_>) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     packet.encode(Version::V311, &mut bytes)?;

@@ -1,7 +1,7 @@
-//! `perf cluster`: what it costs that clients of one broker are on several nodes.
+//! `perf cluster`: the overhead of spreading clients over several nodes.
 //!
-//! All nodes run on this machine, with one shard each, so that counts and processor time are those of a
-//! cluster and only the network is missing. What is compared is measured in the same rounds.
+//! All nodes run locally with one shard each, so counts and CPU time are realistic but there is no
+//! physical network. Compared values come from the same round.
 
 mod forwarding;
 mod joining;
@@ -52,14 +52,14 @@ pub(crate) struct ClusterOptions {
     compress: bool,
 }
 
-/// Clients that say little, so that each message comes alone.
+/// A low rate per client, so that messages are not batched.
 pub(crate) const SPARSE: Load = Load {
     name: "that comes alone, QoS 1",
     pairs: 2_000,
     arguments: &["-q", "1", "--rate", "8000", "-s", "256"],
 };
 
-/// Among many, messages go at full speed, so that processors have nothing else to do, and packets come by the hundred.
+/// The batched loads saturate the processors and send packets by the hundred.
 const LOADS: [Load; 4] = [
     Load {
         name: "that comes alone, QoS 0",
@@ -79,7 +79,7 @@ const LOADS: [Load; 4] = [
     },
 ];
 
-/// Everything once.
+/// The results of one round.
 #[derive(Clone, Copy, Debug)]
 struct Round {
     forwarding: [Forwarding; LOADS.len()],

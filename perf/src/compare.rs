@@ -117,7 +117,7 @@ pub(crate) fn run(options: &CompareOptions) -> Result<ExitCode> {
     })
 }
 
-/// What is to be done; signals are watched from here on.
+/// Builds the plan and starts watching signals.
 fn rounds(options: &CompareOptions, out: &Path) -> Result<Rounds> {
     let generator = match &options.loadgen {
         Some(path) => path.clone(),
@@ -138,7 +138,7 @@ fn rounds(options: &CompareOptions, out: &Path) -> Result<Rounds> {
     })
 }
 
-/// Does it, and puts together what readers need to know.
+/// Runs the plan and assembles the report.
 fn compare(rounds: &Rounds, targets: &[Target], baseline: Option<String>) -> Comparison {
     let machine = Machine::describe();
     let started = SystemTime::now()
@@ -167,7 +167,7 @@ fn compare(rounds: &Rounds, targets: &[Target], baseline: Option<String>) -> Com
     }
 }
 
-/// How this program was started; where it is on this machine helps nobody to repeat it.
+/// The command line, without the machine-specific directory of the program.
 fn command() -> Vec<String> {
     let mut words = std::env::args();
     let program = words.next().unwrap_or_default();
@@ -175,7 +175,7 @@ fn command() -> Vec<String> {
     core::iter::once(name).chain(words).collect()
 }
 
-/// The relay and the brokers asked for, whether they are here or not.
+/// The relay and the requested brokers, installed or not.
 fn targets(options: &CompareOptions) -> Result<Vec<Target>> {
     let folder = Folder::default();
     let mut targets = Vec::new();
@@ -209,7 +209,7 @@ fn baseline(options: &CompareOptions, targets: &[Target]) -> Result<Option<Strin
     }
 }
 
-/// What git says that this repository is at; programs may have been built from something else.
+/// The checkout's git revision. The programs may have been built from another.
 fn revision() -> Option<String> {
     let mut command = Command::new("git");
     command.args([

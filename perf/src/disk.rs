@@ -1,8 +1,8 @@
-//! `perf disk`: what is stored before it is acknowledged, next to what the disk allows.
+//! `perf disk`: durable acknowledgements compared with the disk's limit.
 //!
-//! The release broker takes QoS 1 messages for sessions that are away, and acknowledges none that is
-//! not synced. Then a bare loop puts groups of the same bytes into `RocksDB` and syncs each. They take
-//! turns on the same disk, so that their ratio says something when neither figure does.
+//! The release broker receives QoS 1 messages for offline sessions and syncs before acknowledging.
+//! A bare loop then writes and syncs groups of the same size with `RocksDB`. Both alternate on one
+//! disk, so their ratio is meaningful even if the absolute values are not.
 
 mod bound;
 mod stored;
@@ -23,7 +23,7 @@ use crate::interrupt::Interrupt;
 use bound::Bound;
 use stored::{Load, Stored};
 
-/// The bare loop is one way of the store's own benchmark.
+/// The bare loop is a mode of the store's benchmark.
 const LOOP: Program = Program {
     package: "store-rocks",
     target: Target::Bench("group_commit"),
@@ -56,7 +56,7 @@ pub(crate) struct DiskOptions {
     windows: Vec<u32>,
 }
 
-/// Both ways in one round.
+/// The broker's and the loop's results in one round.
 #[derive(Clone, Copy, Debug)]
 struct Pair {
     stored: Stored,
@@ -102,12 +102,12 @@ pub(crate) fn run(options: &DiskOptions) -> Result<ExitCode> {
 }
 
 impl Pair {
-    /// The part of the disk's rate that the broker reaches.
+    /// The broker's throughput as a fraction of the disk's.
     fn share(&self) -> f64 {
         self.stored.per_s / self.bound.per_s
     }
 
-    /// How many times as long as a sync an acknowledgement takes, of the slowest hundredth.
+    /// The ratio of acknowledgement p99 to sync p99.
     fn delay(&self) -> f64 {
         self.stored.p99_ns / self.bound.p99_ns
     }

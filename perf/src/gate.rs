@@ -1,4 +1,4 @@
-//! `perf gate`: figures that noise cannot blur, against the baseline in `perf/baseline.toml`.
+//! `perf gate`: compares noise-resistant figures with the baseline in `perf/baseline.toml`.
 //!
 //! Counts, not times: they are the same on a busy machine. `catalogue.rs` lists what is measured,
 //! `allocated.rs`, `callgrind.rs`, `memory.rs`, `stored.rs` and `system_calls.rs` measure it, `judge.rs`
@@ -39,15 +39,15 @@ use crate::interrupt::Interrupt;
 
 pub(crate) use callgrind::{COUNTED, Operations, measure as count_instructions};
 pub(crate) use catalogue::ENGINE;
-pub(crate) use crowd::Crowd;
+pub(crate) use crowd::IdleClients;
 pub(crate) use memory::{Connection, connection};
 
 use baseline::Baseline;
 use figure::Figure;
 use judge::{Judgement, Row};
-use source::{Plant, Source};
+use source::{InjectedCost, Source};
 
-/// Exit code when a figure is worse than it may be; 2 is a wrong command line.
+/// Exit code for a regression; 2 is a usage error.
 const WORSE: u8 = 3;
 
 /// How often a figure of a running broker is measured before it fails.
@@ -84,7 +84,7 @@ pub(crate) struct GateOptions {
     build: bool,
     /// Have counted programs do more than they should, to see the gate fail
     #[arg(long, hide = true, conflicts_with = "update")]
-    plant: Option<Plant>,
+    plant: Option<InjectedCost>,
 }
 
 /// What `--json` writes.
@@ -100,8 +100,8 @@ struct Document<'a> {
 ///
 /// # Errors
 ///
-/// If the baseline cannot be read or names what is no figure, nothing is selected, something cannot
-/// be built, or an update is refused.
+/// If the baseline is unreadable or has unknown figures, nothing is selected, a build fails, or an
+/// update is refused.
 pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
     let sources = catalogue::sources();
     let all: Vec<Figure> = sources.iter().flat_map(Source::figures).collect();
@@ -163,7 +163,7 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
 fn rows(
     sources: &[Source],
     chosen: &dyn Fn(&str) -> bool,
-    plant: Option<Plant>,
+    plant: Option<InjectedCost>,
     baseline: &Baseline,
 ) -> Result<Vec<Row>> {
     let judge = |(figure, value)| judge::judge(figure, value, baseline);
@@ -192,7 +192,7 @@ fn rows(
 fn measure(
     sources: &[Source],
     chosen: &dyn Fn(&str) -> bool,
-    plant: Option<Plant>,
+    plant: Option<InjectedCost>,
 ) -> Result<Vec<(Figure, Result<f64>)>> {
     let interrupt = Interrupt::watch()?;
     let needed = |source: &&Source| source.figures().iter().any(|figure| chosen(&figure.name));

@@ -14,15 +14,15 @@ use crate::interrupt::Interrupt;
 use crate::process::{Group, Running};
 use crate::rest::Hold;
 
-/// Time beyond the measured one that a run may take: connecting, warming up, draining.
+/// Extra time for connecting, warm-up and draining.
 ///
-/// More than the minute after which the load generator itself gives clients up, so that it can say so.
-const TIME_BEYOND: Duration = Duration::from_secs(90);
+/// Exceeds the generator's own one-minute timeout, so that it can report the failure.
+const TIME_MARGIN: Duration = Duration::from_secs(90);
 
-/// How often a run is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Exit code of a run that found violations: its report is whole.
+/// Exit code of a run that found violations but wrote a complete report.
 const VIOLATIONS: i32 = 2;
 
 /// The load generator.
@@ -32,11 +32,11 @@ pub(crate) struct Generator {
     pub(crate) version: String,
 }
 
-/// What a run needs to know besides its load.
-pub(crate) struct Aim<'a> {
-    /// All that is measured.
+/// The brokers, duration and report path of a run.
+pub(crate) struct RunTarget<'a> {
+    /// The monitored processes.
     pub(crate) brokers: &'a mut [Running],
-    /// Where clients connect, in turn.
+    /// Listener addresses, used round robin.
     pub(crate) addresses: &'a [SocketAddr],
     pub(crate) seconds: u32,
     /// Where its report goes.
@@ -48,7 +48,7 @@ impl Generator {
     ///
     /// # Errors
     ///
-    /// If it is not there or does not tell its version.
+    /// If it is missing or reports no version.
     pub(crate) fn at(program: PathBuf) -> Result<Self> {
         let output = Command::new(&program).arg("--version").output();
         let output = output.with_context(|| {
@@ -66,18 +66,17 @@ impl Generator {
     ///
     /// # Errors
     ///
-    /// If the run cannot be made, takes too long, the broker ends, or somebody interrupts.
+    /// If the run fails, times out or is interrupted, or the broker exits.
     pub(crate) fn run(
         &self,
         load: &[String],
-        aim: &mut Aim<'_>,
+        run_target: &mut RunTarget<'_>,
         interrupt: &Interrupt,
     ) -> Result<Report> {
-        self.run_until(load, aim, interrupt, None)
+        self.run_until(load, run_target, interrupt, None)
     }
 
-    /// The same for connections that are held: ends the run when the brokers' memory has come to rest, or when its
-    /// own time is over.
+    /// Like [`Self::run`], but ends early once the brokers' memory is stable.
     ///
     /// # Errors
     ///
@@ -85,7 +84,7 @@ impl Generator {
     pub(crate) fn hold(
         &self,
         load: &[String],
-        aim: &mut Aim<'_>,
+        run_target: &mut RunTarget<'_>,
         interrupt: &Interrupt,
     ) -> Result<Report> {
         let listener = TcpListener::bind("127.0.0.1:0").context("find a free port")?;
@@ -94,8 +93,8 @@ impl Generator {
         let metrics_words = ["--interval", "200ms", "--prometheus", &metrics.to_string()];
         let mut load = load.to_vec();
         load.extend(metrics_words.map(str::to_owned));
-        let mut report = self.run_until(&load, aim, interrupt, Some(Hold::new(metrics)))?;
-        // It was, and nothing is missing for it.
+        let mut report = self.run_until(&load, run_target, interrupt, Some(Hold::new(metrics)))?;
+        // The interrupt was deliberate.
         let is_expected = |warning: &String| warning.starts_with("interrupted after");
         report.warnings.retain(|warning| !is_expected(warning));
         Ok(report)
@@ -104,54 +103,59 @@ impl Generator {
     fn run_until(
         &self,
         load: &[String],
-        aim: &mut Aim<'_>,
+        run_target: &mut RunTarget<'_>,
         interrupt: &Interrupt,
         mut hold: Option<Hold>,
     ) -> Result<Report> {
-        let log_path = aim.json.with_extension("log");
+        let log_path = run_target.json.with_extension("log");
         let log =
             File::create(&log_path).with_context(|| format!("make {}", log_path.display()))?;
-        _ = fs::remove_file(aim.json);
-        let mut command = self.command(load, aim);
+        _ = fs::remove_file(run_target.json);
+        let mut command = self.command(load, run_target);
         command
             .stdin(Stdio::null())
             .stdout(log.try_clone().context("make a log")?)
             .stderr(log);
         let mut child = Group::start(&mut command).context("run the load generator")?;
-        let deadline = Instant::now() + Duration::from_secs(aim.seconds.into()) + TIME_BEYOND;
+        let deadline =
+            Instant::now() + Duration::from_secs(run_target.seconds.into()) + TIME_MARGIN;
         let status = loop {
             if let Some(status) = child.status().context("wait for the load generator")? {
                 break status;
             }
-            let stop = if interrupt.came() {
+            let stop = if interrupt.is_set() {
                 Some("interrupted".to_owned())
             } else if Instant::now() > deadline {
                 Some("the load generator does not come to an end".to_owned())
             } else {
-                let mut brokers = aim.brokers.iter_mut();
+                let mut brokers = run_target.brokers.iter_mut();
                 brokers.find_map(|broker| {
                     let end = broker.ended()?;
-                    Some(format!("it {end} under load:\n{}", broker.log_end()))
+                    Some(format!("it {end} under load:\n{}", broker.log_tail()))
                 })
             };
             if let Some(reason) = stop {
                 bail!(reason);
             }
-            if hold.as_mut().is_some_and(|hold| hold.is_over(aim.brokers)) {
-                child.ask_to_end();
+            if hold
+                .as_mut()
+                .is_some_and(|hold| hold.is_over(run_target.brokers))
+            {
+                child.request_exit();
                 hold = None;
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         };
         if !(status.success() || status.code() == Some(VIOLATIONS)) {
             bail!("the load generator {status}: {}", last_line(&log_path));
         }
-        let text = fs::read_to_string(aim.json).context("read the load generator's report")?;
+        let text =
+            fs::read_to_string(run_target.json).context("read the load generator's report")?;
         Report::from_json(&text).context("read the load generator's report")
     }
 
-    fn command(&self, load: &[String], aim: &Aim<'_>) -> Command {
-        let addresses = aim.addresses.iter().map(SocketAddr::to_string);
+    fn command(&self, load: &[String], run_target: &RunTarget<'_>) -> Command {
+        let addresses = run_target.addresses.iter().map(SocketAddr::to_string);
         let mut command = Command::new(&self.program);
         command
             .args(load)
@@ -159,15 +163,15 @@ impl Generator {
             .arg(addresses.collect::<Vec<_>>().join(","))
             .arg("--quiet")
             .arg("--json")
-            .arg(aim.json);
-        for pid in aim.brokers.iter().flat_map(Running::pids) {
+            .arg(run_target.json);
+        for pid in run_target.brokers.iter().flat_map(Running::pids) {
             command.arg("--broker-pid").arg(pid.to_string());
         }
         command
     }
 }
 
-/// The last line that says something.
+/// The last non-empty line.
 fn last_line(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap_or_default();
     let line = text.lines().rev().find(|line| !line.trim().is_empty());

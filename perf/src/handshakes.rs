@@ -1,8 +1,8 @@
-//! `perf handshakes`: how many clients the broker lets in with a second of processor time, next to the signatures that
-//! `openssl speed` makes in one.
+//! `perf handshakes`: connections per CPU-second, compared with the signature rate of
+//! `openssl speed`.
 //!
-//! A signature is what no whole handshake can do without, so the ratio says what all the rest of it costs, on any machine. All that is
-//! compared runs on the same processor, in turns.
+//! Every full handshake needs a signature, so the ratio shows the remaining overhead on any
+//! machine. All measurements alternate on one processor.
 
 use std::fmt::Write as _;
 use std::process::{Command, ExitCode};
@@ -18,14 +18,14 @@ use tempfile::TempDir;
 
 use crate::adapter::{Folder, Found, Transport};
 use crate::build::{BROKER, GENERATOR, Programs};
-use crate::generator::{Aim, Generator};
+use crate::generator::{Generator, RunTarget};
 use crate::interrupt::Interrupt;
 use crate::machine::{Machine, first_processor};
 use crate::process::Running;
 use crate::statistics::{median_of, ratio};
 use crate::watched;
 
-/// A broker with the transports that are measured, and as it is by default otherwise.
+/// Default settings with the measured listeners.
 const CONFIG: &str = "\
 node.data_dir = \"{data}\"
 listeners.tcp.default.bind = \"127.0.0.1:{port}\"
@@ -41,8 +41,8 @@ api.bind = \"127.0.0.1:{port2}\"
 log.level = warning
 ";
 
-/// How clients come: each again as soon as it was let in and has gone. They are few, so that all have a session to resume when the
-/// warm-up is over.
+/// Clients reconnect in a loop. There are few, so that each has a TLS session to resume after the
+/// warm-up.
 const LOAD: &str = "connect --mode cycle -c 20 -V 4 --warm-up 1s";
 
 /// The least share of handshakes that must be of the kind that is measured.
@@ -68,11 +68,11 @@ pub(crate) struct HandshakesOptions {
     seconds: u32,
 }
 
-/// What a client does before MQTT begins.
+/// One kind of connection setup.
 #[derive(Clone, Copy, Debug)]
-struct Greeting {
+struct Case {
     title: &'static str,
-    /// None: nothing, and what remains is the cost of connecting.
+    /// `None` for plain TCP.
     handshake: Option<Handshake>,
 }
 
@@ -84,26 +84,26 @@ struct Handshake {
     is_resumed: bool,
 }
 
-/// In the order in which they are measured.
-const GREETINGS: [Greeting; 7] = [
-    Greeting {
+/// In measurement order.
+const CASES: [Case; 7] = [
+    Case {
         title: "plain TCP, no handshake",
         handshake: None,
     },
-    Greeting::new("TLS 1.3, whole", Transport::Ssl, "tlsv1.3", false),
-    Greeting::new("TLS 1.3, resumed", Transport::Ssl, "tlsv1.3", true),
-    Greeting::new("TLS 1.2, whole", Transport::Ssl, "tlsv1.2", false),
-    Greeting::new("TLS 1.2, resumed", Transport::Ssl, "tlsv1.2", true),
-    Greeting::new("QUIC, whole", Transport::Quic, "tlsv1.3", false),
-    Greeting::new("QUIC, resumed", Transport::Quic, "tlsv1.3", true),
+    Case::new("TLS 1.3, whole", Transport::Ssl, "tlsv1.3", false),
+    Case::new("TLS 1.3, resumed", Transport::Ssl, "tlsv1.3", true),
+    Case::new("TLS 1.2, whole", Transport::Ssl, "tlsv1.2", false),
+    Case::new("TLS 1.2, resumed", Transport::Ssl, "tlsv1.2", true),
+    Case::new("QUIC, whole", Transport::Quic, "tlsv1.3", false),
+    Case::new("QUIC, resumed", Transport::Quic, "tlsv1.3", true),
 ];
 
-/// What one round found, each for a second of processor time.
+/// The rates of one round, per CPU-second.
 #[derive(Clone, Copy, Debug)]
 struct Round {
     signatures: f64,
-    /// By greeting.
-    clients: [f64; GREETINGS.len()],
+    /// Indexed like [`CASES`].
+    clients: [f64; CASES.len()],
 }
 
 /// Measures, and prints a table.
@@ -114,7 +114,7 @@ struct Round {
 pub(crate) fn run(options: &HandshakesOptions) -> Result<ExitCode> {
     raise_open_files().context("raise the limit of open files")?;
     let interrupt = Interrupt::watch()?;
-    // Says at once if it is missing.
+    // Fail early if `openssl` is missing.
     signatures_per_s(&interrupt)?;
     let programs = Programs::of([BROKER, GENERATOR], &interrupt)?;
     let generator = Generator::at(programs.path(GENERATOR)?.to_owned())?;
@@ -126,15 +126,15 @@ pub(crate) fn run(options: &HandshakesOptions) -> Result<ExitCode> {
         eprint!("round {number} of {}: ", options.rounds);
         let mut round = Round {
             signatures: on_last_processor(|| signatures_per_s(&interrupt))?,
-            clients: [0.0; GREETINGS.len()],
+            clients: [0.0; CASES.len()],
         };
         eprint!("{} signatures", Unit::Count.format(round.signatures));
-        for (greeting, clients) in GREETINGS.iter().zip(&mut round.clients) {
+        for (case, clients) in CASES.iter().zip(&mut round.clients) {
             let broker = on_last_processor(|| Running::broker(&adapter, &found, &interrupt));
             let broker = broker.context("start the broker")?;
-            let measured = greeting.measure(broker, &generator, options.seconds, &interrupt);
-            *clients = measured.with_context(|| greeting.title)?;
-            eprint!(", {} {}", greeting.title, Unit::Count.format(*clients));
+            let measured = case.measure(broker, &generator, options.seconds, &interrupt);
+            *clients = measured.with_context(|| case.title)?;
+            eprint!(", {} {}", case.title, Unit::Count.format(*clients));
         }
         eprintln!();
         rounds.push(round);
@@ -143,7 +143,7 @@ pub(crate) fn run(options: &HandshakesOptions) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Does something, and has what it starts stay at the last processor: the load comes from the first.
+/// Runs `start`, pinning its child processes to the last processor. The load uses the first.
 pub(crate) fn on_last_processor<T: Send>(start: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     let last = available_cores().pop().context("there is a processor")?;
     thread::scope(|scope| {
@@ -155,8 +155,7 @@ pub(crate) fn on_last_processor<T: Send>(start: impl FnOnce() -> Result<T> + Sen
     })
 }
 
-/// Signatures with the key that the broker's certificate has, as the command `openssl speed` counts them: in a second of processor
-/// time.
+/// Signatures per CPU-second from `openssl speed`, for the key type of the broker's certificate.
 fn signatures_per_s(interrupt: &Interrupt) -> Result<f64> {
     let mut command = Command::new("openssl");
     command.args([
@@ -166,17 +165,17 @@ fn signatures_per_s(interrupt: &Interrupt) -> Result<f64> {
         &SIGNING_S.to_string(),
         "ecdsap256",
     ]);
-    let said = watched::run(&mut command, SIGNING_TIME, interrupt)?;
-    signatures(&said).context("openssl speed does not tell how many signatures it makes")
+    let printed = watched::run(&mut command, SIGNING_TIME, interrupt)?;
+    signatures(&printed).context("openssl speed does not tell how many signatures it makes")
 }
 
 /// The fourth field of a line such as `+F4:3:256:25240.0:9320.0`: signatures, then verifications.
-fn signatures(said: &str) -> Option<f64> {
-    let line = said.lines().find(|line| line.starts_with("+F"))?;
+fn signatures(printed: &str) -> Option<f64> {
+    let line = printed.lines().find(|line| line.starts_with("+F"))?;
     line.split(':').nth(3)?.parse().ok()
 }
 
-impl Greeting {
+impl Case {
     const fn new(
         title: &'static str,
         through: Transport,
@@ -191,7 +190,7 @@ impl Greeting {
         Self { title, handshake }
     }
 
-    /// Clients that a fresh broker lets in with a second of processor time.
+    /// Connections that a fresh broker accepts per CPU-second.
     fn measure(
         self,
         mut broker: Running,
@@ -202,7 +201,7 @@ impl Greeting {
         let folder = TempDir::with_prefix("skein-perf-").context("make a folder")?;
         let mut load = format!("{LOAD} -d {seconds}s");
         if let Some(processor) = first_processor() {
-            // A String takes everything.
+            // Writing to a String cannot fail.
             _ = write!(load, " --cpus {processor}");
         }
         let mut address = broker.address;
@@ -219,21 +218,21 @@ impl Greeting {
                 " {transport} --tls-version {version} --tls-resumption {is_resumed}"
             );
         }
-        let mut aim = Aim {
+        let mut run_target = RunTarget {
             brokers: core::slice::from_mut(&mut broker),
             addresses: &[address],
             seconds,
             json: &folder.path().join("report.json"),
         };
         let load: Vec<_> = load.split(' ').map(str::to_owned).collect();
-        let report = generator.run(&load, &mut aim, interrupt)?;
+        let report = generator.run(&load, &mut run_target, interrupt)?;
         let violation = report.checks.violations.first();
         ensure!(violation.is_none(), "a promise was broken: {violation:?}");
         let stage = report.measured().next().context("nothing was measured")?;
         self.read(stage)
     }
 
-    /// The same from what the load generator says.
+    /// Computes that rate from a stage of the report.
     fn read(self, stage: &Stage) -> Result<f64> {
         let connections = &stage.connections;
         let (whole, resumed) = (connections.tls_full, connections.tls_resumed);
@@ -250,7 +249,7 @@ impl Greeting {
     }
 }
 
-/// A row for each greeting, with medians over the rounds; ratios are taken within rounds.
+/// One row per case, with medians over the rounds; ratios are taken within rounds.
 fn render(rounds: &[Round]) -> String {
     let signatures = median_of(rounds, |round| round.signatures);
     let mut text = format!(
@@ -259,14 +258,14 @@ fn render(rounds: &[Round]) -> String {
         Unit::Count.format(signatures)
     );
     let per_s: Vec<_> = rounds.iter().map(|round| Some(round.signatures)).collect();
-    for (index, greeting) in GREETINGS.iter().enumerate() {
+    for (index, case) in CASES.iter().enumerate() {
         let clients: Vec<_> = rounds.iter().map(|it| Some(it.clients[index])).collect();
         let times = ratio(&clients, &per_s).unwrap_or(f64::NAN);
-        // A String takes everything.
+        // Writing to a String cannot fail.
         _ = writeln!(
             text,
             "| {} | {} | {times:.3}x |",
-            greeting.title,
+            case.title,
             Unit::Count.format(median_of(rounds, |round| round.clients[index])),
         );
     }
@@ -280,8 +279,8 @@ mod tests {
 
     #[test]
     fn signatures_are_told_from_verifications() {
-        let said = "+DT:ecdsap256:1\n+R9:25240:ecdsap256:1.0\n+F4:3:256:25240.0:9320.0\n";
-        assert_eq!(signatures(said), Some(25_240.0));
+        let printed = "+DT:ecdsap256:1\n+R9:25240:ecdsap256:1.0\n+F4:3:256:25240.0:9320.0\n";
+        assert_eq!(signatures(printed), Some(25_240.0));
         assert_eq!(signatures("+F4:3:256\n"), None);
     }
 
@@ -300,7 +299,7 @@ mod tests {
             }),
             ..Stage::default()
         };
-        let [plain, whole, resumed, ..] = GREETINGS;
+        let [plain, whole, resumed, ..] = CASES;
         assert_eq!(whole.read(&stage(1000, 0)).ok(), Some(500.0));
         assert_eq!(resumed.read(&stage(5, 995)).ok(), Some(500.0));
         let error = resumed.read(&stage(500, 500)).expect_err("half is whole");
@@ -315,7 +314,7 @@ mod tests {
     fn ratios_are_taken_within_rounds() {
         let round = |signatures, clients| Round {
             signatures,
-            clients: [clients; GREETINGS.len()],
+            clients: [clients; CASES.len()],
         };
         let text = render(&[round(100.0, 20.0), round(1000.0, 200.0), round(50.0, 10.0)]);
         assert!(text.contains("makes 100 signatures"), "{text}");

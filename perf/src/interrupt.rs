@@ -1,4 +1,4 @@
-//! Ctrl-C and its like: noted, so that what was started is ended before this program is.
+//! Signal handling, so that child processes are stopped before this program exits.
 
 use std::fs;
 use std::process;
@@ -10,19 +10,19 @@ use anyhow::{Context, Result, bail};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-/// The exit code of a program that somebody interrupted, as shells have it.
+/// The conventional exit code after SIGINT.
 pub(crate) const INTERRUPTED: u8 = 130;
 
-/// Signals after which this program goes, whatever it leaves behind.
+/// Number of signals after which this program exits without cleanup.
 const SIGNALS_MAX: u32 = 3;
 
-/// Whether somebody wants this program to end.
+/// A shared count of termination signals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interrupt(Arc<AtomicU32>);
 
 impl Interrupt {
-    /// Notes signals from now on. The first asks what runs to end, the second kills it, and a third ends
-    /// this program at once.
+    /// Installs the handlers. The first signal stops child processes, the second kills them, and
+    /// the third exits immediately.
     ///
     /// # Errors
     ///
@@ -30,7 +30,7 @@ impl Interrupt {
     pub(crate) fn watch() -> Result<Self> {
         let mut watched = vec![SIGINT, SIGTERM];
         let status = fs::read_to_string("/proc/self/status").context("read how signals are set")?;
-        // `nohup` has it ignored, and so it shall stay.
+        // Keep SIGHUP ignored under `nohup`.
         if !is_ignored(&status, SIGHUP) {
             watched.push(SIGHUP);
         }
@@ -49,18 +49,18 @@ impl Interrupt {
         Ok(interrupt)
     }
 
-    /// Counts one more signal; returns how many there were.
+    /// Counts a signal and returns the total.
     pub(crate) fn note(&self) -> u32 {
         self.0.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Whether a signal came.
-    pub(crate) fn came(&self) -> bool {
+    /// Whether a signal has arrived.
+    pub(crate) fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether another came, for what takes too long to end.
-    pub(crate) fn insists(&self) -> bool {
+    /// Whether a second signal has arrived, which skips graceful shutdown.
+    pub(crate) fn is_repeated(&self) -> bool {
         self.0.load(Ordering::Relaxed) > 1
     }
 
@@ -68,7 +68,7 @@ impl Interrupt {
     ///
     /// If a signal came.
     pub(crate) fn check(&self) -> Result<()> {
-        if self.came() {
+        if self.is_set() {
             bail!("interrupted");
         }
         Ok(())
@@ -90,11 +90,11 @@ mod tests {
     #[test]
     fn one_signal_asks_and_a_second_insists() {
         let interrupt = Interrupt::default();
-        assert!(!interrupt.came() && interrupt.check().is_ok());
+        assert!(!interrupt.is_set() && interrupt.check().is_ok());
         assert_eq!(interrupt.note(), 1);
-        assert!(interrupt.came() && !interrupt.insists() && interrupt.check().is_err());
+        assert!(interrupt.is_set() && !interrupt.is_repeated() && interrupt.check().is_err());
         interrupt.note();
-        assert!(interrupt.insists());
+        assert!(interrupt.is_repeated());
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `perf brokers`: which brokers there are adapters for, and which are here.
+//! `perf brokers`: lists the adapters and which brokers are installed.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -29,7 +29,7 @@ pub(crate) fn run() -> Result<ExitCode> {
         let line = format!("{name:width$} {state}\n");
         list.push_str(&line);
     }
-    // Whoever reads no further has seen enough.
+    // A closed pipe is not an error.
     _ = io::stdout().write_all(list.as_bytes());
     Ok(ExitCode::SUCCESS)
 }

@@ -1,4 +1,4 @@
-//! The machine that figures were measured on, as far as it changes them.
+//! The host properties that affect measurements.
 
 use std::fs;
 use std::process::Command;
@@ -8,7 +8,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
 use shard_uring::available_cores;
 
-/// What stands for something that this machine does not have or tell.
+/// The placeholder for an unavailable value.
 const NOT_HERE: &str = "not here";
 
 /// The first of the processors that this process may use; none if it has only one.
@@ -39,7 +39,7 @@ pub(crate) struct Machine {
     #[serde(default)]
     pub(crate) device_backlog_max: String,
     pub(crate) port_range: String,
-    /// Runnable processes on average over the last minute, before anything was measured.
+    /// The one-minute load average before the measurements.
     pub(crate) load_before: f64,
 }
 
@@ -88,7 +88,7 @@ impl Machine {
         }
     }
 
-    /// What stands below a table that was measured now.
+    /// The footer of a result table.
     pub(crate) fn footer() -> String {
         let Self {
             cores, load_before, ..
@@ -96,7 +96,7 @@ impl Machine {
         format!("{cores} cores, load average {load_before} in the end\n")
     }
 
-    /// Names and values, in the order in which people want to know them.
+    /// Names and values in display order.
     pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
         #[expect(clippy::cast_precision_loss, reason = "for people")]
         let memory = self.memory_bytes as f64 / f64::from(1 << 30);
@@ -122,7 +122,7 @@ impl Machine {
     }
 }
 
-/// What a file holds, without the line's end.
+/// A file's trimmed contents.
 fn read(path: &str) -> String {
     let text = fs::read_to_string(path).map(|text| text.trim().to_owned());
     text.unwrap_or_else(|_| NOT_HERE.to_owned())
@@ -134,14 +134,14 @@ fn processor() -> String {
     name.map_or_else(|| std::env::consts::ARCH.to_owned(), str::to_owned)
 }
 
-/// What `systemd-detect-virt` says, or whether the processor says that it is virtual.
+/// The output of `systemd-detect-virt`, falling back to the CPU's hypervisor flag.
 fn virtualization() -> String {
     let output = Command::new("systemd-detect-virt").arg("--vm").output();
-    let said = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
-    if let Ok(said) = said
-        && !["", "none"].contains(&said.as_str())
+    let printed = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
+    if let Ok(printed) = printed
+        && !["", "none"].contains(&printed.as_str())
     {
-        return said;
+        return printed;
     }
     let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let is_virtual = text.split_whitespace().any(|word| word == "hypervisor");

@@ -1,13 +1,14 @@
-//! The binary `perf`: compares brokers with each other and with a bare relay, and guards figures.
+//! The `perf` binary: broker comparisons, benchmarks and the regression gate.
 //!
-//! `perf compare` starts brokers, runs the load generator against each in rounds, and writes what it
-//! saw; `perf relay` is the bare relay of bytes that stands for what the machine can do at all;
-//! `perf disk` says the same of what is stored, and `perf handshakes` of signatures; `perf beside` asks what it costs clients that others come
-//! and operators look; `perf start` runs one broker as `compare` would, for people; `perf cluster` asks what several nodes cost, and
-//! `perf scale` what a very large fleet takes; `perf shards` what many shards cost; `perf brokers` tells which are here.
+//! `perf compare` runs the load generator against brokers in rounds and writes reports.
+//! `perf relay` is a bare byte relay that shows the machine's limit; `perf disk` and
+//! `perf handshakes` compare with the limits of the disk and of signing. `perf beside` measures the
+//! effect of background work, `perf cluster` and `perf shards` the cost of more nodes and shards,
+//! and `perf scale` projects a large fleet. `perf brokers` lists installed brokers, and
+//! `perf start` runs one for manual use.
 //!
-//! It measures nothing by itself: figures come from the load generator's report and from `/proc`.
-//! Whatever it starts it ends, and it ends nothing else.
+//! Figures come from the load generator's report and from `/proc`. The program stops every process
+//! that it starts, and no other.
 //!
 //! Start with `compare.rs`.
 #![allow(clippy::disallowed_methods, reason = "drives processes")]

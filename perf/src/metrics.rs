@@ -1,4 +1,4 @@
-//! What the broker says of itself.
+//! Scraping of the broker's metrics.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-/// How long the answer may take.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
+/// Read timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends a request of HTTP 1.0, with which the answer ends with the connection, and returns all of that.
+/// Sends an HTTP/1.0 request and returns the whole response.
 ///
 /// # Errors
 ///
-/// If nobody answers, or with another status than 200.
+/// If the request fails or the status is not 200.
 pub(crate) fn ask(address: SocketAddr, request: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(ANSWER_TIME))?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(request.as_bytes())?;
     let mut page = String::new();
     stream.read_to_string(&mut page)?;
@@ -25,11 +25,11 @@ pub(crate) fn ask(address: SocketAddr, request: &str) -> Result<String> {
     Ok(page)
 }
 
-/// A page of metrics as Prometheus reads them.
+/// Metrics in the Prometheus text format.
 pub(crate) struct Metrics(String);
 
 impl Metrics {
-    /// Asks the broker, whose metrics are served at `address`.
+    /// Scrapes the metrics at `address`.
     ///
     /// # Errors
     ///

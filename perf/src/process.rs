@@ -1,4 +1,4 @@
-//! A broker or relay that runs to be measured: started, waited for, watched, ended.
+//! The lifecycle of a measured broker or relay process.
 
 pub(crate) mod certificate;
 mod family;
@@ -25,35 +25,35 @@ use crate::interrupt::Interrupt;
 
 pub(crate) use group::Group;
 
-use family::{Member, family, kill_again};
+use family::{Member, family, kill_survivors};
 
-/// How long the relay may take to tell its address.
+/// Time allowed for the relay to print its address.
 const RELAY_TIME: Duration = Duration::from_secs(10);
 
 /// How long a process may take to end when asked, before it is killed.
 const STOP_TIME: Duration = Duration::from_secs(10);
 
-/// How often a process is looked at while it is waited for.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Lines of its output that are shown when something goes wrong.
 const LOG_LINES_SHOWN: usize = 20;
 
-/// A process of ours with its children. Ended when dropped.
+/// A child process and its descendants, stopped on drop.
 pub(crate) struct Running {
     child: Child,
     /// Where clients connect, those of MQTT 5.0 at `mqtt5`.
     pub(crate) address: SocketAddr,
     pub(crate) mqtt5: SocketAddr,
-    /// What `{port2}` to `{port5}` of its adapter are. At the first of them Skein tells its metrics.
+    /// The addresses of `{port2}` to `{port5}`. Skein serves metrics on the first.
     pub(crate) others: [SocketAddr; 4],
-    /// Where they connect by other ways than plain TCP.
+    /// Listener addresses of the other transports.
     pub(crate) transports: BTreeMap<Transport, SocketAddr>,
     /// The command, as a shell would take it.
     pub(crate) command: Vec<String>,
     stop: Signal,
     folder: TempDir,
-    /// Ends waiting of all kinds.
+    /// Cancels every wait.
     interrupt: Interrupt,
 }
 
@@ -62,8 +62,8 @@ impl Running {
     ///
     /// # Errors
     ///
-    /// If it does not start, ends, or refuses clients until its time is over; with the end of its
-    /// output. If somebody interrupts. Nothing of it is left then.
+    /// If it fails to start, exits or is not ready in time, with the tail of its output; or if
+    /// interrupted. No process is left behind.
     pub(crate) fn broker(adapter: &Adapter, found: &Found, interrupt: &Interrupt) -> Result<Self> {
         let folder = TempDir::with_prefix("skein-perf-").context("make a folder for the broker")?;
         let data = folder.path().join("data");
@@ -130,7 +130,7 @@ impl Running {
     ///
     /// # Errors
     ///
-    /// If it does not tell its address in time, or somebody interrupts. Nothing of it is left then.
+    /// If it prints no address in time, or if interrupted. No process is left behind.
     pub(crate) fn relay(interrupt: &Interrupt) -> Result<Self> {
         let folder = TempDir::with_prefix("skein-perf-").context("make a folder for the relay")?;
         let own = std::env::current_exe().context("find this program")?;
@@ -151,8 +151,8 @@ impl Running {
         };
         let log = running.log_path();
         let address = running.wait_for(RELAY_TIME, |_| {
-            let said = fs::read_to_string(&log).context("read what it says")?;
-            let (line, _) = said.split_once('\n').context("no address")?;
+            let printed = fs::read_to_string(&log).context("read what it says")?;
+            let (line, _) = printed.split_once('\n').context("no address")?;
             line.parse::<SocketAddr>().context("no address")
         })?;
         (running.address, running.mqtt5) = (address, address);
@@ -170,8 +170,7 @@ impl Running {
         })
     }
 
-    /// Tries again and again until something succeeds, for at most this time; it is told which try
-    /// it is.
+    /// Retries `attempt`, passing the attempt number, until it succeeds or `time` passes.
     fn wait_for<T>(&mut self, time: Duration, attempt: impl Fn(u32) -> Result<T>) -> Result<T> {
         let deadline = Instant::now() + time;
         let mut number = 0;
@@ -183,14 +182,14 @@ impl Running {
             number += 1;
             self.interrupt.check()?;
             if let Some(end) = self.ended() {
-                bail!("it {end} before it was ready:\n{}", self.log_end());
+                bail!("it {end} before it was ready:\n{}", self.log_tail());
             }
             if Instant::now() > deadline {
                 let seconds = time.as_secs();
-                let log = self.log_end();
+                let log = self.log_tail();
                 bail!("it is not ready after {seconds} s ({problem:#}):\n{log}");
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -200,7 +199,7 @@ impl Running {
         Some(format!("ended with {status}"))
     }
 
-    /// Its processes, the first one first.
+    /// The pids of its process tree, leader first.
     pub(crate) fn pids(&self) -> Vec<u32> {
         family(self.child.id())
             .into_iter()
@@ -214,7 +213,7 @@ impl Running {
     }
 
     /// The last lines of its output, each indented.
-    pub(crate) fn log_end(&self) -> String {
+    pub(crate) fn log_tail(&self) -> String {
         let text = fs::read(self.log_path()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).into_owned();
         let lines = text.lines().collect::<Vec<_>>();
@@ -228,21 +227,24 @@ impl Running {
         }
     }
 
-    /// Asks it to end, and kills what is left of it and its children.
+    /// Stops it gracefully, then kills whatever remains of its process tree.
     fn end(&mut self) {
         let members = family(self.child.id());
         if self.ended().is_none() {
             signal(self.child.id(), self.stop);
             let deadline = Instant::now() + STOP_TIME;
-            while self.ended().is_none() && Instant::now() < deadline && !self.interrupt.insists() {
-                thread::sleep(LOOK_EVERY);
+            while self.ended().is_none()
+                && Instant::now() < deadline
+                && !self.interrupt.is_repeated()
+            {
+                thread::sleep(POLL_INTERVAL);
             }
         }
         if self.ended().is_none() {
             _ = self.child.kill();
             _ = self.child.wait();
         }
-        kill_again(&members);
+        kill_survivors(&members);
     }
 }
 
@@ -274,7 +276,7 @@ fn signal(pid: u32, signal: Signal) {
     }
 }
 
-/// Whether a member of a family is still the process that it was.
+/// Whether the pid still belongs to the same process.
 fn is_same(member: &Member) -> bool {
     family::started(member.pid) == Some(member.started)
 }

@@ -1,4 +1,4 @@
-//! The least that a broker could do: the same bytes between the same sockets, and no MQTT.
+//! A lower bound on a broker's cost: the same bytes between the same sockets, without MQTT.
 
 mod channels;
 mod forward;

@@ -1,4 +1,4 @@
-//! When the memory of a program has come to rest.
+//! Detection of stable memory usage.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -9,14 +9,14 @@ use anyhow::{Context, Result};
 use crate::metrics;
 use crate::process::Running;
 
-/// Memory has come to rest when this many readings in a row say the same as the one before.
+/// Consecutive unchanged readings after which memory counts as stable.
 const SAME_READINGS: u32 = 4;
 pub(crate) const READ_EVERY: Duration = Duration::from_millis(200);
 
-/// What the load generator's metrics say while its clients are there and do nothing.
+/// The load generator's metric label for its hold stage.
 const HOLDS: &str = "stage=\"hold\"";
 
-/// Readings of the same memory, one after the other.
+/// Successive memory readings.
 #[derive(Debug, Default)]
 pub(crate) struct Readings {
     last: u64,
@@ -24,7 +24,7 @@ pub(crate) struct Readings {
 }
 
 impl Readings {
-    /// Takes the next one; whether nothing changes any more.
+    /// Adds a reading and returns whether memory is stable.
     pub(crate) fn add(&mut self, bytes: u64) -> bool {
         self.same = if bytes == self.last { self.same + 1 } else { 0 };
         self.last = bytes;
@@ -32,9 +32,9 @@ impl Readings {
     }
 }
 
-/// Brokers while the load generator holds connections.
+/// Monitors broker memory while the load generator holds connections.
 pub(crate) struct Hold {
-    /// Where the load generator tells its metrics.
+    /// The load generator's metrics address.
     metrics: SocketAddr,
     holds: bool,
     readings: Readings,
@@ -51,7 +51,7 @@ impl Hold {
         }
     }
 
-    /// Whether all clients are there and the brokers' memory has come to rest. To be asked often.
+    /// Polls whether all clients are connected and memory is stable.
     pub(crate) fn is_over(&mut self, brokers: &[Running]) -> bool {
         if Instant::now() < self.next {
             return false;
@@ -59,18 +59,19 @@ impl Hold {
         self.next = Instant::now() + READ_EVERY;
         if !self.holds {
             let page = metrics::ask(self.metrics, "GET /metrics HTTP/1.0\r\n\r\n");
-            // At first nobody answers.
+            // The endpoint is not up at first.
             self.holds = page.is_ok_and(|page| page.contains(HOLDS));
             return false;
         }
         let pids = brokers.iter().flat_map(Running::pids);
-        // One that has ended has none.
+        // Skip processes that have exited.
         let bytes = pids.filter_map(|pid| resident_bytes(pid).ok());
         self.readings.add(bytes.sum())
     }
 }
 
-/// Resident memory of a process, bytes, without what the kernel can read from files again: that comes and goes as it likes.
+/// Anonymous resident bytes of a process. File-backed pages are excluded because the kernel evicts
+/// them unpredictably.
 ///
 /// # Errors
 ///

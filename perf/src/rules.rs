@@ -34,7 +34,7 @@ const PAYLOAD: &[u8; 250] = br#"{"device":"plant7-line3-press-0042","ts":1766000
 
 const PAIRS: usize = 50;
 
-/// Messages that each publisher has under way.
+/// In-flight messages per publisher.
 const WINDOW: usize = 100;
 
 /// Measures deliveries per CPU-second through a rule with `republish`, and without a rule

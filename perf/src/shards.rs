@@ -40,7 +40,7 @@ const LOADS: [(&str, &[&str]); 5] = [
     ),
 ];
 
-/// What one message takes.
+/// The cost per message.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Cost {
     instructions: f64,
@@ -67,7 +67,7 @@ pub(crate) fn run() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// How many times the instructions of two shards a single QoS 1 message between a pair of clients takes with `shards`.
+/// Instructions per unbatched QoS 1 message with `shards` shards, relative to two.
 ///
 /// # Errors
 ///
@@ -94,12 +94,12 @@ fn measure(engine: &Path, load: &[&str], shards: u32, interrupt: &Interrupt) -> 
     let counted = count_instructions(engine, &arguments, MESSAGES, Some(COUNTED), interrupt)?;
     let mut command = Command::new(engine);
     command.args(&arguments).arg(MESSAGES.many.to_string());
-    let said = watched::run(&mut command, TIME_MAX, interrupt)?;
-    let delivered = value(&said, "delivered")?;
+    let printed = watched::run(&mut command, TIME_MAX, interrupt)?;
+    let delivered = value(&printed, "delivered")?;
     Ok(Cost {
         instructions: counted.instructions,
-        entries: value(&said, "entries")? / delivered,
-        wakes: value(&said, "wakes")? / delivered,
+        entries: value(&printed, "entries")? / delivered,
+        wakes: value(&printed, "wakes")? / delivered,
     })
 }
 
@@ -108,15 +108,15 @@ fn measure(engine: &Path, load: &[&str], shards: u32, interrupt: &Interrupt) -> 
 /// # Errors
 ///
 /// If there is none.
-pub(crate) fn value(said: &str, name: &str) -> Result<f64> {
-    let mut lines = said.lines().filter_map(|line| line.split_once(' '));
+pub(crate) fn value(printed: &str, name: &str) -> Result<f64> {
+    let mut lines = printed.lines().filter_map(|line| line.split_once(' '));
     let found = lines.find_map(|(word, value)| value.parse().ok().filter(|_| word == name));
     found.with_context(|| format!("the benchmark does not say {name}"))
 }
 
 fn table(rows: &[(&str, Vec<Cost>)]) -> String {
     let mut text = "| Instructions; ring entries; wakes |".to_owned();
-    // A String takes everything.
+    // Writing to a String cannot fail.
     for shards in SHARDS {
         _ = write!(text, " {shards} |");
     }

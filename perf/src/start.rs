@@ -1,4 +1,4 @@
-//! `perf start`: one broker as comparisons start it, for people to try things with.
+//! `perf start`: runs one broker with its comparison settings, for manual use.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -35,19 +35,21 @@ pub(crate) fn run(options: &StartOptions) -> Result<ExitCode> {
     let interrupt = Interrupt::watch()?;
     let mut running =
         Running::broker(&adapter, &found, &interrupt).with_context(|| format!("start {title}"))?;
-    // Printing would end this program, and not the broker, if nobody reads.
-    let said = description(title, &found.version, &running);
-    io::stdout().write_all(said.as_bytes()).context("print")?;
-    while !interrupt.came() {
+    // `print!` would abort on a closed pipe and leave the broker running.
+    let printed = description(title, &found.version, &running);
+    io::stdout()
+        .write_all(printed.as_bytes())
+        .context("print")?;
+    while !interrupt.is_set() {
         if let Some(end) = running.ended() {
-            bail!("{title} {end}:\n{}", running.log_end());
+            bail!("{title} {end}:\n{}", running.log_tail());
         }
         thread::sleep(Duration::from_millis(50));
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// What people need to use it.
+/// The addresses, command, pids and log path.
 fn description(title: &str, version: &str, running: &Running) -> String {
     let mqtt5 = if running.mqtt5 == running.address {
         String::new()

@@ -1,6 +1,6 @@
-//! Medians, and how far rounds lie apart.
+//! Medians, percentiles and ratios.
 
-/// The middle of `values`; the mean of the two middle ones if their number is even. `None` of none.
+/// The median, or `None` if `values` is empty.
 pub(crate) fn median(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -14,13 +14,13 @@ pub(crate) fn median(values: &[f64]) -> Option<f64> {
     }
 }
 
-/// The median of a figure over rounds; no number without any.
+/// The median of a figure over rounds, or NaN if there are none.
 pub(crate) fn median_of<T>(rounds: &[T], figure: impl Fn(&T) -> f64) -> f64 {
     let values = rounds.iter().map(figure).collect::<Vec<_>>();
     median(&values).unwrap_or(f64::NAN)
 }
 
-/// The value that a share of `sorted` does not exceed; `None` of none.
+/// The nearest-rank percentile, or `None` if `sorted` is empty.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_precision_loss,
@@ -32,7 +32,7 @@ pub(crate) fn percentile(sorted: &[f64], share: f64) -> Option<f64> {
     sorted.get(place.saturating_sub(1)).copied()
 }
 
-/// The median of the ratios of rounds that both have, so that what slowed a whole round cancels out.
+/// The median of per-round ratios, which cancels slowdowns that affect a whole round.
 pub(crate) fn ratio(values: &[Option<f64>], others: &[Option<f64>]) -> Option<f64> {
     let pairs = values.iter().zip(others);
     let ratios = pairs.filter_map(|(value, other)| Some((*value)? / (*other)?));

@@ -1,4 +1,4 @@
-//! A program that is run to its end, and not longer than it may take.
+//! Running a program to completion with a timeout.
 
 use std::fs::File;
 use std::process::{Command, ExitStatus, Stdio};
@@ -11,13 +11,13 @@ use tempfile::TempDir;
 use crate::interrupt::Interrupt;
 use crate::process::Group;
 
-/// How often it is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Bytes at the end of its errors that are shown when it fails.
+/// Trailing bytes of standard error that are shown on failure.
 const ERRORS_SHOWN: usize = 2_000;
 
-/// What a program left when it ended.
+/// The status and output of a finished program.
 pub(crate) struct Ended {
     pub(crate) status: ExitStatus,
     /// What it wrote to standard output, and to standard error.
@@ -29,8 +29,7 @@ pub(crate) struct Ended {
 ///
 /// # Errors
 ///
-/// If it cannot be started, takes longer than `time`, or somebody wants this program to end; it is
-/// ended then.
+/// If it cannot start, exceeds `time` or is interrupted. A running program is then killed.
 pub(crate) fn finish(
     command: &mut Command,
     time: Duration,
@@ -53,7 +52,7 @@ pub(crate) fn finish(
         if Instant::now() > deadline {
             bail!("{name} takes longer than {} s", time.as_secs());
         }
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     };
     let read = |name: &str| {
         let bytes = std::fs::read(path(name)).unwrap_or_default();

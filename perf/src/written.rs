@@ -1,4 +1,4 @@
-//! What the broker says of what its store wrote.
+//! The store's write counters.
 
 use std::net::SocketAddr;
 
@@ -8,15 +8,15 @@ use crate::metrics::Metrics;
 
 /// Counters of the store, from its start on.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Written {
+pub(crate) struct WriteStats {
     /// Groups of batches.
     pub(crate) groups: f64,
     /// Bytes that they added to the log.
     pub(crate) bytes: f64,
 }
 
-impl Written {
-    /// Asks the broker, whose metrics are served at `address`.
+impl WriteStats {
+    /// Scrapes the counters at `address`.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! What people type, and what they are told when it is wrong.
+//! Command line usage and error messages.
 #![allow(clippy::disallowed_methods, reason = "drives a process")]
 
 use std::process::{Command, Output};
@@ -8,8 +8,8 @@ fn perf(arguments: &[&str]) -> Output {
     command.args(arguments).output().expect("perf starts")
 }
 
-/// What is said when it fails.
-fn complaint(arguments: &[&str]) -> String {
+/// The standard error of a command that must fail.
+fn error_output(arguments: &[&str]) -> String {
     let output = perf(arguments);
     assert!(!output.status.success(), "{arguments:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -33,33 +33,33 @@ fn every_broker_is_listed_with_its_version_or_a_way_to_get_it() {
 
 #[test]
 fn an_unknown_broker_is_answered_with_those_there_are() {
-    let said = complaint(&["start", "nonsense"]);
+    let printed = error_output(&["start", "nonsense"]);
     assert!(
-        said.contains("there is no broker nonsense here, only: aedes, emqx"),
-        "{said}"
+        printed.contains("there is no broker nonsense here, only: aedes, emqx"),
+        "{printed}"
     );
 }
 
 #[test]
 #[cfg(debug_assertions)]
 fn a_debug_build_does_not_compare() {
-    let said = complaint(&["compare", "--brokers", "skein"]);
-    assert!(said.contains("this is a debug build"), "{said}");
+    let printed = error_output(&["compare", "--brokers", "skein"]);
+    assert!(printed.contains("this is a debug build"), "{printed}");
 }
 
 #[test]
 fn mistakes_are_told_before_anything_is_measured() {
-    let said = complaint(&["compare", "--unoptimised", "--brokers", "emqx,emqx"]);
-    assert!(said.contains("emqx is named twice"), "{said}");
+    let printed = error_output(&["compare", "--unoptimised", "--brokers", "emqx,emqx"]);
+    assert!(printed.contains("emqx is named twice"), "{printed}");
     let output = Command::new(env!("CARGO_BIN_EXE_perf"))
         .args(["compare", "--unoptimised", "--brokers", "mosquitto"])
         .args(["--baseline", "nonsense"])
         .env("SKEIN_PERF_MOSQUITTO", "/bin/true")
         .output()
         .expect("perf starts");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
-        said.contains("the baseline nonsense is not among"),
-        "{said}"
+        printed.contains("the baseline nonsense is not among"),
+        "{printed}"
     );
 }

@@ -1,4 +1,4 @@
-//! A comparison that somebody interrupts: what it reports, and that nothing of it goes on.
+//! Reports and cleanup after an interrupted comparison.
 #![allow(clippy::disallowed_methods, reason = "drives processes and sockets")]
 
 use std::fs;
@@ -15,12 +15,12 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// How long anything may take that this waits for.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout of every wait.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Plays the broker and the load generator. Each holds a connection to this test, so that the test sees
-/// it come and go. The load generator's first run is done at once, its second never.
-const PLAYER: &str = r#"#!/usr/bin/env python3
+/// A stub broker and load generator. Each holds a connection to the test, which reveals its start
+/// and exit. The generator's first run ends at once; its second hangs.
+const STUB: &str = r#"#!/usr/bin/env python3
 import os, re, shutil, socket, sys
 
 def hold(word):
@@ -69,40 +69,42 @@ fn measured() -> Report {
     report
 }
 
-/// A folder with the player and what it needs, and where it says that it is there.
+/// Creates the stub, its files and the listener that it connects to.
 fn stage() -> (TempDir, PathBuf, TcpListener) {
-    let folder = TempDir::new().expect("there is room");
+    let folder = TempDir::new().expect("the directory is writable");
     let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
     let port = listener.local_addr().expect("it is bound").port();
-    let player = folder.path().join("player");
-    let text = PLAYER.replace("PORT", &port.to_string());
-    fs::write(&player, text).expect("there is room");
-    fs::set_permissions(&player, fs::Permissions::from_mode(0o755)).expect("it is ours");
+    let stub = folder.path().join("player");
+    let text = STUB.replace("PORT", &port.to_string());
+    fs::write(&stub, text).expect("the directory is writable");
+    fs::set_permissions(&stub, fs::Permissions::from_mode(0o755)).expect("it is ours");
     let report = folder.path().join("measured.json");
-    fs::write(report, measured().to_json()).expect("there is room");
-    (folder, player, listener)
+    fs::write(report, measured().to_json()).expect("the directory is writable");
+    (folder, stub, listener)
 }
 
-fn compare(player: &Path, out: &Path) -> Child {
+fn compare(stub: &Path, out: &Path) -> Child {
     Command::new(env!("CARGO_BIN_EXE_perf"))
         .args(["compare", "--unoptimised", "--no-relay", "--rounds", "2"])
         .args(["--brokers", "mosquitto"])
         .args(["--scenarios", "connect,connect-cycle"])
         .arg("--loadgen")
-        .arg(player)
+        .arg(stub)
         .arg("--out")
         .arg(out)
-        .env("SKEIN_PERF_MOSQUITTO", player)
+        .env("SKEIN_PERF_MOSQUITTO", stub)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .expect("perf starts")
 }
 
-/// The next player's connection, which has to be this one's.
-fn appears(listener: &TcpListener, expected: [u8; 8]) -> TcpStream {
-    listener.set_nonblocking(true).expect("sockets can be");
-    let deadline = Instant::now() + PATIENCE;
+/// Accepts the next stub's connection and checks its role.
+fn await_stub(listener: &TcpListener, expected: [u8; 8]) -> TcpStream {
+    listener
+        .set_nonblocking(true)
+        .expect("the blocking mode can be set");
+    let deadline = Instant::now() + TIMEOUT;
     let mut stream = loop {
         if let Ok((stream, _)) = listener.accept() {
             break stream;
@@ -110,9 +112,11 @@ fn appears(listener: &TcpListener, expected: [u8; 8]) -> TcpStream {
         assert!(Instant::now() < deadline, "nobody comes");
         std::thread::yield_now();
     };
-    stream.set_nonblocking(false).expect("sockets can be");
     stream
-        .set_read_timeout(Some(PATIENCE))
+        .set_nonblocking(false)
+        .expect("the blocking mode can be set");
+    stream
+        .set_read_timeout(Some(TIMEOUT))
         .expect("sockets have timeouts");
     let mut word = [0; 8];
     stream.read_exact(&mut word).expect("it says who it is");
@@ -120,10 +124,10 @@ fn appears(listener: &TcpListener, expected: [u8; 8]) -> TcpStream {
     stream
 }
 
-/// Waits until a player's process is gone.
-fn goes(mut player: TcpStream) {
+/// Waits for a stub to exit.
+fn await_exit(mut stub: TcpStream) {
     // Reset or closed, but in time.
-    match player.read(&mut [0; 1]) {
+    match stub.read(&mut [0; 1]) {
         Ok(bytes) => assert_eq!(bytes, 0),
         Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset),
     }
@@ -137,21 +141,21 @@ fn interrupt(perf: Child) -> Output {
 
 #[test]
 fn an_interrupted_comparison_reports_what_is_complete_and_leaves_nothing_behind() {
-    let (folder, player, listener) = stage();
+    let (folder, stub, listener) = stage();
     let out = folder.path().join("out");
-    let perf = compare(&player, &out);
-    goes(appears(&listener, *b"broker  "));
-    let broker = appears(&listener, *b"broker  ");
-    let loadgen = appears(&listener, *b"loadgen ");
+    let perf = compare(&stub, &out);
+    await_exit(await_stub(&listener, *b"broker  "));
+    let broker = await_stub(&listener, *b"broker  ");
+    let loadgen = await_stub(&listener, *b"loadgen ");
     let output = interrupt(perf);
-    goes(loadgen);
-    goes(broker);
+    await_exit(loadgen);
+    await_exit(broker);
 
     assert_eq!(output.status.code(), Some(130), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(
-        said.contains("Interrupted: some rounds are missing"),
-        "{said}"
+        printed.contains("Interrupted: some rounds are missing"),
+        "{printed}"
     );
     let text = fs::read_to_string(out.join("report.json")).expect("it was written");
     let report: Value = serde_json::from_str(&text).expect("it is JSON");
@@ -167,22 +171,22 @@ fn an_interrupted_comparison_reports_what_is_complete_and_leaves_nothing_behind(
 
 #[test]
 fn an_interruption_before_the_first_figure_leaves_older_reports_alone() {
-    let (folder, player, listener) = stage();
-    fs::write(folder.path().join("done"), "").expect("there is room");
+    let (folder, stub, listener) = stage();
+    fs::write(folder.path().join("done"), "").expect("the directory is writable");
     let out = folder.path().join("out");
-    fs::create_dir(&out).expect("there is room");
-    fs::write(out.join("report.md"), "older").expect("there is room");
-    let perf = compare(&player, &out);
-    let broker = appears(&listener, *b"broker  ");
-    let loadgen = appears(&listener, *b"loadgen ");
+    fs::create_dir(&out).expect("the directory is writable");
+    fs::write(out.join("report.md"), "older").expect("the directory is writable");
+    let perf = compare(&stub, &out);
+    let broker = await_stub(&listener, *b"broker  ");
+    let loadgen = await_stub(&listener, *b"loadgen ");
     let output = interrupt(perf);
-    goes(loadgen);
-    goes(broker);
+    await_exit(loadgen);
+    await_exit(broker);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
-        said.contains("interrupted before anything was measured"),
-        "{said}"
+        printed.contains("interrupted before anything was measured"),
+        "{printed}"
     );
     let page = fs::read_to_string(out.join("report.md")).expect("it was written");
     assert_eq!(page, "older");
@@ -190,16 +194,16 @@ fn an_interruption_before_the_first_figure_leaves_older_reports_alone() {
 
 #[test]
 fn a_broker_ends_with_its_program_even_if_nobody_reads_what_that_says() {
-    let (_folder, player, listener) = stage();
+    let (_folder, stub, listener) = stage();
     let mut perf = Command::new(env!("CARGO_BIN_EXE_perf"))
         .args(["start", "mosquitto"])
-        .env("SKEIN_PERF_MOSQUITTO", &player)
+        .env("SKEIN_PERF_MOSQUITTO", &stub)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
         .expect("perf starts");
     drop(perf.stdout.take());
-    goes(appears(&listener, *b"broker  "));
+    await_exit(await_stub(&listener, *b"broker  "));
     let status = perf.wait().expect("it ends");
     // Not by a signal: a program that aborts leaves its broker behind.
     assert_eq!(status.code(), Some(1));

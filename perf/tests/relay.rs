@@ -20,7 +20,7 @@ impl Relay {
             .spawn()
             .expect("perf starts");
         let mut line = String::new();
-        let stdout = child.stdout.take().expect("it was asked for");
+        let stdout = child.stdout.take().expect("stdout is piped");
         BufReader::new(stdout)
             .read_line(&mut line)
             .expect("it prints its address");
@@ -99,7 +99,9 @@ fn pairs_are_apart_and_acknowledged_after_each_message() {
     assert_eq!(read(&mut sources[1], 8), [0x40, 2, 0, 1, 0x40, 2, 0, 1]);
     sources[1].write_all(&[2; 5]).expect("the relay reads");
     assert_eq!(read(&mut sources[1], 4), [0x40, 2, 0, 1]);
-    sources[0].set_nonblocking(true).expect("sockets can be");
+    sources[0]
+        .set_nonblocking(true)
+        .expect("the blocking mode can be set");
     let nothing = sources[0]
         .read(&mut [0; 1])
         .expect_err("none was asked for");
@@ -161,7 +163,7 @@ fn a_sink_that_does_not_read_stops_its_source_and_no_other() {
     let chunk = vec![7; 64 * 1024];
     let limit = Instant::now() + Duration::from_secs(20);
     let mut written = 0;
-    // The kernel's buffers on both ways and a mebibyte of the relay's own: some ten.
+    // The socket buffers and the relay's 1 MiB queue hold about 10 MiB together.
     while let Ok(bytes) = source.write(&chunk) {
         written += bytes;
         assert!(written < 200 << 20, "nothing holds the source back");

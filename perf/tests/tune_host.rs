@@ -1,4 +1,4 @@
-//! `scripts/tune-host` on a folder that looks like a machine: what it shows, sets and sets back.
+//! Dry run, apply and revert of `scripts/tune-host` on a fake system root.
 #![allow(
     clippy::disallowed_methods,
     reason = "runs a script and reads what it wrote"
@@ -10,9 +10,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-/// Settings of this machine, what they are, and what they are to be.
+/// Path, initial value and expected value of each setting.
 const SETTINGS: [(&str, &str, &str); 7] = [
-    // More than is asked for stays.
+    // A value above the target is kept.
     ("proc/sys/fs/nr_open", "2000000", "2000000"),
     ("proc/sys/net/core/somaxconn", "4096", "65535"),
     (
@@ -35,11 +35,12 @@ const SETTINGS: [(&str, &str, &str); 7] = [
 ];
 
 fn machine() -> TempDir {
-    let machine = TempDir::new().expect("there is room");
+    let machine = TempDir::new().expect("the directory is writable");
     for (path, is, _) in SETTINGS {
         let path = machine.path().join(path);
-        fs::create_dir_all(path.parent().expect("it is in a folder")).expect("there is room");
-        fs::write(path, format!("{is}\n")).expect("there is room");
+        fs::create_dir_all(path.parent().expect("it is in a folder"))
+            .expect("the directory is writable");
+        fs::write(path, format!("{is}\n")).expect("the directory is writable");
     }
     machine
 }
@@ -61,16 +62,16 @@ fn tune(machine: &Path, option: &str) -> String {
         .env("SKEIN_TUNE_HOST_OLD", machine.join("old"))
         .output()
         .expect("there is a shell");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{output:?}");
-    said
+    printed
 }
 
 /// The words of the row about this setting.
 #[track_caller]
-fn row<'a>(said: &'a str, setting: &str) -> &'a str {
-    let row = said.lines().find_map(|line| line.strip_prefix(setting));
-    assert!(row.is_some(), "no row of {setting} in:\n{said}");
+fn row<'a>(printed: &'a str, setting: &str) -> &'a str {
+    let row = printed.lines().find_map(|line| line.strip_prefix(setting));
+    assert!(row.is_some(), "no row of {setting} in:\n{printed}");
     row.unwrap_or_default()
 }
 
@@ -78,27 +79,30 @@ fn row<'a>(said: &'a str, setting: &str) -> &'a str {
 fn a_host_is_only_looked_at_unless_more_is_asked_for() {
     let machine = machine();
     let before = values(machine.path());
-    let said = tune(machine.path(), "");
-    assert!(row(&said, "files a process").contains("as it should be"));
-    assert!(row(&said, "accept backlog").contains("would be set"));
-    assert!(row(&said, "governor of cpu1").contains("powersave"));
-    assert!(row(&said, "interrupts").contains("would be moved"));
-    assert!(row(&said, "largest send buffer").contains("not here"));
+    let printed = tune(machine.path(), "");
+    assert!(row(&printed, "files a process").contains("as it should be"));
+    assert!(row(&printed, "accept backlog").contains("would be set"));
+    assert!(row(&printed, "governor of cpu1").contains("powersave"));
+    assert!(row(&printed, "interrupts").contains("would be moved"));
+    assert!(row(&printed, "largest send buffer").contains("not here"));
     assert_eq!(values(machine.path()), before);
 }
 
 #[test]
 fn what_was_set_is_set_back_however_often_it_was_set() {
     let machine = machine();
-    let said = tune(machine.path(), "--apply");
-    assert!(row(&said, "accept backlog").ends_with("set"), "{said}");
+    let printed = tune(machine.path(), "--apply");
+    assert!(
+        row(&printed, "accept backlog").ends_with("set"),
+        "{printed}"
+    );
     let wanted = SETTINGS.map(|(_, _, wanted)| wanted.to_owned());
     assert_eq!(values(machine.path()), wanted);
     let again = tune(machine.path(), "--apply");
     assert!(row(&again, "accept backlog").contains("as it should be"));
 
     tune(machine.path(), "--revert");
-    // Lists are files in which one word is chosen, and limits of two numbers have a space between them.
+    // Revert writes only the selected word of a list, and separates ranges with a space.
     let was = SETTINGS.map(|(_, is, _)| match is {
         "[always] madvise never" => "always".to_owned(),
         other => other.replace('\t', " "),

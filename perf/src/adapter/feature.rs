@@ -1,10 +1,10 @@
-//! What a scenario may need and a broker may lack.
+//! Optional broker features that scenarios require.
 
 use core::fmt;
 
 use serde::Deserialize;
 
-/// Something that not every broker can do.
+/// An optional feature.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Feature {

@@ -1,4 +1,4 @@
-//! Whether a broker is here, and which version of it.
+//! Discovery of installed brokers and their versions.
 
 use std::env;
 use std::os::unix::fs::PermissionsExt;
@@ -14,19 +14,19 @@ use super::{Adapter, Values, brokers_cache};
 use crate::interrupt::Interrupt;
 use crate::watched::finish;
 
-/// How long a broker may take to say its version; those that start a virtual machine need seconds.
+/// Timeout of the version command. Brokers on a virtual machine need seconds.
 const VERSION_TIME: Duration = Duration::from_secs(30);
 
-/// A broker that is here.
+/// An installed broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
     pub(crate) program: PathBuf,
-    /// What it says of itself; `unknown` if it does not say.
+    /// The reported version, or `unknown`.
     pub(crate) version: String,
 }
 
 impl Found {
-    /// A program of this repository, whose version everybody knows.
+    /// A program of this repository, with no version query.
     pub(crate) fn at(program: &Path) -> Self {
         Self {
             program: program.to_owned(),
@@ -35,13 +35,13 @@ impl Found {
     }
 }
 
-/// Looks for the adapter's program; `None` if it is not here.
+/// Locates the adapter's program; `None` if it is not installed.
 ///
-/// `SKEIN_PERF_<NAME>` names another program than the adapter does.
+/// `SKEIN_PERF_<NAME>` overrides the path.
 ///
 /// # Errors
 ///
-/// If its version cannot be asked for, or what `SKEIN_PERF_<NAME>` names is not there.
+/// If the version query fails, or the override does not exist.
 pub(crate) fn find(adapter: &Adapter) -> Result<Option<Found>> {
     let values = Values::default()
         .with("brokers", brokers_cache()?.display().to_string())
@@ -68,7 +68,7 @@ pub(crate) fn find(adapter: &Adapter) -> Result<Option<Found>> {
     Ok(Some(Found { program, version }))
 }
 
-/// The program at this path, or of this name where programs are.
+/// Resolves a path or searches for a name in `PATH`.
 fn locate(text: &str) -> Option<PathBuf> {
     if text.contains('/') {
         return Some(PathBuf::from(text)).filter(|path| is_program(path));
@@ -90,7 +90,7 @@ fn is_program(path: &Path) -> bool {
 fn ask(command: &[String], pattern: &str) -> Result<String> {
     let (program, arguments) = command.split_first().context("a command names a program")?;
     let mut command = Command::new(program);
-    // Some write it to standard error, and some fail though they tell.
+    // Some brokers print the version to standard error, or exit with a failure status.
     let ended = finish(command.args(arguments), VERSION_TIME, &Interrupt::default())?;
     let text = ended.output + &ended.errors;
     let captures = Regex::new(pattern)?

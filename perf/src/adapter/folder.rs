@@ -37,11 +37,11 @@ impl Folder {
         Ok(toml_files(&self.0)?.into_keys().collect())
     }
 
-    /// Reads the adapter of this name and checks it.
+    /// Loads and validates an adapter.
     ///
     /// # Errors
     ///
-    /// If there is none, or something in it is wrong: says what and where.
+    /// If it is missing or invalid.
     pub(crate) fn load(&self, name: &str) -> Result<Adapter> {
         let path = self.0.join(format!("{name}.toml"));
         if !path.is_file() {
@@ -53,7 +53,7 @@ impl Folder {
     }
 }
 
-/// The files of a folder that end in `.toml`, by what stands before that.
+/// The `.toml` files of a folder, by file stem.
 ///
 /// # Errors
 ///
@@ -117,11 +117,11 @@ pub(crate) fn brokers_cache() -> Result<PathBuf> {
     Ok(cache.join("skein/brokers"))
 }
 
-/// Where optimised programs are built, next to wherever this one was.
+/// The directory of optimised builds in this program's target directory.
 ///
 /// # Errors
 ///
-/// If this program does not know where it is.
+/// If the path of this executable is unknown.
 pub(crate) fn release_folder() -> Result<PathBuf> {
     let own = env::current_exe().context("find this program")?;
     let target = own.ancestors().nth(2).unwrap_or(&own);

@@ -1,4 +1,4 @@
-//! The words in braces that stand for what is known only at the start.
+//! Placeholders for values that are known only at startup.
 
 use anyhow::{Result, bail};
 use regex::{Captures, Regex};
@@ -8,7 +8,7 @@ const NAMES: [&str; 9] = [
     "brokers", "data", "port", "port2", "port3", "port4", "port5", "program", "release",
 ];
 
-/// What placeholders stand for.
+/// Placeholder values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Values(Vec<(&'static str, String)>);
 
@@ -35,7 +35,7 @@ impl Values {
     }
 }
 
-/// Refuses words in braces that are no placeholders: they are mistakes.
+/// Rejects unknown placeholders.
 ///
 /// # Errors
 ///

@@ -1,9 +1,9 @@
-//! The adapters of this repository, and mistakes in others.
+//! Tests of the bundled adapters and of validation errors.
 
 use super::folder::parse;
 use super::*;
 
-const LEAST: &str = r#"
+const MINIMAL: &str = r#"
 title = "A"
 home = "https://a.example"
 [find]
@@ -64,46 +64,46 @@ fn the_example_of_the_documentation_is_right() {
     let examples = readme.split("```toml").skip(1);
     let mut examples = examples.filter_map(|text| text.split("```").next());
     let example = examples.find(|text| text.contains("[find]"));
-    let adapter = parse("quickmq", example.expect("there is one")).expect("it is right");
+    let adapter = parse("quickmq", example.expect("there is one")).expect("it is valid");
     assert!(adapter.refusal("2.9", &[Feature::Qos2]).is_some());
     assert!(adapter.refusal("3.0", &[Feature::Qos2]).is_none());
 }
 
 #[test]
 fn an_adapter_needs_little_and_says_what_is_left_out() {
-    let adapter = parse("a", LEAST).expect("it is right");
+    let adapter = parse("a", MINIMAL).expect("it is valid");
     assert_eq!(adapter.start.stop, StopSignal::Term);
     assert!(
         adapter
             .refusal("1.0", &[Feature::Qos2, Feature::Mqtt5])
             .is_none()
     );
-    assert!(error(&LEAST.replace("title = \"A\"", "")).contains("title"));
+    assert!(error(&MINIMAL.replace("title = \"A\"", "")).contains("title"));
 }
 
 #[test]
 fn mistakes_are_named_with_their_place() {
-    assert!(error(&LEAST.replace("install", "instal")).contains("instal"));
-    let misspelt = error(&LEAST.replace("{port}", "{prot}"));
+    assert!(error(&MINIMAL.replace("install", "instal")).contains("instal"));
+    let misspelt = error(&MINIMAL.replace("{port}", "{prot}"));
     assert!(
         misspelt.starts_with("start.command: {prot} is no placeholder"),
         "{misspelt}"
     );
-    let pattern = error(&LEAST.replace("([0-9.]+)", "[0-9"));
+    let pattern = error(&MINIMAL.replace("([0-9.]+)", "[0-9"));
     assert!(pattern.starts_with("version.pattern"), "{pattern}");
-    assert!(error(&LEAST.replace("([0-9.]+)", "[0-9.]+")).contains("one group"));
-    assert!(error(&format!("{LEAST}[files]\n\"../x\" = \"\"\n")).contains("plain name"));
-    assert!(error(&format!("{LEAST}mqtt5_port = \"1884\"\n")).contains("mqtt5_port"));
+    assert!(error(&MINIMAL.replace("([0-9.]+)", "[0-9.]+")).contains("one group"));
+    assert!(error(&format!("{MINIMAL}[files]\n\"../x\" = \"\"\n")).contains("plain name"));
+    assert!(error(&format!("{MINIMAL}mqtt5_port = \"1884\"\n")).contains("mqtt5_port"));
     let feature = error(&format!(
-        "{LEAST}[[unsupported]]\nfeature = \"qos3\"\nreason = \"\"\n"
+        "{MINIMAL}[[unsupported]]\nfeature = \"qos3\"\nreason = \"\"\n"
     ));
     assert!(feature.contains("qos3"), "{feature}");
 }
 
 #[test]
-fn what_a_broker_lacks_is_told_in_its_own_words() {
-    let text = format!("{LEAST}[[unsupported]]\nfeature = \"qos2\"\nreason = \"closes\"\n");
-    let adapter = parse("a", &text).expect("it is right");
+fn an_unsupported_feature_reports_its_reason() {
+    let text = format!("{MINIMAL}[[unsupported]]\nfeature = \"qos2\"\nreason = \"closes\"\n");
+    let adapter = parse("a", &text).expect("it is valid");
     assert_eq!(
         adapter.refusal("1.0", &[Feature::Mqtt5, Feature::Qos2]),
         Some("closes")

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What stands below MQTT, called as brokers call their listeners.
+/// The transport under MQTT, named like the listener types.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Transport {
-    /// QUIC, in the place of TCP.
+    /// QUIC.
     Quic,
-    /// The same with packets as large as loopback takes them.
+    /// QUIC with the largest datagrams that loopback allows.
     #[serde(rename = "quic-large")]
     QuicLarge,
     /// TLS.
@@ -20,8 +20,8 @@ pub(crate) enum Transport {
 }
 
 impl Transport {
-    /// What the load generator is told. Certificates are made for each start, so nobody vouches for them;
-    /// that the broker has the key is checked all the same.
+    /// The load generator's arguments. Certificates are self-signed for each start, so the chain is
+    /// not verified; possession of the key still is.
     pub(crate) fn arguments(self) -> &'static [&'static str] {
         match self {
             Self::Quic => &["--quic", "--insecure"],

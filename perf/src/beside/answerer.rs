@@ -1,4 +1,4 @@
-//! A server that lets everybody in, as fast as it is asked.
+//! An HTTP authentication backend that allows every client immediately.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -6,29 +6,29 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-/// "Yes" of a server that a broker asks.
-const YES: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
+/// The response that allows a client.
+const ALLOW: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
 
-/// Answers until it is dropped; those who are connected then may go on to ask.
-pub(super) struct Answerer {
+/// Accepts connections until dropped; open ones are still served afterwards.
+pub(super) struct AuthServer {
     pub(super) address: SocketAddr,
     is_over: Arc<AtomicBool>,
 }
 
-impl Answerer {
+impl AuthServer {
     /// Listens on a free port of this machine.
     pub(super) fn start() -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let (address, is_over) = (listener.local_addr()?, Arc::<AtomicBool>::default());
         let ends = Arc::clone(&is_over);
         thread::spawn(move || {
-            for asker in listener.incoming() {
+            for stream in listener.incoming() {
                 if ends.load(Ordering::Relaxed) {
                     return;
                 }
-                if let Ok(asker) = asker {
+                if let Ok(stream) = stream {
                     // It ends when the broker closes the connection.
-                    thread::spawn(move || _ = answer(&asker));
+                    thread::spawn(move || _ = answer(&stream));
                 }
             }
         });
@@ -36,23 +36,23 @@ impl Answerer {
     }
 }
 
-impl Drop for Answerer {
+impl Drop for AuthServer {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::Relaxed);
         _ = TcpStream::connect(self.address);
     }
 }
 
-/// Says yes to each question of a connection.
-fn answer(asker: &TcpStream) -> io::Result<()> {
-    asker.set_nodelay(true)?;
-    let mut questions = BufReader::new(asker);
+/// Allows every request on a connection.
+fn answer(stream: &TcpStream) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let mut requests = BufReader::new(stream);
     let mut line = String::new();
     loop {
         let mut length = 0;
         loop {
             line.clear();
-            if questions.read_line(&mut line)? == 0 {
+            if requests.read_line(&mut line)? == 0 {
                 return Ok(());
             }
             let field = line.trim_end().split_once(':');
@@ -65,8 +65,8 @@ fn answer(asker: &TcpStream) -> io::Result<()> {
                 break;
             }
         }
-        io::copy(&mut (&mut questions).take(length), &mut io::sink())?;
-        (&mut &*asker).write_all(YES)?;
+        io::copy(&mut (&mut requests).take(length), &mut io::sink())?;
+        (&mut &*stream).write_all(ALLOW)?;
     }
 }
 
@@ -75,15 +75,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_question_is_answered() {
-        let answerer = Answerer::start().unwrap();
-        let mut asker = TcpStream::connect(answerer.address).unwrap();
-        let question = b"POST / HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}";
+    fn each_request_is_allowed() {
+        let auth_server = AuthServer::start().unwrap();
+        let mut stream = TcpStream::connect(auth_server.address).unwrap();
+        let request = b"POST / HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}";
         for _ in 0..2 {
-            asker.write_all(question).unwrap();
+            stream.write_all(request).unwrap();
         }
-        let mut said = vec![0; 2 * YES.len()];
-        asker.read_exact(&mut said).unwrap();
-        assert_eq!(said, YES.repeat(2));
+        let mut printed = vec![0; 2 * ALLOW.len()];
+        stream.read_exact(&mut printed).unwrap();
+        assert_eq!(printed, ALLOW.repeat(2));
     }
 }

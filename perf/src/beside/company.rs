@@ -1,4 +1,4 @@
-//! What else a broker has to do.
+//! The background loads.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,14 +12,14 @@ use loadgen_report::units::float;
 use shard_uring::run_when_idle;
 use tempfile::TempDir;
 
-use super::answerer::Answerer;
+use super::answerer::AuthServer;
 use super::operator::Operator;
 use crate::adapter::{Folder, Found};
-use crate::generator::{Aim, Generator};
+use crate::generator::{Generator, RunTarget};
 use crate::interrupt::Interrupt;
 use crate::process::Running;
 
-/// Beside the usual listener one for clients with passwords, one for those that a server is asked about, and one for TLS.
+/// Adds listeners for password authentication, HTTP authentication and TLS.
 const CONFIG: &str = "\
 node.data_dir = \"{data}\"
 listeners.tcp.default { bind = \"127.0.0.1:{port}\", enable_authn = false }
@@ -41,22 +41,21 @@ authentication = [
 /// A user with the password "open sesame".
 const MEMBERS: &str = "member:$argon2id$v=19$m=19456,t=2,p=1$G1mku+FmmF4QX4gaEMmlfQ$573oI/k7RNvBslDd3kcBc2HpZ/GB+nl41lUkJBDJKvA\n";
 
-/// Seconds by which company comes earlier and leaves later than the messages.
+/// Seconds by which the background load outlasts the measurement.
 const MARGIN_S: u32 = 3;
 
-/// Clients that come without passwords in a second: about as many as two processors let in with hashed ones.
-const GUESTS_PER_S: u32 = 55;
+/// Anonymous connects per second: about the rate of password logins on two processors.
+const ANONYMOUS_PER_S: u32 = 55;
 
-/// Clients that come in a second, each with a whole TLS handshake, beside which those who are connected must not wait for much
-/// longer.
+/// The rate of full TLS handshakes at which the latency goal applies.
 const HANDSHAKES_PER_S: u32 = 2000;
 
-/// Questions a second that a server elsewhere has to be asked without loss.
-const QUESTIONS_MIN: f64 = 5000.0;
+/// The required rate of external authentications per second, without failures.
+const AUTH_RATE_MIN: f64 = 5000.0;
 
 /// What there is beside the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Company {
+pub(super) enum Background {
     /// Nothing
     #[value(skip)]
     Nobody,
@@ -80,21 +79,21 @@ pub(super) enum Company {
     Dashboard,
 }
 
-/// In the order in which they are measured; the first is what the others are compared with.
-pub(super) const COMPANIES: [Company; 10] = [
-    Company::Nobody,
-    Company::Operator,
-    Company::Stranger,
-    Company::Guests,
-    Company::Passwords,
-    Company::Questions,
-    Company::Newcomers,
-    Company::Handshakes,
-    Company::Changes,
-    Company::Dashboard,
+/// In measurement order; the first is the baseline.
+pub(super) const BACKGROUNDS: [Background; 10] = [
+    Background::Nobody,
+    Background::Operator,
+    Background::Stranger,
+    Background::Guests,
+    Background::Passwords,
+    Background::Questions,
+    Background::Newcomers,
+    Background::Handshakes,
+    Background::Changes,
+    Background::Dashboard,
 ];
 
-impl Company {
+impl Background {
     pub(super) const fn title(self) -> &'static str {
         match self {
             Self::Nobody => "nothing",
@@ -110,7 +109,7 @@ impl Company {
         }
     }
 
-    /// What it is compared with.
+    /// Its baseline.
     pub(super) const fn base(self) -> Self {
         match self {
             Self::Passwords => Self::Guests,
@@ -126,7 +125,7 @@ impl Company {
         }
     }
 
-    /// What is to be reached, and whether it is.
+    /// The goal, and whether it is met.
     pub(super) fn goal(
         self,
         p99_to_base: f64,
@@ -144,7 +143,7 @@ impl Company {
             ),
             Self::Questions => (
                 "5,000 a second, none lost",
-                Some(per_s >= QUESTIONS_MIN && failed == 0),
+                Some(per_s >= AUTH_RATE_MIN && failed == 0),
             ),
             Self::Handshakes => (
                 "p99 at most 2x beside 2,000 a second",
@@ -154,26 +153,26 @@ impl Company {
     }
 }
 
-/// A fresh broker, and who answers its questions.
-pub(super) struct Scene<'a> {
+/// A fresh broker and its authentication backend.
+pub(super) struct Setup<'a> {
     pub(super) broker: Running,
     pub(super) generator: &'a Generator,
     pub(super) interrupt: &'a Interrupt,
-    /// Ends with the scene.
-    _answerer: Answerer,
+    /// Kept alive for the broker.
+    _auth_server: AuthServer,
 }
 
-/// What the company did.
+/// The result of a background load.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Done {
     pub(super) per_s: f64,
     pub(super) failed: u64,
 }
 
-/// Company that comes by itself and has an end.
-pub(super) struct Beside(Option<JoinHandle<Result<Done>>>);
+/// A background load that runs for a fixed time.
+pub(super) struct BackgroundTask(Option<JoinHandle<Result<Done>>>);
 
-impl<'a> Scene<'a> {
+impl<'a> Setup<'a> {
     /// Starts both.
     ///
     /// # Errors
@@ -184,8 +183,8 @@ impl<'a> Scene<'a> {
         generator: &'a Generator,
         interrupt: &'a Interrupt,
     ) -> Result<Self> {
-        let answerer = Answerer::start().context("start a server for questions")?;
-        let config = CONFIG.replace("ANSWERER", &answerer.address.to_string());
+        let auth_server = AuthServer::start().context("start a server for questions")?;
+        let config = CONFIG.replace("ANSWERER", &auth_server.address.to_string());
         let mut adapter = Folder::default().load("skein")?;
         adapter.files = [
             ("skein.conf".to_owned(), config),
@@ -201,16 +200,20 @@ impl<'a> Scene<'a> {
             broker: broker.context("start the broker")?,
             generator,
             interrupt,
-            _answerer: answerer,
+            _auth_server: auth_server,
         })
     }
 
-    /// Has company come, which stays longer than messages that flow for so many seconds.
+    /// Starts a background load that outlasts a measurement of `seconds`.
     ///
     /// # Errors
     ///
-    /// If it can't come.
-    pub(super) fn invite(&self, company: Company, seconds: u32) -> Result<Beside> {
+    /// If it cannot start.
+    pub(super) fn start_background(
+        &self,
+        background: Background,
+        seconds: u32,
+    ) -> Result<BackgroundTask> {
         let [api, known, asked, tls_address] = self.broker.others;
         let seconds = seconds + MARGIN_S;
         let load = |more: &str| format!("connect --mode cycle -V 4 -d {seconds}s {more}");
@@ -218,43 +221,45 @@ impl<'a> Scene<'a> {
             let clients = per_s * seconds;
             format!("connect -V 4 -c {clients} -R {per_s} --hold 1s")
         };
-        let thread = match company {
-            Company::Nobody => return Ok(Beside(None)),
-            Company::Operator => {
+        let thread = match background {
+            Background::Nobody => return Ok(BackgroundTask(None)),
+            Background::Operator => {
                 let operator = Operator::new(api);
                 operator.start_trace()?;
                 thread::spawn(move || operator.repeat(seconds, Operator::look))
             }
-            Company::Changes => {
+            Background::Changes => {
                 thread::spawn(move || Operator::new(api).repeat(seconds, Operator::change))
             }
-            Company::Dashboard => {
+            Background::Dashboard => {
                 thread::spawn(move || Operator::new(api).repeat(seconds, Operator::poll))
             }
-            Company::Stranger => thread::spawn(move || hash(seconds)),
-            Company::Guests => self.crowd(&steady(GUESTS_PER_S), &[], self.broker.address, seconds),
-            Company::Passwords => {
+            Background::Stranger => thread::spawn(move || hash(seconds)),
+            Background::Guests => {
+                self.crowd(&steady(ANONYMOUS_PER_S), &[], self.broker.address, seconds)
+            }
+            Background::Passwords => {
                 let load = load("-c 20 -u member");
                 self.crowd(&load, &["-P", "open sesame"], known, seconds)
             }
-            Company::Questions => {
+            Background::Questions => {
                 let load = load("-c 100 -u somebody");
                 self.crowd(&load, &["-P", "secret"], asked, seconds)
             }
-            Company::Newcomers => {
+            Background::Newcomers => {
                 let load = steady(HANDSHAKES_PER_S);
                 self.crowd(&load, &[], self.broker.address, seconds)
             }
-            Company::Handshakes => {
+            Background::Handshakes => {
                 let load = steady(HANDSHAKES_PER_S) + " --ssl --insecure --tls-resumption false";
                 self.crowd(&load, &[], tls_address, seconds)
             }
         };
-        Ok(Beside(Some(thread)))
+        Ok(BackgroundTask(Some(thread)))
     }
 
-    /// Another load generator, which never takes the processor from the one that measures: that would look like delays of the
-    /// broker.
+    /// Runs a second load generator at idle priority. Preempting the measuring one would look like
+    /// broker latency.
     fn crowd(
         &self,
         load: &str,
@@ -268,13 +273,13 @@ impl<'a> Scene<'a> {
         thread::spawn(move || {
             run_when_idle().context("step back for others")?;
             let folder = TempDir::with_prefix("skein-perf-").context("make a folder")?;
-            let mut aim = Aim {
+            let mut run_target = RunTarget {
                 brokers: &mut [],
                 addresses: &[address],
                 seconds,
                 json: &folder.path().join("report.json"),
             };
-            let report = generator.run(&load, &mut aim, &interrupt)?;
+            let report = generator.run(&load, &mut run_target, &interrupt)?;
             let measured = report.measured().next().context("nobody has connected")?;
             let those = &measured.connections;
             Ok(Done {
@@ -285,7 +290,7 @@ impl<'a> Scene<'a> {
     }
 }
 
-/// Makes one hash after the other, as the broker does: when nobody else wants the processor.
+/// Hashes passwords continuously at idle priority, like the broker.
 fn hash(seconds: u32) -> Result<Done> {
     run_when_idle().context("step back for others")?;
     let argon2 = Argon2::default();
@@ -303,12 +308,12 @@ fn hash(seconds: u32) -> Result<Done> {
     })
 }
 
-impl Beside {
-    /// Waits until the company has gone, and says what it did.
+impl BackgroundTask {
+    /// Waits for the background load and returns its result.
     ///
     /// # Errors
     ///
-    /// If it could not do it.
+    /// If it failed.
     pub(super) fn end(self) -> Result<Done> {
         let Some(thread) = self.0 else {
             return Ok(Done::default());

@@ -1,4 +1,4 @@
-//! Somebody who looks at the broker while it works.
+//! Management API traffic during a measurement.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -11,10 +11,10 @@ use base64::engine::general_purpose::STANDARD;
 use super::company::Done;
 use crate::metrics::{Metrics, ask};
 
-/// How often he looks.
-const EACH: Duration = Duration::from_secs(1);
+/// Interval between requests.
+const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Has a key of the API, whose metrics are served at the same address.
+/// An API client. Metrics are served at the same address.
 pub(super) struct Operator {
     api: SocketAddr,
 }
@@ -26,8 +26,8 @@ impl Operator {
     /// Waits up to five seconds for the API, which opens after the MQTT listeners.
     pub(super) fn new(api: SocketAddr) -> Self {
         let start = Instant::now();
-        while Metrics::ask(api).is_err() && start.elapsed() < EACH * 5 {
-            thread::sleep(EACH / 50);
+        while Metrics::ask(api).is_err() && start.elapsed() < INTERVAL * 5 {
+            thread::sleep(INTERVAL / 50);
         }
         Self { api }
     }
@@ -43,7 +43,7 @@ impl Operator {
         let start = Instant::now();
         for second in 0..seconds {
             step(self, second)?;
-            thread::sleep((EACH * (second + 1)).saturating_sub(start.elapsed()));
+            thread::sleep((INTERVAL * (second + 1)).saturating_sub(start.elapsed()));
         }
         Ok(Done {
             per_s: f64::from(seconds) / start.elapsed().as_secs_f64(),

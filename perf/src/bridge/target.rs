@@ -123,7 +123,7 @@ fn await_value(broker: &Running, metric: &str, least: f64, interrupt: &Interrupt
         ensure!(
             started.elapsed() < WAIT_MAX,
             "{metric} stays at {value}, below {least}:\n{}",
-            broker.log_end()
+            broker.log_tail()
         );
         thread::sleep(Duration::from_millis(50));
     }

@@ -1,4 +1,4 @@
-//! Messages that go from node to node, next to messages that stay.
+//! The cost of forwarded messages compared with local ones.
 
 use std::fs;
 use std::path::Path;
@@ -9,14 +9,14 @@ use loadgen_report::units::float;
 
 use super::nodes::{Kind, Nodes};
 use crate::compare::Figure;
-use crate::generator::{Aim, Generator};
+use crate::generator::{Generator, RunTarget};
 use crate::interrupt::Interrupt;
 use crate::metrics::Metrics;
 
 /// Counts messages that came from another node.
 const FORWARDED: &str = "mqtt_messages_nodes_received_total";
 
-/// What measurements are made with.
+/// The context shared by measurements.
 pub(crate) struct Bench<'a> {
     pub(crate) kind: Kind<'a>,
     pub(crate) generator: &'a Generator,
@@ -26,17 +26,17 @@ pub(crate) struct Bench<'a> {
     pub(crate) interrupt: &'a Interrupt,
 }
 
-/// Publishers with a subscriber each, and what else the load generator is told.
+/// Publisher and subscriber pairs, with additional load generator arguments.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// What readers see.
+    /// The label in reports.
     pub(crate) name: &'static str,
     /// An even number.
     pub(crate) pairs: u32,
     pub(crate) arguments: &'static [&'static str],
 }
 
-/// What one message takes.
+/// The cost per message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cost {
     /// Processor time of both nodes, in microseconds.
@@ -45,11 +45,11 @@ pub(crate) struct Cost {
     pub(crate) network_bytes: f64,
 }
 
-/// What messages take that stay on their node, and what those take that go to another one.
+/// The costs of local and remote delivery.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Forwarding {
-    pub(crate) near: Cost,
-    pub(crate) far: Cost,
+    pub(crate) local: Cost,
+    pub(crate) remote: Cost,
 }
 
 impl Bench<'_> {
@@ -59,43 +59,45 @@ impl Bench<'_> {
     ///
     /// If something fails, or messages did not go where they should.
     pub(crate) fn forward(&self, load: Load) -> Result<Forwarding> {
-        // Clients take nodes in turn, subscribers first: of an even number of pairs both ends are on the same
-        // node, of an odd number on different ones.
-        let (near, stayed) = self.run(load.pairs, load)?;
-        let (far, went) = self.run(load.pairs + 1, load)?;
+        // Clients are assigned round robin, subscribers first. An even pair count puts both ends on
+        // one node, an odd count on different nodes.
+        let (local, stayed) = self.run(load.pairs, load)?;
+        let (remote, went) = self.run(load.pairs + 1, load)?;
         if stayed > 0.0 || went == 0.0 {
             bail!("{stayed} messages left their node, and {went} did");
         }
-        let forwarding = Forwarding { near, far };
+        let forwarding = Forwarding { local, remote };
         eprintln!(
             "a message {}: {:.2} us near, {:.2} us far, {:.2} times",
             load.name,
-            near.cpu_us,
-            far.cpu_us,
+            local.cpu_us,
+            remote.cpu_us,
             forwarding.ratio()
         );
         Ok(forwarding)
     }
 
-    /// What a message takes, and how many went from node to node.
+    /// Returns the cost per message and the number of forwarded messages.
     fn run(&self, pairs: u32, load: Load) -> Result<(Cost, f64)> {
         let mut nodes = Nodes::new(self.kind, self.interrupt)?;
         nodes.start()?;
         nodes.start()?;
-        nodes.meet(0)?;
+        nodes.await_convergence(0)?;
         let mut arguments = vec!["p2p".to_owned(), "-V".to_owned(), "4".to_owned()];
         arguments.extend(["--pairs".to_owned(), pairs.to_string()]);
         arguments.extend(["-d".to_owned(), format!("{}s", self.seconds)]);
         arguments.extend(load.arguments.iter().map(|word| (*word).to_owned()));
         let addresses = nodes.addresses();
-        let mut aim = Aim {
+        let mut run_target = RunTarget {
             brokers: &mut nodes.running,
             addresses: &addresses,
             seconds: self.seconds,
             json: &self.raw.join("report.json"),
         };
         let before = loopback_bytes()?;
-        let report = self.generator.run(&arguments, &mut aim, self.interrupt)?;
+        let report = self
+            .generator
+            .run(&arguments, &mut run_target, self.interrupt)?;
         let bytes = loopback_bytes()? - before;
         if report.verdict == Verdict::Violated {
             bail!("promises were broken: {:?}", report.checks.violations);
@@ -115,18 +117,18 @@ impl Bench<'_> {
 }
 
 impl Forwarding {
-    /// How many times as much processor time a message takes that goes to another node.
+    /// The ratio of remote to local CPU time.
     pub(crate) fn ratio(&self) -> f64 {
-        self.far.cpu_us / self.near.cpu_us
+        self.remote.cpu_us / self.local.cpu_us
     }
 
-    /// Bytes that a message takes between nodes.
+    /// Inter-node bytes per message.
     pub(crate) fn link_bytes(&self) -> f64 {
-        self.far.network_bytes - self.near.network_bytes
+        self.remote.network_bytes - self.local.network_bytes
     }
 }
 
-/// Bytes that this machine has sent to itself.
+/// Bytes sent on the loopback interface.
 fn loopback_bytes() -> Result<f64> {
     let path = "/sys/class/net/lo/statistics/tx_bytes";
     let text = fs::read_to_string(path).with_context(|| format!("read {path}"))?;

@@ -1,11 +1,11 @@
-//! How long a node that joins takes to know what the others want.
+//! The time for a joining node to learn the cluster's filters.
 
 use std::time::Instant;
 
 use anyhow::Result;
 
 use super::nodes::{Kind, Nodes};
-use crate::gate::Crowd;
+use crate::gate::IdleClients;
 use crate::interrupt::Interrupt;
 
 /// Filters of one client.
@@ -21,7 +21,7 @@ pub(super) struct Joining {
     pub(super) seconds: f64,
 }
 
-/// Starts a node next to one that has so many filters without wildcards.
+/// Joins a node to one that has `filters` exact filters.
 ///
 /// # Errors
 ///
@@ -29,7 +29,7 @@ pub(super) struct Joining {
 pub(super) fn measure(kind: Kind<'_>, filters: u32, interrupt: &Interrupt) -> Result<Joining> {
     let mut nodes = Nodes::new(kind, interrupt)?;
     nodes.start()?;
-    let mut crowd = Crowd::new(nodes.running[0].address, CLIENTS_AT_ONCE)?;
+    let mut crowd = IdleClients::new(nodes.running[0].address, CLIENTS_AT_ONCE)?;
     let clients = usize::try_from(filters.div_ceil(FILTERS_EACH))?;
     let of = |client: usize| {
         let first = u32::try_from(client)
@@ -43,7 +43,7 @@ pub(super) fn measure(kind: Kind<'_>, filters: u32, interrupt: &Interrupt) -> Re
     crowd.grow(clients, of, interrupt)?;
     nodes.start()?;
     let ready = Instant::now();
-    nodes.meet(filters)?;
+    nodes.await_convergence(filters)?;
     let seconds = ready.elapsed().as_secs_f64();
     eprintln!("{filters} filters are known to a new node after {seconds:.1} s");
     Ok(Joining { filters, seconds })

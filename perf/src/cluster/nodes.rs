@@ -27,27 +27,27 @@ cluster.bind = \"127.0.0.1:{port3}\"
 mqtt.subscribe_wait = cluster
 ";
 
-/// How long nodes may take to know each other.
-const MEET_TIME: Duration = Duration::from_secs(30);
+/// Time allowed for the nodes to converge.
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often they are asked whether they do.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long a key may take to be made.
+/// Timeout for key generation.
 const KEY_TIME: Duration = Duration::from_secs(10);
 
-/// What nodes are and speak.
+/// The node executable and link options.
 #[derive(Clone, Copy)]
 pub(crate) struct Kind<'a> {
     /// The program that they run.
     pub(crate) program: &'a Path,
-    /// Whether they have certificates for each other.
+    /// Whether links use TLS.
     pub(crate) has_tls: bool,
-    /// Whether they compress what they send each other.
+    /// Whether links are compressed.
     pub(crate) compresses: bool,
 }
 
-/// Some nodes; ended when dropped.
+/// Running nodes, stopped on drop.
 pub(super) struct Nodes {
     pub(super) running: Vec<Running>,
     program: PathBuf,
@@ -87,7 +87,7 @@ impl Nodes {
         })
     }
 
-    /// Starts one more node, which knows where the first one is.
+    /// Starts another node, with the first one as its seed.
     ///
     /// # Errors
     ///
@@ -107,7 +107,7 @@ impl Nodes {
             config += "cluster.compress = true\n";
         }
         if self.has_tls {
-            // It is its own authority.
+            // The self-signed certificate is also the CA.
             for (key, file) in [
                 ("certfile", "server.pem"),
                 ("keyfile", "server.key"),
@@ -126,27 +126,27 @@ impl Nodes {
         Ok(())
     }
 
-    /// Waits until each node knows what the others want, and one of them so many filters.
+    /// Waits until all nodes have exchanged their interest, and one knows `filters` remote filters.
     ///
     /// # Errors
     ///
     /// If that takes too long.
-    pub(super) fn meet(&self, filters: u32) -> Result<()> {
-        let deadline = Instant::now() + MEET_TIME;
-        while !self.have_met(filters)? {
+    pub(super) fn await_convergence(&self, filters: u32) -> Result<()> {
+        let deadline = Instant::now() + CONVERGE_TIMEOUT;
+        while !self.has_converged(filters)? {
             self.interrupt.check()?;
             if Instant::now() > deadline {
-                let seconds = MEET_TIME.as_secs();
-                let log = self.running.last().map(Running::log_end);
+                let seconds = CONVERGE_TIMEOUT.as_secs();
+                let log = self.running.last().map(Running::log_tail);
                 let log = log.unwrap_or_default();
                 bail!("the nodes do not know each other after {seconds} s:\n{log}");
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    fn have_met(&self, filters: u32) -> Result<bool> {
+    fn has_converged(&self, filters: u32) -> Result<bool> {
         let (others, mut known) = (self.running.len() - 1, 0.0_f64);
         for node in &self.running {
             let metrics = Metrics::ask(node.others[0])?;
@@ -162,7 +162,7 @@ impl Nodes {
         Ok(known >= f64::from(filters))
     }
 
-    /// Where clients connect, in turn.
+    /// Listener addresses, used round robin.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
         self.running.iter().map(|node| node.address).collect()
     }

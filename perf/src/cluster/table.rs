@@ -1,4 +1,4 @@
-//! The table that people read, and whether the goals are reached.
+//! The result table and its goals.
 
 use std::fmt::Write as _;
 
@@ -7,14 +7,13 @@ use super::{LOADS, Round};
 use crate::machine::Machine;
 use crate::statistics::median_of;
 
-/// The most that a message to another node may cost, in times that one to the same node costs.
+/// Maximum ratio of remote to local cost per message.
 const FORWARDING_MAX: f64 = 1.7;
 
-/// The most that a subscription may take until the other node knows of it, in milliseconds; one of a hundred
-/// may take longer.
+/// Maximum p99 of subscription propagation, in milliseconds.
 const VISIBILITY_MAX_MS: f64 = 10.0;
 
-/// The most that a new node may take to know a million filters, in seconds.
+/// Maximum time for a new node to learn a million filters, in seconds.
 const JOINING_MAX_S: f64 = 5.0;
 
 /// A row for each figure, with medians over its rounds; ratios are taken within rounds.
@@ -23,7 +22,7 @@ pub(super) fn render(rounds: &[Round]) -> String {
     let mut text = String::from("| figure | found | at most | |\n| --- | ---: | ---: | --- |\n");
     let mut row = |name: &str, found: f64, most: f64, unit: &str, more: &str| {
         let verdict = if found <= most { "reached" } else { "missed" };
-        // A String takes everything.
+        // Writing to a String cannot fail.
         _ = writeln!(
             text,
             "| {name} | {found:.2} {unit} | {most} {unit} | {verdict}{more} |"
@@ -31,7 +30,7 @@ pub(super) fn render(rounds: &[Round]) -> String {
     };
     for (index, load) in LOADS.iter().enumerate() {
         let each = |figure: fn(&Forwarding) -> f64| of(&|round| figure(&round.forwarding[index]));
-        let (near, far) = (each(|it| it.near.cpu_us), each(|it| it.far.cpu_us));
+        let (local, remote) = (each(|it| it.local.cpu_us), each(|it| it.remote.cpu_us));
         let bytes = each(Forwarding::link_bytes);
         row(
             &format!(
@@ -41,7 +40,7 @@ pub(super) fn render(rounds: &[Round]) -> String {
             each(Forwarding::ratio),
             FORWARDING_MAX,
             "times",
-            &format!(": {far:.2} us, and {near:.2} us if it stays; {bytes:.0} B between nodes"),
+            &format!(": {remote:.2} us, and {local:.2} us if it stays; {bytes:.0} B between nodes"),
         );
     }
     let p50 = of(&|round| round.visibility.p50_ms);
@@ -70,14 +69,14 @@ mod tests {
     use super::super::visibility::Visibility;
     use super::*;
 
-    fn round(far_us: f64, p99_ms: f64) -> Round {
+    fn round(remote_us: f64, p99_ms: f64) -> Round {
         let cost = |cpu_us, network_bytes| Cost {
             cpu_us,
             network_bytes,
         };
-        let (near, far) = (cost(1.0, 400.0), cost(far_us, 690.0));
+        let (local, remote) = (cost(1.0, 400.0), cost(remote_us, 690.0));
         Round {
-            forwarding: [Forwarding { near, far }; LOADS.len()],
+            forwarding: [Forwarding { local, remote }; LOADS.len()],
             visibility: Visibility {
                 p50_ms: 1.0,
                 p99_ms,

@@ -1,7 +1,7 @@
-//! How soon a subscription is known to the other node.
+//! Subscription propagation latency.
 //!
-//! With `mqtt.subscribe_wait = cluster` SUBACK comes when all nodes know of the subscription, so the time to SUBACK
-//! is the most that it took.
+//! With `mqtt.subscribe_wait = cluster`, SUBACK waits for all nodes, so its latency is an upper
+//! bound.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ pub(super) fn measure(kind: Kind<'_>, seconds: u32, interrupt: &Interrupt) -> Re
     let mut nodes = Nodes::new(kind, interrupt)?;
     nodes.start()?;
     nodes.start()?;
-    nodes.meet(0)?;
+    nodes.await_convergence(0)?;
     let client = Client::connect(nodes.running[1].address, "subscriber")?;
     let mut writer = client.share()?;
     let count = (RATE * seconds).min(u32::from(u16::MAX));
@@ -46,11 +46,13 @@ pub(super) fn measure(kind: Kind<'_>, seconds: u32, interrupt: &Interrupt) -> Re
         interrupt.check()?;
         thread::sleep(due(number).saturating_duration_since(Instant::now()));
         let id = u16::try_from(number + 1)?;
-        writer.begin_to_subscribe(id, &format!("visible/{number}"))?;
+        writer.send_subscribe(id, &format!("visible/{number}"))?;
     }
     let read = reader.join();
     let mut times = read.map_err(|_| anyhow!("the reader has panicked"))??;
-    nodes.meet(count).context("the other node knows all")?;
+    nodes
+        .await_convergence(count)
+        .context("the other node knows all")?;
     times.sort_by(f64::total_cmp);
     let at = |share| percentile(&times, share).context("nobody subscribed");
     let visibility = Visibility {
@@ -62,7 +64,7 @@ pub(super) fn measure(kind: Kind<'_>, seconds: u32, interrupt: &Interrupt) -> Re
     Ok(visibility)
 }
 
-/// Waits for so many SUBACKs; how long each took, in milliseconds.
+/// Reads `count` SUBACKs and returns their latencies in milliseconds.
 fn read(mut client: Client, count: u32, due: impl Fn(u32) -> Instant) -> Result<Vec<f64>> {
     let mut times = Vec::new();
     for _ in 0..count {

@@ -1,4 +1,4 @@
-//! Skein alone, in a scenario of comparisons.
+//! A single measurement of Skein in a comparison scenario.
 
 use std::path::Path;
 

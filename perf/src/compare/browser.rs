@@ -1,4 +1,4 @@
-//! The page in a real browser: drawn, quiet, and as wide as the screen.
+//! Checks in a browser that the page renders without console output or horizontal overflow.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use super::chromium::{Shown, folder};
 use super::html::page;
 use super::samples::comparison;
 
-/// Leaves in the title how wide the content is, and the window.
+/// Writes the content and window widths to the title.
 const MEASURE: &str = "<script>document.title = \
     [document.documentElement.scrollWidth, window.innerWidth].join(' in ')</script>";
 

@@ -25,7 +25,7 @@ pub(crate) struct Number {
     pub(crate) to_relay: Option<f64>,
     /// The same to the baseline.
     pub(crate) to_baseline: Option<f64>,
-    /// Whether a run said that its figures are doubtful.
+    /// Whether a run produced warnings.
     pub(crate) is_doubtful: bool,
 }
 
@@ -82,7 +82,7 @@ impl Number {
     }
 }
 
-/// How many times as much, with the digits that matter.
+/// Formats a ratio with a precision that suits its size.
 pub(crate) fn times(ratio: Option<f64>) -> String {
     match ratio {
         None => String::new(),
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_compared_with_himself() {
+    fn a_target_has_no_ratio_to_itself() {
         assert_eq!(number("relay").to_relay, None);
         assert_eq!(number("mosquitto").to_baseline, None);
     }

@@ -1,4 +1,4 @@
-//! What a comparison found, as data: `report.json`.
+//! The data model of `report.json`.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use super::figure::Figure;
 use super::goal::Goal;
 use crate::machine::Machine;
 
-/// The form of `report.json`. Fields may be added to it, none changes its meaning.
+/// The schema of `report.json`. Fields may be added but never change their meaning.
 pub(crate) const SCHEMA: &str = "skein.perf/1";
 
-/// What a comparison found.
+/// The results of a comparison.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Comparison {
     pub(crate) schema: String,
@@ -19,13 +19,13 @@ pub(crate) struct Comparison {
     pub(crate) took_s: u64,
     /// The command line of the comparison.
     pub(crate) command: Vec<String>,
-    /// What this repository was at, as git names it; none if it was not a checkout.
+    /// The git revision, if run from a checkout.
     pub(crate) revision: Option<String>,
     pub(crate) machine: Machine,
     pub(crate) rounds: u32,
     /// Seconds of each measurement.
     pub(crate) seconds: u32,
-    /// Whether somebody ended it before all was measured.
+    /// Whether the comparison was interrupted.
     #[serde(default)]
     pub(crate) interrupted: bool,
     pub(crate) generator_version: String,
@@ -37,7 +37,7 @@ pub(crate) struct Comparison {
     pub(crate) results: Vec<TargetResult>,
 }
 
-/// What was measured.
+/// A measured target.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct TargetDescription {
     pub(crate) name: String,
@@ -45,9 +45,9 @@ pub(crate) struct TargetDescription {
     pub(crate) home: Option<String>,
     pub(crate) version: Option<String>,
     pub(crate) program: Option<String>,
-    /// Why it is not here, if it is not.
+    /// The reason why the target is unavailable, if it is.
     pub(crate) absent: Option<String>,
-    /// A warning if nobody has tried its adapter.
+    /// A warning if the adapter is untested.
     pub(crate) untried: Option<String>,
     pub(crate) notes: Vec<String>,
     pub(crate) command: Vec<String>,
@@ -55,18 +55,18 @@ pub(crate) struct TargetDescription {
     pub(crate) files: BTreeMap<String, String>,
 }
 
-/// How it was measured.
+/// A measured scenario.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct ScenarioDescription {
     pub(crate) name: String,
     pub(crate) title: String,
-    /// The load generator's command line, without address and process numbers.
+    /// The load generator's command line, without address and pids.
     pub(crate) command: Vec<String>,
     pub(crate) figures: Vec<Figure>,
     pub(crate) goals: Vec<Goal>,
 }
 
-/// What one target did in one scenario.
+/// The result of one target in one scenario.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct TargetResult {
     pub(crate) scenario: String,
@@ -80,23 +80,23 @@ pub(crate) struct TargetResult {
 pub(crate) enum Outcome {
     /// A round failed.
     Failed { reason: String },
-    /// The target is not here.
+    /// The target is not installed.
     Absent { reason: String },
     /// Rounds were measured: all of them, unless the comparison was interrupted.
     Measured {
         /// Values of each figure, by round; null where a run did not have it.
         values: BTreeMap<Figure, Vec<Option<f64>>>,
-        /// What makes them doubtful, each with the number of rounds that said it.
+        /// Warnings, each with the number of rounds that produced it.
         warnings: BTreeMap<String, u32>,
     },
     /// The comparison ended before its first round.
     Unmeasured { reason: String },
-    /// The target cannot do it.
+    /// The target lacks a required feature.
     Unsupported { reason: String },
 }
 
 impl Comparison {
-    /// What this target did in this scenario.
+    /// The outcome of `target` in `scenario`.
     ///
     /// # Panics
     ///
@@ -110,7 +110,7 @@ impl Comparison {
             .outcome
     }
 
-    /// Whether anything came of it.
+    /// Whether any measurement succeeded or failed.
     pub(crate) fn has_results(&self) -> bool {
         let found = |result: &TargetResult| {
             matches!(

@@ -1,4 +1,4 @@
-//! What is read off a run, and how it is written.
+//! The figures derived from a run, and their formatting.
 
 use anyhow::{Context, Result, ensure};
 use loadgen_report::units::{Unit, float, rate};
@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Figure {
-    /// From when a message was sent to its PUBACK or PUBCOMP: the median.
+    /// Median time from PUBLISH to PUBACK or PUBCOMP.
     AcknowledgedP50,
-    /// The same, which 1 of 100 messages exceeds.
+    /// The 99th percentile of the same.
     AcknowledgedP99,
     /// Resident memory that one more connection takes; the slope between two counts.
     BytesPerConnection,
@@ -29,16 +29,16 @@ pub(crate) enum Figure {
     GeneratorCpuPerDelivery,
     /// Latency from when a message was due, or was sent where there is no schedule: the median.
     LatencyP50,
-    /// The same, which 1 of 100 messages exceeds.
+    /// The 99th percentile of the same.
     LatencyP99,
-    /// The same, which 1 of 1,000 messages exceeds.
+    /// The 99.9th percentile of the same.
     LatencyP999,
-    /// The most resident memory that was seen.
+    /// Peak resident memory.
     ResidentMax,
 }
 
 impl Figure {
-    /// What readers see.
+    /// The label in reports.
     pub(crate) fn title(self) -> &'static str {
         match self {
             Self::AcknowledgedP50 => "acknowledged after, p50",
@@ -57,7 +57,6 @@ impl Figure {
         }
     }
 
-    /// What it counts.
     pub(crate) fn unit(self) -> Unit {
         match self {
             Self::BytesPerConnection | Self::ResidentMax => Unit::Bytes,
@@ -99,8 +98,7 @@ impl Figure {
     /// The figure of one run; `None` if the run does not have it.
     pub(crate) fn read(self, report: &Report) -> Option<f64> {
         let delivered = || total(report.measured(), |stage| stage.messages.delivered);
-        // Figures of connecting are those of the stages in which clients connect, not of the time for
-        // which they stay.
+        // Connect rates use only the stages in which clients connect, not the hold stage.
         let connecting = || {
             let measured = report.measured();
             measured.filter(|stage| stage.connections.connected > 0)
@@ -130,7 +128,7 @@ impl Figure {
                 float(brokers.map(|broker| broker.resident_bytes_max).max()?)
             }
         };
-        // Nothing delivered in no time is no figure.
+        // Zero and non-finite values mean that nothing was measured.
         (figure.is_finite() && figure > 0.0).then_some(figure)
     }
 }
@@ -151,7 +149,7 @@ pub(crate) fn bytes_per_connection(few: (u32, &Report), many: (u32, &Report)) ->
     Ok(difference / f64::from(many.0 - few.0))
 }
 
-/// Resident bytes of the broker in the end of the last measured stage, with so many connections.
+/// The broker's resident bytes after the last measured stage, with `count` connections.
 fn resident((count, report): (u32, &Report)) -> Result<f64> {
     let connected = total(report.measured(), |stage| stage.connections.connected);
     let gone = total(report.measured(), |stage| {
@@ -191,7 +189,7 @@ fn acknowledged(report: &Report) -> Option<&Latency> {
     latencies.last()
 }
 
-/// The latency that users feel: that of the last measured stage which has one.
+/// End-to-end latency of the last measured stage that has one.
 fn latency(report: &Report) -> Option<&Latency> {
     let stages = report.measured().collect::<Vec<_>>().into_iter().rev();
     let mut latencies = stages.map(|stage| &stage.latency);
@@ -274,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_for_which_clients_stay_is_not_that_of_their_coming() {
+    fn connect_rates_exclude_the_hold_stage() {
         let mut hold = stage(0, 100.0, 0);
         (hold.seconds, hold.connections.connected) = (50.0, 0);
         let report = report(vec![stage(0, 0.5, 0), hold]);

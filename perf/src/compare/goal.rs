@@ -1,4 +1,4 @@
-//! What Skein is to reach, next to another broker or to itself in another scenario of the same run.
+//! Performance goals, absolute or relative to another broker or scenario of the same run.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,9 +12,9 @@ pub(crate) struct Goal {
     /// The broker whose goal it is, if not `skein`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) of: Option<String>,
-    /// The broker whose figure is the unit; none: the figure itself is bound.
+    /// The reference broker; without a reference, the bound is absolute.
     pub(crate) to: Option<String>,
-    /// The scenario in which Skein's own figure is the unit, instead of another broker's.
+    /// The reference scenario, as an alternative to a reference broker.
     #[serde(default)]
     pub(crate) beside: Option<String>,
     pub(crate) at_least: Option<f64>,

@@ -1,4 +1,4 @@
-//! The comparison as one HTML file that needs nothing else.
+//! The comparison as a self-contained HTML file.
 
 use std::fmt::Write;
 
@@ -121,7 +121,7 @@ fn goals(comparison: &Comparison) -> String {
     text + "</table></div>\n"
 }
 
-/// One scenario: a chart for each figure, then what there is to say.
+/// One scenario: a chart per figure, followed by notes.
 fn section(comparison: &Comparison, scenario: &ScenarioDescription) -> String {
     let mut text = format!(
         "<h2>{}</h2>\n<pre>{}</pre>\n",
@@ -246,7 +246,7 @@ fn description(target: &TargetDescription) -> String {
     text + "</details>\n"
 }
 
-/// A text that means itself in HTML, in attributes too.
+/// Escapes text for HTML content and attributes.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")

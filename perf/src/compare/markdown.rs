@@ -9,7 +9,7 @@ use super::notes::notes;
 use super::target::RELAY;
 use super::verdicts::verdicts;
 
-/// What stands above figures that are fewer than they were to be.
+/// The notice above incomplete results.
 pub(crate) const INTERRUPTED: &str = "Interrupted: some rounds are missing.";
 
 /// The summary and Skein's goals.
@@ -74,7 +74,7 @@ pub(crate) fn page(comparison: &Comparison) -> String {
     text
 }
 
-/// What readers must know before they read a number.
+/// Explains the method and notation.
 fn preface(comparison: &Comparison) -> String {
     let mut text = format!(
         "{} round(s) of {} s each, interleaved; {} in all. Numbers are medians over the rounds, in \
@@ -121,7 +121,7 @@ fn summary(comparison: &Comparison) -> String {
     text
 }
 
-/// The most important figure of a scenario, and others that somebody has goals for.
+/// A scenario's primary figure and those that have goals.
 pub(crate) fn headline(scenario: &ScenarioDescription) -> Vec<Figure> {
     let mut figures = vec![scenario.figures[0]];
     for goal in &scenario.goals {
@@ -144,7 +144,7 @@ fn short(number: &Number, figure: Figure) -> String {
     format!("{}{doubt}{ratio}", number.text(figure))
 }
 
-/// How many times as much a figure is as that of another target.
+/// Selects the ratio to a reference target.
 type Ratio = fn(&Number) -> Option<f64>;
 
 /// All figures of one scenario, then their ratios to the relay and to the baseline.
@@ -251,7 +251,7 @@ fn description(target: &TargetDescription) -> String {
     text
 }
 
-/// The kind of a reason, for narrow cells; the whole stands below the table.
+/// The category of a reason, for narrow cells. The notes have the full text.
 pub(crate) fn first_part(reason: &str) -> String {
     let end = reason.find([':', ';']).unwrap_or(reason.len());
     reason[..end].to_owned()

@@ -10,19 +10,19 @@ use super::figure::{Figure, bytes_per_connection};
 use super::scenario::{Scenario, load_arguments};
 use super::target::Target;
 use crate::adapter::{Feature, Transport};
-use crate::generator::{Aim, Generator};
+use crate::generator::{Generator, RunTarget};
 use crate::interrupt::Interrupt;
 use crate::process::Running;
 
-/// What one measurement found.
+/// The result of one measurement.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Measured {
     pub(crate) figures: BTreeMap<Figure, f64>,
-    /// What makes the figures doubtful.
+    /// The load generator's warnings.
     pub(crate) warnings: Vec<String>,
 }
 
-/// What measurements are made with.
+/// The context shared by measurements.
 pub(crate) struct Bench<'a> {
     pub(crate) generator: &'a Generator,
     pub(crate) interrupt: &'a Interrupt,
@@ -32,11 +32,11 @@ pub(crate) struct Bench<'a> {
 }
 
 impl Bench<'_> {
-    /// Measures one scenario; `label` names the files it leaves.
+    /// Measures one scenario; `label` names its output files.
     ///
     /// # Errors
     ///
-    /// Says what failed: the target, the generator, or a promise that the target broke.
+    /// If the target or the generator fails, or the target violates a delivery guarantee.
     pub(crate) fn measure(
         &self,
         target: &Target,
@@ -48,9 +48,9 @@ impl Bench<'_> {
         let mut running = target.start(self.interrupt)?;
         let mut run = |count| self.run(target, &mut running, scenario, arguments, count, label);
         if let Some([few, many]) = scenario.counts {
-            // What a broker needed to start it may give back only when it has something to do again.
+            // Warm up: a broker may release its startup memory only once it is active again.
             run(Some(few.div_ceil(10)))?;
-            // By the same process: what two of them take by themselves differs by more than some connections.
+            // Use one process, because base memory varies too much between processes.
             let (few_report, many_report) = (run(Some(few))?, run(Some(many))?);
             let slope = bytes_per_connection((few, &few_report), (many, &many_report))?;
             measured.figures.insert(Figure::BytesPerConnection, slope);
@@ -69,7 +69,7 @@ impl Bench<'_> {
         Ok(measured)
     }
 
-    /// One load; a number of connections is held until the memory that they take has come to rest.
+    /// Runs one load. With `count`, holds that many connections until memory is stable.
     fn run(
         &self,
         target: &Target,
@@ -92,20 +92,20 @@ impl Bench<'_> {
         let json = self.raw.join(format!("{label}{suffix}.json"));
         let mut load = load_arguments(arguments, self.seconds, count);
         if let Some(pace) = target.connects_per_s().filter(|_| count.is_some()) {
-            slow_down(&mut load, pace);
+            limit_connect_rate(&mut load, pace);
         }
-        let mut aim = Aim {
+        let mut run_target = RunTarget {
             brokers: core::slice::from_mut(running),
             addresses: &[address],
             seconds: self.seconds,
             json: &json,
         };
-        // Who is interrupted says no goodbye, and of QUIC clients nobody else tells the broker that they are gone.
+        // An interrupted generator sends no close, and for QUIC the kernel sends none either.
         let is_held = count.is_some() && scenario.transport != Some(Transport::Quic);
         let report = if is_held {
-            self.generator.hold(&load, &mut aim, self.interrupt)
+            self.generator.hold(&load, &mut run_target, self.interrupt)
         } else {
-            self.generator.run(&load, &mut aim, self.interrupt)
+            self.generator.run(&load, &mut run_target, self.interrupt)
         };
         let report = report.with_context(|| format!("loadgen {}", load.join(" ")))?;
         match report.verdict {
@@ -115,8 +115,8 @@ impl Bench<'_> {
     }
 }
 
-/// Has no more clients come in a second than that.
-fn slow_down(load: &mut Vec<String>, pace: u32) {
+/// Caps the connect rate at `pace` per second.
+fn limit_connect_rate(load: &mut Vec<String>, pace: u32) {
     let rate = load.iter().position(|word| word == "-R");
     if let Some(rate) = rate.and_then(|at| load.get_mut(at + 1)) {
         let least = rate.parse().map_or(pace, |rate: u32| rate.min(pace));
@@ -126,7 +126,7 @@ fn slow_down(load: &mut Vec<String>, pace: u32) {
     }
 }
 
-/// What the broker did that it may not, in one line.
+/// A one-line summary of the violations.
 fn violation(report: &Report) -> String {
     let checks = &report.checks;
     let counts = [
@@ -152,10 +152,10 @@ mod tests {
     use loadgen_report::Run;
 
     #[test]
-    fn clients_come_no_faster_than_the_broker_takes_them() {
+    fn the_connect_rate_is_capped() {
         let slowed = |load: &str| {
             let mut load = load.split(' ').map(str::to_owned).collect::<Vec<_>>();
-            slow_down(&mut load, 800);
+            limit_connect_rate(&mut load, 800);
             load.join(" ")
         };
         assert_eq!(slowed("idle -c 5"), "idle -c 5 -R 800");

@@ -1,8 +1,8 @@
-//! What is to be said below a load's figures: what is missing, what failed, what is doubted.
+//! Notes on missing results, failures and warnings.
 
 use super::comparison::{Comparison, Outcome, ScenarioDescription};
 
-/// A sentence for each thing, in the order of the targets.
+/// One sentence per note, in target order.
 pub(crate) fn notes(comparison: &Comparison, scenario: &ScenarioDescription) -> Vec<String> {
     let mut notes = Vec::new();
     for target in &comparison.targets {

@@ -13,11 +13,11 @@ use super::target::Target;
 use crate::generator::Generator;
 use crate::interrupt::Interrupt;
 
-/// What is measured how often.
+/// The measurement plan.
 pub(crate) struct Rounds {
     pub(crate) generator: Generator,
     pub(crate) scenarios: Vec<Scenario>,
-    /// How often everything is measured.
+    /// Number of rounds.
     pub(crate) times: u32,
     pub(crate) seconds: u32,
     pub(crate) raw: PathBuf,
@@ -28,29 +28,29 @@ pub(crate) struct Rounds {
 struct Pair<'a> {
     scenario: &'a Scenario,
     target: &'a Target,
-    /// What the load generator is told, or why it is told nothing.
+    /// The load generator's arguments, or the reason for skipping.
     arguments: Result<Vec<String>, Outcome>,
     measured: Vec<Measured>,
     failed: Option<String>,
 }
 
-/// What came of all rounds.
+/// The results of all rounds.
 pub(crate) struct Found {
     pub(crate) results: Vec<TargetResult>,
     pub(crate) took: Duration,
-    /// Whether somebody interrupted before all was measured.
+    /// Whether the comparison was interrupted.
     pub(crate) interrupted: bool,
 }
 
 impl Rounds {
-    /// Measures everything, or what there is time for until somebody interrupts.
+    /// Runs all measurements, or until interrupted.
     pub(crate) fn run(&self, targets: &[Target]) -> Found {
         let started = Instant::now();
         let mut pairs = Vec::new();
         for scenario in &self.scenarios {
             pairs.extend(targets.iter().map(|target| Pair::new(scenario, target)));
         }
-        let interrupted = self.take_turns(&mut pairs).is_err();
+        let interrupted = self.interleave(&mut pairs).is_err();
         Found {
             results: pairs.into_iter().map(Pair::result).collect(),
             took: started.elapsed(),
@@ -58,12 +58,12 @@ impl Rounds {
         }
     }
 
-    /// Every pair once, then all again.
+    /// Measures every pair once per round.
     ///
     /// # Errors
     ///
-    /// If somebody interrupts; what was measured until then is there.
-    fn take_turns(&self, pairs: &mut [Pair<'_>]) -> Result<()> {
+    /// If interrupted; completed results are kept.
+    fn interleave(&self, pairs: &mut [Pair<'_>]) -> Result<()> {
         let bench = Bench {
             generator: &self.generator,
             interrupt: &self.interrupt,
@@ -84,15 +84,15 @@ impl Rounds {
                 number += 1;
                 let (scenario, target) = (&pair.scenario.name, pair.target.name());
                 eprint!("[{number}/{all}] round {round}, {scenario}, {target}: ");
-                let said = pair.measure(&bench, round);
-                eprintln!("{}", said.as_deref().unwrap_or("interrupted"));
-                said?;
+                let printed = pair.measure(&bench, round);
+                eprintln!("{}", printed.as_deref().unwrap_or("interrupted"));
+                printed?;
             }
         }
         Ok(())
     }
 
-    /// What readers should know of a scenario.
+    /// Describes a scenario for the report.
     pub(crate) fn describe(&self, scenario: &Scenario) -> ScenarioDescription {
         let mut command = vec!["loadgen".to_owned()];
         let many = scenario.counts.map(|[_, many]| many);
@@ -126,11 +126,11 @@ impl<'a> Pair<'a> {
         }
     }
 
-    /// Measures one round, unless an earlier one failed; returns what came of it.
+    /// Measures one round, unless an earlier one failed, and returns a progress message.
     ///
     /// # Errors
     ///
-    /// If somebody interrupts the measurement, which is then as if it had not begun.
+    /// If interrupted; the measurement is discarded.
     fn measure(&mut self, bench: &Bench<'_>, round: u32) -> Result<String> {
         let Ok(arguments) = &self.arguments else {
             return Ok("not run".to_owned());
@@ -143,19 +143,19 @@ impl<'a> Pair<'a> {
             Ok(measured) => {
                 let first = self.scenario.figures[0];
                 let value = measured.figures.get(&first);
-                let said = value.map_or("no figure".to_owned(), |value| {
+                let printed = value.map_or("no figure".to_owned(), |value| {
                     format!("{} {}", first.unit().format(*value), first.title())
                 });
                 self.measured.push(measured);
-                Ok(said)
+                Ok(printed)
             }
             Err(error) => {
-                // Whatever failed then may have failed for it.
+                // The interrupt may have caused the failure.
                 bench.interrupt.check()?;
                 let reason = format!("{error:#}");
-                let said = format!("failed: {reason}");
+                let printed = format!("failed: {reason}");
                 self.failed = Some(reason);
-                Ok(said)
+                Ok(printed)
             }
         }
     }
@@ -186,7 +186,7 @@ fn measured(scenario: &Scenario, rounds: &[Measured]) -> Outcome {
             .map(|round| round.figures.get(figure).copied());
         values.insert(*figure, by_round.collect::<Vec<_>>());
     }
-    // A median of the rounds that were lucky would hide that others had nothing to show.
+    // A median over only the successful rounds would hide the failures.
     let first = scenario.figures[0];
     let without = values[&first].iter().filter(|value| value.is_none());
     let without = without.count();
@@ -196,14 +196,13 @@ fn measured(scenario: &Scenario, rounds: &[Measured]) -> Outcome {
         return Outcome::Failed { reason };
     }
     let warnings = rounds.iter().map(|round| round.warnings.as_slice());
-    let warnings = alike(warnings);
+    let warnings = merge_warnings(warnings);
     Outcome::Measured { values, warnings }
 }
 
-/// The warnings of all rounds, those that differ in their numbers only as one: the first of them with
-/// the number of rounds that said it.
-fn alike<'a>(rounds: impl Iterator<Item = &'a [String]>) -> BTreeMap<String, u32> {
-    // By the words: the first text, the round that said it last, and how many did.
+/// Merges warnings that differ only in their numbers, keeping the first text and a round count.
+fn merge_warnings<'a>(rounds: impl Iterator<Item = &'a [String]>) -> BTreeMap<String, u32> {
+    // Keyed by the text without numbers: first text, last round and round count.
     let mut kinds: BTreeMap<String, (&String, usize, u32)> = BTreeMap::new();
     for (round, warnings) in rounds.enumerate() {
         for warning in warnings {
@@ -236,7 +235,7 @@ mod tests {
             vec!["stood still 3 times".to_owned()],
             vec!["late by 1,000 ms".to_owned()],
         ];
-        let warnings = alike(rounds.iter().map(Vec::as_slice));
+        let warnings = merge_warnings(rounds.iter().map(Vec::as_slice));
         let expected = [("late by 1.5 ms", 2), ("stood still 3 times", 1)];
         let expected = expected.map(|(text, rounds)| (text.to_owned(), rounds));
         assert_eq!(warnings, BTreeMap::from(expected));

@@ -1,4 +1,4 @@
-//! What is measured: one file of `perf/scenarios` for each load.
+//! Scenarios, one per file in `perf/scenarios`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,36 +11,36 @@ use super::goal::Goal;
 use crate::adapter::{Feature, Transport, toml_files};
 use crate::machine::first_processor;
 
-/// One load and what is read off it, as `perf/scenarios/NAME.toml` describes it.
+/// A load and its figures, as defined in `perf/scenarios/NAME.toml`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scenario {
     /// The name of the file.
     #[serde(skip)]
     pub(crate) name: String,
-    /// What readers see.
+    /// The label in reports.
     pub(crate) title: String,
-    /// Its place among the others; lower comes first.
+    /// Sort key, ascending.
     pub(crate) order: u32,
     /// The suites that contain it.
     pub(crate) suites: Vec<Suite>,
-    /// What a broker must be able to do.
+    /// Required broker features.
     #[serde(default)]
     pub(crate) needs: Vec<Feature>,
-    /// How clients reach the broker, if not over plain TCP; the load generator is told so.
+    /// The transport, if not plain TCP. Adds its load generator arguments.
     pub(crate) transport: Option<Transport>,
-    /// What the load generator is told; `{seconds}` is the time to measure, `{count}` one of `counts`.
+    /// Load generator arguments; `{seconds}` is the duration and `{count}` one of `counts`.
     pub(crate) arguments: Vec<String>,
-    /// Few and many of something, one after the other with the same broker: figures are then the slope between them.
+    /// A low and a high count, run against the same process. Figures are the slope between them.
     pub(crate) counts: Option<[u32; 2]>,
-    /// Rounds that it takes part in at most, for what takes long and varies little.
+    /// Caps the rounds of slow scenarios with little variance.
     pub(crate) rounds_max: Option<u32>,
-    /// What is read off, the most important first.
+    /// The reported figures, primary first.
     pub(crate) figures: Vec<Figure>,
     /// How it is run against the relay, if not with the same arguments and `--raw`.
     #[serde(default)]
     pub(crate) relay: RelaySettings,
-    /// What Skein is to reach.
+    /// Performance goals.
     #[serde(default)]
     pub(crate) goals: Vec<Goal>,
 }
@@ -59,13 +59,13 @@ pub(crate) struct RelaySettings {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Suite {
-    /// Everything there is, often.
+    /// All scenarios, with more rounds.
     Full,
     /// Everyday traffic, to compare numbers of shards.
     Shards,
-    /// Whether things work at all.
+    /// A quick functional check.
     Smoke,
-    /// What comparisons are about, in a quarter of an hour.
+    /// The main scenarios, about 15 minutes.
     Standard,
 }
 
@@ -81,7 +81,7 @@ impl Suite {
         }
     }
 
-    /// Rounds, and seconds measured in each, unless the user says otherwise.
+    /// The default number of rounds and seconds per measurement.
     pub(crate) fn effort(self) -> (u32, u32) {
         match self {
             Self::Full => (5, 10),
@@ -95,7 +95,7 @@ impl Suite {
 ///
 /// # Errors
 ///
-/// If a name is none, or a file is wrong.
+/// If a name is unknown or a file is invalid.
 pub(crate) fn choose(wanted: &str) -> Result<(Vec<Scenario>, Suite)> {
     let mut all = load(&folder())?;
     if let Some(suite) = Suite::named(wanted) {
@@ -179,7 +179,7 @@ impl Scenario {
         self.rounds_max.map_or(all, |most| most.min(all))
     }
 
-    /// What the load generator is told about the load, or why there is none for the relay.
+    /// The load generator's arguments, or the reason why the relay cannot run the scenario.
     pub(crate) fn arguments(&self, raw: bool) -> Result<Vec<String>, String> {
         if !raw {
             return Ok(self.arguments.clone());
@@ -198,10 +198,10 @@ impl Scenario {
     }
 }
 
-/// What the load generator is run with: arguments with their placeholders replaced, and the processor for its thread.
+/// Fills in the placeholders and pins the load generator to a processor.
 ///
-/// Where the scheduler happens to put a thread decides what it costs to wake it, so the load comes from the first
-/// processor, as packets from a network card often do.
+/// Wake-up cost depends on thread placement, so the load always comes from the first processor, as
+/// network interrupts often do.
 pub(crate) fn load_arguments(
     arguments: &[String],
     seconds: u32,
@@ -231,7 +231,7 @@ mod tests {
     use super::*;
     use crate::adapter::Folder;
 
-    const LEAST: &str = "title = \"A\"\norder = 1\nsuites = [\"smoke\"]\n\
+    const MINIMAL: &str = "title = \"A\"\norder = 1\nsuites = [\"smoke\"]\n\
                          arguments = [\"p2p\", \"-d\", \"{seconds}s\"]\n\
                          figures = [\"deliveries-per-cpu-second\"]\n";
 
@@ -249,7 +249,7 @@ mod tests {
         assert_eq!(of(Suite::Smoke).count(), 3);
         assert!(of(Suite::Smoke).all(|scenario| scenario.suites.contains(&Suite::Standard)));
         assert!(of(Suite::Standard).all(|scenario| scenario.suites.contains(&Suite::Full)));
-        // A goal next to a broker that does not exist would never be judged.
+        // A goal that refers to an unknown broker would never be checked.
         let brokers = Folder::default().names().expect("there are adapters");
         let goals = all.iter().flat_map(|scenario| &scenario.goals);
         for broker in goals.flat_map(|goal| goal.to.iter().chain(&goal.of)) {
@@ -264,7 +264,7 @@ mod tests {
         let mut examples = examples.filter_map(|text| text.split("```").next());
         let example = examples.find(|text| text.contains("arguments = ["));
         let example = example.expect("there is one");
-        assert_eq!(parse("mine", example).expect("it is right").order, 13);
+        assert_eq!(parse("mine", example).expect("it is valid").order, 13);
     }
 
     #[test]
@@ -281,24 +281,24 @@ mod tests {
 
     #[test]
     fn contradictions_are_named() {
-        assert!(parse("a", LEAST).is_ok());
-        assert!(error(&format!("{LEAST}counts = [1, 2]\n")).contains("belong together"));
-        assert!(error(&LEAST.replace("title", "titel")).contains("titel"));
-        let slope = LEAST.replace("deliveries-per-cpu-second", "bytes-per-connection");
+        assert!(parse("a", MINIMAL).is_ok());
+        assert!(error(&format!("{MINIMAL}counts = [1, 2]\n")).contains("belong together"));
+        assert!(error(&MINIMAL.replace("title", "titel")).contains("titel"));
+        let slope = MINIMAL.replace("deliveries-per-cpu-second", "bytes-per-connection");
         assert!(error(&slope).contains("need counts"));
         let goal = "[[goals]]\nfigure = \"latency-p50\"\nat_most = 1.0\nto = \"mosquitto\"\n";
-        assert!(error(&format!("{LEAST}{goal}")).contains("not among the figures"));
+        assert!(error(&format!("{MINIMAL}{goal}")).contains("not among the figures"));
         let both = "[\"bytes-per-connection\", \"latency-p50\"]";
-        let mixed = LEAST.replace("[\"deliveries-per-cpu-second\"]", both);
+        let mixed = MINIMAL.replace("[\"deliveries-per-cpu-second\"]", both);
         let mixed = mixed.replace("{seconds}s", "{count}");
         assert!(error(&format!("{mixed}counts = [1, 2]\n")).contains("others need none"));
         let unbound = "[[goals]]\nfigure = \"deliveries-per-cpu-second\"\n";
-        assert!(error(&format!("{LEAST}{unbound}")).contains("needs at_least or at_most"));
+        assert!(error(&format!("{MINIMAL}{unbound}")).contains("needs at_least or at_most"));
     }
 
     #[test]
     fn the_relay_gets_the_same_bytes_unless_it_cannot() {
-        let mut scenario = parse("a", LEAST).expect("it is right");
+        let mut scenario = parse("a", MINIMAL).expect("it is valid");
         let raw = scenario.arguments(true).expect("nothing forbids it");
         assert_eq!(fill(&raw, 3, None), ["p2p", "-d", "3s", "--raw"]);
         scenario.relay.unsupported = Some("no".to_owned());

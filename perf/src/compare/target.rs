@@ -33,7 +33,7 @@ impl Target {
         matches!(self, Self::Relay)
     }
 
-    /// Why it cannot take part at all; `None` if it can.
+    /// The reason why the target is unavailable, if it is.
     pub(crate) fn absence(&self) -> Option<String> {
         match self {
             Self::Broker(adapter, None) => Some(format!("not installed; {}", adapter.find.install)),
@@ -47,13 +47,13 @@ impl Target {
             Self::Broker(adapter, Some(found)) => {
                 let refusal = adapter.refusal(&found.version, &scenario.needs);
                 let refusal = refusal.map(str::to_owned);
-                refusal.or_else(|| adapter.closed_to(scenario.transport))
+                refusal.or_else(|| adapter.missing_listener(scenario.transport))
             }
             Self::Relay | Self::Broker(..) => None,
         }
     }
 
-    /// Clients that may come each second where they are held; `None` if it takes them as they come.
+    /// The connect rate limit for scenarios that hold connections, if any.
     pub(crate) fn connects_per_s(&self) -> Option<u32> {
         match self {
             Self::Relay => None,
@@ -65,7 +65,7 @@ impl Target {
     ///
     /// # Errors
     ///
-    /// If it does not start, or is not here, or somebody interrupts.
+    /// If it is not installed, fails to start or is interrupted.
     pub(crate) fn start(&self, interrupt: &Interrupt) -> Result<Running> {
         match self {
             Self::Relay => Running::relay(interrupt),
@@ -74,7 +74,7 @@ impl Target {
         }
     }
 
-    /// What readers should know of it.
+    /// Describes the target for the report.
     pub(crate) fn describe(&self) -> TargetDescription {
         match self {
             Self::Relay => TargetDescription {
@@ -106,7 +106,7 @@ impl Target {
     }
 }
 
-/// A sentence for adapters that nobody has seen work.
+/// A warning if the adapter is untested.
 fn untried(adapter: &Adapter) -> Option<String> {
     let sentence = "nobody has tried this adapter; check its configuration before you believe it";
     adapter.tried_with.is_none().then(|| sentence.to_owned())

@@ -5,7 +5,7 @@ use super::comparison::{Comparison, ScenarioDescription};
 use super::goal::Goal;
 use crate::statistics::ratio;
 
-/// One goal and what came of it.
+/// A goal and its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Verdict {
     pub(crate) scenario: String,
@@ -14,7 +14,7 @@ pub(crate) struct Verdict {
     pub(crate) goal: String,
     /// What was measured, or why nothing was.
     pub(crate) found: String,
-    /// Whether the bound holds; none if it could not be told.
+    /// Whether the bound holds; `None` without a measurement.
     pub(crate) reached: Option<bool>,
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn verdicts(comparison: &Comparison) -> Vec<Verdict> {
     verdicts
 }
 
-/// Skein's figure, or its ratio to the goal's unit, and the same in words.
+/// The figure or its ratio to the goal's reference, as a number and as text.
 fn find(
     comparison: &Comparison,
     scenario: &ScenarioDescription,

@@ -1,4 +1,4 @@
-//! The bare loop: groups of so many bytes, written and synced one after the other.
+//! The bare loop, which writes and syncs fixed-size groups sequentially.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,10 +12,10 @@ use super::stored::Stored;
 use crate::interrupt::Interrupt;
 use crate::watched;
 
-/// Time beyond the measured one that the loop may take: a slow disk, opening and closing.
-const TIME_BEYOND: Duration = Duration::from_secs(30);
+/// Extra time for a slow disk, and for opening and closing the database.
+const TIME_MARGIN: Duration = Duration::from_secs(30);
 
-/// What the disk allows.
+/// The disk's limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bound {
     /// Messages synced in a second.
@@ -25,9 +25,9 @@ pub(super) struct Bound {
     pub(super) p99_ns: f64,
 }
 
-/// What the loop says.
+/// The loop's JSON output.
 #[derive(Debug, Deserialize)]
-struct Said {
+struct LoopReport {
     messages: f64,
     seconds: f64,
     p50_us: f64,
@@ -52,16 +52,16 @@ pub(super) fn measure(
         format!("{:.0}", like.group.max(1.0)),
         format!("{:.0}", like.bytes),
     ]);
-    let time = Duration::from_secs(seconds.into()) + TIME_BEYOND;
-    let said = watched::run(&mut command, time, interrupt)?;
-    let said: Said = serde_json::from_str(&said).context("read what the loop says")?;
+    let time = Duration::from_secs(seconds.into()) + TIME_MARGIN;
+    let printed = watched::run(&mut command, time, interrupt)?;
+    let printed: LoopReport = serde_json::from_str(&printed).context("read what the loop says")?;
     ensure!(
-        said.messages > 0.0 && said.seconds > 0.0 && said.p99_us > 0.0,
+        printed.messages > 0.0 && printed.seconds > 0.0 && printed.p99_us > 0.0,
         "the loop has synced nothing"
     );
     Ok(Bound {
-        per_s: said.messages / said.seconds,
-        p50_ns: said.p50_us * 1e3,
-        p99_ns: said.p99_us * 1e3,
+        per_s: printed.messages / printed.seconds,
+        p50_ns: printed.p50_us * 1e3,
+        p99_ns: printed.p99_us * 1e3,
     })
 }

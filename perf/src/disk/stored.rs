@@ -1,4 +1,4 @@
-//! The broker: publishers whose messages are stored for sessions that are away.
+//! The broker's side: publishing to offline persistent sessions.
 
 use std::fs;
 use std::path::Path;
@@ -11,15 +11,15 @@ use wire_message::Qos;
 
 use crate::adapter::{Folder, Found};
 use crate::client::Client;
-use crate::generator::{Aim, Generator};
+use crate::generator::{Generator, RunTarget};
 use crate::interrupt::Interrupt;
 use crate::process::Running;
-use crate::written::Written;
+use crate::written::WriteStats;
 
-/// Publishers, and sessions that are away; fewer if the window is smaller.
+/// Number of publishers and offline sessions, capped by the window.
 const PAIRS_MAX: u32 = 16;
 
-/// What the broker is to do.
+/// The load parameters.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     /// Messages unacknowledged, of all publishers.
@@ -29,7 +29,7 @@ pub(super) struct Load {
     pub(super) seconds: u32,
 }
 
-/// What it did.
+/// The measured results.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stored {
     /// Messages acknowledged in a second.
@@ -47,7 +47,7 @@ pub(super) struct Stored {
 ///
 /// # Errors
 ///
-/// If the broker or the load generator fails, a promise is broken, or messages are not stored.
+/// If the broker or the generator fails, a guarantee is violated, or messages are not stored.
 pub(super) fn measure(
     program: &Path,
     generator: &Generator,
@@ -61,22 +61,22 @@ pub(super) fn measure(
     let pairs = load.window.min(PAIRS_MAX);
     for number in 0..pairs {
         let (name, filter) = (format!("away-{number}"), format!("stored/{number}"));
-        Client::leave_session(address, &name, &filter, Qos::AtLeastOnce)?;
+        Client::create_offline_session(address, &name, &filter, Qos::AtLeastOnce)?;
     }
     let folder = TempDir::with_prefix("skein-perf-").context("make a folder")?;
     let plan = folder.path().join("plan.toml");
     fs::write(&plan, load.plan(pairs)).context("write the load")?;
     let metrics = broker.others[0];
-    let before = Written::ask(metrics)?;
-    let mut aim = Aim {
+    let before = WriteStats::ask(metrics)?;
+    let mut run_target = RunTarget {
         brokers: &mut [broker],
         addresses: &[address],
         seconds: load.seconds,
         json: &folder.path().join("report.json"),
     };
     let arguments = ["run".to_owned(), plan.display().to_string()];
-    let report = generator.run(&arguments, &mut aim, interrupt)?;
-    let after = Written::ask(metrics)?;
+    let report = generator.run(&arguments, &mut run_target, interrupt)?;
+    let after = WriteStats::ask(metrics)?;
     if report.verdict == Verdict::Violated {
         bail!("promises were broken: {:?}", report.checks.violations);
     }
@@ -100,7 +100,7 @@ impl Load {
     }
 }
 
-fn figures(report: &Report, load: Load, before: Written, after: Written) -> Result<Stored> {
+fn figures(report: &Report, load: Load, before: WriteStats, after: WriteStats) -> Result<Stored> {
     let measured = report.measured().next().context("nothing was measured")?;
     let latency = measured.latency.acknowledged.as_ref();
     let latency = latency.context("nothing was acknowledged")?;

@@ -1,4 +1,4 @@
-//! The table that people read, and whether the goals are reached.
+//! The result table and its goals.
 
 use std::fmt::Write as _;
 
@@ -8,10 +8,10 @@ use super::Pair;
 use crate::machine::Machine;
 use crate::statistics::median_of;
 
-/// The least part of the disk's rate that is to be reached.
+/// Minimum fraction of the disk's throughput.
 const SHARE_MIN: f64 = 0.6;
 
-/// The most that PUBACK may take, in times that a sync takes; the slowest hundredth of both.
+/// Maximum ratio of PUBACK p99 to sync p99.
 const DELAY_MAX: f64 = 2.5;
 
 /// A row for each window, with medians over its rounds; ratios are taken within rounds.
@@ -26,7 +26,7 @@ pub(super) fn render(rows: &[(u32, Vec<Pair>)]) -> String {
         let count = |figure| Unit::Count.format(of(figure));
         let time = |figure| Unit::Nanoseconds.format(of(figure));
         let (share, delay) = (of(Pair::share), of(Pair::delay));
-        // A String takes everything.
+        // Writing to a String cannot fail.
         _ = writeln!(
             text,
             "| {window} | {} | {} | {} | {:.0} % | {} / {} | {} / {} | {delay:.1} |",

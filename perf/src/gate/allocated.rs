@@ -1,7 +1,6 @@
-//! Bytes that a program holds of many things of one kind, as it counts them itself.
+//! Heap bytes per item, as counted by the benchmark itself.
 //!
-//! Counted where memory is given out, so neither the allocator's waste nor the machine has a part in
-//! it, and the same code gives the same number.
+//! Requested sizes are counted, so the result is deterministic and excludes allocator overhead.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +14,7 @@ use crate::watched;
 /// How long the program may take.
 const TIME_MAX: Duration = Duration::from_mins(1);
 
-/// Bytes of each of `things`; their number is the program's last argument.
+/// Bytes per item. The count `things` is passed as the last argument.
 ///
 /// # Errors
 ///
@@ -28,12 +27,12 @@ pub(crate) fn measure(
 ) -> Result<f64> {
     let mut command = Command::new(program);
     command.args(arguments).arg(things.to_string());
-    let said = watched::run(&mut command, TIME_MAX, interrupt)?;
-    each(&said, things).with_context(|| format!("{} said {said:?}", program.display()))
+    let printed = watched::run(&mut command, TIME_MAX, interrupt)?;
+    each(&printed, things).with_context(|| format!("{} said {printed:?}", program.display()))
 }
 
-fn each(said: &str, things: u32) -> Result<f64> {
-    let word = said.split_whitespace().next().context("no number")?;
+fn each(printed: &str, things: u32) -> Result<f64> {
+    let word = printed.split_whitespace().next().context("no number")?;
     let bytes: u32 = word.parse().context("no number of bytes")?;
     ensure!(bytes > 0, "what takes no memory is not held");
     Ok(f64::from(bytes) / f64::from(things))

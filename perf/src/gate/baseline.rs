@@ -11,13 +11,13 @@ use super::date;
 use super::figure::Figure;
 use super::judge::{Judgement, Row};
 
-/// The only form of the file that is known.
+/// The only supported schema version.
 const SCHEMA: u32 = 1;
 
-/// Changes smaller than this part of a value are not worth an entry.
+/// Relative changes up to this are not recorded.
 const SAME: f64 = 0.001;
 
-/// What stands at the head of the file.
+/// The file's header comment.
 const HEAD: &str = "\
 # What `perf gate` compares with. Values and history are written by
 # `perf gate --update --reason \"...\"`; tolerances and limits are yours to change.
@@ -29,7 +29,7 @@ const HEAD: &str = "\
 
 ";
 
-/// All of it.
+/// The contents of the baseline file.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Baseline {
@@ -41,15 +41,15 @@ pub(crate) struct Baseline {
     pub(crate) history: Vec<Change>,
 }
 
-/// What one figure may be.
+/// The baseline and bounds of one figure.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Allowed {
     pub(crate) value: f64,
     pub(crate) unit: String,
-    /// How much more passes, as a part of the value.
+    /// Allowed increase, as a fraction of the value.
     pub(crate) tolerance: f64,
-    /// How much more passes beside that, in the figure's unit.
+    /// Additional allowed increase, in the figure's unit.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) slack: f64,
     /// The budget; no update moves it.
@@ -64,7 +64,7 @@ pub(crate) struct Change {
     /// UTC.
     pub(crate) date: String,
     pub(crate) reason: String,
-    /// As it tells its version: another one makes other code.
+    /// The compiler version, which affects code generation.
     pub(crate) compiler: String,
     /// A sentence for each figure that changed.
     pub(crate) changes: Vec<String>,
@@ -81,12 +81,12 @@ impl Default for Baseline {
 }
 
 impl Allowed {
-    /// The most that passes by the baseline, whatever the limit.
+    /// The highest passing value, ignoring the limit.
     pub(crate) fn most(&self) -> f64 {
         self.value * (1.0 + self.tolerance) + self.slack
     }
 
-    /// Anything below is so much better that the baseline should follow.
+    /// Below this, the baseline should be updated.
     pub(crate) fn least(&self) -> f64 {
         self.value * (1.0 - self.tolerance) - self.slack
     }
@@ -97,7 +97,7 @@ impl Baseline {
     ///
     /// # Errors
     ///
-    /// If it cannot be read, or holds what it should not: says what and where.
+    /// If it is unreadable or invalid.
     pub(crate) fn load(path: &Path) -> Result<Self> {
         if !path.exists() {
             return Ok(Self::default());
@@ -126,8 +126,8 @@ impl Baseline {
         names.cloned().collect()
     }
 
-    /// Makes what was measured the baseline and takes the `stale` figures out, with an entry in the
-    /// history. Tolerances and limits stay. Returns the number of changes; none, no entry.
+    /// Adopts the measured values and removes `stale` figures, keeping tolerances and limits.
+    /// Returns the number of changes, and adds a history entry if there are any.
     ///
     /// # Errors
     ///
@@ -171,7 +171,7 @@ impl Baseline {
         Ok(count)
     }
 
-    /// Takes one value over; says so, unless it is the same.
+    /// Adopts one value and describes the change, if any.
     fn replace(&mut self, row: &Row) -> Option<String> {
         let value = rounded(row.value?);
         let unit = &row.unit;
@@ -216,7 +216,7 @@ impl Baseline {
     }
 }
 
-/// To thousandths, which is all that counts are good for.
+/// Rounds to three decimals, the useful precision of the counts.
 fn rounded(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }

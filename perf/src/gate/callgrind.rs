@@ -1,8 +1,7 @@
-//! Instructions and allocations of a program that does one thing as often as it is told.
+//! Instructions and allocations per operation of a benchmark program.
 //!
-//! Two runs under callgrind, with few and with many operations; the difference is what the
-//! operations between cost, without start and end. The program prints what came of its operations,
-//! so that something which has stopped doing its work does not pass for cheap.
+//! The difference between a short and a long callgrind run excludes startup and shutdown. The
+//! program prints its outcome count, so that skipped work cannot pass as an improvement.
 
 use std::fs;
 use std::path::Path;
@@ -18,8 +17,7 @@ use crate::watched;
 /// How long one run may take.
 const TIME_MAX: Duration = Duration::from_mins(1);
 
-/// Functions of the C library that give out memory; Rust's programs call nothing else, unless they
-/// bring an allocator.
+/// The C library's allocation functions, which Rust uses unless a program has its own allocator.
 const ALLOCATING: [&str; 6] = [
     "aligned_alloc",
     "calloc",
@@ -29,7 +27,7 @@ const ALLOCATING: [&str; 6] = [
     "realloc",
 ];
 
-/// What one run took.
+/// The totals of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Counts {
     instructions: u64,
@@ -38,14 +36,14 @@ struct Counts {
     outcomes: u64,
 }
 
-/// What each outcome takes.
+/// The cost per outcome.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Costs {
     pub(crate) instructions: f64,
     pub(crate) allocations: f64,
 }
 
-/// Operations of the two runs, and what comes of each.
+/// The operation counts of both runs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Operations {
     pub(crate) few: u64,
@@ -54,14 +52,14 @@ pub(crate) struct Operations {
     pub(crate) outcomes: u64,
 }
 
-/// Which functions of a program are counted with all that they call, if not all of it.
+/// The pattern of marked functions, which are counted with their callees.
 pub(crate) const COUNTED: &str = "*::counted_*";
 
 /// Runs `program` twice; its last argument is the number of operations.
 ///
 /// # Errors
 ///
-/// If there is no valgrind, or the program fails or does not do as often what it is told.
+/// If valgrind is missing, or the program fails or reports the wrong outcome count.
 pub(crate) fn measure(
     program: &Path,
     arguments: &[&str],
@@ -92,13 +90,13 @@ fn run(
         .args(inside.map(|functions| format!("--toggle-collect={functions}")))
         .arg(program)
         .args(arguments)
-        // The size of the environment moves the stack, and with it what copies cost.
+        // The environment's size shifts the stack alignment, which changes the cost of copies.
         .env_clear()
         .env("PATH", std::env::var_os("PATH").unwrap_or_default());
-    let said = watched::run(&mut command, TIME_MAX, interrupt)
+    let printed = watched::run(&mut command, TIME_MAX, interrupt)
         .context("count with valgrind (Debian package valgrind)")?;
     let profile = fs::read_to_string(&path).context("read what callgrind counted")?;
-    let outcomes = said.split_whitespace().next();
+    let outcomes = printed.split_whitespace().next();
     Ok(Counts {
         instructions: instructions(&profile).context("callgrind has no total")?,
         allocations: allocations(&profile).context("callgrind has a call without a number")?,
@@ -111,7 +109,7 @@ fn run(
 fn costs(few: Counts, many: Counts, operations: Operations) -> Result<Costs> {
     let due = (operations.many - operations.few) * operations.outcomes;
     let done = many.outcomes.saturating_sub(few.outcomes);
-    // A program whose operations overlap ends with those that are under way.
+    // Pipelined operations may still be in flight at exit.
     ensure!(
         done.abs_diff(due) <= due / 10,
         "{done} operations came to their end, {due} should have"
@@ -144,7 +142,7 @@ fn allocations(profile: &str) -> Option<u64> {
     let (mut sum, mut allocates) = (0, false);
     for line in profile.lines() {
         if let Some(callee) = line.strip_prefix("cfn=") {
-            // A call from within itself has a number behind an apostrophe.
+            // Recursive calls have an apostrophe and a depth appended.
             let name = callee.split('\'').next().unwrap_or_default();
             allocates = ALLOCATING.contains(&name);
         } else if allocates && let Some(calls) = line.strip_prefix("calls=") {

@@ -16,13 +16,13 @@ pub(crate) const ENGINE: Program = Program {
     target: Target::Example("engine_cost"),
 };
 
-/// The same, left by many clients whose sessions stay.
+/// The engine with many offline sessions.
 const DORMANT: Program = Program {
     package: "shard-engine",
     target: Target::Example("dormant_bytes"),
 };
 
-/// What nodes know of each other.
+/// The state that a node keeps about its peers.
 const CLUSTER: Program = Program {
     package: "cluster-link",
     target: Target::Example("held_bytes"),
@@ -52,7 +52,7 @@ const RULES: Program = Program {
     target: Target::Example("decide_cost"),
 };
 
-/// Where the engine looks whether a client may publish: what others have said about it counts before the rules. 145 instructions
+/// The publish authorization check, which consults the cache before the rules. 145 instructions
 /// there take 16 ns.
 const REMEMBERED: &str = "*::may_publish*";
 
@@ -62,7 +62,7 @@ const GENERATOR: Program = Program {
     target: Target::Example("generator_cost"),
 };
 
-/// Everything, in the order in which it is shown: what costs least to measure comes first.
+/// All sources in display order, cheapest to measure first.
 pub(crate) fn sources() -> Vec<Source> {
     let mut sources = codec();
     sources.extend(topics());
@@ -103,7 +103,7 @@ fn topics() -> Vec<Source> {
     ]
 }
 
-/// What a node holds of other nodes.
+/// The state that a node keeps about its peers.
 fn cluster() -> Vec<Source> {
     let source = |name, thing, arguments, things| Source {
         name,
@@ -237,7 +237,7 @@ fn memory() -> Vec<Source> {
     ]
 }
 
-/// A program that counts for itself.
+/// A source that counts a whole program.
 fn counted(
     name: &'static str,
     thing: &'static str,
@@ -260,12 +260,12 @@ fn counted(
     }
 }
 
-/// The same for a program that marks what counts.
+/// Restricts counting to the program's marked functions.
 fn marked(source: Source) -> Source {
     only(COUNTED, source)
 }
 
-/// The same for some functions of a program.
+/// Restricts counting to `functions`.
 fn only(functions: &'static str, mut source: Source) -> Source {
     if let Method::Counted { inside, .. } = &mut source.method {
         *inside = Some(functions);

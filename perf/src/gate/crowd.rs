@@ -1,4 +1,4 @@
-//! Very many clients that connect, subscribe, and then say nothing.
+//! Large numbers of clients that connect, subscribe and stay idle.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -20,20 +20,20 @@ const FILTERS_PER_PACKET: usize = 100;
 /// Clients of one source address, so that its ports do not run out. Full: the next address.
 const CLIENTS_PER_ADDRESS: usize = 8_000;
 
-/// Seconds of silence that the clients announce.
+/// The clients' keep alive, in seconds.
 const KEEP_ALIVE_S: u16 = 3600;
 
-/// The CONNACK of MQTT 3.1.1 that says yes.
+/// A successful MQTT 3.1.1 CONNACK.
 const CONNACK: [u8; 4] = [0x20, 2, 0, 0];
 
 /// How long clients may take to connect.
 const TIME_MAX: Duration = Duration::from_mins(1);
 
 /// Idle clients of one server.
-pub(crate) struct Crowd {
+pub(crate) struct IdleClients {
     driver: Driver,
     address: SocketAddr,
-    /// Clients that are on their way at the same time; the others wait for them.
+    /// Maximum number of concurrent handshakes.
     connecting_max: usize,
     clients: Vec<Client>,
     events: Vec<Event>,
@@ -41,14 +41,14 @@ pub(crate) struct Crowd {
 
 struct Client {
     socket: SocketKey,
-    /// Packets still to be sent with their answers, the next one last.
+    /// A stack of unsent packets with their expected responses.
     packets: Vec<(Vec<u8>, Vec<u8>)>,
-    /// What is missing of the answer.
+    /// The remaining bytes of the expected response.
     awaited: Vec<u8>,
 }
 
-impl Crowd {
-    /// No clients yet; at most `connecting_max` will be on their way at the same time.
+impl IdleClients {
+    /// Creates an empty set that connects at most `connecting_max` clients at a time.
     ///
     /// # Errors
     ///
@@ -70,7 +70,7 @@ impl Crowd {
     ///
     /// # Errors
     ///
-    /// If the server refuses or takes too long, or somebody wants this program to end.
+    /// If the server refuses or times out, or on an interrupt.
     pub(crate) fn grow(
         &mut self,
         total: usize,
@@ -119,7 +119,7 @@ impl Crowd {
         Ok(())
     }
 
-    /// Takes one client one step further; true if that was its last.
+    /// Advances one client. Returns true when its setup is complete.
     fn step(&mut self, event: &Event) -> Result<bool> {
         let tag = match event {
             Event::Connected { tag, .. } | Event::Readable { tag, .. } => *tag,
@@ -153,7 +153,7 @@ impl Crowd {
     }
 }
 
-/// Takes what was received off what is awaited.
+/// Checks `received` against the start of `awaited` and consumes it.
 fn take(awaited: &mut Vec<u8>, received: &[u8]) -> Result<()> {
     ensure!(
         awaited.starts_with(received),

@@ -1,26 +1,26 @@
 //! A figure: what is compared with the baseline.
 
-/// What kind of thing is counted.
+/// The counted quantity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Of the heap.
+    /// Heap allocations.
     Allocations,
-    /// Of memory: resident, or asked for.
+    /// Resident or allocated bytes.
     Bytes,
     /// As callgrind counts them.
     Instructions,
-    /// Of the store's log.
+    /// Bytes written to the store's log.
     LogBytes,
     /// All threads.
     SystemCalls,
 }
 
-/// Something measured that has one value.
+/// A named measurement with one value.
 #[derive(Clone, Debug)]
 pub(crate) struct Figure {
     /// Unique; a key of the baseline.
     pub(crate) name: String,
-    /// For people: `instructions per message`.
+    /// The displayed unit, such as `instructions per message`.
     pub(crate) unit: String,
     pub(crate) kind: Kind,
 }
@@ -49,9 +49,9 @@ impl Kind {
         }
     }
 
-    /// How much more than the baseline passes, as a part of it, until the baseline says otherwise.
+    /// The default allowed increase, as a fraction of the baseline.
     ///
-    /// At least twice what runs beside compilers were apart; `perf/README.md` has the table.
+    /// At least twice the spread seen during concurrent builds; `perf/README.md` has the table.
     pub(crate) const fn tolerance(self) -> f64 {
         match self {
             Self::Allocations => 0.0,
@@ -61,8 +61,7 @@ impl Kind {
         }
     }
 
-    /// How much more passes beside that, in the figure's unit: what a table's growth or a timer in
-    /// the measured time makes of a figure near zero.
+    /// The default absolute allowance, which absorbs table growth and timers in figures near zero.
     pub(crate) const fn slack(self) -> f64 {
         match self {
             Self::Allocations => 0.01,

@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::baseline::{Allowed, Baseline};
 use super::figure::{Figure, Kind};
 
-/// What is to be said about a figure.
+/// The verdict on a figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Judgement {
@@ -24,7 +24,7 @@ pub(crate) enum Judgement {
     Worse,
 }
 
-/// A figure as measured, beside what it may be.
+/// A measured figure and its baseline.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Row {
     pub(crate) name: String,
@@ -46,7 +46,7 @@ impl Row {
         matches!(self.judgement, Judgement::Better | Judgement::Within)
     }
 
-    /// How far from the baseline, as a part of it.
+    /// The relative change from the baseline.
     pub(crate) fn change(&self) -> Option<f64> {
         let old = self.baseline.as_ref()?.value;
         let now = self.value?;
@@ -137,7 +137,7 @@ mod tests {
         let row = judge(figure(), Err(anyhow::anyhow!("no valgrind")), &empty);
         assert_eq!((row.judgement, row.passes()), (Judgement::Failed, false));
         assert_eq!(row.problem.as_deref(), Some("no valgrind"));
-        // A comparison with this one never says that it is worse.
+        // NaN would pass every comparison.
         let row = judge(figure(), Ok(f64::NAN), &empty);
         assert_eq!((row.judgement, row.passes()), (Judgement::Failed, false));
     }

@@ -1,7 +1,7 @@
 //! What idle connections and subscriptions cost the broker in resident memory.
 //!
-//! Slopes, so that what the broker costs by itself does not count: with few and with many of
-//! something, the difference divided by their number.
+//! Each figure is the slope between a low and a high count, which excludes the broker's base
+//! memory.
 
 use std::fs;
 use std::path::Path;
@@ -10,24 +10,24 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::crowd::Crowd;
+use super::crowd::IdleClients;
 use super::server::Server;
 use crate::interrupt::Interrupt;
 use crate::rest::{READ_EVERY, Readings};
 
-/// Clients of the two readings; both processes need a file for each.
+/// Client counts of the two readings. Each client takes a file descriptor in both processes.
 const CLIENTS_FEW: usize = 2_000;
 const CLIENTS_MANY: usize = 18_000;
 
-/// Clients that are on their way at the same time. Full: the others wait for them.
+/// Concurrent handshakes. Full: further clients wait.
 const CONNECTING_MAX: usize = 256;
 
-/// Clients that subscribe to much, and to how much.
+/// The subscriber count, and the filters per subscriber in the two readings.
 const SUBSCRIBERS: usize = 1_000;
 const FILTERS_FEW: usize = 100;
 const FILTERS_MANY: usize = 500;
 
-/// How long memory may take to come to rest.
+/// Time allowed for memory to stabilize.
 const SETTLE_TIME: Duration = Duration::from_secs(15);
 
 /// What is held in memory.
@@ -43,7 +43,7 @@ pub(crate) enum Held {
     SubscriptionWithWildcard,
 }
 
-/// What a connection takes.
+/// Memory per connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Connection {
     /// Resident bytes of the broker.
@@ -52,7 +52,7 @@ pub(crate) struct Connection {
     pub(crate) kernel_bytes: f64,
 }
 
-/// Resident bytes for each.
+/// Resident bytes per item.
 ///
 /// # Errors
 ///
@@ -72,7 +72,7 @@ pub(crate) fn measure(program: &Path, held: Held, interrupt: &Interrupt) -> Resu
     }
 }
 
-/// What an idle connection with one subscription takes.
+/// The memory of an idle connection with one subscription.
 ///
 /// # Errors
 ///
@@ -89,7 +89,7 @@ fn connections(
     interrupt: &Interrupt,
 ) -> Result<Connection> {
     let server = Server::start(program, interrupt)?;
-    let mut crowd = Crowd::new(server.address(), CONNECTING_MAX)?;
+    let mut crowd = IdleClients::new(server.address(), CONNECTING_MAX)?;
     let mut hold = |count| {
         crowd.grow(count, &filters, interrupt)?;
         anyhow::Ok((settled(&server, interrupt)?, kernel_bytes()?))
@@ -103,7 +103,7 @@ fn connections(
     })
 }
 
-/// Bytes of the kernel's own objects, sockets among them.
+/// Kernel slab bytes, which include sockets.
 fn kernel_bytes() -> Result<u64> {
     let text = fs::read_to_string("/proc/meminfo").context("read /proc/meminfo")?;
     let line = text.lines().find_map(|line| line.strip_prefix("Slab:"));
@@ -113,8 +113,8 @@ fn kernel_bytes() -> Result<u64> {
 
 /// In two brokers: few and many subscriptions of each client.
 ///
-/// One client after the other, because the order in which subscriptions come decides how memory
-/// falls to pieces: all at once, the figure moves by five hundredths.
+/// Clients subscribe sequentially, because the order affects fragmentation: concurrent ones vary
+/// the figure by 5 %.
 fn subscriptions(
     program: &Path,
     filter: impl Fn(usize, usize) -> String,
@@ -122,7 +122,7 @@ fn subscriptions(
 ) -> Result<f64> {
     let with = |count: usize| -> Result<u64> {
         let server = Server::start(program, interrupt)?;
-        let mut crowd = Crowd::new(server.address(), 1)?;
+        let mut crowd = IdleClients::new(server.address(), 1)?;
         let filters = |client| (0..count).map(|number| filter(client, number)).collect();
         crowd.grow(SUBSCRIBERS, filters, interrupt)?;
         settled(&server, interrupt)
@@ -131,11 +131,11 @@ fn subscriptions(
     slope(few, many, SUBSCRIBERS * (FILTERS_MANY - FILTERS_FEW))
 }
 
-/// Bytes for each of the `count` that are more.
+/// Bytes per additional item.
 ///
 /// # Errors
 ///
-/// If many take no more than few: whatever does not hold them is no saving.
+/// If memory did not grow, which means that the items were not held.
 fn slope(few: u64, many: u64, count: usize) -> Result<f64> {
     ensure!(
         many > few,
@@ -146,7 +146,7 @@ fn slope(few: u64, many: u64, count: usize) -> Result<f64> {
     Ok(each)
 }
 
-/// Resident bytes once nothing happens any more.
+/// Resident bytes once they are stable.
 fn settled(server: &Server, interrupt: &Interrupt) -> Result<u64> {
     let deadline = Instant::now() + SETTLE_TIME;
     let mut readings = Readings::default();

@@ -44,9 +44,9 @@ struct Pair {
     subscriber: Client,
     /// What the publisher writes.
     bytes: Vec<u8>,
-    /// What of it a subscriber reads.
+    /// The bytes that the subscriber expects.
     delivered: Vec<u8>,
-    /// Where the packet id stands.
+    /// The offset of the packet id.
     id_at: usize,
 }
 
@@ -62,13 +62,13 @@ impl Pairs {
         Ok(Self { pairs, traffic })
     }
 
-    /// Every publisher publishes, every subscriber reads it all; nothing is under way in the end.
+    /// Runs one round, leaving no message in flight.
     ///
     /// # Errors
     ///
-    /// If something else comes, or too late.
+    /// On an unexpected packet or a timeout.
     pub(crate) fn exchange(&mut self, server: &Server) -> Result<()> {
-        // The broker shall find the messages of all pairs at once, on whatever machine.
+        // Pause the broker, so that it reads all pairs in one batch on any machine.
         let pause = self.traffic.pairs > 1;
         if pause {
             server.pause()?;
@@ -114,8 +114,8 @@ impl Pair {
         })
     }
 
-    /// Both sides of QoS 1. A PINGREQ behind the subscriber's acknowledgement, because its answer
-    /// says that the broker has read both.
+    /// Completes QoS 1 on both sides. A PINGREQ follows the subscriber's PUBACK, because the
+    /// PINGRESP proves that the broker has read it.
     fn acknowledge(&mut self, delivery: &[u8]) -> Result<()> {
         let id = &delivery[self.id_at..self.id_at + 2];
         let puback = [0x40, 2, id[0], id[1], PINGREQ[0], PINGREQ[1]];

@@ -1,4 +1,4 @@
-//! The broker under measurement: one shard, everything else as users have it.
+//! The broker under test: one shard, otherwise default settings.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -26,33 +26,33 @@ api.metrics_without_key = \"127.0.0.1\"
 log.level = warning
 ";
 
-/// How long the broker's threads may take to stand still.
+/// Time allowed for all threads to stop.
 const PAUSE_TIME: Duration = Duration::from_secs(5);
 
-/// Between two looks whether the broker has come as far as it should.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// Polling interval.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long the broker must have written nothing to be done with what it makes after a start.
+/// Time without writes after which startup work counts as complete.
 const QUIET_TIME: Duration = Duration::from_millis(500);
 
-/// How long that may take. Its store makes long logs while nobody waits for it.
+/// Timeout for startup work; the store preallocates large logs in the background.
 const READY_TIME: Duration = Duration::from_mins(1);
 
-/// How often the broker looks at itself, for its history: at whole multiples of this since 1970, with some 150 system calls.
+/// The broker samples its metrics history at multiples of this in Unix time, with about 150 system
+/// calls.
 const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 
-/// Within this time a traced broker has started, served and ended, as a rule.
+/// The usual upper bound on a traced run.
 const TRACED_TIME: Duration = Duration::from_secs(8);
 
-/// Milliseconds for which the broker's allocator keeps freed pages. Without any, memory is what is in
-/// use and not what was shortly before: a table that grew leaves its old self behind, for a while or,
-/// if nothing happens any more, for ever.
+/// Sets how many milliseconds the allocator keeps freed pages. At zero, resident memory excludes
+/// old copies of grown tables, which an idle broker could keep indefinitely.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 
 /// The file of strace's summary.
 const TRACE: &str = "strace";
 
-/// A broker of our own; ended when dropped.
+/// A broker process, stopped on drop.
 pub(crate) struct Server {
     running: Running,
     /// Holds what strace counts.
@@ -60,7 +60,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts the broker, whose memory is to be read, and waits until it takes clients.
+    /// Starts the broker for a memory measurement and waits until it accepts clients.
     ///
     /// # Errors
     ///
@@ -69,9 +69,8 @@ impl Server {
         Self::start_with(&[], &[(PURGE_DELAY, "0")], program, interrupt)
     }
 
-    /// The same, as a child of strace, which counts system calls. What it makes for itself after a start
-    /// is made when this returns: else the more of it would be counted, the longer the traffic takes. It starts when it will not
-    /// look at itself for a while, which would be counted as well.
+    /// Starts the broker under strace, timed to avoid a metrics sample. Waits for startup work to
+    /// finish, since a longer run would otherwise count more of it.
     ///
     /// # Errors
     ///
@@ -79,7 +78,7 @@ impl Server {
     pub(crate) fn start_traced(program: &Path, interrupt: &Interrupt) -> Result<Self> {
         let left = until_sample(SystemTime::now());
         if left < TRACED_TIME {
-            thread::sleep(left + LOOK_EVERY);
+            thread::sleep(left + POLL_INTERVAL);
             interrupt.check()?;
         }
         let strace = ["strace", "-f", "-c", "-o", "{trace}"];
@@ -125,7 +124,7 @@ impl Server {
             if started.elapsed() > READY_TIME {
                 bail!("the broker still writes after {} s", READY_TIME.as_secs());
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
             let now = written()?;
             if now != last {
                 (last, since) = (now, Instant::now());
@@ -139,7 +138,7 @@ impl Server {
         self.running.address
     }
 
-    /// Where it tells its figures.
+    /// The metrics address.
     pub(crate) fn metrics(&self) -> SocketAddr {
         self.running.others[0]
     }
@@ -147,29 +146,29 @@ impl Server {
     /// The broker's process, not that of strace.
     fn pid(&self) -> Result<u32> {
         let pids = self.running.pids();
-        let log = || format!("the broker has ended:\n{}", self.running.log_end());
+        let log = || format!("the broker has ended:\n{}", self.running.log_tail());
         pids.last().copied().with_context(log)
     }
 
-    /// Tells the broker to end.
+    /// Sends SIGTERM.
     ///
     /// # Errors
     ///
     /// If it has ended by itself.
-    pub(crate) fn ask_to_end(&self) -> Result<()> {
+    pub(crate) fn request_exit(&self) -> Result<()> {
         self.signal(Signal::SIGTERM)
     }
 
-    /// Stops the broker where it is, and returns when all of its threads stand still.
+    /// Sends SIGSTOP and waits until all threads have stopped.
     ///
     /// # Errors
     ///
-    /// If it has ended, or goes on.
+    /// If it has exited or does not stop.
     pub(crate) fn pause(&self) -> Result<()> {
         self.signal(Signal::SIGSTOP)?;
         let tasks = format!("/proc/{}/task", self.pid()?);
         let deadline = Instant::now() + PAUSE_TIME;
-        while !all_stand_still(Path::new(&tasks))? {
+        while !all_stopped(Path::new(&tasks))? {
             if Instant::now() > deadline {
                 bail!("the broker does not stand still");
             }
@@ -178,7 +177,7 @@ impl Server {
         Ok(())
     }
 
-    /// Lets it go on.
+    /// Sends SIGCONT.
     ///
     /// # Errors
     ///
@@ -212,7 +211,7 @@ impl Server {
     }
 }
 
-/// Time until the broker looks at itself again.
+/// Time until the broker's next metrics sample.
 fn until_sample(now: SystemTime) -> Duration {
     let time = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let period = SAMPLE_EVERY.as_millis();
@@ -220,11 +219,11 @@ fn until_sample(now: SystemTime) -> Duration {
     Duration::from_millis(u64::try_from(left).unwrap_or_default())
 }
 
-/// Whether every thread in a folder of `/proc` is stopped, for a signal or by whoever traces it.
-fn all_stand_still(tasks: &Path) -> Result<bool> {
+/// Whether every thread in a `/proc` task directory is stopped by a signal or a tracer.
+fn all_stopped(tasks: &Path) -> Result<bool> {
     for task in fs::read_dir(tasks).context("list the broker's threads")? {
         let status = fs::read_to_string(task?.path().join("stat")).unwrap_or_default();
-        // The name stands in brackets and may contain anything.
+        // The command name is in parentheses and may contain any character.
         let state = status.rsplit_once(") ").map(|(_, rest)| rest);
         if !state.is_some_and(|state| state.starts_with(['T', 't'])) {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! Where figures come from: each source is measured at once and gives one figure or more.
+//! Sources: measurements that each yield one or more figures.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +16,19 @@ use crate::interrupt::Interrupt;
 
 /// What a counted program is told to do too much of, so that the gate can be seen to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Plant {
+pub(crate) enum InjectedCost {
     /// One more allocation for each operation
     Allocation,
     /// A hundred turns of a loop for each operation
     Work,
 }
 
-/// What is measured at once.
+/// One measurement.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
-    /// Its figures' names begin so.
+    /// The prefix of its figures' names.
     pub(crate) name: &'static str,
-    /// What the figures are for each of.
+    /// The denominator of the unit, such as `message`.
     pub(crate) thing: &'static str,
     pub(crate) method: Method,
 }
@@ -36,35 +36,35 @@ pub(crate) struct Source {
 /// How it is measured.
 #[derive(Clone, Debug)]
 pub(crate) enum Method {
-    /// Bytes that a program has asked for, by its own count.
+    /// Allocated bytes, as counted by the program.
     Allocated {
         program: Program,
-        /// The number of things comes behind them.
+        /// The item count is appended.
         arguments: &'static [&'static str],
         things: u32,
     },
-    /// Instructions and allocations of a program that counts for itself.
+    /// Instructions and allocations under callgrind.
     Counted {
         program: Program,
-        /// The number of operations comes behind them.
+        /// The operation count is appended.
         arguments: &'static [&'static str],
         operations: Operations,
-        /// Functions that count with all that they call, if not the whole program. One that names them
-        /// [`callgrind::COUNTED`] can be told to do too much.
+        /// Restricts counting to these functions and their callees. Programs that use
+        /// [`callgrind::COUNTED`] support `--plant`.
         inside: Option<&'static str>,
     },
     /// Resident bytes of the broker.
     Memory { broker: Program, held: Held },
-    /// System calls of the broker and bytes of its log, for messages to a client that is away.
+    /// System calls and log bytes for messages to an offline session.
     Stored { broker: Program },
-    /// Bytes of the broker's log, for one message to many clients that are away.
+    /// Log bytes for one message to many offline sessions.
     StoredForMany { broker: Program },
     /// System calls of the broker.
     SystemCalls { broker: Program, traffic: Traffic },
 }
 
 impl Source {
-    /// What it gives.
+    /// The figures that it yields.
     pub(crate) fn figures(&self) -> Vec<Figure> {
         let kinds: &[Kind] = match self.method {
             Method::Counted { .. } => &[Kind::Instructions, Kind::Allocations],
@@ -96,7 +96,7 @@ impl Source {
     pub(crate) fn measure(
         &self,
         programs: &Programs,
-        plant: Option<Plant>,
+        plant: Option<InjectedCost>,
         interrupt: &Interrupt,
     ) -> Result<BTreeMap<String, f64>> {
         let path = programs.path(self.program())?;
@@ -115,8 +115,8 @@ impl Source {
             } => {
                 let is_marked = *inside == Some(callgrind::COUNTED);
                 let planted = match plant.filter(|_| is_marked) {
-                    Some(Plant::Allocation) => &["--plant", "1"][..],
-                    Some(Plant::Work) => &["--plant", "2"],
+                    Some(InjectedCost::Allocation) => &["--plant", "1"][..],
+                    Some(InjectedCost::Work) => &["--plant", "2"],
                     None => &[],
                 };
                 let arguments = [planted, arguments].concat();

@@ -1,8 +1,7 @@
-//! What a message costs that is stored before it is acknowledged: system calls of the broker, and
-//! bytes of the store's log.
+//! System calls and log bytes per durable message.
 //!
-//! For a client that is away, and one after the other: each has a group and a sync of its own, however
-//! fast the disk is.
+//! Messages go to an offline session one at a time, so each has its own commit group and sync on
+//! any disk.
 
 use std::path::Path;
 
@@ -14,7 +13,7 @@ use super::server::Server;
 use super::system_calls;
 use crate::client::{Client, encoded};
 use crate::interrupt::Interrupt;
-use crate::written::Written;
+use crate::written::WriteStats;
 
 const TOPIC: &str = "stored/0000";
 const PAYLOAD_BYTES: u16 = 256;
@@ -26,7 +25,7 @@ const ROUNDS_MANY: u32 = 520;
 const SESSIONS_FEW: u32 = 1_000;
 const SESSIONS_MANY: u32 = 10_000;
 
-/// Of each message.
+/// The cost per message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Costs {
     pub(crate) system_calls: f64,
@@ -54,7 +53,7 @@ pub(crate) fn measure(program: &Path, interrupt: &Interrupt) -> Result<Costs> {
     Ok(costs)
 }
 
-/// Bytes of the store's log for each session whose client is away, if all get the same message.
+/// Log bytes per offline session when all receive the same message.
 ///
 /// # Errors
 ///
@@ -67,19 +66,24 @@ pub(crate) fn measure_for_many(program: &Path, interrupt: &Interrupt) -> Result<
     let mut bytes_with = |sessions: u32| {
         for number in left..sessions {
             interrupt.check()?;
-            Client::leave_session(address, &format!("away-{number}"), TOPIC, Qos::AtLeastOnce)?;
+            Client::create_offline_session(
+                address,
+                &format!("away-{number}"),
+                TOPIC,
+                Qos::AtLeastOnce,
+            )?;
         }
         left = sessions;
-        let before = Written::ask(server.metrics())?;
+        let before = WriteStats::ask(server.metrics())?;
         let puback = publisher.ask(&publish()?, &[0x40, 2, 0, 1]);
         puback.context("wait for a PUBACK")?;
-        anyhow::Ok(Written::ask(server.metrics())?.bytes - before.bytes)
+        anyhow::Ok(WriteStats::ask(server.metrics())?.bytes - before.bytes)
     };
     let (few, many) = (bytes_with(SESSIONS_FEW)?, bytes_with(SESSIONS_MANY)?);
     Ok((many - few) / f64::from(SESSIONS_MANY - SESSIONS_FEW))
 }
 
-/// A message for those who are away.
+/// An encoded QoS 1 PUBLISH for the offline sessions.
 fn publish() -> Result<Vec<u8>> {
     let mut publish = Publish::new(TopicRef::new(TOPIC)?, &PAYLOAD);
     publish.qos = Qos::AtLeastOnce;
@@ -87,11 +91,11 @@ fn publish() -> Result<Vec<u8>> {
     encoded(&Packet::Publish(publish))
 }
 
-/// All system calls of a broker that takes so many messages, and the bytes of its log.
+/// Total system calls and log bytes of a broker that receives `messages` messages.
 fn run(program: &Path, messages: u32, interrupt: &Interrupt) -> Result<(f64, f64)> {
     let server = Server::start_traced(program, interrupt)?;
     let address = server.address();
-    Client::leave_session(address, "away", TOPIC, Qos::AtLeastOnce)?;
+    Client::create_offline_session(address, "away", TOPIC, Qos::AtLeastOnce)?;
     let mut publisher = Client::connect(address, "publisher")?;
     let publish = publish()?;
     for _ in 0..messages {
@@ -99,7 +103,7 @@ fn run(program: &Path, messages: u32, interrupt: &Interrupt) -> Result<(f64, f64
         let puback = publisher.ask(&publish, &[0x40, 2, 0, 1]);
         puback.context("wait for a PUBACK")?;
     }
-    let written = Written::ask(server.metrics())?;
+    let written = WriteStats::ask(server.metrics())?;
     drop(publisher);
     let calls = system_calls::total_of(server, interrupt)?;
     #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]

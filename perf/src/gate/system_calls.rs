@@ -1,8 +1,7 @@
 //! System calls of the broker for each message, all of its threads, as strace counts them.
 //!
-//! Two brokers under strace from their start to their end, with few and with many rounds of the same
-//! traffic; the difference is what the rounds between cost. Nothing is sent before everything has
-//! come that was sent before, so that how much the broker finds at once is always the same.
+//! The figure is the difference between two complete runs, with few and many rounds of the same
+//! traffic. Rounds run in lockstep, so batching is deterministic.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use super::pairs::{Pairs, Traffic};
-use super::server::{LOOK_EVERY, Server};
+use super::server::{POLL_INTERVAL, Server};
 use crate::interrupt::Interrupt;
 
 /// How long the broker may take to end once it was asked to.
@@ -48,20 +47,20 @@ fn calls(program: &Path, traffic: Traffic, rounds: usize, interrupt: &Interrupt)
     total_of(server, interrupt)
 }
 
-/// Ends a broker that was started under strace; the calls that it has made.
+/// Stops a traced broker and returns its system call count.
 ///
 /// # Errors
 ///
 /// If it does not end.
 pub(super) fn total_of(mut server: Server, interrupt: &Interrupt) -> Result<u64> {
-    server.ask_to_end()?;
+    server.request_exit()?;
     let deadline = Instant::now() + END_TIME;
     while !server.has_ended() {
         interrupt.check()?;
         if Instant::now() > deadline {
             bail!("the broker does not end in {} s", END_TIME.as_secs());
         }
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
     let path = server.trace_path();
     let summary = fs::read_to_string(&path).context("read what strace counted")?;

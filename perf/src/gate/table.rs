@@ -1,4 +1,4 @@
-//! What people read: a row for each figure, and a conclusion.
+//! The gate's output: one row per figure and a conclusion.
 
 use std::fmt::Write as _;
 
@@ -22,7 +22,7 @@ pub(crate) fn render(rows: &[Row]) -> String {
     for cells in &lines {
         let mut line = String::new();
         for (column, (cell, &width)) in cells.iter().zip(&widths).enumerate() {
-            // Numbers to the right, words to the left.
+            // Align numbers right and text left.
             if (2..7).contains(&column) {
                 _ = write!(line, "{cell:>width$}  ");
             } else {
@@ -54,7 +54,7 @@ fn cells(row: &Row) -> [String; 8] {
     ]
 }
 
-/// What is to be done, and whom to believe how far.
+/// Summarizes the verdicts, any compiler mismatch and the next step.
 pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> String {
     let mut text = String::new();
     let names = |wanted: &[Judgement]| {
@@ -62,7 +62,7 @@ pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> S
         rows.map(|row| row.name.as_str()).collect::<Vec<_>>()
     };
     let worse = names(&[Judgement::Worse, Judgement::OverLimit]);
-    for (names, said) in [
+    for (names, printed) in [
         (worse, "cost more than allowed"),
         (names(&[Judgement::New]), "have no baseline"),
         (names(&[Judgement::Failed]), "could not be measured"),
@@ -74,7 +74,7 @@ pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> S
         if !names.is_empty() {
             _ = writeln!(
                 text,
-                "{} of {} {said}: {}",
+                "{} of {} {printed}: {}",
                 names.len(),
                 rows.len(),
                 names.join(", ")
@@ -161,7 +161,7 @@ mod tests {
             "WORSE f0-instructions 1100 1000 +10.0 % 1050 2000 instructions per message"
         );
         assert!(lines[2].starts_with("LIMIT"));
-        // Numbers stand under each other.
+        // Columns are aligned.
         let ends = |line: &str| line.find("instructions per message");
         assert_eq!(ends(lines[1]), ends(lines[2]));
     }
@@ -202,8 +202,8 @@ mod tests {
             compiler: "rustc 1".to_owned(),
             changes: Vec::new(),
         });
-        let said = "the baseline was taken with rustc 1, this is rustc 2\n";
-        assert!(conclusion(&rows(&[1000.0]), &baseline, "rustc 2").contains(said));
+        let printed = "the baseline was taken with rustc 1, this is rustc 2\n";
+        assert!(conclusion(&rows(&[1000.0]), &baseline, "rustc 2").contains(printed));
         assert!(!conclusion(&rows(&[1000.0]), &baseline, "rustc 1").contains("taken with"));
     }
 

@@ -1,4 +1,4 @@
-//! A certificate for brokers that speak TLS, good for one start.
+//! A throwaway self-signed certificate for TLS listeners.
 
 use std::fs;
 use std::path::Path;
@@ -10,10 +10,10 @@ use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 ///
 /// # Errors
 ///
-/// If the machine has no randomness or no room.
+/// If key generation or a write fails.
 pub(crate) fn write(folder: &Path) -> Result<()> {
     let names = ["127.0.0.1".to_owned(), "localhost".to_owned()];
-    // As most certificates have it. That of P-384, which is the library's own choice, takes many times the work.
+    // P-256 is the common choice. The library's default, P-384, is many times slower.
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).context("make a key")?;
     let made = CertificateParams::new(names).and_then(|params| params.self_signed(&key));
     let made = made.context("make a certificate")?;

@@ -1,10 +1,10 @@
-//! A process and all that it started, from `/proc`.
+//! Process trees, read from `/proc`.
 
 use std::fs;
 
 use nix::sys::signal::Signal;
 
-/// One process. Numbers are used again by the kernel, so the time of its start belongs to its name.
+/// A process, identified by pid and start time because pids are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Member {
     pub(super) pid: u32,
@@ -14,8 +14,7 @@ pub(super) struct Member {
     pub(super) started: u64,
 }
 
-/// The process of this number, those in the group that it leads, and all their children; first
-/// itself, then in the order of their numbers.
+/// The leader, its process group and all descendants: leader first, then by pid.
 pub(super) fn family(leader: u32) -> Vec<Member> {
     let mut all = processes();
     all.sort_by_key(|process| (process.pid != leader, process.pid));
@@ -45,14 +44,14 @@ pub(super) fn family(leader: u32) -> Vec<Member> {
         .collect()
 }
 
-/// Kills those that still are what they were.
-pub(super) fn kill_again(members: &[Member]) {
+/// Kills the members that are still running, skipping reused pids.
+pub(super) fn kill_survivors(members: &[Member]) {
     for member in members.iter().filter(|member| super::is_same(member)) {
         super::signal(member.pid, Signal::SIGKILL);
     }
 }
 
-/// When the process of this number started, if there is one that has not ended.
+/// The start time of a live process.
 pub(super) fn started(pid: u32) -> Option<u64> {
     read(pid).map(|member| member.started)
 }
@@ -63,10 +62,10 @@ fn processes() -> Vec<Member> {
     numbers.filter_map(read).collect()
 }
 
-/// `None` if there is no such process, or only its exit status.
+/// `None` if the process does not exist or is a zombie.
 fn read(pid: u32) -> Option<Member> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name stands in brackets and may contain anything; fields are counted behind it.
+    // The command name is in parentheses and may contain any character.
     let (_, rest) = text.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace();
     let state = fields.next()?;
@@ -90,7 +89,7 @@ mod tests {
 
     #[test]
     fn children_belong_to_the_family_and_can_be_killed_after_their_parent() {
-        // The shell stays, with a child that stays, too, and says its number.
+        // The shell starts a long-running child, prints its pid and waits.
         let mut shell = Command::new("sh")
             .args(["-c", "sleep 60 & echo $!; wait"])
             .stdout(Stdio::piped())
@@ -98,11 +97,11 @@ mod tests {
             .spawn()
             .expect("there is a shell");
         let mut line = String::new();
-        let stdout = shell.stdout.take().expect("it was asked for");
+        let stdout = shell.stdout.take().expect("stdout is piped");
         BufReader::new(stdout)
             .read_line(&mut line)
-            .expect("it says a number");
-        let sleep = line.trim().parse::<u32>().expect("it says a number");
+            .expect("the shell prints a pid");
+        let sleep = line.trim().parse::<u32>().expect("the shell prints a pid");
         let members = family(shell.id());
         let pids = members.iter().map(|member| member.pid).collect::<Vec<_>>();
         assert_eq!(pids[0], shell.id());
@@ -112,18 +111,18 @@ mod tests {
         shell.kill().expect("it runs");
         shell.wait().expect("it was killed");
         assert!(started(sleep).is_some(), "the child outlives its parent");
-        kill_again(&members);
+        kill_survivors(&members);
         while started(sleep).is_some() {
             std::thread::yield_now();
         }
     }
 
     #[test]
-    fn a_number_that_was_used_again_is_not_killed() {
+    fn a_reused_pid_is_not_killed() {
         let own = std::process::id();
         let mut member = read(own).expect("this process runs");
         member.started -= 1;
-        // This test goes on.
-        kill_again(&[member]);
+        // A wrong kill would end this test process.
+        kill_survivors(&[member]);
     }
 }

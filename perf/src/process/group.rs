@@ -1,4 +1,4 @@
-//! A program that is run to its end, and killed with all that it started if that takes too long.
+//! A child process that is killed with its process group on drop.
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -21,19 +21,19 @@ impl Group {
         command.process_group(0).spawn().map(Self)
     }
 
-    /// Asks it to come to an end, as Ctrl-C would.
-    pub(crate) fn ask_to_end(&self) {
+    /// Sends SIGINT.
+    pub(crate) fn request_exit(&self) {
         if let Ok(pid) = i32::try_from(self.0.id()) {
             // It may have ended by itself.
             _ = kill(Pid::from_raw(pid), Signal::SIGINT);
         }
     }
 
-    /// How it ended, if it did.
+    /// The exit status, if it has exited.
     ///
     /// # Errors
     ///
-    /// If the kernel does not say.
+    /// If the wait fails.
     pub(crate) fn status(&mut self) -> io::Result<Option<ExitStatus>> {
         self.0.try_wait()
     }
@@ -41,7 +41,7 @@ impl Group {
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // Once it was waited for, its number may be another's.
+        // After the child is reaped, its pid may be reused.
         if matches!(self.0.try_wait(), Ok(None)) {
             if let Ok(pid) = i32::try_from(self.0.id()) {
                 _ = killpg(Pid::from_raw(pid), Signal::SIGKILL);
@@ -69,13 +69,13 @@ mod tests {
         let mut line = [0; 8];
         reader.read_exact(&mut line).expect("the shell speaks");
         drop(group);
-        // Ends once the last one that could write is gone.
+        // End of file means that every writer has exited.
         let left = reader.read_to_end(&mut Vec::new());
         assert_eq!(left.expect("pipes end"), 0);
     }
 
     #[test]
-    fn how_a_program_ended_is_told() {
+    fn the_exit_status_is_reported() {
         let mut command = Command::new("sh");
         let command = command.args(["-c", "exit 3"]).stdin(Stdio::null());
         let mut group = Group::start(command).expect("there is a shell");

@@ -1,4 +1,4 @@
-//! Ports that nobody listens on.
+//! Allocation of free ports.
 
 use std::net::TcpListener;
 

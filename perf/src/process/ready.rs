@@ -1,4 +1,4 @@
-//! Whether a broker accepts clients: a CONNECT that is answered.
+//! The readiness probe: a successful MQTT handshake.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -36,13 +36,13 @@ impl Version {
     }
 }
 
-/// Connects, waits for a CONNACK that says yes, and disconnects.
+/// Connects, waits for a successful CONNACK and disconnects.
 ///
 /// # Errors
 ///
-/// Says how far it came.
+/// Names the step that failed.
 pub(super) fn handshake(address: SocketAddr, version: Version, attempt: u32) -> Result<()> {
-    // Another one each time: there are brokers that stumble over the one before.
+    // Use a new id each time, because some brokers fail on the previous attempt's session.
     let client_id = format!("perf-{version:?}-{attempt}");
     let mut stream = TcpStream::connect_timeout(&address, ATTEMPT).context("no connection")?;
     stream

@@ -1,4 +1,4 @@
-//! Processes that are no brokers: how they are reported, and that nothing of them stays.
+//! Error reporting and cleanup, tested with stub processes.
 
 use std::io::Read;
 use std::os::unix::net::UnixStream;
@@ -29,17 +29,17 @@ fn refusal(adapter: &Adapter) -> String {
 
 #[test]
 fn a_broker_that_ends_is_reported_with_what_it_said() {
-    let said = refusal(&adapter("echo the port {port} is haunted >&2; exit 3", 20));
-    assert!(said.contains("ended with exit status: 3"), "{said}");
+    let printed = refusal(&adapter("echo the port {port} is haunted >&2; exit 3", 20));
+    assert!(printed.contains("ended with exit status: 3"), "{printed}");
     assert!(
-        said.contains("    the port ") && said.contains(" is haunted"),
-        "{said}"
+        printed.contains("    the port ") && printed.contains(" is haunted"),
+        "{printed}"
     );
 }
 
 #[test]
 fn a_broker_that_is_never_ready_is_ended_with_its_children() {
-    let folder = TempDir::new().expect("there is room");
+    let folder = TempDir::new().expect("the directory is writable");
     let path = folder.path().join("socket");
     let listener = std::os::unix::net::UnixListener::bind(&path).expect("it is free");
     let line = format!(
@@ -47,11 +47,13 @@ fn a_broker_that_is_never_ready_is_ended_with_its_children() {
          s.connect(\"{}\"); time.sleep(60)' & sleep 60",
         path.display()
     );
-    let said = refusal(&adapter(&line, 1));
-    assert!(said.contains("not ready after 1 s"), "{said}");
-    assert!(said.ends_with("    hello"), "{said}");
+    let printed = refusal(&adapter(&line, 1));
+    assert!(printed.contains("not ready after 1 s"), "{printed}");
+    assert!(printed.ends_with("    hello"), "{printed}");
     // Had the child not connected in that second, there would be nothing to wait for.
-    listener.set_nonblocking(true).expect("sockets can be");
+    listener
+        .set_nonblocking(true)
+        .expect("the blocking mode can be set");
     if let Ok((mut stream, _)) = listener.accept() {
         ends(&mut stream);
     }
@@ -59,7 +61,9 @@ fn a_broker_that_is_never_ready_is_ended_with_its_children() {
 
 /// Waits for the other side to be gone.
 fn ends(stream: &mut UnixStream) {
-    stream.set_nonblocking(false).expect("sockets can be");
+    stream
+        .set_nonblocking(false)
+        .expect("the blocking mode can be set");
     let time = Some(Duration::from_secs(20));
     stream
         .set_read_timeout(time)
@@ -68,8 +72,8 @@ fn ends(stream: &mut UnixStream) {
     assert_eq!(read, 0);
 }
 
-/// A broker that takes every client and does not end when it is told to.
-const STUBBORN: &str = r#"exec python3 -c '
+/// A broker that accepts every client and ignores SIGTERM.
+const IGNORES_SIGTERM: &str = r#"exec python3 -c '
 import signal, socket
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
 listener = socket.create_server(("127.0.0.1", {port}))
@@ -83,7 +87,7 @@ while True:
 fn a_broker_that_does_not_end_is_killed_when_its_user_insists() {
     let found = shell();
     let interrupt = Interrupt::default();
-    let adapter = adapter(STUBBORN, 20);
+    let adapter = adapter(IGNORES_SIGTERM, 20);
     let running = Running::broker(&adapter, &found, &interrupt).expect("it takes clients");
     let pid = running.pids()[0];
     interrupt.note();

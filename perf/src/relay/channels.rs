@@ -1,4 +1,4 @@
-//! Which sources and sinks belong together.
+//! Channels, which connect sources to sinks.
 
 use shard_uring::SocketKey;
 
@@ -12,9 +12,9 @@ pub(super) struct Channel {
     pub(super) sources: usize,
     /// Number of sinks that are full.
     pub(super) full: usize,
-    /// Sources that wait until none is.
+    /// Sources paused until no sink is full.
     pub(super) waiting: Vec<usize>,
-    /// Whether bytes have been passed on without looking where frames end.
+    /// Whether bytes were forwarded without tracking frame boundaries.
     pub(super) unframed: bool,
 }
 

@@ -1,30 +1,30 @@
-//! One receive and what follows from it: bytes queued for sinks, acknowledgements for the source.
+//! Receiving, forwarding to sinks and acknowledging to sources.
 
 use std::sync::Arc;
 
 use shard_uring::{Driver, ReceiveError, SharedBytes, SocketKey};
 
 use super::channels::Channel;
-use super::frames::{NoFrame, whole};
+use super::frames::{InvalidFrame, whole};
 use super::limits::{ANSWER_BYTES_MAX, FRAME_BYTES_MAX};
 use super::peers::Source;
 
-/// Acknowledges one message, whichever it was.
+/// The fixed acknowledgement for every message.
 const ACKNOWLEDGEMENT: [u8; 4] = [0x40, 0x02, 0x00, 0x01];
 
-/// What reading a peer once came to.
+/// The next step after a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// More may be there.
+    /// More data may be available.
     Again,
-    /// Nothing is there, or it waits for something else.
-    Rest,
-    /// It has to go.
+    /// No data is available, or the peer is paused.
+    Idle,
+    /// Close the connection.
     Close,
 }
 
-/// Receives once; returns how many bytes and what next. After the end was announced (`ended`) it is
-/// received until it shows, for it is not announced again.
+/// Receives once and returns the byte count and next step. A hang-up (`ended`) is signalled only
+/// once, so reading then continues to the end of the stream.
 pub(super) fn receive(
     driver: &mut Driver,
     socket: SocketKey,
@@ -33,8 +33,8 @@ pub(super) fn receive(
 ) -> (usize, Outcome) {
     match driver.receive(socket, buffer) {
         Ok(bytes) if ended || bytes == buffer.len() => (bytes, Outcome::Again),
-        Ok(bytes) => (bytes, Outcome::Rest),
-        Err(ReceiveError::Empty) => (0, Outcome::Rest),
+        Ok(bytes) => (bytes, Outcome::Idle),
+        Err(ReceiveError::Empty) => (0, Outcome::Idle),
         Err(ReceiveError::Broken(_) | ReceiveError::Finished) => (0, Outcome::Close),
     }
 }
@@ -58,13 +58,13 @@ pub(super) fn push(driver: &mut Driver, channel: &Channel, bytes: &[u8]) {
     }
 }
 
-/// Queues the whole frames of `tail` and `received`; returns what is left of them.
+/// Queues the complete frames in `tail` and `received`, and returns the remainder.
 pub(super) fn push_framed(
     driver: &mut Driver,
     channel: &Channel,
     tail: &[u8],
     received: &[u8],
-) -> Result<Vec<u8>, NoFrame> {
+) -> Result<Vec<u8>, InvalidFrame> {
     if tail.is_empty() {
         let end = whole(received)?;
         push(driver, channel, &received[..end]);
@@ -75,13 +75,13 @@ pub(super) fn push_framed(
     push(driver, channel, &bytes[..end]);
     bytes.drain(..end);
     if bytes.len() > FRAME_BYTES_MAX {
-        return Err(NoFrame);
+        return Err(InvalidFrame);
     }
     Ok(bytes)
 }
 
 impl Source {
-    /// Queues an acknowledgement for each message that `bytes` more have made whole.
+    /// Queues an acknowledgement for each message that `bytes` more bytes complete.
     pub(super) fn acknowledge(&mut self, driver: &mut Driver, socket: SocketKey, bytes: usize) {
         if self.acknowledge_every == 0 {
             return;

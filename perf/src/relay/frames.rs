@@ -1,13 +1,13 @@
-//! Where frames end, for channels in which those of several sources must not be mixed.
+//! Frame boundaries, which keep several sources of a channel from interleaving.
 
 use super::limits::FRAME_BYTES_MAX;
 
 /// A stream that is not made of frames of acceptable size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct NoFrame;
+pub(super) struct InvalidFrame;
 
 /// Bytes of the whole frames at the start of `bytes`.
-pub(super) fn whole(bytes: &[u8]) -> Result<usize, NoFrame> {
+pub(super) fn whole(bytes: &[u8]) -> Result<usize, InvalidFrame> {
     let mut end = 0;
     while let Some(size) = size(&bytes[end..])? {
         if size > bytes.len() - end {
@@ -18,8 +18,8 @@ pub(super) fn whole(bytes: &[u8]) -> Result<usize, NoFrame> {
     Ok(end)
 }
 
-/// Bytes of the frame that starts here, as far as its length has arrived.
-fn size(bytes: &[u8]) -> Result<Option<usize>, NoFrame> {
+/// The size of the first frame, or `None` if its length field is incomplete.
+fn size(bytes: &[u8]) -> Result<Option<usize>, InvalidFrame> {
     let mut body = 0;
     for place in 0..4 {
         let Some(byte) = bytes.get(1 + place) else {
@@ -31,11 +31,11 @@ fn size(bytes: &[u8]) -> Result<Option<usize>, NoFrame> {
             return if size <= FRAME_BYTES_MAX {
                 Ok(Some(size))
             } else {
-                Err(NoFrame)
+                Err(InvalidFrame)
             };
         }
     }
-    Err(NoFrame)
+    Err(InvalidFrame)
 }
 
 #[cfg(test)]
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn lengths_that_never_end_or_are_too_large_are_refused() {
-        assert_eq!(whole(&[0x30, 0x80, 0x80, 0x80, 0x80, 1]), Err(NoFrame));
-        assert_eq!(whole(&[0x30, 0xff, 0xff, 0xff, 0x7f]), Err(NoFrame));
+        assert_eq!(whole(&[0x30, 0x80, 0x80, 0x80, 0x80, 1]), Err(InvalidFrame));
+        assert_eq!(whole(&[0x30, 0xff, 0xff, 0xff, 0x7f]), Err(InvalidFrame));
     }
 }

@@ -1,4 +1,4 @@
-//! The sixteen bytes with which a connection says what it is.
+//! The 16-byte header that registers a connection.
 
 /// Length of the header.
 pub(super) const HEADER_BYTES: usize = 16;
@@ -20,17 +20,17 @@ pub(super) enum Role {
     },
 }
 
-/// What a connection wants to be.
+/// A connection's role and channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     /// Which way its bytes flow.
     pub(super) role: Role,
-    /// The sources and sinks that belong together.
+    /// The channel number.
     pub(super) channel: u32,
 }
 
 impl Header {
-    /// Reads a header; `None` if it is none.
+    /// Decodes a header; `None` if it is invalid.
     pub(super) fn decode(bytes: &[u8; HEADER_BYTES]) -> Option<Self> {
         let (magic, rest) = bytes.split_first_chunk::<4>()?;
         let ([role, zeros @ ..], rest) = rest.split_first_chunk::<4>()?;

@@ -7,16 +7,16 @@ use super::header::HEADER_BYTES;
 /// One connection.
 pub(super) struct Peer {
     pub(super) socket: SocketKey,
-    pub(super) part: Part,
-    /// Whether it waits in the list of those to be read.
+    pub(super) state: PeerState,
+    /// Whether it is in the ready list.
     pub(super) queued: bool,
     /// Whether the end of its stream waits to be received.
     pub(super) ended: bool,
 }
 
-/// What a connection is.
-pub(super) enum Part {
-    /// It has not said it yet.
+/// The role and state of a connection.
+pub(super) enum PeerState {
+    /// The header is incomplete.
     New {
         header: [u8; HEADER_BYTES],
         got: usize,
@@ -35,7 +35,7 @@ pub(super) struct Source {
     pub(super) channel: u32,
     /// Bytes of one message; 0: nothing is acknowledged.
     pub(super) acknowledge_every: usize,
-    /// Bytes of the message that is under way.
+    /// Bytes received of the current message.
     pub(super) unacknowledged: usize,
     /// The start of a frame whose rest has not arrived; only where sources share a channel.
     pub(super) tail: Vec<u8>,
@@ -46,7 +46,7 @@ pub(super) struct Source {
 /// All connections; numbers are used again once a connection is closed for good.
 #[derive(Default)]
 pub(super) struct Peers {
-    places: Vec<Option<Peer>>,
+    slots: Vec<Option<Peer>>,
     free: Vec<usize>,
 }
 
@@ -54,19 +54,19 @@ impl Peers {
     /// The number that the next connection gets.
     pub(super) fn next_number(&mut self) -> usize {
         if self.free.is_empty() {
-            self.free.push(self.places.len());
-            self.places.push(None);
+            self.free.push(self.slots.len());
+            self.slots.push(None);
         }
-        *self.free.last().expect("a place was made just now")
+        *self.free.last().expect("a free slot was just added")
     }
 
     /// Adds a connection under [`Self::next_number`].
     pub(super) fn insert(&mut self, socket: SocketKey) {
         let number = self.next_number();
         self.free.pop();
-        self.places[number] = Some(Peer {
+        self.slots[number] = Some(Peer {
             socket,
-            part: Part::New {
+            state: PeerState::New {
                 header: [0; HEADER_BYTES],
                 got: 0,
             },
@@ -76,12 +76,12 @@ impl Peers {
     }
 
     pub(super) fn peer(&mut self, number: usize) -> Option<&mut Peer> {
-        self.places.get_mut(number)?.as_mut()
+        self.slots.get_mut(number)?.as_mut()
     }
 
     /// Takes a connection out; its number stays taken until [`Self::release`].
     pub(super) fn remove(&mut self, number: usize) -> Option<Peer> {
-        self.places.get_mut(number)?.take()
+        self.slots.get_mut(number)?.take()
     }
 
     /// Lets the number of a removed connection be used again.

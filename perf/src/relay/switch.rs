@@ -1,4 +1,4 @@
-//! The relay's loop: who is readable is read, and what was read is queued where it belongs.
+//! The relay's event loop.
 
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -11,9 +11,9 @@ use super::channels::{Channels, Sink};
 use super::forward::{Outcome, push, push_framed, receive};
 use super::header::{Header, REGISTERED, Role};
 use super::limits::{ANSWER_BYTES_MAX, QUEUED_BYTES_MAX, READ_BYTES};
-use super::peers::{Part, Peers, Source};
+use super::peers::{PeerState, Peers, Source};
 
-/// Sockets, who they are, and who is to be read.
+/// The sockets, peers and ready list.
 pub(super) struct Switch {
     driver: Driver,
     peers: Peers,
@@ -46,7 +46,7 @@ impl Switch {
         Ok((switch, address))
     }
 
-    /// Waits for something to happen and does all that follows.
+    /// Waits for events and processes them.
     pub(super) fn turn(&mut self) -> Result<()> {
         let time_out = (!self.ready.is_empty()).then_some(Duration::ZERO);
         self.driver
@@ -108,20 +108,20 @@ impl Switch {
         };
         peer.queued = false;
         let (socket, ended) = (peer.socket, peer.ended);
-        let outcome = match &mut peer.part {
-            Part::New { .. } => self.read_header(number, socket),
-            // Acknowledgements end here.
-            Part::Sink { .. } => receive(&mut self.driver, socket, ended, &mut self.buffer).1,
-            Part::Source(source) => {
+        let outcome = match &mut peer.state {
+            PeerState::New { .. } => self.read_header(number, socket),
+            // Discard the sink's acknowledgements.
+            PeerState::Sink { .. } => receive(&mut self.driver, socket, ended, &mut self.buffer).1,
+            PeerState::Source(source) => {
                 let channel = self
                     .channels
                     .channel(source.channel)
                     .expect("its number was accepted");
                 if channel.full > 0 {
                     channel.waiting.push(number);
-                    Outcome::Rest
+                    Outcome::Idle
                 } else if source.full {
-                    Outcome::Rest
+                    Outcome::Idle
                 } else {
                     let (bytes, outcome) =
                         receive(&mut self.driver, socket, ended, &mut self.buffer);
@@ -131,15 +131,15 @@ impl Switch {
         };
         match outcome {
             Outcome::Again => self.queue(number),
-            Outcome::Rest => {}
+            Outcome::Idle => {}
             Outcome::Close => self.close(number),
         }
     }
 
     fn read_header(&mut self, number: usize, socket: SocketKey) -> Outcome {
         let peer = self.peers.peer(number).expect("it is being read");
-        let Part::New { header, got } = &mut peer.part else {
-            return Outcome::Rest;
+        let PeerState::New { header, got } = &mut peer.state else {
+            return Outcome::Idle;
         };
         let rest = &mut header[*got..];
         let (bytes, outcome) = receive(&mut self.driver, socket, peer.ended, rest);
@@ -153,13 +153,13 @@ impl Switch {
         let Some(entry) = self.channels.channel(channel) else {
             return Outcome::Close;
         };
-        peer.part = match role {
+        peer.state = match role {
             Role::Sink => {
                 entry.sinks.push(Sink {
                     peer: number,
                     socket,
                 });
-                Part::Sink {
+                PeerState::Sink {
                     channel,
                     full: false,
                 }
@@ -168,7 +168,7 @@ impl Switch {
             Role::Source { .. } if entry.sources > 0 && entry.unframed => return Outcome::Close,
             Role::Source { acknowledge_every } => {
                 entry.sources += 1;
-                Part::Source(Source {
+                PeerState::Source(Source {
                     channel,
                     acknowledge_every: acknowledge_every as usize,
                     ..Source::default()
@@ -181,11 +181,11 @@ impl Switch {
         Outcome::Again
     }
 
-    /// Passes on what is in the buffer; `Some` if the source has to go.
+    /// Forwards the buffer. Returns `Some` if the source must be closed.
     fn relay(&mut self, number: usize, bytes: usize) -> Option<Outcome> {
         let peer = self.peers.peer(number)?;
         let socket = peer.socket;
-        let Part::Source(source) = &mut peer.part else {
+        let PeerState::Source(source) = &mut peer.state else {
             return None;
         };
         let channel = self.channels.channel(source.channel)?;
@@ -204,9 +204,10 @@ impl Switch {
         None
     }
 
-    /// Marks the sinks that have too much queued now, those of the channel of this source.
+    /// Marks the full sinks in this source's channel.
     fn note_full_sinks(&mut self, number: usize) {
-        let Some(Part::Source(source)) = self.peers.peer(number).map(|peer| &peer.part) else {
+        let Some(PeerState::Source(source)) = self.peers.peer(number).map(|peer| &peer.state)
+        else {
             return;
         };
         let channel = self
@@ -216,7 +217,7 @@ impl Switch {
         for sink in &channel.sinks {
             if self.driver.queued_bytes(sink.socket) > QUEUED_BYTES_MAX
                 && let Some(peer) = self.peers.peer(sink.peer)
-                && let Part::Sink { full, .. } = &mut peer.part
+                && let PeerState::Sink { full, .. } = &mut peer.state
             {
                 channel.full += usize::from(!*full);
                 *full = true;
@@ -228,17 +229,17 @@ impl Switch {
         let Some(peer) = self.peers.peer(number) else {
             return;
         };
-        match &mut peer.part {
-            Part::Sink { channel, full } if *full && left <= QUEUED_BYTES_MAX / 2 => {
+        match &mut peer.state {
+            PeerState::Sink { channel, full } if *full && left <= QUEUED_BYTES_MAX / 2 => {
                 *full = false;
                 let channel = *channel;
                 self.sink_has_room(channel);
             }
-            Part::Source(source) if source.full && left <= ANSWER_BYTES_MAX / 2 => {
+            PeerState::Source(source) if source.full && left <= ANSWER_BYTES_MAX / 2 => {
                 source.full = false;
                 self.queue(number);
             }
-            Part::New { .. } | Part::Sink { .. } | Part::Source(_) => {}
+            PeerState::New { .. } | PeerState::Sink { .. } | PeerState::Source(_) => {}
         }
     }
 
@@ -258,16 +259,16 @@ impl Switch {
             return;
         };
         self.driver.close(peer.socket);
-        match peer.part {
-            Part::New { .. } => {}
-            Part::Sink { channel, full } => {
+        match peer.state {
+            PeerState::New { .. } => {}
+            PeerState::Sink { channel, full } => {
                 let entry = self.channels.channel(channel).expect("it had a sink");
                 entry.sinks.retain(|sink| sink.peer != number);
                 if full {
                     self.sink_has_room(channel);
                 }
             }
-            Part::Source(source) => {
+            PeerState::Source(source) => {
                 let entry = self
                     .channels
                     .channel(source.channel)

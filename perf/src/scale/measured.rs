@@ -1,4 +1,4 @@
-//! What one of everything takes on this machine.
+//! Unit costs measured on this machine.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::generator::Generator;
 use crate::interrupt::Interrupt;
 use crate::{shards, watched};
 
-/// What nodes know of each other.
+/// The state that a node keeps about its peers.
 const CLUSTER: Program = Program {
     package: "cluster-link",
     target: Target::Bench("scale"),
@@ -27,7 +27,7 @@ const SHARDS_COUNTED_MAX: u32 = 64;
 /// Seconds of traffic.
 const SECONDS: u32 = 5;
 
-/// How long the filters of a hundred million devices may take.
+/// Timeout of the benchmark, sized for 100 million filters.
 const CLUSTER_TIME: Duration = Duration::from_mins(10);
 
 /// Everything that the model needs.
@@ -42,29 +42,29 @@ pub(super) struct Measured {
     pub(super) connects_per_cpu_s: f64,
     pub(super) tls_connects_per_cpu_s: f64,
     pub(super) quic_connects_per_cpu_s: f64,
-    /// A message that comes alone.
+    /// An unbatched message.
     pub(super) forwarding: Forwarding,
-    /// How many times as much processor time it takes with two shards as with one.
+    /// CPU time with two shards relative to one.
     pub(super) two_shards: f64,
-    /// How many times as many instructions it takes with a shard on each core as with two.
+    /// Instructions with one shard per core relative to two shards.
     pub(super) all_shards: f64,
     pub(super) cluster: Cluster,
 }
 
-/// What nodes know of each other, from the benchmark `scale` of `cluster-link`.
+/// Cluster state costs, from the benchmark `scale` of `cluster-link`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cluster {
-    /// Exact filters of other nodes that one node knew, and of how many nodes.
+    /// The number of remote exact filters on one node, and of their source nodes.
     pub(super) filters: f64,
     pub(super) filters_nodes: f64,
     pub(super) filter_bytes: f64,
     pub(super) look_up_ns: f64,
     pub(super) change_ns: f64,
-    /// Clients that one node decided about.
+    /// Client ids that one node coordinated.
     pub(super) claims: f64,
     pub(super) claim_bytes: f64,
     pub(super) claim_ns: f64,
-    /// Simulated nodes, of whose datagrams one of a hundred was lost.
+    /// Simulated nodes, with 1 % datagram loss.
     pub(super) gossip_nodes: f64,
     pub(super) gossip_bytes_per_s: f64,
     pub(super) gossip_death_s: f64,
@@ -124,13 +124,13 @@ impl Cluster {
             "the filters of {filters} devices, the claims of 10,000,000, the gossip of 100 nodes"
         );
         let mut command = Command::new(program);
-        let said = watched::run(command.arg(filters.to_string()), CLUSTER_TIME, interrupt)?;
-        Self::read(&said)
+        let printed = watched::run(command.arg(filters.to_string()), CLUSTER_TIME, interrupt)?;
+        Self::read(&printed)
     }
 
     /// Reads lines of a name and a number.
-    fn read(said: &str) -> Result<Self> {
-        let of = |name| shards::value(said, name);
+    fn read(printed: &str) -> Result<Self> {
+        let of = |name| shards::value(printed, name);
         Ok(Self {
             filters: of("filters")?,
             filters_nodes: of("filters_nodes")?,

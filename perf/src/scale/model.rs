@@ -1,16 +1,15 @@
-//! What a fleet takes, computed from what one of everything takes.
+//! Projects a fleet's resource needs from unit costs.
 
 use super::measured::Measured;
 use crate::gate::Connection;
 
-/// The most of a machine's memory that is used when all is well: the rest is for other nodes' clients when one fails,
-/// and for traffic.
+/// Maximum memory utilization in normal operation. The rest is for failover and traffic.
 const MEMORY_SHARE_MAX: f64 = 0.75;
 
-/// The same for its processors.
+/// Maximum CPU utilization in normal operation.
 const CORES_SHARE_MAX: f64 = 0.6;
 
-/// What is to be served, with machines of which kind.
+/// The workload and the machine size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fleet {
     pub(super) devices: f64,
@@ -28,7 +27,7 @@ pub(super) enum Transport {
     Quic,
 }
 
-/// What it takes.
+/// The projected resources.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan {
     pub(super) nodes: u32,
@@ -36,7 +35,7 @@ pub(super) struct Plan {
     pub(super) memory_bytes: f64,
     /// Busy on each node.
     pub(super) cores: f64,
-    /// That each node sends to others in a second, and gets from them.
+    /// Inter-node traffic per node, in each direction.
     pub(super) link_bytes_per_s: f64,
     /// Until all devices have connected again, with the cores that are free, in seconds.
     pub(super) reconnect_s: f64,
@@ -52,14 +51,14 @@ impl Measured {
 }
 
 impl Fleet {
-    /// The least number of nodes that carry it.
+    /// The plan with the fewest nodes that fits.
     pub(super) fn plan(self, measured: &Measured, transport: Transport) -> Plan {
         let mut nodes = 1;
         loop {
             let plan = self.with_nodes(nodes, measured, transport);
             let fits = plan.memory_bytes <= self.memory_bytes * MEMORY_SHARE_MAX
                 && plan.cores <= self.cores * CORES_SHARE_MAX;
-            // What every node has to know of all others does not become less by more nodes.
+            // Remote filters do not shrink with more nodes, so the search needs a bound.
             if fits || f64::from(nodes) >= self.devices {
                 return plan;
             }
@@ -69,7 +68,7 @@ impl Fleet {
 
     fn with_nodes(self, nodes: u32, measured: &Measured, transport: Transport) -> Plan {
         let share = 1.0 / f64::from(nodes);
-        let far = 1.0 - share;
+        let remote = 1.0 - share;
         let (clients, messages) = (self.devices * share, self.messages_per_s * share);
         let Connection {
             broker_bytes,
@@ -78,26 +77,26 @@ impl Fleet {
         let connection = match transport {
             Transport::Tcp => broker_bytes + kernel_bytes,
             Transport::Tls => broker_bytes + kernel_bytes + measured.tls_bytes,
-            // Sockets are shared, and the kernel knows of no connections.
+            // Connections share sockets, so they have no kernel state.
             Transport::Quic => broker_bytes + measured.quic_bytes,
         };
-        let others = self.devices * far * measured.cluster.filter_bytes;
+        let others = self.devices * remote * measured.cluster.filter_bytes;
         let message = measured.forwarding;
-        let message_us = message.near.cpu_us * (1.0 - far) + message.far.cpu_us * far;
+        let message_us = message.local.cpu_us * (1.0 - remote) + message.remote.cpu_us * remote;
         let cores = messages * message_us * measured.shards_factor() / 1e6;
         let connects_per_cpu_s = match transport {
             Transport::Tcp => measured.connects_per_cpu_s,
             Transport::Tls => measured.tls_connects_per_cpu_s,
             Transport::Quic => measured.quic_connects_per_cpu_s,
         };
-        // Each filter is news to every other node.
-        let news = self.devices * far * measured.cluster.change_ns / 1e9;
+        // Each filter is announced to every other node.
+        let news = self.devices * remote * measured.cluster.change_ns / 1e9;
         let free = (self.cores - cores).max(1.0);
         Plan {
             nodes,
             memory_bytes: clients * (connection + measured.cluster.claim_bytes) + others,
             cores,
-            link_bytes_per_s: messages * far * message.link_bytes(),
+            link_bytes_per_s: messages * remote * message.link_bytes(),
             reconnect_s: (clients / connects_per_cpu_s + news) / free,
         }
     }
@@ -125,8 +124,8 @@ mod tests {
             tls_connects_per_cpu_s: 2_000.0,
             quic_connects_per_cpu_s: 1_000.0,
             forwarding: Forwarding {
-                near: cost(20.0, 800.0),
-                far: cost(40.0, 1_200.0),
+                local: cost(20.0, 800.0),
+                remote: cost(40.0, 1_200.0),
             },
             two_shards: 1.0,
             all_shards: 1.0,
@@ -147,7 +146,7 @@ mod tests {
     };
 
     #[test]
-    fn memory_decides_for_a_fleet_that_says_little() {
+    fn a_quiet_fleet_is_memory_bound() {
         let plan = FLEET.plan(&measured(), Transport::Tcp);
         // 401.7 GB of connections and claims; 0.16 GB of other nodes' filters on each.
         assert_eq!(plan.nodes, 5);
@@ -159,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn processors_decide_for_a_fleet_that_says_much() {
+    fn a_busy_fleet_is_cpu_bound() {
         let fleet = Fleet {
             messages_per_s: 20e6,
             ..FLEET
@@ -184,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn transports_take_what_they_take() {
+    fn tls_and_quic_need_more_nodes() {
         let nodes = |transport| FLEET.plan(&measured(), transport).nodes;
         assert_eq!(nodes(Transport::Tls), 6);
         assert_eq!(nodes(Transport::Quic), 17);

@@ -16,7 +16,7 @@ pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> Str
         Unit::Count.format(fleet.messages_per_s),
     );
     let (cores, memory) = (fleet.cores, Unit::Bytes.format(fleet.memory_bytes));
-    // A String takes everything.
+    // Writing to a String cannot fail.
     _ = writeln!(
         text,
         "# A fleet of {devices} devices\n\n\
@@ -120,12 +120,12 @@ fn figures(text: &mut String, measured: &Measured) {
     row(
         "a message that comes alone and stays on its node: processor time",
         time,
-        message.near.cpu_us,
+        message.local.cpu_us,
     );
     row(
         "the same to another node: processor time of both",
         time,
-        message.far.cpu_us,
+        message.remote.cpu_us,
     );
     row(
         "the same: bytes between nodes, with all headers",

@@ -1,4 +1,4 @@
-//! The file: what is read, what an update writes, what it refuses.
+//! Tests of parsing, updating and validating the baseline.
 
 use super::super::figure::Kind;
 use super::super::judge::judge;
@@ -50,8 +50,8 @@ fn an_update_keeps_tolerance_and_limit_and_tells_why() {
     let change = baseline.history.last().unwrap();
     assert_eq!(change.reason, "the header is read twice");
     assert_eq!(change.compiler, "rustc 2");
-    let said = "publish-instructions: 877.5 -> 901.23 instructions per message (+2.7 %)";
-    assert_eq!(change.changes, [said]);
+    let printed = "publish-instructions: 877.5 -> 901.23 instructions per message (+2.7 %)";
+    assert_eq!(change.changes, [printed]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::{ENGINE, counted, marked};
 use crate::gate::callgrind::Operations;
 use crate::gate::source::{Method, Source};
 
-/// A fan-out's subscribers, as the benchmark is told.
+/// Must match the `--subscribers` argument of the fan-out source.
 const FAN_OUT: u64 = 100;
 
 pub(super) fn sources() -> Vec<Source> {
@@ -200,7 +200,7 @@ fn simple() -> Vec<Source> {
     ]
 }
 
-/// From one node to another, both of them together, without the seals of their link.
+/// Forwarding cost on both nodes together, excluding link cryptography.
 fn forwarding() -> Vec<Source> {
     vec![
         source("publish-qos0-to-other-node", &["--far", "1", "--messages"]),
