@@ -1,10 +1,11 @@
 //! Changes that operators made while the broker ran. They hold over the file and below the environment.
 
 use core::fmt;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::check::segment;
 use crate::document::parse_value;
@@ -193,14 +194,19 @@ impl Changes {
         }
     }
 
-    /// What they make of a configuration.
-    pub(crate) fn tree(&self) -> Result<Node, Vec<Finding>> {
+    /// Checks their total size and their number.
+    pub(crate) fn check_limits(&self) -> Result<(), Vec<Finding>> {
         let sizes = self.0.iter().map(|(key, it)| key.len() + it.value.len());
         if sizes.sum::<usize>() > limits::BYTES_MAX {
             return Err(vec![Finding::new(&Origin::Default, limits::too_large())]);
         }
         limits::too_many(self.0.len(), KEYS_MAX, "changed keys")
-            .map_err(|why| vec![Finding::new(&Origin::Default, why)])?;
+            .map_err(|why| vec![Finding::new(&Origin::Default, why)])
+    }
+
+    /// What they make of a configuration.
+    pub(crate) fn tree(&self) -> Result<Node, Vec<Finding>> {
+        self.check_limits()?;
         merged(self.0.iter().map(|(key, Change { value, by, at, .. })| {
             let origin = Origin::Change {
                 by: Arc::from(by.as_str()),
@@ -224,17 +230,24 @@ pub fn is_part(key: &str, of: &str) -> bool {
 /// As JSON, for [`Changes::parse`].
 impl fmt::Display for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let change = |(key, change): (&String, &Change)| {
-            let mut object = json!({ "value": change.value, "by": change.by, "at": change.at });
-            match change.scope {
-                Scope::Inherited => {}
-                Scope::Node => object["scope"] = "node".into(),
-                Scope::Cluster(lineage) => object["scope"] = format!("cluster:{lineage:x}").into(),
+        let objects = self.0.iter().map(|(key, change)| {
+            let scope: Option<Cow<'_, str>> = match change.scope {
+                Scope::Inherited => None,
+                Scope::Node => Some("node".into()),
+                Scope::Cluster(lineage) => Some(format!("cluster:{lineage:x}").into()),
+            };
+            let mut object = BTreeMap::new();
+            object.insert("at", Cow::Borrowed(change.at.as_str()));
+            object.insert("by", Cow::Borrowed(change.by.as_str()));
+            object.insert("value", Cow::Borrowed(change.value.as_str()));
+            if let Some(scope) = scope {
+                object.insert("scope", scope);
             }
-            (key.clone(), object)
-        };
-        let all: serde_json::Map<_, _> = self.0.iter().map(change).collect();
-        writeln!(f, "{:#}", Value::from(all))
+            (key, object)
+        });
+        let all: BTreeMap<_, _> = objects.collect();
+        let text = serde_json::to_string_pretty(&all).map_err(|_| fmt::Error)?;
+        writeln!(f, "{text}")
     }
 }
 
@@ -357,6 +370,8 @@ mod tests {
             scope: Scope::Node,
         };
         let changes = Changes(BTreeMap::from([("a.b".to_owned(), change)]));
+        let stored = serde_json::json!({"a.b": {"value": "\"10/s\"", "by": "ada", "at": "now", "scope": "node"}});
+        assert_eq!(changes.to_string(), format!("{stored:#}\n"));
         assert_eq!(Changes::parse(&changes.to_string()), Some(changes));
         for text in ["", "[]", "{\"a\": 1}", "{\"a\": {\"value\": \"1\"}}"] {
             assert_eq!(Changes::parse(text), None, "{text}");

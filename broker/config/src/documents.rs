@@ -3,6 +3,7 @@
 //! A document is replaced or deleted as a whole by a runtime change, where ordinary sections merge key by key.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::Value;
 
@@ -12,7 +13,7 @@ use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
 use crate::reading::Reading;
 use crate::secrets::{REDACTED, has_redacted, redacted};
-use crate::{Finding, Key, Origin};
+use crate::{Change, Finding, Key, Origin};
 
 /// Ends the declared path of every collection of documents.
 const ID: &str = "<id>";
@@ -29,15 +30,19 @@ pub struct Document {
     pub value: Value,
     /// Where it was defined.
     pub origin: Origin,
+    /// Its fields as JSON text, without secrets.
+    pub(crate) shown: String,
+    /// The change that defines all of it, if [`crate::load_incremental`] may reuse it.
+    pub(crate) source: Option<Change>,
 }
 
-/// Documents by name.
+/// Documents by name. Clones of a configuration share them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Documents(pub BTreeMap<String, Document>);
+pub struct Documents(pub BTreeMap<String, Arc<Document>>);
 
 /// Documents below `<type>.<name>`, by `type:name`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TypedDocuments(pub BTreeMap<String, Document>);
+pub struct TypedDocuments(pub BTreeMap<String, Arc<Document>>);
 
 /// Documents in an order. A runtime change replaces the whole list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,11 +81,11 @@ pub(crate) fn is_document(path: &[String], collections: &[Key]) -> bool {
     collections.iter().any(matches)
 }
 
-fn read_all(node: Option<Node>, reading: &mut Reading) -> BTreeMap<String, Document> {
+fn read_all(node: Option<Node>, reading: &mut Reading) -> BTreeMap<String, Arc<Document>> {
     let mut documents = BTreeMap::new();
     for (name, node) in reading.fields(node) {
         if let Some(document) = reading.at(&name, |reading| read_one(&name, node, reading)) {
-            documents.insert(name, document);
+            documents.insert(name, Arc::new(document));
         }
     }
     documents
@@ -107,11 +112,14 @@ fn read_one(name: &str, node: Node, reading: &mut Reading) -> Option<Document> {
         reading.findings.push(finding);
         return None;
     }
-    reading.accept_text(redacted(&value).to_string(), &origin);
+    let shown = redacted(&value).to_string();
+    reading.accept_text(shown.clone(), &origin);
     Some(Document {
         path,
         value,
         origin,
+        shown,
+        source: None,
     })
 }
 

@@ -21,6 +21,7 @@ mod environment;
 mod field;
 mod files;
 mod finding;
+mod incremental;
 mod json;
 mod key;
 mod limits;
@@ -48,6 +49,7 @@ pub use documents::{Document, DocumentList, Documents, TypedDocuments, check_doc
 pub use effective::Effective;
 pub use files::{takes_file, takes_pem};
 pub use finding::{Finding, LoadError};
+pub use incremental::load_incremental;
 pub use json::json_of;
 pub use key::{Applies, Key, is_reloadable};
 pub use limits::KEYS_MAX;

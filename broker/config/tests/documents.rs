@@ -1,7 +1,9 @@
 //! Named objects: read whole, replaced whole, and shown without their secrets.
 #![allow(clippy::unwrap_used, reason = "a test that can't set up fails")]
 
-use broker_config::{Change, Changes, Loaded, load_written};
+use std::sync::Arc;
+
+use broker_config::{Change, Changes, Loaded, load_incremental, load_written};
 use serde_json::{Value, json};
 
 use crate::load::{mistakes, read};
@@ -49,6 +51,36 @@ fn null_deletes_a_document_and_is_kept_only_where_the_file_has_one() {
         changes.0.keys().collect::<Vec<_>>(),
         ["rule_engine.rules.hot"]
     );
+}
+
+#[test]
+fn an_incremental_load_shares_unchanged_rules_and_agrees_with_a_full_load() {
+    let file = read("documents-incremental", FILE).unwrap();
+    let hot = ("rule_engine.rules.hot", json!({"sql": "1", "token": "t"}));
+    let (base, full) = changed(&file, core::slice::from_ref(&hot));
+    let load = |changes: &Changes, former: &Loaded| {
+        load_incremental(&file.written, changes, [], &former.config).unwrap()
+    };
+    let first = load(&base, &file);
+    for (key, value, is_shared) in [
+        ("rule_engine.rules.a", json!({"sql": "2"}), true),
+        ("rule_engine.rules", json!({"z": {"sql": "2"}}), true),
+        ("rule_engine.rules.hot", json!({"sql": "2"}), false),
+        ("rule_engine.rules.hot", Value::Null, false),
+        ("rule_engine.rules.hot.enable", json!(false), false),
+    ] {
+        let (changes, expected) = changed(&file, &[hot.clone(), (key, value)]);
+        let next = load(&changes, &first);
+        assert_eq!(next.values, expected.values, "{key}");
+        let before = &first.config.rule_engine.rules.0["hot"];
+        let after = next.config.rule_engine.rules.0.get("hot");
+        assert_eq!(after.is_some_and(|it| Arc::ptr_eq(it, before)), is_shared);
+        assert_eq!(load(&base, &next).values, full.values, "{key}");
+    }
+    let name = "SKEIN__RULE_ENGINE__RULES__HOT__SQL";
+    let variables = [(name.to_owned(), "x".to_owned())];
+    let next = load_incremental(&file.written, &base, variables, &first.config).unwrap();
+    assert_eq!(next.config.rule_engine.rules.0["hot"].value["sql"], "x");
 }
 
 #[test]

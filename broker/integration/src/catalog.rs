@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_config::value::ListenAddress;
-use broker_config::{Config, Document};
+use broker_config::{Config, Document, Documents};
 use broker_connectors::Plan;
 use broker_formats::{JqPool, Registry, SchemaCompiler, SchemaOrigin};
 use broker_plugins::{Extensions, Plugins};
@@ -54,6 +54,8 @@ pub struct Catalog {
     pub extensions: Arc<Extensions>,
     /// The documents that `plan` was made of.
     bridges: [BTreeMap<String, Value>; 3],
+    /// The documents that `rules` were made of.
+    rule_documents: Documents,
     registry: Registry,
     pub(crate) options: RuleOptions,
 }
@@ -69,7 +71,7 @@ pub(crate) struct Compiler {
     pub(crate) plugins: Plugins,
 }
 
-fn values(documents: &BTreeMap<String, Document>) -> BTreeMap<String, Value> {
+fn values(documents: &BTreeMap<String, Arc<Document>>) -> BTreeMap<String, Value> {
     documents
         .iter()
         .map(|(name, document)| (name.clone(), document.value.clone()))
@@ -104,6 +106,7 @@ impl Compiler {
         let extensions = Arc::new(self.plugins.compile(config, &former.extensions)?);
         let mut catalog = Catalog {
             rules: BTreeMap::new(),
+            rule_documents: config.rule_engine.rules.clone(),
             schemas,
             plan,
             bridges,
@@ -114,11 +117,19 @@ impl Compiler {
             extensions,
             registry,
         };
+        let mut rules = Vec::new();
         for (id, document) in &config.rule_engine.rules.0 {
-            let rule = self.rule(id, &document.value, &catalog, former.rules.get(id));
+            let known = former.rule_documents.0.get(id);
+            let is_unchanged = known.is_some_and(|it| Arc::ptr_eq(it, document));
+            let rule = match former.rules.get(id) {
+                Some(rule) if is_unchanged => Ok(Arc::clone(rule)),
+                other => self.rule(id, &document.value, &catalog, other),
+            };
+            let rule = rule.and_then(|rule| Self::check_references(rule, &catalog));
             let rule = rule.map_err(|why| format!("`{}`: {why}", document.path))?;
-            catalog.rules.insert(id.clone(), rule);
+            rules.push((id.clone(), rule));
         }
+        catalog.rules = rules.into_iter().collect();
         Ok(catalog)
     }
 
@@ -166,6 +177,14 @@ impl Compiler {
                 ),
             }),
         };
+        Ok(rule)
+    }
+
+    /// Returns `rule` if `catalog` has all of its actions, sources and schemas.
+    fn check_references(
+        rule: Arc<ManagedRule>,
+        catalog: &Catalog,
+    ) -> Result<Arc<ManagedRule>, String> {
         let [_, actions, sources] = &catalog.bridges;
         let missing = |what: &str, known: &BTreeMap<String, Value>, name: &str| {
             (!known.contains_key(name))

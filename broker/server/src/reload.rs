@@ -61,6 +61,8 @@ pub(crate) struct Reload {
     is_alone: bool,
     /// The cluster's values that were put in force last.
     shared: Option<Changes>,
+    /// The text that a change last wrote to `changes.json`, and its parsed form.
+    stored: Option<(String, Changes)>,
     /// The keys that this node has brought into a cluster with another configuration.
     brought: Vec<String>,
 }
@@ -98,6 +100,7 @@ impl Reload {
             listeners,
             is_alone: loaded.config.cluster.key_file.is_empty(),
             shared: None,
+            stored: None,
             brought: Vec::new(),
         }
     }
@@ -206,7 +209,7 @@ impl Reload {
         if let Ok(keys) = self.api_keys.read(&self.config) {
             self.api_keys.ring.replace(keys);
         }
-        let changes = changes::former(self.former_changes()?.as_deref())?;
+        let changes = self.read_changes()?;
         let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         self.follow(loaded, None, Named::Read, control).await

@@ -81,12 +81,13 @@ impl Layers {
             }
         }
         // The deletion of one of the cluster's documents must stay.
-        let hiding = self
+        let hiding: Vec<_> = self
             .own
             .0
-            .clone()
-            .into_iter()
-            .filter(|(key, _)| self.shared.0.contains_key(key));
+            .iter()
+            .filter(|(key, _)| self.shared.0.contains_key(*key))
+            .map(|(key, change)| (key.clone(), change.clone()))
+            .collect();
         self.own.prune(file);
         self.own.0.extend(hiding);
         Ok(())

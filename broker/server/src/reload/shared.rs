@@ -14,7 +14,7 @@ const ALARM: &str = "config_not_shared";
 impl Reload {
     /// What a change of the cluster would do here, and the cluster's values after it.
     pub(super) async fn plan(&self, config: &SharedConfig) -> anyhow::Result<(Report, Values)> {
-        let former = changes::former(self.former_changes()?.as_deref())?;
+        let former = self.read_changes()?;
         let (mut layers, _) = Layers::adopt(former.clone(), config);
         let wanted = config.change.clone().unwrap_or_default();
         layers.change_shared(&wanted, Scope::Cluster(config.lineage), &self.written)?;
@@ -42,7 +42,7 @@ impl Reload {
         config: &SharedConfig,
         control: &Control,
     ) -> anyhow::Result<Report> {
-        let former = changes::former(self.former_changes()?.as_deref())?;
+        let former = self.read_changes()?;
         let (mut layers, brought) = Layers::adopt(former.clone(), config);
         let wanted = config.change.clone().unwrap_or_default();
         layers.give_way(&wanted)?;

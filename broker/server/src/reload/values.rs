@@ -34,8 +34,7 @@ impl Reload {
         wanted: &ConfigChange,
         control: &Control,
     ) -> anyhow::Result<Report> {
-        let (layers, history) =
-            self.own_changed(changes::former(self.former_changes()?.as_deref())?, wanted)?;
+        let (layers, history) = self.own_changed(self.read_changes()?, wanted)?;
         let report = self.put_in_force(layers.merged(), wanted, control).await?;
         if let Err(error) = history.record(wanted, &self.config.node.name, &layers.own) {
             warn!(code = "config_history_not_written", %error, "A configuration change was applied, but could not be written to the history");
@@ -46,7 +45,7 @@ impl Reload {
 
     /// What such a change would do, if it can be made.
     pub(super) async fn try_out(&self, wanted: &ConfigChange) -> anyhow::Result<Report> {
-        let former = changes::former(self.former_changes()?.as_deref())?;
+        let former = self.read_changes()?;
         let (layers, _) = self.own_changed(former.clone(), wanted)?;
         self.try_changes(&former, layers.merged(), wanted).await
     }
@@ -56,7 +55,7 @@ impl Reload {
         &self,
         wanted: &ConfigChange,
     ) -> anyhow::Result<AccessChain> {
-        let former = changes::former(self.former_changes()?.as_deref())?;
+        let former = self.read_changes()?;
         let (layers, _) = self.own_changed(former, wanted)?;
         let loaded = broker_config::load_written(&self.written, &layers.merged(), environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
@@ -102,7 +101,7 @@ impl Reload {
         control: &Control,
     ) -> anyhow::Result<Report> {
         let (file, former) = (self.changes_file(), self.former_changes()?);
-        let before = changes::former(former.as_deref())?;
+        let before = self.parse_changes(former.as_deref())?;
         if before != changes && differ_only_in_accounts(&before, &changes) {
             self.put_accounts_in_force(&changes, wanted, control)?;
             return Ok(Report::default());
@@ -111,7 +110,9 @@ impl Reload {
         // Before it is written: the broker could not start again with a mistake in it.
         let catalog = self.integration.prepare(&possible.loaded.config).await;
         let catalog = Some(catalog.map_err(anyhow::Error::msg)?);
-        write_private(&file, possible.changes.to_string().as_bytes())?;
+        let text = possible.changes.to_string();
+        write_private(&file, text.as_bytes())?;
+        self.stored = Some((text, possible.changes));
         let log_level = self.log_level.clone();
         if changes::names(wanted, "log.level") {
             // Somebody may have changed it until the next start: this change holds over that.
@@ -173,8 +174,21 @@ impl Reload {
         Path::new(&self.config.node.data_dir).join(CHANGES_FILE)
     }
 
+    /// Reads the stored changes.
+    pub(super) fn read_changes(&self) -> anyhow::Result<Changes> {
+        self.parse_changes(self.former_changes()?.as_deref())
+    }
+
+    /// Parses the text of the stored changes, unless the result is cached.
+    fn parse_changes(&self, text: Option<&str>) -> anyhow::Result<Changes> {
+        match &self.stored {
+            Some((stored, parsed)) if text == Some(stored.as_str()) => Ok(parsed.clone()),
+            Some(_) | None => changes::former(text),
+        }
+    }
+
     /// Changes that were made before, as they were written; none if there is no such file.
-    pub(super) fn former_changes(&self) -> anyhow::Result<Option<String>> {
+    fn former_changes(&self) -> anyhow::Result<Option<String>> {
         let file = self.changes_file();
         match fs::read_to_string(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -192,7 +206,8 @@ impl Reload {
         changes: Changes,
         wanted: &ConfigChange,
     ) -> anyhow::Result<Possible> {
-        let loaded = broker_config::load_written(&self.written, &changes, environment());
+        let loaded =
+            broker_config::load_incremental(&self.written, &changes, environment(), &self.config);
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::hold(wanted, &loaded.values)?;
         let data_dir = Path::new(&self.config.node.data_dir);

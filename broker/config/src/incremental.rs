@@ -1,0 +1,107 @@
+//! Loading a changed configuration without parsing its unchanged rules again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::environment::overrides;
+use crate::node::{Content, Node};
+use crate::{
+    Changes, Config, Effective, LoadError, Loaded, Written, check_document_name, load_written,
+};
+
+/// The prefix of a rule's key.
+const RULES: &str = "rule_engine.rules.";
+
+/// Loads the same values as [`load_written`], but shares unchanged rules with `former`, an earlier result of this function.
+///
+/// A rule is shared if a single runtime change defines all of it.
+///
+/// # Errors
+///
+/// As [`load_written`].
+pub fn load_incremental(
+    written: &Written,
+    changes: &Changes,
+    environment: impl IntoIterator<Item = (String, String)>,
+    former: &Config,
+) -> Result<Loaded, LoadError> {
+    let environment: BTreeMap<String, String> = environment.into_iter().collect();
+    let loaded = try_load(written, changes, &environment, former);
+    loaded.map_or_else(|| load_written(written, changes, environment), Ok)
+}
+
+/// `None` on any error, which a full load then reports.
+fn try_load(
+    written: &Written,
+    changes: &Changes,
+    environment: &BTreeMap<String, String>,
+    former: &Config,
+) -> Option<Loaded> {
+    changes.check_limits().ok()?;
+    let others = changes.0.iter().filter(|(key, _)| rule_id(key).is_none());
+    let mut rest = Changes(others.map(|it| (it.0.clone(), it.1.clone())).collect());
+    let layers = [rest.tree().ok()?, overrides(environment).ok()?];
+    let (mut reused, mut fresh) = (Vec::new(), Vec::new());
+    for (key, change) in &changes.0 {
+        let Some(id) = rule_id(key) else { continue };
+        if layers.iter().all(|layer| rule_in(layer, id).is_none()) {
+            let known = former.rule_engine.rules.0.get(id);
+            if let Some(rule) = known.filter(|it| it.source.as_ref() == Some(change)) {
+                reused.push((id.to_owned(), Arc::clone(rule)));
+                continue;
+            }
+            // Unlike HOCON, JSON can't refer to anything outside its text.
+            if serde_json::from_str::<serde_json::Value>(&change.value).is_ok() {
+                fresh.push((id, change));
+            }
+        }
+        rest.0.insert(key.clone(), change.clone());
+    }
+    let mut loaded = load_written(written, &rest, environment.clone()).ok()?;
+    let rules = &mut loaded.config.rule_engine.rules.0;
+    for (id, change) in fresh {
+        if let Some(rule) = rules.get_mut(id) {
+            Arc::make_mut(rule).source = Some(change.clone());
+        }
+    }
+    // These replace the file's rules with the same IDs.
+    let mut reused: BTreeMap<_, _> = reused.into_iter().collect();
+    rules.append(&mut reused);
+    list_rules(&mut loaded)?;
+    Some(loaded)
+}
+
+/// Rebuilds the rules' entries in [`Loaded::values`], where they come first in their section.
+fn list_rules(loaded: &mut Loaded) -> Option<()> {
+    let values = &mut loaded.values;
+    values.retain(|it| !it.path.starts_with(RULES));
+    let start = values
+        .iter()
+        .position(|it| it.path.starts_with("rule_engine."))?;
+    let tail = values.split_off(start);
+    let rules = loaded.config.rule_engine.rules.0.values();
+    values.extend(rules.map(|rule| Effective {
+        path: rule.path.clone(),
+        text: rule.shown.clone(),
+        origin: rule.origin.clone(),
+    }));
+    values.extend(tail);
+    Some(())
+}
+
+/// The ID in a key that names a whole rule.
+fn rule_id(key: &str) -> Option<&str> {
+    key.strip_prefix(RULES)
+        .filter(|id| check_document_name(id).is_ok())
+}
+
+fn rule_in<'a>(tree: &'a Node, id: &str) -> Option<&'a Node> {
+    let mut node = tree;
+    for name in ["rule_engine", "rules", id] {
+        let Content::Object(fields) = &node.content else {
+            return None;
+        };
+        node = fields.get(name)?;
+    }
+    Some(node)
+}
