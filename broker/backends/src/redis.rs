@@ -15,8 +15,15 @@ use crate::stream::transport_failure;
 use crate::trust;
 use connection::Connection;
 
-/// Error codes that mean "try again later".
-const TRANSIENT: [&str; 5] = ["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "TRYAGAIN"];
+/// Error codes that say nothing about the client: "try again later", or the broker has not logged in.
+const TRANSIENT: [&str; 6] = [
+    "BUSY",
+    "CLUSTERDOWN",
+    "LOADING",
+    "MASTERDOWN",
+    "NOAUTH",
+    "TRYAGAIN",
+];
 
 pub(crate) struct Redis(Arc<RedisServers>);
 
@@ -146,6 +153,7 @@ mod tests {
             ("CLUSTERDOWN", false),
             ("LOADING", false),
             ("MASTERDOWN", false),
+            ("NOAUTH", false),
             ("TRYAGAIN", false),
             ("NOPERM", true),
             ("WRONGTYPE", true),
