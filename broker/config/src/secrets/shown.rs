@@ -99,6 +99,11 @@ fn without_credentials(url: &str) -> String {
         .rsplit_once(':')
         .is_some_and(|(_, port)| !port.contains(['@', ']']) && port.parse::<u16>().is_err());
     let login_end = if is_cut_short { url } else { authority }.rfind('@');
+    // The `@` may instead be in a query parameter, and then the rest of the query follows it.
+    let query = login_end.and_then(|at| url[..at].split_once('?'));
+    if query.is_some_and(|(_, parameters)| parameters.contains('=')) {
+        return HIDDEN.to_owned();
+    }
     let (login, rest) = login_end.map_or(("", url), |at| (HIDDEN, &url[at..]));
     match rest.split_once('?') {
         Some((location, _)) => format!("{login}{location}?{HIDDEN}"),
@@ -152,6 +157,7 @@ mod tests {
             ("not -----BEGIN A----- hush", "not ******"),
             ("pg://u:hush@h/d?hush is bad", "pg://***@h/d?*** is bad"),
             ("pg://u:hu/s?h@h/d", "pg://***@h/d"),
+            ("pg://h:1,i/d?user=a@b&password=hush", "pg://***"),
             ("http://h:80/a@b", "http://h:80/a@b"),
             (
                 "headers: invalid type: string \"hush\", expected a map",
