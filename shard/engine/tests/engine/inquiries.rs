@@ -10,6 +10,8 @@ use shard_engine::{
     RetainedQuery, Settings, SubscriptionFilter, SubscriptionView,
 };
 use shard_topics::Subscription;
+use store_model::limits::PENDING_READS_MAX;
+use store_model::{Number, Read};
 use wire_message::{Qos, TopicFilter, TopicName};
 use wire_mqtt::{Connect, ConnectProperties, FilterRequest, Packet, ReasonCode, Version};
 
@@ -468,4 +470,18 @@ fn an_operator_subscribes_for_a_client_and_ends_that() {
     }
     broker.publish(publisher, "t", "x", Qos::AtMostOnce);
     assert!(broker.messages(client).is_empty());
+}
+
+#[test]
+fn admin_reads_leave_half_of_the_read_slots_to_clients() {
+    let mut broker = Broker::new();
+    broker.store_rests = true;
+    broker.control.clear();
+    for _ in 0..PENDING_READS_MAX {
+        let question = QuestionId(7);
+        let inquiry = AdminQuery::ReadStore(Read::Flights { session: Number(1) });
+        broker.control_input(0, ControlInput::Inquire { question, inquiry });
+    }
+    let refused = broker.control.len();
+    assert!(refused >= PENDING_READS_MAX / 2, "{refused}");
 }

@@ -43,14 +43,14 @@ impl Engine {
         })
     }
 
-    /// Starts a store read for the control plane. Returns a reply only if it is refused, because clients' reads come first.
+    /// Starts a store read for the control plane. Returns a reply only if it is refused: half of the read slots are reserved for clients.
     pub(super) fn start_admin_read(
         &mut self,
         question: QuestionId,
         read: Read,
     ) -> Option<AdminReply> {
         let store = &self.clients.store;
-        if !store.journal().is_on() || store.reads().len() >= PENDING_READS_MAX {
+        if !store.journal().is_on() || store.reads().len() >= PENDING_READS_MAX / 2 {
             return Some(AdminReply::Stored(
                 Box::new(Answer::Unreadable),
                 self.info.clock,
