@@ -43,7 +43,7 @@ use hooks::HookProgress;
 use queues::Queues;
 
 /// Maximum length of a password, user name or authentication data; large enough for a token. Longer ones are refused.
-const SECRET_BYTES_MAX: usize = 16 << 10;
+pub(super) const SECRET_BYTES_MAX: usize = 16 << 10;
 
 /// Settings of the authentication workers.
 #[derive(Clone, Debug)]

@@ -12,9 +12,11 @@ use broker_access::{
     Answer, AuthContext, AuthzStep, BackendId, Policy, Progress, Purpose, Request, Step,
 };
 use broker_backends::BackendRequest;
-use shard_engine::{AclRequest, AuthDecision, Credentials, OwnedPrincipal, Permission};
+use shard_engine::{AclRequest, AuthDecision, Credentials, Grant, OwnedPrincipal, Permission};
+use wire_message::ClientId;
 use wire_mqtt::ReasonCode;
 
+use super::authenticate::SECRET_BYTES_MAX;
 use super::chain::{AccessChain, auth_request, unauthenticated};
 use super::denials::authentication_event;
 use crate::clock::wall_time;
@@ -51,12 +53,18 @@ impl LoginOutcome {
     fn denied(code: &'static str, reason: &str) -> Self {
         Self::new(Some(false), code, reason)
     }
+
+    fn without_tenant() -> Self {
+        let reason =
+            "it has no valid tenant, or its client ID is too long or reserved (`tenants.isolate`)";
+        Self::denied("refused", reason)
+    }
 }
 
 impl AccessChain {
-    /// Tests credentials. Blocks on backends and password hashing.
+    /// Tests credentials. `is_isolated` is the setting `tenants.isolate`. Blocks on backends and password hashing.
     #[must_use]
-    pub fn test_login(&self, credentials: &Credentials) -> LoginOutcome {
+    pub fn test_login(&self, credentials: &Credentials, is_isolated: bool) -> LoginOutcome {
         let access = self.dynamic.wrap(Arc::<Policy>::clone(&self.policy));
         let anonymous = || LoginOutcome::new(Some(true), "anonymous", "it needs no authentication");
         let principal = unauthenticated(credentials);
@@ -75,17 +83,47 @@ impl AccessChain {
             AuthDecision::Ask => match self.early_verdict(credentials) {
                 Some(Ok(())) => anonymous(),
                 Some(Err(_)) => LoginOutcome::denied("refused", "a `cinfo` check refuses it"),
-                None => self.test_authenticators(credentials),
+                None => self.test_authenticators(credentials, is_isolated),
             },
         };
         let is_open = ["anonymous", "anonymous_refused", "unknown_client"].contains(&outcome.code);
         if is_open && self.authenticating_hooks(credentials).is_some() {
             return LoginOutcome::new(None, "hooks", "plugins and ExHook servers are asked");
         }
+        if is_isolated
+            && outcome.code == "anonymous"
+            && !self.passes_isolation(credentials, &Progress::default(), &Grant::default())
+        {
+            return LoginOutcome::without_tenant();
+        }
         outcome
     }
 
-    fn test_authenticators(&self, credentials: &Credentials) -> LoginOutcome {
+    /// Whether a shard that isolates tenants would admit this authenticated client.
+    fn passes_isolation(
+        &self,
+        credentials: &Credentials,
+        progress: &Progress,
+        grant: &Grant,
+    ) -> bool {
+        let auth = auth_request(credentials, None);
+        let attributes = self.attributes.verified(&auth, progress, grant);
+        let id = grant
+            .client_id
+            .as_deref()
+            .unwrap_or(credentials.client.as_str());
+        let Some(tenant) = self.tenants.name_of(&attributes) else {
+            return grant.superuser && ClientId::within_tenant(id).is_none();
+        };
+        !tenant.contains(['/', '+', '#']) && ClientId::of_tenant(tenant, id).is_some()
+    }
+
+    fn test_authenticators(&self, credentials: &Credentials, is_isolated: bool) -> LoginOutcome {
+        let username = credentials.username.as_deref().unwrap_or("");
+        let password = credentials.password.as_deref().unwrap_or(&[]);
+        if username.len().max(password.len()) > SECRET_BYTES_MAX {
+            return LoginOutcome::denied("refused", "its user name or password is too long");
+        }
         let attributes = self.attributes.claimed(&auth_request(credentials, None));
         let auth = auth_request(credentials, Some(&attributes));
         let is_unreadable = Cell::new(false);
@@ -111,6 +149,9 @@ impl AccessChain {
         };
         let key = self.chain.name_at(&progress);
         let mut outcome = match verdict {
+            Ok(grant) if is_isolated && !self.passes_isolation(credentials, &progress, &grant) => {
+                LoginOutcome::without_tenant()
+            }
             Ok(grant) => LoginOutcome {
                 is_superuser: grant.superuser,
                 ..LoginOutcome::new(Some(true), "accepted", "its credentials are accepted")

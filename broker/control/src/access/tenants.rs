@@ -60,6 +60,11 @@ impl Tenants {
         }
     }
 
+    /// The name of the client's tenant, if it has one.
+    pub(super) fn name_of<'a>(&self, client: &'a ClientAttributes) -> Option<&'a str> {
+        client.find(self.attribute.as_deref()?)
+    }
+
     /// Acquires a connection permit from the client's tenant; `None` if it has no tenant.
     ///
     /// # Errors
@@ -77,8 +82,7 @@ impl Tenants {
         client: &ClientAttributes,
         now: Instant,
     ) -> Result<Option<Arc<TenantPermit>>, ReasonCode> {
-        let attribute = self.attribute.as_deref();
-        let Some(name) = attribute.and_then(|attribute| client.find(attribute)) else {
+        let Some(name) = self.name_of(client) else {
             return Ok(None);
         };
         let mut table = locked(&self.table);

@@ -91,6 +91,7 @@ def test_a_check_names_the_deciding_authenticator_or_source(server, broker):
     assert login(username="ada", password="a") == ("allow", "accepted", BUILT_IN)
     assert login(username="ada", password="b") == ("deny", "refused", BUILT_IN)
     assert login(username="eve", password="b") == ("deny", "refused", HTTP)
+    assert login(username="bob", password="b" * 20_000) == ("deny", "refused", None)
     check = "/authorization/check?clientid=c&username=eve&action=publish&topic=t"
     denied = {"result": "deny", "reason": "the decision of `authorization.sources[0]`", "connected": False}
     assert ok(broker, "POST", check) == denied

@@ -121,6 +121,17 @@ def test_messages_of_every_kind_stay_in_their_tenant(isolated):
     assert {received(operator) for _ in TENANTS} == {(f"tenants/{tenant}/state", tenant) for tenant in TENANTS}
 
 
+def test_a_login_check_refuses_a_client_without_a_valid_tenant(isolated):
+    broker = isolated({"authentication_settings.allow_anonymous": True})
+
+    def result(**login):
+        return api(broker, "POST", "/authentication/check", {"clientid": "c"} | login)[1]["result"]
+
+    allowed = [user for user in (*USERS, "root") if result(username=user.strip('"'), password="x") == "allow"]
+    assert allowed == ["acme-1", "globex-1", "root"]
+    assert result() == result(clientid="tenant:acme:c", username="root", password="x") == "deny"
+
+
 def test_a_client_without_a_valid_tenant_is_refused(isolated):
     broker = isolated({"authentication_settings.allow_anonymous": True})
     for user in ("nobody", "a/b-1", "+-1", "a:b-1"):

@@ -221,8 +221,9 @@ pub(crate) async fn check_login(
         user_properties: Box::default(),
     };
     let access = broker.access_chain().await;
+    let is_isolated = broker.is_set_to("tenants.isolate", "true");
     run_blocking(move || {
-        let outcome = access.test_login(&credentials);
+        let outcome = access.test_login(&credentials, is_isolated);
         drop(permit);
         Ok(Json(LoginVerdict {
             result: match outcome.is_allowed {
