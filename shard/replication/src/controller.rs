@@ -66,7 +66,11 @@ impl Controller {
         let has_waited = now.since(self.started) >= self.failover_timeout;
         for member in map.live_nodes().map(|node| node.member) {
             let can_judge = has_waited || self.heartbeats.contains_key(&member.node);
-            if can_judge && !healthy.iter().any(|it| it.node() == member.node) {
+            // An earlier incarnation cannot register, so its heartbeats must not keep a dead leader in place.
+            let mut reported = healthy.iter().map(|it| it.registration.member);
+            let is_healthy =
+                reported.any(|it| it.node == member.node && it.incarnation >= member.incarnation);
+            if can_judge && !is_healthy {
                 out.push(Command::MarkFailed(member));
             }
         }

@@ -169,7 +169,11 @@ impl PartitionMap {
     }
 
     fn remove(&mut self, node: NodeId) -> Result<(), MapError> {
-        let only_copy = self.partitions().find(|(_, it)| it.isr.iter().eq([&node]));
+        // A failed replica does not count: its disk may be gone.
+        let remains = |id: &NodeId| *id != node && self.live_node(*id).is_some();
+        let only_copy = self
+            .partitions()
+            .find(|(_, it)| it.isr.contains(&node) && !it.isr.iter().any(remains));
         if let Some((id, _)) = only_copy {
             return Err(MapError::LastCopy(id));
         }

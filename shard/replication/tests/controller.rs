@@ -59,3 +59,11 @@ fn one_end_of_a_broken_link_is_failed_until_the_link_works() {
         [Command::Register(registration(1))]
     );
 }
+
+#[test]
+fn heartbeats_of_an_earlier_incarnation_keep_no_node_live() {
+    let (mut map, current) = (new_map(1, 1), restarted(1, false));
+    map.apply(Command::Register(current.clone())).unwrap();
+    let commands = decide(&map, 500, &[heartbeat(1, &[])]);
+    assert!(commands.contains(&Command::MarkFailed(current.member)));
+}

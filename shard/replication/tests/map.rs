@@ -138,3 +138,14 @@ fn a_cluster_of_one_needs_two_copies_once_it_has_had_them() {
     map.apply(change_isr(&map, &[1, 2])).unwrap();
     assert_eq!(map.apply(change_isr(&map, &[1])), Err(MapError::InvalidIsr));
 }
+
+#[test]
+fn the_last_live_in_sync_replica_cannot_be_removed() {
+    let mut map = new_map(1, 2);
+    map.apply(Command::MarkFailed(member(1))).unwrap();
+    assert_eq!(
+        map.apply(Command::Remove(id(2))),
+        Err(MapError::LastCopy(PartitionId(0)))
+    );
+    assert_eq!(map.apply(Command::Remove(id(1))), Ok(()));
+}

@@ -7,7 +7,7 @@ use cluster_link::NodeId;
 use super::PartitionId;
 use crate::limits::PARTITIONS_MAX;
 
-/// One run of a node's process. Each start has a higher number.
+/// One run of a node's process. Each start must have a higher number, also after a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Incarnation(pub u64);
 
@@ -72,7 +72,7 @@ pub enum MapError {
     /// The proposed in-sync replicas would break an invariant.
     #[error("in-sync replicas must be replicas, include the leader and reach the minimum number")]
     InvalidIsr,
-    /// Removing the node would lose committed entries.
-    #[error("the node has the only in-sync copy of partition {}", .0.0)]
+    /// Removing the node could lose committed entries.
+    #[error("no other live node has an in-sync copy of partition {}", .0.0)]
     LastCopy(PartitionId),
 }
