@@ -22,5 +22,5 @@ pub use self::tls_suite::TlsSuite;
 pub(crate) use self::transport_info::PeerAddress;
 pub use self::transport_info::{Certificate, PeerProcess, TransportInfo};
 
-/// The policy version under which nothing was decided: see [`Access::edition`].
-pub(crate) const NEVER_JUDGED: u64 = 0;
+/// The policy version that marks "never authorized": see [`Access::acl_version`].
+pub(crate) const NEVER_AUTHORIZED: u64 = 0;

@@ -34,7 +34,7 @@ impl Admission {
         Self { overload, flapping }
     }
 
-    /// Records the busy and idle time of a turn; whether an overload has begun or ended.
+    /// Records the busy and idle time of a turn. Returns whether the overload state changed.
     #[inline]
     pub(crate) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
         self.overload.turned(busy, idle, now)

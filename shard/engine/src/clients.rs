@@ -71,7 +71,7 @@ pub(crate) use self::residency::{NOT_YET, end_doubt, joined, served, witness};
 pub(crate) use self::retained_replay::{PAUSE_MAX, PAUSE_MIN, RetainedReplay, is_owed};
 pub(crate) use self::retained_runs::{RetainOutcome, Run};
 pub(crate) use self::rewrite::{
-    EffectiveTopic, Placeholders, keeps_limits, named, rewritten, split_prefix,
+    EffectiveTopic, Placeholders, is_within_limits, named, rewritten, split_prefix,
 };
 pub(crate) use self::session::{Identity, Redispatch, Session};
 pub(crate) use self::tap::{Dropped, EventClient, Hooked, describe};
@@ -93,40 +93,40 @@ pub(crate) struct Clients {
     pub(crate) rules: Tap,
     pub(crate) seed: Seed,
     pub(crate) here: ShardId,
-    /// The time of the call that is under way.
+    /// The time of the current call.
     pub(crate) now: Instant,
     pub(crate) counters: Counters,
     pub(crate) latencies: Latencies,
     pub(crate) connections: Slab<Connection, OfConnection>,
     pub(crate) sessions: Slab<Session, OfSession>,
     pub(crate) wheel: Wheel,
-    /// Whose queues hold publishers back.
     pub(crate) backpressure: Backpressure,
     pub(crate) memory: MemoryGuard,
-    /// Answers to simple packets of the connection at hand; see [`Self::send_answers`]. Empty between
-    /// calls.
+    /// Buffered fast-path acknowledgements for the current connection; see [`Self::flush_acks`].
+    /// Empty between calls.
     pub(crate) answers: Vec<u8>,
-    /// Who does not get publishes together that others do. Empty between calls.
+    /// Subscribers excluded from a batched delivery. Empty between calls.
     pub(crate) apart: Vec<Subscriber>,
-    /// The message that stored sessions get at this moment.
+    /// The message currently being delivered to stored sessions.
     pub(crate) writing: Writing,
     /// Connections with a session.
     pub(crate) live: u64,
     /// Messages in all queues.
     pub(crate) queued: u64,
-    /// Indices: half as large as keys, and who is listed exists.
+    /// Session indices by client ID. An index is half the size of a key, and listed sessions always
+    /// exist.
     by_id: Table<u32>,
     pub(crate) of_tenants: TenantSessions,
 }
 
 impl Clients {
-    pub(crate) fn new(settings: Arc<Settings>, place: &ShardInfo, now: Instant) -> Self {
-        let seed = place.seed;
-        let rules = Tap::new(&settings.rules, place);
+    pub(crate) fn new(settings: Arc<Settings>, info: &ShardInfo, now: Instant) -> Self {
+        let seed = info.seed;
+        let rules = Tap::new(&settings.rules, info);
         Self {
             admission: Admission::new(settings.overload, seed),
             authorizer: Authorizer::new(Arc::clone(&settings.access), seed),
-            store: Persistence::new(place, settings.waiting_bytes_max),
+            store: Persistence::new(info, settings.waiting_bytes_max),
             cluster: ClusterSessions::default(),
             diagnostics: Diagnostics::new(seed),
             fast: settings.allows_fast_path() && !rules.needs_general_path(),
@@ -134,7 +134,7 @@ impl Clients {
             listeners: Listeners::new(&settings.listeners),
             settings,
             seed,
-            here: place.shard,
+            here: info.shard,
             now,
             counters: Counters::default(),
             latencies: Latencies::default(),
@@ -173,12 +173,12 @@ impl Clients {
         self.sessions.at(*index).map(|(key, _)| key)
     }
 
-    /// Names a client among nodes, and finds its session.
+    /// The hash that identifies a client across nodes and in the session table.
     pub(crate) fn hash_of(&self, client: &str) -> u64 {
         self.settings.placement().hash(client, self.seed)
     }
 
-    /// Takes a session in whose client has none.
+    /// Inserts a session. Its client ID must not have one yet.
     pub(crate) fn insert(&mut self, session: Session) -> SessionKey {
         let hash = self.hash_of(session.client.as_str());
         let key = self.sessions.insert(session);
@@ -194,7 +194,6 @@ impl Clients {
         key
     }
 
-    /// Takes a session out.
     pub(crate) fn remove(&mut self, key: SessionKey) -> Option<Session> {
         let session = self.sessions.remove(key)?;
         self.cluster.dedup_mut().end(key);
@@ -209,7 +208,7 @@ impl Clients {
         Some(session)
     }
 
-    /// The session that the topic index means.
+    /// The key for a session index from the subscription index.
     pub(crate) fn session_key(&self, session: SessionIndex) -> SessionKey {
         self.sessions
             .key_from(session.0)
@@ -237,7 +236,7 @@ impl Clients {
         self.wheel.schedule(at, timer.to_bits());
     }
 
-    /// Has the connection's timer fire at `at`, or earlier if it would anyway.
+    /// Arms the connection's timer for `at`, unless it is due earlier.
     pub(crate) fn arm_connection(&mut self, key: ConnectionKey, at: Instant) {
         if let Some(connection) = self.connections.get_mut(key)
             && at < connection.armed
@@ -247,7 +246,7 @@ impl Clients {
         }
     }
 
-    /// Has the session's timer fire at `at`, or earlier if it would anyway.
+    /// Arms the session's timer for `at`, unless it is due earlier.
     pub(crate) fn arm_session(&mut self, key: SessionKey, at: Instant) {
         if let Some(session) = self.sessions.get_mut(key)
             && at < session.armed
@@ -294,7 +293,8 @@ impl Clients {
         self.sent(key, waiting, start, out);
     }
 
-    /// Tells a 5.0 client to go, and why, for people in words. Older clients can't be told.
+    /// Sends DISCONNECT with an optional Reason String to an MQTT 5 client. Earlier versions get
+    /// nothing.
     pub(crate) fn send_disconnect(
         &mut self,
         key: ConnectionKey,
@@ -305,7 +305,7 @@ impl Clients {
         let Some(connection) = self.connections.get_mut(key) else {
             return;
         };
-        // What is still in the ack queue was not promised yet, and never will be.
+        // Queued acknowledgements were never sent, so they can be discarded.
         connection.acks = None;
         if connection.silent {
             if connection.version == Version::V5 && reason == ReasonCode::QuotaExceeded {
@@ -326,7 +326,8 @@ impl Clients {
         }
     }
 
-    /// Sends what was encoded from `start` on, behind what waits in the ack queue; `waiting`: as what it stands there.
+    /// Sends the bytes encoded from `start`, or appends them to an existing ack queue as the entry
+    /// that `waiting` builds.
     fn sent(
         &mut self,
         key: ConnectionKey,
@@ -342,7 +343,7 @@ impl Clients {
         }
     }
 
-    /// Sends what was encoded from `start` on, which is these `packets`.
+    /// Sends the bytes encoded from `start` immediately, and counts them as `packets`.
     fn sent_now(&mut self, key: ConnectionKey, packets: Traffic, start: usize, out: &mut Outputs) {
         let range = index(start)..index(out.bytes.len());
         let bytes = range.end - range.start;
@@ -351,15 +352,15 @@ impl Clients {
         self.add_unsent(key, bytes, packets);
     }
 
-    /// Sends the answers to simple packets, which were put aside to go together.
-    pub(crate) fn send_answers(&mut self, key: ConnectionKey, out: &mut Outputs) {
+    /// Flushes the buffered fast-path acknowledgements.
+    pub(crate) fn flush_acks(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let (start, count) = (out.bytes.len(), index(self.answers.len()) / PLAIN_ACK_BYTES);
         out.bytes.extend_from_slice(&self.answers);
         self.answers.clear();
         self.sent_now(key, Traffic::of_others(count), start, out);
     }
 
-    /// Notes bytes given to the driver, which are these `packets`.
+    /// Accounts for bytes handed to the driver, and detects congestion.
     pub(crate) fn add_unsent(&mut self, key: ConnectionKey, bytes: u32, packets: Traffic) {
         self.counters.bytes_sent += u64::from(bytes);
         let Some(connection) = self.connections.get_mut(key) else {
@@ -377,7 +378,7 @@ impl Clients {
     }
 }
 
-/// Where a client is to go that is told `reason`, if anybody knows.
+/// The Server Reference to send with `reason`, if any.
 pub(crate) fn reference(elsewhere: Option<&Evacuation>, reason: ReasonCode) -> Option<&str> {
     let elsewhere = elsewhere.filter(|elsewhere| elsewhere.reason == reason)?;
     elsewhere.server_reference.as_deref()

@@ -18,14 +18,14 @@ pub use self::admin::{
     SubscriptionFilter, SubscriptionView,
 };
 pub use self::batch::PublishBatch;
-pub(crate) use self::batch::{BatchBuffer, BatchOrigin, PublishBatchRef, QOS_BITS, usual_message};
+pub(crate) use self::batch::{BatchBuffer, BatchOrigin, PublishBatchRef, QOS_BITS, simple_message};
 pub use self::cause::Cause;
 pub use self::cluster::{
     Address, Evacuation, InterestUpdate, PeerIncarnation, RpcEnvelope, SpoolRef,
 };
 pub use self::control::{
-    AclTrigger, AuthState, AuthenticationStep, ControlInput, ControlOutput, Credentials,
-    MemoryPressure, OwnedPrincipal, QuestionId,
+    AclTrigger, AuthState, AuthenticationStep, ControlInput, ControlOutput, ControlRequestId,
+    Credentials, MemoryPressure, OwnedPrincipal,
 };
 pub use self::diagnostics::{Denial, DeniedAction, DenyReason, Diagnostic};
 pub use self::input::{Input, Next, Received};

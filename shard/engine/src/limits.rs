@@ -2,40 +2,40 @@
 
 use core::time::Duration;
 
-/// Entries in the ring from one shard to another. Full: the engine holds the publishing
-/// connections, which are not read until there is room.
+/// Entries in the ring from one shard to another. Full: publishing connections are parked until
+/// there is room.
 pub const RING_ENTRIES: usize = 4096;
 
-/// The same in a process of many shards. Full: as above.
+/// The ring size in a process with many shards. Full: as above.
 pub const RING_ENTRIES_MIN: usize = 1024;
 
-/// Requests of one shard to another that await an answer, and so entries in the ring of answers.
-/// Full: as if the ring of entries were full; the ring of answers itself never is.
+/// Outstanding requests from one shard to another, and so the size of the reply ring. Full: as if
+/// the message ring were full. The reply ring never overflows.
 pub const REQUESTS_PER_PEER_MAX: usize = 1024;
 
-/// Ring slots that publishes leave to requests and handovers. Full: publishes are held earlier.
+/// Ring slots reserved for requests and handovers. Full: publishes are parked earlier.
 pub const RING_RESERVE: usize = 256;
 
-/// Bytes of messages that a shard keeps in memory for one other node. Full: QoS 0 messages for it are dropped and counted,
-/// and those who publish others to it are held.
+/// Bytes that a shard buffers in memory for one other node. Full: QoS 0 messages for it are dropped
+/// and counted, and other publishes are parked.
 pub const NODE_BYTES_MAX: usize = 64 << 20;
 
-/// How long a node may be without a connection before nobody waits for it any more.
-pub const NODE_PATIENCE: Duration = Duration::from_secs(3);
+/// How long to wait for a disconnected node.
+pub const NODE_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Messages that may be left on the disk for a node that is back when those who publish to it are held, so that the last
-/// ones can be read before more come. Full: the disk is read on while more is added.
+/// Remaining spooled messages at which publishers to a reconnected node are parked, so that the
+/// spool can drain. Full: reading continues while more is appended.
 pub const CATCH_UP_MAX: u64 = 256;
 
 /// Messages for shared subscriptions that wait for a member to be known. Full: a further one is dropped and counted, as if there
 /// were no subscribers.
-pub const ALONE_MAX: usize = 4096;
+pub const AWAITING_MEMBER_MAX: usize = 4096;
 
-/// Frames of another node that are taken on at once. Full: the next turn goes on.
+/// Frames from another node processed in one step. Full: continues in the next turn.
 pub const FRAMES_PER_RUN_MAX: usize = 64;
 
-/// Packets taken from one connection before the next one gets its turn; the last ones may be as many again that go together.
-/// Full: the rest waits for the next turn.
+/// Packets processed per connection and turn. A final batch may double this. Full: the rest waits
+/// for the next turn.
 pub const PACKETS_PER_TURN_MAX: usize = 256;
 
 /// Filters and groups that messages may match before their source, such as a connection or a ring, yields. The last message may
@@ -45,157 +45,164 @@ pub const MATCHES_PER_TURN_MAX: usize = 4096;
 /// Matches of one message that are not counted, because the bounds on packets and entries cover them. Full: all of them count.
 pub const MATCHES_FREE_MAX: usize = 16;
 
-/// Bytes of messages handed to the store and not durable yet. Full: publishes for stored sessions
-/// and retained ones are held, by the other shards too as soon as they know; what is in their rings by then still comes.
+/// Bytes in the journal that are not yet durable. Full: retained publishes and those for stored
+/// sessions are parked, on other shards too once they are notified. Messages already in the rings
+/// still arrive.
 pub const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 
-/// Deliveries that wait for streams which their client does not read, so that half of the packet ids stay free. Full: as if
-/// the session's queue were full.
-pub const STREAMS_ASIDE_MAX: u32 = 1 << 15;
+/// Deliveries blocked on streams that the client does not read. Leaves half of the packet IDs free.
+/// Full: as if the session's queue were full.
+pub const STREAM_BLOCKED_MAX: u32 = 1 << 15;
 
-/// Slow clients of which a shard remembers since when they are. Full: others are not counted among those that are slow for long.
+/// Congested connections tracked per shard. Full: further ones are not counted as persistently
+/// congested.
 pub const CONGESTED_MAX: usize = 10_000;
 
-/// Packets that wait for the disk in the ack queue of one connection: half as many as there are packet ids. Full: the
-/// client is not read until some have gone.
-pub const LINE_PACKETS_MAX: usize = 1 << 15;
+/// Packets in one connection's ack queue: half of the packet ID space. Full: reading from the
+/// client pauses.
+pub const ACK_QUEUE_PACKETS_MAX: usize = 1 << 15;
 
-/// Connections looked at in one turn for those of a listener whose clients are to go. Full: the next turn
-/// goes on.
+/// Connections scanned per turn to disconnect the clients of a stopped listener. Full: continues in
+/// the next turn.
 pub const DISMISSED_PER_TURN_MAX: usize = 256;
 
-/// Operations that stay in one batch because they are one change. Full: a programming error; a
-/// message through more overlapping subscriptions of several filters may be cut.
+/// Operations in one transaction, which share a batch. Full: a programming error, except that a
+/// message matching more overlapping subscriptions may be split.
 pub const TRANSACTION_OPERATIONS_MAX: usize = 64;
 
-/// Sessions and subscriptions to which new rules are applied in one turn. Full: the next tick of the timers, 8 ms
-/// later, goes on. A million sessions take some ten seconds.
-pub const REVIEWS_PER_TURN_MAX: usize = 1024;
+/// Sessions and subscriptions rechecked per turn after an ACL change. Full: continues at the next
+/// timer tick, 8 ms later. A million sessions take about ten seconds.
+pub const RECHECKS_PER_TURN_MAX: usize = 1024;
 
-/// Time after which is asked again about subscriptions of which nobody could tell whether they are allowed.
-pub const SILENCE: Duration = Duration::from_secs(10);
+/// The retry interval for subscriptions that an ACL recheck left undecided.
+pub const RECHECK_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Sessions of which arbiters are told at once when nodes came or went. Full: the next tick, 20 ms later, goes on. A
-/// million sessions take some five seconds.
+/// Sessions reported to coordinators per tick after a membership change. Full: continues at the
+/// next tick, 20 ms later. A million sessions take about five seconds.
 pub const REPORTS_PER_TICK_MAX: usize = 4096;
 
-/// Sessions looked at in one tick for those that leave a node that gives its clients away. Full: the next tick, 20 ms later,
-/// goes on.
-pub const DEPARTURE_LOOKS_MAX: usize = 1024;
+/// Sessions scanned per tick during an evacuation. Full: continues at the next tick, 20 ms later.
+pub const EVACUATION_SCAN_MAX: usize = 1024;
 
-/// Sessions that leave a shard in one tick at the most, whatever rate is wanted. Full: as above.
-pub const DEPARTURES_PER_TICK_MAX: u64 = 256;
+/// Sessions evacuated per shard and tick, regardless of the configured rate. Full: as above.
+pub const EVACUATIONS_PER_TICK_MAX: u64 = 256;
 
-/// Sessions of absent clients that a shard has offered to other nodes and still has. Full: no more leave until some have
-/// arrived, or were not taken.
+/// Outstanding offers of offline sessions to other nodes, per shard. Full: evacuation pauses until
+/// some complete or are declined.
 pub const OFFERS_MAX: usize = 256;
 
-/// Retained messages of which other nodes are told at once. Full: the next tick, 20 ms later, goes on.
-pub const NEWS_PER_TICK_MAX: usize = 2048;
+/// Retained messages pushed to other nodes per tick. Full: continues at the next tick, 20 ms later.
+pub const PUSHES_PER_TICK_MAX: usize = 2048;
 
 /// Retained messages in one RPC to another node. Full: the next RPC takes the rest.
-pub const REPLICAS_PER_LETTER_MAX: usize = 256;
+pub const REPLICAS_PER_RPC_MAX: usize = 256;
 
 /// Bytes of retained messages in one RPC to another node; a single message may be larger. Full: as above.
 pub const REPLICAS_BYTES_MAX: usize = 256 << 10;
 
-/// Topics that are looked at for one RPC with what another node has missed. Full: it asks for the rest.
-pub const REPLICA_LOOKS_MAX: usize = 4096;
+/// Topics scanned for one anti-entropy reply. Full: the peer requests the rest.
+pub const REPLICA_SCAN_MAX: usize = 4096;
 
-/// Topics that a node says to know when it asks for what it has missed; those of one slice go together. Full: it asks
-/// about others later.
-pub const KNOWN_PER_LETTER_MAX: usize = 4096;
+/// Known topics listed in one anti-entropy request. A slice is never split. Full: the rest goes in
+/// a later request.
+pub const KNOWN_PER_RPC_MAX: usize = 4096;
 
-/// Filters for which a shard that has not caught up fetches retained messages at once. Full: other subscriptions ask again.
+/// Concurrent remote lookups of retained messages by a shard that has not caught up. Full: other
+/// subscriptions retry.
 pub const LOOKUPS_MAX: usize = 64;
 
-/// Filters of which such a shard remembers that their messages are here: some 1 MB. Full: it forgets them, and fetches again.
+/// Filters that such a shard records as fetched: about 1 MB. Full: the set is cleared, and they are
+/// fetched again.
 pub const LOOKED_UP_MAX: usize = 1 << 16;
 
-/// Topics that have no retained message any more and are remembered, on all shards together: some 50 MB. Full: the oldest
-/// is forgotten, and a node that was away may bring back what was removed.
+/// Tombstones of retained messages across all shards: about 50 MB. Full: the oldest is dropped, and
+/// a returning node may resurrect its message.
 pub const REMOVALS_MAX: usize = 1 << 18;
 
-/// Topics of retained messages delivered as they were published that a subscription's replay remembers in a cluster. Full: an
-/// older message that is on its way from another node's disk may follow.
+/// Live-delivered topics that a retained replay tracks in a cluster. Full: an older message from
+/// another node's disk may follow the newer one.
 pub const SUPERSEDED_MAX: usize = 4096;
 
-/// Messages that all sessions of a shard remember while older sessions of their clients may bring the same: some 25 MB. Full:
-/// further ones may come twice.
+/// Messages tracked per shard to filter duplicates while sessions merge: about 25 MB. Full: further
+/// ones may be duplicated.
 pub const TWINS_MAX: usize = 1 << 20;
 
-/// Those of them that a session takes along to another node, 8 bytes each. Full: further ones may come twice.
+/// Such entries that migrate with a session, 8 bytes each. Full: further messages may be
+/// duplicated.
 pub const TWINS_GIVEN_MAX: usize = 1 << 14;
 
-/// Sessions, and messages that they remember, that are forgotten at once when no older session can be found any more. Full: the
-/// next tick, 20 ms later, goes on. A million take some five seconds.
+/// Sessions and dedup entries purged per tick once no merge is possible. Full: continues at the
+/// next tick, 20 ms later. A million take about five seconds.
 pub const TWINS_FORGOTTEN_MAX: usize = 4096;
 
-/// Messages for a session that is on its way from another node, kept in memory until it is here. Full: further
-/// ones come before them. As many again that are passed on to it: further ones come only if it is known by then that they are meant.
+/// Messages buffered in memory for a session that is being imported. Full: further ones overtake
+/// them. Relayed messages have the same limit, beyond which they are delivered only if the session
+/// is already known to be their target.
 pub const ASIDE_MAX: usize = 4096;
 
-/// Numbers kept for what comes last of a session from another node, so that it stands before what the session got by
-/// itself. Full: the rest stands behind that.
+/// Sequence numbers reserved for the tail of an imported queue, so that it sorts before messages
+/// received here. Full: the rest sorts after them.
 pub const TAIL_NUMBERS: u64 = 1 << 16;
 
-/// Answers of the control side about rights that a shard remembers. Full: those that nobody needed lately are asked for again.
+/// ACL decisions cached per shard. Full: those not recently used are evicted.
 pub const DECISIONS_MAX: usize = 1 << 16;
 
-/// Those about one client within the time for which the first of them holds. Full: what else it does is asked about each time,
-/// so that nobody can have forgotten what is known of others.
+/// ACL decisions cached per client within the lifetime of the first. Full: further ones are not
+/// cached, so that one client cannot evict those of others.
 pub const DECISIONS_PER_CLIENT_MAX: u32 = 1 << 13;
 
-/// Attributes of one client. Full: it does not get another one.
+/// Attributes per client. Full: further ones are not set.
 pub const ATTRIBUTES_MAX: usize = 16;
 
-/// Bytes of an attribute's name. Full: the client does not have it.
+/// Bytes of an attribute's name. Full: the attribute is not set.
 pub const ATTRIBUTE_NAME_BYTES_MAX: usize = 64;
 
-/// Bytes of an attribute's text. Full: the client does not have it, as a part of it may be another's.
+/// Bytes of an attribute's value. Full: the attribute is not set, because a truncated value could
+/// equal another client's.
 pub const ATTRIBUTE_BYTES_MAX: usize = 256;
 
-/// Bytes of the user properties with which a client connects that attributes can be made from. Full: the rest is left out.
+/// Bytes of CONNECT user properties available for deriving attributes. Full: the rest is omitted.
 pub const USER_PROPERTY_BYTES_MAX: usize = 4096;
 
-/// Denials that a shard tells operators of in a second. Full: the rest is counted.
+/// Denials that a shard reports per second. Full: the rest is only counted.
 pub const DENIALS_PER_S_MAX: u64 = 50;
 
-/// Clients of which a shard remembers that they have gone lately. Full: the one that was not seen for longest begins anew.
-pub const DEPARTURES_MAX: usize = 1 << 16;
+/// Clients tracked per shard for flapping detection. Full: the least recently seen is evicted.
+pub const FLAPPING_CLIENTS_MAX: usize = 1 << 16;
 
-/// Groups of places for clients and addresses that have connected through a listener lately, and places in each: 1 MB for a listener
-/// that limits how often each may. Full: one of the group begins anew.
+/// Slot groups in the table of connect rates per client and address: 1 MB for each listener with
+/// such a limit. Full: a bucket in the group is evicted.
 pub const CONNECT_RATE_GROUPS: usize = 1 << 13;
 
-/// See [`CONNECT_RATE_GROUPS`]. Full: one of them begins anew.
+/// Slots in each of the [`CONNECT_RATE_GROUPS`]. Full: one is evicted.
 pub const CONNECT_RATES_PER_GROUP: usize = 8;
 
-/// Work for one inquiry of an operator, 0.1 to 0.4 ms: sessions looked at, and more for what lies further away, such as a
-/// connection or a subscription. Full: who asks goes on from there.
-pub const INQUIRY_WORK_MAX: usize = 4096;
+/// Work per admin query, 0.1 to 0.4 ms. A session costs one unit, and a connection or subscription
+/// more. Full: the caller resumes from the returned cursor.
+pub const ADMIN_WORK_MAX: usize = 4096;
 
-/// Rows in the answer to one inquiry. Full: as above.
-pub const INQUIRY_ROWS_MAX: usize = 256;
+/// Rows in the reply to one admin query. Full: as above.
+pub const ADMIN_ROWS_MAX: usize = 256;
 
-/// Groups of places for diagnostics of clients, and places in each: some 120 KB for a shard, once there was one. Full: the
-/// oldest in the client's group makes place.
-pub const TROUBLE_GROUPS: usize = 256;
+/// Slot groups in the diagnostics table: about 120 KB per shard, allocated on first use. Full: the
+/// oldest entry in the client's group is evicted.
+pub const DIAGNOSTIC_GROUPS: usize = 256;
 
-/// See [`TROUBLE_GROUPS`]. Full: the oldest makes place.
-pub const TROUBLES_PER_GROUP: usize = 8;
+/// Slots in each of the [`DIAGNOSTIC_GROUPS`]. Full: the oldest entry is evicted.
+pub const DIAGNOSTICS_PER_GROUP: usize = 8;
 
 /// Examples that are listed for each cause of drops. Full: older ones are omitted.
 pub const DROP_EXAMPLES_MAX: usize = 5;
 
-/// Bytes of a topic that are noted with a diagnostic. Full: the rest is cut off.
-pub const TROUBLE_TOPIC_BYTES_MAX: usize = 256;
+/// Bytes of a topic stored with a diagnostic. Full: it is truncated.
+pub const DIAGNOSTIC_TOPIC_BYTES_MAX: usize = 256;
 
-/// Bytes of packets of watched clients that are told in a second. Full: the rest of the second is not shown, and counted.
-pub const SIGHT_BYTES_PER_S_MAX: usize = 1 << 20;
+/// Bytes of traced packets reported per second. Full: further packets in that second are only
+/// counted.
+pub const TRACE_BYTES_PER_S_MAX: usize = 1 << 20;
 
-/// Messages in a stored session's queue in memory at which the next page is read. Full: what comes
-/// is on the disk only, as long as something before it is.
+/// The in-memory queue length at which a stored session's next page is read. Full: new messages are
+/// disk-only as long as earlier ones are.
 pub const PAGE_LOW: usize = 64;
 
 /// Bytes in that queue above which the next page is not read yet. Full: as above.
@@ -211,18 +218,19 @@ pub const SHORT_QUEUE_BYTES_MAX: u64 = 256 << 10;
 /// Size of a packet that may arrive in parts while memory is short. Full: its client is disconnected with 0x97.
 pub const SHORT_PACKET_BYTES_MAX: usize = 64 << 10;
 
-/// Sessions, and deliveries in flight, looked at in one turn for those that hold much memory. Full: the next turn goes on.
+/// Sessions and in-flight deliveries that the memory sweep scans per turn. Full: continues in the
+/// next turn.
 pub const SWEEP_WORK_MAX: usize = 8192;
 
-/// Sessions of earlier runs whose queues are measured at once. Full: the next when one is.
+/// Concurrent measurements of recovered queues. Full: the next starts when one completes.
 pub const COUNTS_MAX: usize = 16;
 
-/// Sessions looked at in one turn for one whose queue is to be measured. Full: the next turn goes on.
+/// Sessions scanned per turn for unmeasured queues. Full: continues in the next turn.
 pub const COUNT_STEPS_MAX: usize = 1024;
 
-/// Bytes of frames that nobody waits for, of which their node has not been told that they have come. Full: it is told; otherwise that
-/// takes until the next tick.
-pub const UNTOLD_BYTES_MAX: usize = 64 * 1024;
+/// Bytes of received frames whose acknowledgement is being delayed. Full: they are acknowledged
+/// immediately instead of at the next tick.
+pub const LAZY_ACK_BYTES_MAX: usize = 64 * 1024;
 
 /// Bytes of simple publishes that go to another shard as one entry. Full: the next entry takes the
 /// rest.
@@ -239,8 +247,8 @@ pub const PUMP_MESSAGES_MAX: usize = 256;
 /// Payload bytes from which receivers share one copy instead of having their own. Full: shared.
 pub const SHARED_PAYLOAD_MIN: usize = 4096;
 
-/// Publishes of the engine itself (wills, delayed messages, redispatched ones) that wait for a
-/// route or for room in a ring. Full: timers that would make more are put off.
+/// Internal publishes (wills, delayed and redispatched messages) that wait for a route or a ring
+/// slot. Full: timers that would add more are postponed.
 pub const BACKLOG_MAX: usize = 65_536;
 
 /// Republish actions in a row. Full: the next is discarded and counted, which ends a cycle of rules.
@@ -275,11 +283,11 @@ pub const RULE_REPORT_BYTES_PER_SECOND_MAX: usize = 2 << 20;
 /// empty `from_clientid` on other shards.
 pub const PUBLISHER_NAMES_MAX: usize = 1 << 18;
 
-/// Memory that a remembered route may take on average. Full: the least used routes are forgotten.
+/// The average memory per cached route. Full: the least used routes are evicted.
 pub const ROUTE_BYTES_PER_TOPIC: usize = 1024;
 
-/// Retained messages asked for at once on behalf of a new subscription. Full: the next chunk is
-/// asked for when this one has gone out.
+/// Retained messages per chunk of a replay. Full: the next chunk is requested once this one is
+/// sent.
 pub const RETAINED_CHUNK_MAX: usize = 128;
 
 /// Retained topics that wildcard searches skip in one turn, for all subscriptions together: about 2 ms. Full: they go on
@@ -296,16 +304,16 @@ pub const GROUP_BACKLOG_PAGE_MAX: usize = 256;
 /// Longest time after a pause of the process in which no connection times out. Full: timeouts apply again.
 pub const PAUSE_GRACE_MAX: Duration = Duration::from_secs(10);
 
-/// Filters that are looked at in one call to find what another node has asked for: less than a millisecond. Full: the
-/// search goes on in the next turn.
-pub const SURVEYED_FILTERS_MAX: usize = 4096;
+/// Filters scanned per call for another node's interest repair: less than a millisecond.
+/// Full: continues in the next turn.
+pub const SCANNED_FILTERS_MAX: usize = 4096;
 
-/// Shards of other nodes whose answers are collected at the same time, each some 16 MB, and the texts of filters with
-/// wildcards. Full: further ones wait until one has all, or has asked for nothing for a second.
-pub const SURVEYS_MAX: usize = 4;
+/// Concurrent interest scans for remote shards, each about 16 MB plus the wildcard filters.
+/// Full: further ones wait until one completes or is idle for a second.
+pub const INTEREST_SCANS_MAX: usize = 4;
 
-/// Tickets of QoS 2 messages that are kept for one link, about 150 bytes each; fewer than there are packet ids. Full: the oldest is
-/// forgotten, and its message comes twice if it comes again.
+/// QoS 2 dedup keys per link, about 150 bytes each and fewer than there are packet IDs. Full: the
+/// oldest is evicted, and a retransmission of its message is a duplicate.
 pub const TICKETS_MAX: usize = 60_000;
 
 /// Expired timers handled in one call. Full: the rest follows in the next turn.
@@ -326,49 +334,55 @@ const _: () = assert!(
 );
 const _: () = assert!(
     SHARED_PAYLOAD_MIN * 2 <= PACKETS_BYTES_MAX,
-    "an entry has room for more than one usual publish"
+    "an entry has room for more than one simple publish"
 );
 const _: () = assert!(
-    NEWS_PER_TICK_MAX >= REPLICAS_PER_LETTER_MAX,
-    "a tick has a RPC"
+    PUSHES_PER_TICK_MAX >= REPLICAS_PER_RPC_MAX,
+    "a tick can fill an RPC"
 );
 const _: () = assert!(
     RING_RESERVE * 4 <= RING_ENTRIES_MIN,
     "most of a ring is for publishes"
 );
 
-/// For how long tickets of QoS 2 messages are remembered, and where sessions came from. Full: what is repeated later can come twice.
+/// How long QoS 2 dedup keys and session residencies are retained. Full: a later retransmission may
+/// be a duplicate.
 pub const TICKET_AGE_MAX: Duration = Duration::from_hours(1);
 
-/// Sessions of a shard of which it is remembered where they came from, about 200 bytes each. Full: the one that came first is
-/// forgotten: a QoS 2 message from before that time can come twice, and what is passed on does not come.
+/// Session residencies per shard, about 200 bytes each. Full: the oldest is evicted. An earlier QoS
+/// 2 message may then be duplicated, and relayed messages are lost.
 pub const STAYS_MAX: usize = 1 << 17;
 
-/// Those of them that are forgotten at once for their age. Full: more are half a minute later.
+/// Expired residencies purged in one step. Full: continues half a minute later.
 pub const STAYS_FORGOTTEN_MAX: usize = 4096;
 
-/// Nodes that a session remembers to have left. Full: the first is forgotten, and what it has got there can come twice.
+/// Previous nodes recorded per session. Full: the oldest is dropped, and messages received there
+/// may be duplicated.
 pub const FORMER_STAYS_MAX: usize = 4;
 
-/// Further ones that it remembers because messages may be passed on from there. Full: the first is forgotten, and those do not come.
+/// Further previous nodes recorded because they may still relay messages. Full: the oldest is
+/// dropped, and its relayed messages are lost.
 pub const OWED_STAYS_MAX: usize = 28;
 
-/// Filters that a shard goes on wanting for sessions that have left while a node was out of reach, about 80 bytes each. Full: what
-/// that node publishes in the moment when it comes back may not reach further ones.
+/// Filters that a shard keeps interest in for sessions that migrated while a node was unreachable,
+/// about 80 bytes each. Full: further sessions may miss what that node publishes as it returns.
 pub const FILTERS_LEFT_MAX: usize = 1 << 20;
 
-/// Those of them that are withdrawn at once. Full: the next tick, 20 ms later, goes on.
+/// Such filters withdrawn per tick. Full: continues at the next tick, 20 ms later.
 pub const FILTERS_WITHDRAWN_MAX: usize = 1024;
 
-/// Packet ids that a client can release on its new node before it repeats a QoS 2 message there. Full: that can come twice.
+/// Packet IDs that a client can release on its new node before it retransmits a QoS 2 message
+/// there. Full: that message may be duplicated.
 pub const RELEASED_MAX: usize = 256;
 
-/// Tickets that a shard has sought at once. Full: further publishes wait for the next round, 20 ms later.
+/// Concurrent dedup lookups per shard. Full: further publishes wait for the next round, 20 ms
+/// later.
 pub const SOUGHT_MAX: usize = 1024;
 
-/// Places of which it is known that they have a QoS 2 message that comes again. Full: sessions of others get it twice.
+/// Delivery evidence entries for one retransmitted QoS 2 message. Full: sessions at further
+/// locations get a duplicate.
 pub const WITNESSES_MAX: usize = 1024;
 
-/// Shared subscriptions of a topic among which several are told apart that one place has served. Full: further ones can get a
-/// QoS 2 message twice that comes again.
+/// Shared subscriptions per topic that deduplication can distinguish when one location has served
+/// several. Full: further ones may get a retransmitted QoS 2 message twice.
 pub const GROUPS_SEARCHED_MAX: usize = 10;

@@ -51,7 +51,7 @@ pub(crate) struct Persistence {
     uncounted: Option<u32>,
     /// By sending shard.
     rings: Vec<RingProgress>,
-    /// Whether the other shards were last told that this one's journal is at its bound.
+    /// Whether the journal was full in the last notification to other shards.
     reported_behind: bool,
     /// Connections whose PUBLISH is parked until the store has caught up.
     parked: Vec<ConnectionKey>,
@@ -60,9 +60,9 @@ pub(crate) struct Persistence {
 /// The ring messages received from one shard.
 #[derive(Debug, Default)]
 struct RingProgress {
-    /// Their number, without handovers.
+    /// The number received, excluding handovers.
     count: u64,
-    /// Which of them wait for which batches.
+    /// Maps ring positions to the batches that hold their writes.
     watermark_map: WatermarkMap,
 }
 
@@ -125,7 +125,7 @@ impl Persistence {
         self.waiters.unmet(waits)
     }
 
-    /// Has `waiter` notified when a watermark is durable.
+    /// Registers `waiter` for notification when the watermark is durable.
     pub(crate) fn register(&mut self, unmet: (ShardId, u64), waiter: DurableWaiter) {
         self.waiters.register(unmet, waiter);
     }
@@ -155,7 +155,7 @@ impl Persistence {
         self.endings.get(client).copied().unwrap_or(0)
     }
 
-    /// The session index at which measuring recovered queues goes on.
+    /// The session index at which measuring recovered queues resumes.
     pub(crate) const fn uncounted(&self) -> Option<u32> {
         self.uncounted
     }
@@ -191,7 +191,7 @@ impl Persistence {
             return 0;
         }
         if is_urgent {
-            self.journal.hurry();
+            self.journal.request_sync();
         }
         let ring = &mut self.rings[from.index()];
         ring.watermark_map

@@ -22,17 +22,16 @@ pub use self::topics::{
     SharedSettings,
 };
 
-/// Everything that shapes an engine's behaviour; the same on every shard of a process.
+/// An engine's settings, identical on all shards of a process.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Name of this node, as it stands in `$SYS` topics.
+    /// The node name used in `$SYS` topics.
     pub node: Box<str>,
     /// The listeners at the start, in the order of their [`ListenerId`].
     pub listeners: Vec<ListenerSettings>,
     /// Protocol limits and defaults.
     pub mqtt: MqttSettings,
-    /// Other limits for clients of some listeners. What concerns topics and the way of a message is the same
-    /// everywhere: that of `mqtt` counts.
+    /// Per-zone limits. Settings for topics and routing are global, and always come from `mqtt`.
     pub zones: Vec<MqttSettings>,
     /// Retained messages.
     pub retained: RetainedSettings,
@@ -46,35 +45,36 @@ pub struct Settings {
     pub auto_subscribe: Vec<AutoSubscription>,
     /// Topic rewriting, in order, the last match wins; at most [`crate::REWRITE_RULES_MAX`].
     pub rewrite: Vec<RewriteRule>,
-    /// How long a publish that needs the store is held while that is behind or can't write, and how
-    /// long a client waits for what was promised; then it is told 0x97.
+    /// How long a publish is parked while the store lags or cannot write, and how long an
+    /// acknowledgement waits for durability. The client then gets 0x97.
     pub store_wait_max: Duration,
-    /// Bytes of messages that wait on the disk for absent clients, on each shard: more are dropped.
+    /// The byte limit per shard of offline clients' queues on disk. Further messages are dropped.
     pub waiting_bytes_max: u64,
-    /// Bytes of messages that wait on the disk for other nodes, on each shard: more are held back.
+    /// The byte limit per shard of the spools for other nodes. Further publishes are parked.
     pub node_disk_bytes_max: u64,
-    /// Topics whose routes a shard remembers.
+    /// The capacity of a shard's route cache, in topics.
     pub route_cache_topics: usize,
-    /// For how long a client may take less than it is sent before it counts among [`crate::Gauges::congested_connections`].
-    pub congestion_patience: Duration,
-    /// Whether rules for topics see them with the mount point of the client in front.
-    pub rules_see_mounts: bool,
+    /// How long a client may read too slowly before it counts in
+    /// [`crate::Gauges::congested_connections`].
+    pub congestion_threshold: Duration,
+    /// Whether ACL rules see topics with the client's mount point.
+    pub acl_sees_mountpoint: bool,
     /// The client attribute that names a tenant, if tenants are isolated: each has its own client IDs and topics.
     pub tenant_attribute: Option<Box<str>>,
-    /// When a shard takes no new clients because it can't keep up; `None`: never.
+    /// Overload protection, or `None` to disable it.
     pub overload: Option<OverloadSettings>,
-    /// What decides about clients until [`crate::ControlInput::Access`] brings something else.
+    /// The initial access policy, replaced by [`crate::ControlInput::Access`].
     pub access: Arc<dyn Access>,
-    /// The rules until [`crate::ControlInput::Rules`] brings others.
+    /// The initial rule set, replaced by [`crate::ControlInput::Rules`].
     pub rules: Arc<RuleSet>,
 }
 
 impl Settings {
-    /// What holds for the clients of a zone.
+    /// The settings of a zone.
     ///
     /// # Panics
     ///
-    /// If there is no such zone: listeners name those of these settings only.
+    /// If the zone does not exist. Listeners refer only to zones of these settings.
     #[must_use]
     #[inline]
     pub fn zone(&self, Zone(zone): Zone) -> &MqttSettings {
@@ -84,7 +84,7 @@ impl Settings {
         }
     }
 
-    /// What decides about a session's shard.
+    /// How sessions are assigned to shards.
     #[must_use]
     pub const fn placement(&self) -> Placement {
         if self.tenant_attribute.is_some() {
@@ -94,15 +94,19 @@ impl Settings {
         }
     }
 
-    /// What rules see of a topic or filter that stands behind `mount`; `None`: it does not.
-    pub(crate) fn as_ruled<'t>(&self, topic: &'t str, mount: &str) -> Option<&'t str> {
+    /// A mounted topic or filter as ACL rules see it, or `None` if it does not start with `mount`.
+    pub(crate) fn acl_topic<'t>(&self, topic: &'t str, mount: &str) -> Option<&'t str> {
         let rest = topic.strip_prefix(mount)?;
-        Some(if self.rules_see_mounts { topic } else { rest })
+        Some(if self.acl_sees_mountpoint {
+            topic
+        } else {
+            rest
+        })
     }
 }
 
 impl Default for Settings {
-    /// One listener without limits, the field's defaults, anybody may do anything.
+    /// One unlimited listener, customary defaults, and an allow-all policy.
     fn default() -> Self {
         Self {
             node: "skein".into(),
@@ -119,8 +123,8 @@ impl Default for Settings {
             waiting_bytes_max: u64::MAX,
             node_disk_bytes_max: 1 << 30,
             route_cache_topics: 65_536,
-            congestion_patience: Duration::from_mins(1),
-            rules_see_mounts: false,
+            congestion_threshold: Duration::from_mins(1),
+            acl_sees_mountpoint: false,
             tenant_attribute: None,
             overload: Some(OverloadSettings::default()),
             access: Arc::new(Open),
@@ -136,31 +140,32 @@ pub struct ShardInfo {
     pub shard: ShardId,
     /// Shards of the process, this one included.
     pub shards: usize,
-    /// The process's secret; the same on every shard.
+    /// The secret hash seed, identical on all shards.
     pub seed: Seed,
     /// The process's epochs; the same on every shard.
     pub epochs: Arc<Epochs>,
-    /// Between the process's clock and wall time, until [`crate::Engine::set_clock`].
+    /// The mapping from monotonic to wall time, updated by [`crate::Engine::set_clock`].
     pub clock: WallClock,
-    /// Where the store's numbers begin; `None`: nothing is stored. The seed is the store's then.
+    /// The store's first sequence number, or `None` without a store. With a store, `seed` comes
+    /// from it.
     pub store: Option<Number>,
-    /// Where this shard's chance starts; different on every shard.
+    /// The seed of the random number generator, different on every shard.
     pub chance: u64,
 }
 
 /// Which latency makes a subscriber slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlowKind {
-    /// Until the client was sent the message.
+    /// The time until the message is sent.
     Internal,
-    /// From then on, until it has acknowledged it.
+    /// The time from sending to the acknowledgement.
     Response,
-    /// Both: since the message came to the broker, or the client if that was later.
+    /// Both, starting when the message arrived or the client connected, whichever is later.
     Whole,
 }
 
 impl SlowKind {
-    /// What counts of a message that has waited for so long, and of that was `sent` for so long.
+    /// This kind of latency, given the total time `waits` and the time in flight `sent`.
     pub(crate) fn measure(self, waits: Duration, sent: Option<Duration>) -> Duration {
         let sent = sent.unwrap_or_default();
         match self {
@@ -174,12 +179,12 @@ impl SlowKind {
 /// The settings for tracking slow subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlowSettings {
-    /// Which time counts.
+    /// The latency to measure.
     pub kind: SlowKind,
-    /// From which time on.
+    /// The latency at which a subscriber is recorded.
     pub threshold: Duration,
-    /// For how long.
+    /// How long a record is retained.
     pub keep: Duration,
-    /// Clients and their topics. More: the quickest goes.
+    /// The maximum number of client and topic pairs. Beyond it, the lowest latency is evicted.
     pub rows_max: usize,
 }

@@ -19,7 +19,7 @@ use filters::{SEED, index, key, topic, wildcards};
 use shard_topics::{Epochs, FilterId, Interest, Lookup, Route, RouteCache, RouteCacheLimits};
 use wire_message::{Map, ShardId, TopicRef};
 
-/// Texts one after the other in one string, as packets in a read buffer are.
+/// Concatenated strings, laid out like packets in a read buffer.
 struct Topics {
     text: String,
     ends: Vec<usize>,
@@ -63,7 +63,7 @@ fn pass(topics: &Topics, hits_each: usize, look: impl FnMut(&str) -> usize) -> f
     rate
 }
 
-/// Something that is measured: one call is one pass and returns its rate.
+/// A benchmark case. Each call runs one pass and returns its rate.
 type Case<'a> = (&'static str, Box<dyn FnMut() -> f64 + 'a>);
 
 fn plain_case(count: usize, topics: &Topics) -> Case<'_> {
@@ -94,7 +94,7 @@ fn index_case<'a>(
     (name, Box::new(round))
 }
 
-/// Publishes whose route and matches stand in the cache.
+/// Publishes that hit the route cache.
 fn cache_case(count: usize, topics: &Topics) -> Case<'_> {
     let index = index((0..count).map(topic));
     let epochs = Arc::new(Epochs::new(2));
@@ -154,7 +154,7 @@ fn main() {
     if wanted("cache") {
         cases.push(cache_case(count, &few));
     }
-    // All in turn, so that what else the machine does meets all alike.
+    // Interleave the cases, so that background load affects them equally.
     let rates: Vec<Vec<f64>> = (0..=rounds)
         .map(|_| cases.iter_mut().map(|(_, round)| round()).collect())
         .collect();

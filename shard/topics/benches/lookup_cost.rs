@@ -1,6 +1,6 @@
-//! What the look-up of a topic costs, to be counted from outside, as `perf gate` does.
+//! Topic lookups for external instruction counting, as in `perf gate`.
 //!
-//! Looks topics up as often as it is told and prints how many look-ups found what they should.
+//! Runs the given number of lookups and prints how many had the expected result.
 //!
 //! `cargo run --release -p shard-topics --example lookup_cost -- WHAT COUNT`, where `WHAT` is
 //!
@@ -37,13 +37,13 @@ fn main() {
     let count: usize = count.unwrap_or(1_000);
     let topics: Vec<String> = (0..LOOKED_UP).map(topic).collect();
     let topics = || topics.iter().map(String::as_str).cycle();
-    // Once without being counted: tables grow, caches fill.
+    // An uncounted warm-up pass grows the tables and fills the caches.
     let topics = topics().take(LOOKED_UP).chain(topics().take(count));
     let found = match what.as_str() {
         "exact" => in_index((0..TOPICS).map(topic), topics, 1),
         "wildcard" => in_index((0..TOPICS).flat_map(wildcards), topics, 3),
         "cached" => in_cache(topics),
-        // A topic is forgotten when the next one comes.
+        // Each topic evicts the previous one.
         "new" => in_cluster(topics, 0, 1),
         "new-among-nodes" => in_cluster(topics, nodes::NODES, 1),
         "known" => in_cluster(topics, 0, 2 * LOOKED_UP),
@@ -69,7 +69,7 @@ fn in_index<'a>(
     found.count()
 }
 
-/// Look-ups of topics whose route is known, but for the first time of each.
+/// Lookups that hit the route cache, except for the first of each topic.
 fn in_cache<'a>(topics: impl Iterator<Item = &'a str>) -> usize {
     let index = index((0..TOPICS).map(topic));
     let epochs = Arc::new(Epochs::new(2));
@@ -92,8 +92,8 @@ fn in_cache<'a>(topics: impl Iterator<Item = &'a str>) -> usize {
     found.count()
 }
 
-/// Routes of topics, each of which a session here wants, and a session of one of so many nodes. All nodes want the same
-/// kinds of filters.
+/// Routes of topics with one local and one remote subscriber. All nodes have the same kinds of
+/// filters.
 fn in_cluster<'a>(topics: impl Iterator<Item = &'a str>, nodes: u8, entries_max: usize) -> usize {
     let filters = || (0..TOPICS).map(topic).chain([nodes::alarms(nodes::NODES)]);
     let index = index(filters());

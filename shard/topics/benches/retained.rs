@@ -1,4 +1,4 @@
-//! What retained messages cost: set, get, and walks with a cursor.
+//! Benchmarks of retained messages: set, get and cursor scans.
 //!
 //! `cargo bench -p shard-topics --bench retained -- [MESSAGES]`
 #![expect(
@@ -29,7 +29,7 @@ fn message(topic: &str) -> Arc<Message> {
     Arc::new(parts.to_message())
 }
 
-/// Prints what one of `count` things took.
+/// Prints the mean time of `count` operations.
 fn measure(name: &str, act: impl FnOnce() -> usize) {
     let start = Clock::now();
     let count = act();

@@ -1,4 +1,4 @@
-//! Operations read from bytes, done to an index and to a list of subscriptions, and compared.
+//! Decodes operations from bytes, applies them to an index and a model, and compares the two.
 //!
 //! The fuzz target and the replay of its corpus share this file.
 
@@ -106,7 +106,7 @@ struct World {
     interest: Interest,
 }
 
-/// Does what `data` says.
+/// Runs the operations encoded in `data`.
 ///
 /// # Panics
 ///

@@ -1,4 +1,4 @@
-//! Parts of words: casts that are meant to drop bits.
+//! Intentionally truncating casts.
 
 /// The lower 64 bits.
 #[inline]

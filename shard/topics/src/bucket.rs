@@ -1,14 +1,14 @@
-//! Where a key belongs: its epoch counter and its owner.
+//! The bucket of a key, which selects its epoch counter and its owner shard.
 
 use wire_message::ShardId;
 
 /// Epoch counters of a process.
 pub const BUCKETS: usize = 1 << 16;
 
-/// Levels of a literal prefix that count for a filter's key, at the most.
+/// The maximum number of literal prefix levels in a filter's key.
 ///
-/// Full: a filter with a longer prefix is keyed by its first `DEPTH_MAX` levels. That is still a
-/// prefix of every topic it matches, so nothing is missed; such filters only share an owner.
+/// Full: a longer prefix is truncated. The result is still a prefix of every matching topic, so no
+/// match is missed. Such filters only share an owner.
 pub const DEPTH_MAX: usize = 127;
 
 /// The number of an epoch counter: the low 16 bits of a key's hash.

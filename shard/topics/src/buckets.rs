@@ -4,7 +4,7 @@ use wire_message::Seed;
 
 use crate::{Bucket, DepthSet, TopicKey};
 
-/// Buckets that need no memory of their own.
+/// The number of buckets stored inline.
 const FEW: usize = 7;
 
 /// The bucket of the topic itself, and of each of its prefixes at the depths in use.
@@ -40,7 +40,7 @@ impl Buckets {
         }
     }
 
-    /// Bytes of memory besides the value itself.
+    /// The heap memory used, in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             Self::Few { .. } => 0,

@@ -1,4 +1,4 @@
-//! Counters, shared by all shards, that say when a cached route is stale.
+//! Shared epoch counters that invalidate cached routes.
 
 use core::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering};
 
@@ -25,7 +25,7 @@ impl DepthSet {
         self.0 |= 1 << depth;
     }
 
-    /// Takes `depth` out.
+    /// Removes `depth`.
     pub fn remove(&mut self, depth: usize) {
         self.0 &= !(1 << depth);
     }
@@ -59,24 +59,26 @@ impl DepthSet {
     }
 }
 
-/// One counter for each bucket of keys, one for the set of prefix depths in use, and that set; and
-/// whether anybody listens to what the broker tells about itself.
+/// An epoch counter per bucket, the set of prefix depths in use with its own counter, and the
+/// `$SYS` subscription counts.
 ///
-/// The only memory that shards share for writing. Every word has one writer: the owner of the
-/// bucket, or the shard whose depths it holds (two counters have several, and are only
-/// ever added to and subtracted from; so have the words of bits for buckets, but not the bits). In a cluster, shards also tell each other here when they have heard other nodes, and when
-/// sessions have left without these knowing.
+/// This is the only routing state that several shards write. Each word has a single writer: the
+/// bucket's owner, or the shard whose depths it holds. The exceptions are two counters, which are
+/// only incremented and decremented, and the bitmap words, in which each bit has a single writer.
+/// In a cluster, shards also publish here when they last heard from each node, and when sessions
+/// migrated without that node's knowledge.
 ///
 /// # Memory order
 ///
-/// A writer changes its [`crate::Interest`], then bumps the counter (`Release`), then has the
-/// subscriber told. A reader loads the counters (`Acquire`), then asks the owners. The telling, the
-/// subscriber's SUBACK, what the client does next and the publish it causes form a chain of
-/// synchronising steps (rings, kernel), so a publish sent after that SUBACK is looked up by a shard
-/// to which the bump is visible: its cached route fails the comparison, and the question it then
-/// asks reaches the owner after the change. Depth bits are set before the depth counter is bumped
-/// and read after it is loaded: who sees the old set has the old count, and fails the comparison. The same
-/// holds for a bucket's summary and its counter.
+/// A writer updates its [`crate::Interest`], bumps the counter (`Release`), and then notifies the
+/// subscriber. A reader loads the counters (`Acquire`) and then queries the owners. The
+/// notification, the SUBACK and any publish that follows from it form a happens-before chain
+/// through rings and the kernel. So the shard that routes such a publish sees the bump, finds its
+/// cached route stale, and queries the owner after the update.
+///
+/// Depth bits are set before the depth counter is bumped, and read after it is loaded. A reader
+/// that sees the old set therefore has the old count, and fails validation. The same holds for a
+/// bucket's summary and its counter.
 #[derive(Debug)]
 pub struct Epochs {
     counters: Box<[AtomicU32]>,
@@ -86,14 +88,14 @@ pub struct Epochs {
     in_use: Box<[AtomicU64]>,
     depths: Box<[[AtomicU64; 2]]>,
     depth_counter: AtomicU32,
-    /// Subscriptions to what the broker tells about itself, by the shard of their sessions.
+    /// The number of `$SYS` subscriptions per shard.
     system: Box<[AtomicU32]>,
     shards: usize,
-    /// When each other node was heard last, by the shard that has heard it.
+    /// Per shard and node: when the shard last heard from the node.
     heard: Box<[AtomicU64]>,
-    /// When sessions have left first and last without each other node knowing, by their shard; 0: none has.
+    /// Per shard and node: the first and last migration that the node does not know of, or 0.
     left: Box<[[AtomicU64; 2]]>,
-    /// How many of those are set.
+    /// The number of non-zero spans in `left`.
     left_count: AtomicU32,
     /// Whether other nodes may want topics too.
     in_cluster: bool,
@@ -130,7 +132,7 @@ impl Epochs {
         }
     }
 
-    /// The same for a process that is a node of a cluster.
+    /// Creates the counters for a cluster node.
     ///
     /// # Panics
     ///
@@ -147,7 +149,8 @@ impl Epochs {
         }
     }
 
-    /// Whether the one shard of this process is all there is: then its index knows every route.
+    /// Whether this is a standalone process with one shard, whose index alone determines every
+    /// route.
     #[must_use]
     pub const fn is_alone(&self) -> bool {
         self.shards == 1 && !self.in_cluster
@@ -171,15 +174,15 @@ impl Epochs {
         self.counters[bucket.index()].load(Ordering::Acquire)
     }
 
-    /// Makes every cached route that was built from `bucket` stale. For the bucket's owner.
+    /// Invalidates the routes that depend on `bucket`. Only its owner may call this.
     pub fn bump(&self, bucket: Bucket) {
         let counter = &self.counters[bucket.index()];
-        // One writer: a load and a store do, without a locked instruction.
+        // There is a single writer, so no atomic read-modify-write is needed.
         let value = counter.load(Ordering::Relaxed);
         counter.store(value.wrapping_add(1), Ordering::Release);
     }
 
-    /// Who wants the filters of `bucket`. What other nodes want is not known by bucket.
+    /// The shards with interest in `bucket`. Remote interest is not tracked per bucket.
     #[inline]
     pub(crate) fn summary(&self, bucket: Bucket) -> Summary {
         let Some(bits) = self.summaries.get(bucket.index()) else {
@@ -192,7 +195,7 @@ impl Epochs {
         Summary::from_bits(bits.load(Ordering::Acquire))
     }
 
-    /// For the bucket's owner, before it bumps the counter.
+    /// Sets a summary. Only the bucket's owner may call this, before it bumps the counter.
     pub(crate) fn set_summary(&self, bucket: Bucket, summary: Summary) {
         if let Some(bits) = self.summaries.get(bucket.index()) {
             bits.store(summary.to_bits(), Ordering::Release);
@@ -208,7 +211,7 @@ impl Epochs {
         }
     }
 
-    /// Makes every cached route stale. For any shard.
+    /// Invalidates all cached routes. Any shard may call this.
     pub fn bump_all(&self) {
         self.depth_counter.fetch_add(1, Ordering::AcqRel);
     }
@@ -242,8 +245,8 @@ impl Epochs {
         DepthSet(u128::from(words[1]) << 64 | u128::from(words[0]))
     }
 
-    /// Tells how many subscriptions below `$SYS` the sessions of `shard` have: before a subscriber is
-    /// told, as with [`Self::bump`].
+    /// Publishes a shard's `$SYS` subscription count. Like [`Self::bump`], this must precede the
+    /// SUBACK.
     pub fn set_system(&self, shard: ShardId, subscriptions: u32) {
         self.system[shard.index()].store(subscriptions, Ordering::Release);
     }
@@ -257,8 +260,8 @@ impl Epochs {
             .any(|count| count > 0)
     }
 
-    /// Tells when `shard` has heard another node last: the end of the clock as long as it is not done with what has come
-    /// from there. Nothing else hangs on the order in which others see it.
+    /// Publishes when `shard` last heard from a node, or the maximum time while input from it is
+    /// unprocessed. Needs no memory ordering.
     pub fn set_heard(&self, shard: ShardId, node: Peer, at: Instant) {
         let place = shard.index() * PEERS_MAX + usize::from(node.0);
         if let Some(heard) = self.heard.get(place) {
@@ -266,7 +269,7 @@ impl Epochs {
         }
     }
 
-    /// When any shard has heard another node last, see [`Self::set_heard`].
+    /// When any shard last heard from a node: see [`Self::set_heard`].
     #[must_use]
     pub fn heard_at(&self, node: Peer) -> Instant {
         let shards = self.heard.chunks_exact(PEERS_MAX);
@@ -275,8 +278,9 @@ impl Epochs {
         last.map_or(Instant::ZERO, Instant::from_nanos)
     }
 
-    /// Tells when sessions have left `shard` first and last without another node knowing, in milliseconds since 1970; `None`: the
-    /// node knows by now. The span only grows until then, so who reads half of a change reads a span that there was.
+    /// Publishes the first and last time, in Unix milliseconds, that a session left `shard` without
+    /// the node's knowledge. `None` means that the node is up to date. The span only grows until
+    /// then, so a torn read still yields a span that existed.
     pub fn set_left(&self, shard: ShardId, node: Peer, span: Option<(u64, u64)>) {
         let place = shard.index() * PEERS_MAX + usize::from(node.0);
         let Some([first, last]) = self.left.get(place) else {
@@ -292,7 +296,7 @@ impl Epochs {
         }
     }
 
-    /// When sessions have left any shard first and last without another node knowing, see [`Self::set_left`].
+    /// The union of all shards' spans: see [`Self::set_left`].
     #[must_use]
     #[inline]
     pub fn left(&self, node: Peer) -> Option<(u64, u64)> {

@@ -1,4 +1,4 @@
-//! Who holds an exclusive subscription.
+//! The holder of an exclusive subscription.
 
 use wire_message::ShardId;
 
@@ -7,7 +7,7 @@ use crate::SessionIndex;
 /// The session that holds the claim on a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Holder {
-    /// The session's home.
+    /// The session's home shard.
     pub shard: ShardId,
     /// The session there.
     pub session: SessionIndex,

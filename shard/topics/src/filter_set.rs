@@ -31,7 +31,7 @@ impl FilterSet {
             .subscribe(target, SessionIndex(owner), Subscription::default());
     }
 
-    /// Has [`Self::matches`] hold for every topic that begins with `$`. They have no owner.
+    /// Makes [`Self::matches`] true for all topics that start with `$`. They have no owner.
     pub const fn insert_dollar_topics(&mut self) {
         self.has_dollar_topics = true;
     }

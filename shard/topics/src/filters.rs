@@ -1,10 +1,10 @@
-//! Filters with a value each, from a topic to all filters that match it.
+//! A burst trie that maps filters to values, and finds all filters that match a topic.
 //!
-//! A filter is cut at its wildcards into runs of literal levels. One hash table leads from (node,
-//! what follows the run, run) on: a filter without wildcards is found by the hash of its whole text;
-//! one that ends in `#`, or behind the run, is found there too; behind a `+` stands either a node,
-//! or up to [`LEAVES`] filters that are not taken apart further. So a filter costs its entry (a
-//! cache line, if its text is short) and a slot, and seldom a share of a node:
+//! A filter is split at its wildcards into runs of literal levels. One hash table holds all edges,
+//! keyed by node, run and terminator. An exact filter is keyed by the hash of its whole text. A run
+//! that ends the filter or precedes `#` leads to the filter. A run before `+` leads to a child
+//! node, or to at most [`LEAVES`] unsplit filters. A filter thus costs an entry (one cache line if
+//! its text is short), a slot, and rarely part of a node:
 //!
 //! ```text
 //! root --[site] +--> node --[dev/7] end--> site/+/dev/7        site/9/dev/7   (a whole text)
@@ -12,9 +12,9 @@
 //!      `-[tank/1] +--> tank/1/+/level, tank/1/+/alarm          (filters below LEAVES)
 //! ```
 //!
-//! A look-up goes from the root through every node that the topic reaches, asking only for the
-//! lengths of runs that exist there, and then compares the texts of all filters found. Keys are 32
-//! bits of hash: runs that collide share nodes or slots, which costs comparisons.
+//! A lookup visits every node that the topic reaches, probes only the run lengths present there,
+//! and then verifies each candidate's text. Keys are 32-bit hashes, so colliding runs share nodes
+//! or slots, which only costs comparisons.
 
 mod change;
 mod lookup;
@@ -31,13 +31,13 @@ use self::text::Text;
 use crate::pool::Pool;
 use crate::table::Table;
 
-/// Filters behind the same `+` that are kept together before a node takes their place.
+/// The number of filters after one `+` that share a key before they burst into a node.
 const LEAVES: usize = 4;
 
-/// Wildcards before a node, at the most. Full: filters behind the next `+` stay together in a list.
+/// The maximum node depth in wildcards. Full: filters after the next `+` stay in a list.
 ///
-/// Taking filters apart costs time in proportion to their wildcards at each of them; more than this
-/// many occur only where no limit on levels is set.
+/// Each burst costs time proportional to the filters' wildcards. Deeper filters occur only if topic
+/// levels are unlimited.
 const NODE_DEPTH_MAX: usize = 128;
 
 /// The number of a filter in its index, valid until the filter is removed.
@@ -83,8 +83,7 @@ impl<V> Filters<V> {
         self.entries.get(id.0).text.as_str()
     }
 
-    /// Calls `take` with the texts and values of some filters from `from` on, and returns which one to go on from,
-    /// `None` at the end.
+    /// Visits a chunk of filters starting at `from`. Returns the next cursor, or `None` at the end.
     pub(crate) fn each_from(
         &self,
         from: FilterId,

@@ -13,7 +13,7 @@ impl GroupId {
         self.0
     }
 
-    /// The id from what [`Self::to_bits`] gave.
+    /// The inverse of [`Self::to_bits`].
     #[must_use]
     pub const fn from_bits(bits: u32) -> Self {
         Self(bits)
@@ -23,15 +23,15 @@ impl GroupId {
 /// A member of a shared subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Who.
+    /// The session.
     pub session: SessionIndex,
-    /// What it asked for.
+    /// The subscription options.
     pub subscription: Subscription,
     /// Whether it is connected.
     pub online: bool,
 }
 
-/// A shared subscription: its members on this shard, and whose turn it is.
+/// A shared subscription: its members on this shard and its round-robin position.
 ///
 /// # Specification
 ///
@@ -61,7 +61,7 @@ impl Group {
         }
     }
 
-    /// Adds a member, or replaces what it asked for; returns what it had.
+    /// Adds or updates a subscriber. Returns its previous options.
     pub(crate) fn insert(&mut self, member: Member) -> Option<Subscription> {
         let session = member.session;
         if let Some(place) = self.place(session) {
@@ -78,7 +78,7 @@ impl Group {
         None
     }
 
-    /// Takes a member out.
+    /// Removes a member.
     pub(crate) fn remove(&mut self, session: SessionIndex) -> Option<Member> {
         let online = self.members.get(self.place(session)?)?.online;
         self.set_online(session, false);
@@ -90,7 +90,7 @@ impl Group {
         Some(Member { online, ..member })
     }
 
-    /// Says whether a member is connected; true if that is news.
+    /// Sets whether a member is connected. Returns true if that changed.
     pub fn set_online(&mut self, session: SessionIndex, online: bool) -> bool {
         let Some(place) = self
             .place(session)
@@ -99,7 +99,7 @@ impl Group {
             return false;
         };
         self.members[place].online = online;
-        // The member changes places with the first that is offline, or the last that is online.
+        // Swap with the first offline or the last online member, to keep the list partitioned.
         if online {
             self.members.swap(place, self.online as usize);
             self.online += 1;

@@ -12,13 +12,13 @@ use crate::pool::Pool;
 use crate::versions::Versions;
 use crate::{FilterId, Group, GroupId, Member, SessionIndex, Subscriber, Subscription, TopicKey};
 
-/// What a session keeps of each of its subscriptions: 4 bytes, valid until it unsubscribes.
+/// A 4-byte subscription handle, valid until the session unsubscribes.
 ///
-/// A plain subscription names its filter, a shared one its group.
+/// It identifies the filter of a plain subscription, or the group of a shared one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SubscriptionId(u32);
 
-/// The bit that tells groups from filters.
+/// The tag bit of group IDs.
 const GROUP: u32 = 1 << 31;
 
 impl From<FilterId> for SubscriptionId {
@@ -57,21 +57,21 @@ impl SubscriptionId {
     }
 }
 
-/// What [`Index::subscribe`] did.
+/// The result of [`Index::subscribe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subscribed {
-    /// For the session to keep.
+    /// The handle that the session stores.
     pub id: SubscriptionId,
-    /// What the session had for this filter and group; `None` if the subscription is new.
+    /// The previous options, or `None` if the subscription is new.
     pub replaced: Option<Subscription>,
 }
 
-/// What [`Index::unsubscribe`] took out.
+/// The result of [`Index::unsubscribe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unsubscribed {
-    /// What the session had.
+    /// The removed options.
     pub subscription: Subscription,
-    /// Nobody else on this shard had it: the id is no longer valid.
+    /// Whether this was the last subscriber on the shard, which invalidates the ID.
     pub last: bool,
 }
 
@@ -86,7 +86,7 @@ pub struct Index {
     versions: Versions,
 }
 
-/// A filter and who wants it.
+/// A filter and its subscribers.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
     index: &'a Index,
@@ -151,7 +151,7 @@ impl Index {
         }
     }
 
-    /// Takes the subscription `id` of `session` out; `None` if it has none.
+    /// Removes the subscription `id` of `session`, if it exists.
     pub fn unsubscribe(
         &mut self,
         id: SubscriptionId,
@@ -171,7 +171,7 @@ impl Index {
         Some(Unsubscribed { subscription, last })
     }
 
-    /// The number under which sessions keep a subscription to `target`, if anybody has one.
+    /// The subscription ID of `target`, if it has subscribers.
     #[must_use]
     pub fn find(&self, target: FilterTarget<'_>) -> Option<SubscriptionId> {
         if let FilterTarget::Shared(group, filter) = target {
@@ -188,7 +188,7 @@ impl Index {
         self.groups_by_hash.get(&hash).copied()
     }
 
-    /// What `session` asked for with the subscription `id`.
+    /// The options of the subscription `id` of `session`.
     #[must_use]
     pub fn subscription(&self, id: SubscriptionId, session: SessionIndex) -> Option<Subscription> {
         if let Some(group) = id.group() {
@@ -203,11 +203,11 @@ impl Index {
 
     /// The subscription's group and filter.
     ///
-    /// Exclusive subscriptions come back as plain ones: [`Subscription::exclusive`] tells them.
+    /// An exclusive subscription is returned as a plain one: see [`Subscription::exclusive`].
     ///
     /// # Panics
     ///
-    /// If nobody has the subscription any more.
+    /// If the ID is no longer valid.
     #[must_use]
     pub fn target(&self, id: SubscriptionId) -> FilterTarget<'_> {
         let Some(group) = id.group() else {
@@ -218,10 +218,10 @@ impl Index {
         FilterTarget::Shared(name, trusted(self.filters.text(group.filter)))
     }
 
-    /// The first subscription from `from` on that anybody has, and to what. Of a filter that is only shared there is none: its
-    /// groups come behind all filters.
+    /// The first subscription ID at or after `from`, with its target. A filter with only shared
+    /// subscriptions has no target; groups sort after all filters.
     ///
-    /// Subscriptions keep their numbers: whoever goes on behind each one finds once what is there all the time.
+    /// IDs are stable, so a scan returns every subscription that exists throughout exactly once.
     #[must_use]
     pub fn first_from(
         &self,
@@ -243,7 +243,7 @@ impl Index {
         self.filters.lookup(key, matches);
     }
 
-    /// A filter that a look-up or a subscription named.
+    /// The entry of a filter.
     #[must_use]
     pub const fn filter(&self, id: FilterId) -> Entry<'_> {
         Entry { index: self, id }
@@ -255,7 +255,7 @@ impl Index {
         self.groups.get(id.0)
     }
 
-    /// A shared subscription, to pick a member or to say that one went or came.
+    /// A shared subscription, for picking a member or updating its presence.
     pub fn group_mut(&mut self, id: GroupId) -> &mut Group {
         self.groups.get_mut(id.0)
     }
@@ -298,7 +298,8 @@ impl Index {
         })
     }
 
-    /// A filter lost its last plain or stored subscriber or a group, and goes if it has no others.
+    /// Updates the versions after a filter loses a group or its last plain or stored subscriber.
+    /// Removes the filter if it is unused.
     fn changed(&mut self, id: FilterId) {
         let filter = trusted(self.filters.text(id));
         if self.filters.get(id).is_empty() {
@@ -315,7 +316,7 @@ pub(crate) fn group_hash(name: &str, filter: &str, seed: Seed) -> u64 {
     seed.hash([name, "/", filter].concat().as_bytes())
 }
 
-/// A filter that was checked when it came in.
+/// Parses a filter that was validated on insertion.
 pub(crate) fn trusted(text: &str) -> FilterRef<'_> {
     FilterRef::new(text).expect("a filter was checked when it came in")
 }
@@ -332,15 +333,14 @@ impl<'a> Entry<'a> {
         self.index.filters.get(self.id).iter()
     }
 
-    /// The plain subscriber, if there is one and no more, and no shared subscription.
+    /// The only subscriber, if the filter has exactly one plain subscription and no shared one.
     #[must_use]
     #[inline]
     pub fn only_subscriber(self) -> Option<Subscriber> {
         self.index.filters.get(self.id).only()
     }
 
-    /// Gives the plain subscribers to `each`, in ascending order of sessions: as a walk over
-    /// [`Self::subscribers`], at less cost.
+    /// Visits the plain subscribers in session order. Faster than iterating [`Self::subscribers`].
     #[inline]
     pub fn for_each_subscriber(self, each: impl FnMut(Subscriber)) {
         self.index.filters.get(self.id).for_each(each);

@@ -1,8 +1,8 @@
-//! The slice of all filters that one shard owns: which shards want them.
+//! The interest table: which shards subscribe to the filters that this shard owns.
 
 mod exact;
-mod far;
 mod nodes;
+mod remote;
 mod shared;
 mod slice;
 mod walk;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use wire_message::{FilterRef, Map, Seed, ShardId, ShareGroup};
 
-use self::far::Far;
+use self::remote::RemoteNodes;
 use self::shared::SharedSet;
 use self::slice::Slice;
 use self::wanted::WantedSet;
@@ -22,9 +22,9 @@ use crate::summary::{BucketCounts, Summary};
 use crate::versions::DepthCounts;
 use crate::{DepthSet, Epochs, FilterId, FilterKey, Holder, Route, TopicKey, filter_key};
 
-pub use self::far::node_shard;
-pub use self::nodes::WishChange;
-pub use self::walk::Place;
+pub use self::nodes::InterestChange;
+pub use self::remote::node_shard;
+pub use self::walk::ScanPosition;
 
 /// What kind of session subscribes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -35,20 +35,20 @@ pub enum Mark {
     Transient,
 }
 
-/// Whether a member of a shared subscription is there.
+/// Whether a member of a shared subscription is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Presence {
-    /// The session outlives its connection, which is gone.
+    /// The session is disconnected and has not expired.
     Offline,
     /// The session is connected.
     Online,
 }
 
-/// The filters that a shard owns, and those with an empty prefix, which every shard holds.
+/// The filters that a shard owns, and those with a leading wildcard, which every shard holds.
 ///
-/// Every change bumps the filter's epoch at once, so that the caller only has to tell the
-/// subscriber *after* the call. In a process of one shard without a cluster nothing is kept but claims: the
-/// index of that shard's own sessions knows all ([`crate::RouteCache`] asks it instead).
+/// Every change bumps the filter's epoch immediately, so the caller only has to notify the
+/// subscriber *after* the call. A standalone process with one shard stores only exclusive claims
+/// here, because [`crate::RouteCache`] uses the local index instead.
 #[derive(Debug)]
 pub struct Interest {
     shard: ShardId,
@@ -62,19 +62,19 @@ pub struct Interest {
     all_depths: Cell<(u32, DepthSet)>,
     subscriptions: BucketCounts,
     claims: Map<Box<str>, Holder>,
-    /// What other nodes want, if there may be any.
-    far: Option<Box<Far>>,
+    /// The interest of other nodes, in a cluster.
+    remote: Option<Box<RemoteNodes>>,
 }
 
 impl Interest {
     /// A slice without filters for `shard`.
     #[must_use]
     pub fn new(shard: ShardId, seed: Seed, epochs: Arc<Epochs>) -> Self {
-        let far = epochs
+        let remote = epochs
             .is_in_cluster()
-            .then(|| Box::new(Far::new(shard, seed, epochs.shards())));
+            .then(|| Box::new(RemoteNodes::new(shard, seed, epochs.shards())));
         Self {
-            far,
+            remote,
             subscriptions: BucketCounts::new(epochs.shards()),
             shard,
             seed,
@@ -94,9 +94,9 @@ impl Interest {
         self.shard
     }
 
-    /// A session of `shard` subscribes to `filter`. True if the set of shards or of marks changed.
+    /// Adds interest of `shard` in `filter`. Returns true if the set of shards or marks changed.
     ///
-    /// Once for each session, or once for each shard and mark that has any: what is added is counted.
+    /// Interest is reference-counted, so it can be added per session, or per shard and mark.
     pub fn add(&mut self, filter: FilterRef<'_>, shard: ShardId, mark: Mark) -> bool {
         self.change_plain(
             (filter, Some(Summary::Only(shard))),
@@ -118,7 +118,7 @@ impl Interest {
         )
     }
 
-    /// The mark of one session's subscription changes. True if a set changed.
+    /// Changes the mark of one subscription. Returns true if a set changed.
     pub fn remark(&mut self, filter: FilterRef<'_>, shard: ShardId, from: Mark, to: Mark) -> bool {
         let added = self.add(filter, shard, to);
         self.remove(filter, shard, from) || added
@@ -142,7 +142,7 @@ impl Interest {
             )
         });
         if is_first {
-            self.note(true, filter, name, id);
+            self.announce(true, filter, name, id);
         }
     }
 
@@ -162,7 +162,7 @@ impl Interest {
         let (is_last, id) =
             self.change_shared((filter, None), name, |set| set.leave(name, shard, presence));
         if is_last {
-            self.note(false, filter, name, id);
+            self.announce(false, filter, name, id);
         }
     }
 
@@ -198,14 +198,14 @@ impl Interest {
         }
     }
 
-    /// Gives a claim back; a claim of somebody else stays.
+    /// Releases a claim if `holder` holds it.
     pub fn release(&mut self, topic: &str, holder: Holder) {
         if self.claims.get(topic) == Some(&holder) {
             self.claims.remove(topic);
         }
     }
 
-    /// What this shard knows about the topic as an owner.
+    /// The part of the topic's route that this shard owns.
     #[must_use]
     pub fn answer(&self, key: TopicKey<'_>) -> Route {
         let mut route = Route::default();
@@ -213,11 +213,11 @@ impl Interest {
         route
     }
 
-    /// Adds that to `route`.
+    /// Adds this shard's part to `route`.
     pub(crate) fn add_owned(&self, key: TopicKey<'_>, route: &mut Route) {
         self.owned.route(key, route);
-        if let Some(far) = &self.far {
-            far.route(key, route);
+        if let Some(remote) = &self.remote {
+            remote.route(key, route);
         }
     }
 
@@ -226,8 +226,8 @@ impl Interest {
         if self.everywhere.has_patterns() {
             self.everywhere.route(key, route);
         }
-        if let Some(far) = &self.far {
-            far.everywhere(key, route);
+        if let Some(remote) = &self.remote {
+            remote.everywhere(key, route);
         }
     }
 
@@ -280,21 +280,21 @@ impl Interest {
         self.summarize(key, added);
         if let FilterKey::Exact(_) = key {
             let hash = self.seed.hash(filter.as_str().as_bytes());
-            let is_watched = self.is_watched();
-            let was_wanted = is_watched && self.owned.exact.has(hash);
+            let is_announcing = self.is_announcing();
+            let was_wanted = is_announcing && self.owned.exact.has(hash);
             let changed = exact(&mut self.owned.exact, hash);
-            if is_watched && self.owned.exact.has(hash) != was_wanted {
-                self.note_exact(!was_wanted, filter, hash);
+            if is_announcing && self.owned.exact.has(hash) != was_wanted {
+                self.announce_exact(!was_wanted, filter, hash);
             }
             self.changed(key, changed);
             return changed;
         }
         let empty = |set: &WantedSet| set.as_slice().is_empty();
         let filters = &mut self.slice(key).wildcards;
-        let (changed, came, went, id) = slice::change(filters, filter, wildcard, empty);
-        self.count(key, came, went);
-        if came != went {
-            self.note(came, filter, "", id);
+        let (changed, was_added, was_removed, id) = slice::change(filters, filter, wildcard, empty);
+        self.count(key, was_added, was_removed);
+        if was_added != was_removed {
+            self.announce(was_added, filter, "", id);
         }
         self.changed(key, changed);
         changed
@@ -316,11 +316,11 @@ impl Interest {
             let before = set.members(group);
             (act(set), (before, set.members(group)))
         };
-        let ((done, members), came, went, id) =
+        let ((done, members), was_added, was_removed, id) =
             slice::change(filters, filter, act, SharedSet::is_empty);
-        self.count(key, came, went);
+        self.count(key, was_added, was_removed);
         self.changed(key, true);
-        self.note_members(filter, group, members, id);
+        self.announce_members(filter, group, members, id);
         (done, id)
     }
 
@@ -331,21 +331,21 @@ impl Interest {
         }
     }
 
-    /// Keeps the set of depths in use, when a filter came or went.
-    fn count(&mut self, key: FilterKey, came: bool, went: bool) {
+    /// Updates the depths in use after a filter is added or removed.
+    fn count(&mut self, key: FilterKey, was_added: bool, was_removed: bool) {
         let FilterKey::Prefix(_, depth) = key else {
             return;
         };
-        let first = came && self.depths.add(depth);
-        let last = went && self.depths.remove(depth);
+        let first = was_added && self.depths.add(depth);
+        let last = was_removed && self.depths.remove(depth);
         if first != last {
-            self.tell_depths();
+            self.publish_depths();
         }
     }
 
-    fn tell_depths(&self) {
-        let far = self.far.as_ref().map(|far| far.depths);
-        let depths = self.depths.set().union(far.unwrap_or_default());
+    fn publish_depths(&self) {
+        let remote = self.remote.as_ref().map(|remote| remote.depths);
+        let depths = self.depths.set().union(remote.unwrap_or_default());
         self.epochs.set_depths(self.shard, depths);
     }
 

@@ -1,9 +1,9 @@
-//! Who wants a topic: the data structures of routing, without I/O, clock or randomness.
+//! The data structures of topic routing, without I/O, clock or randomness.
 //!
 //! - [`Index`]: the subscriptions of this shard's own sessions, from a topic to subscribers.
 //! - [`Interest`]: the slice of all filters that this shard owns, from a topic to shards.
-//! - [`Epochs`]: the counters, shared by all shards, that say when a cached route is stale, and a summary of each bucket.
-//! - [`RouteCache`]: what this shard learnt about topics, valid while no counter has moved.
+//! - [`Epochs`]: the shared counters that invalidate cached routes, and a summary of each bucket.
+//! - [`RouteCache`]: this shard's resolved routes, valid while their epochs are unchanged.
 //! - [`Retained`]: the retained messages of the topics that this shard owns.
 //! - [`Strategy`]: how one member of a shared subscription is picked.
 //!
@@ -42,7 +42,7 @@ pub use filter_set::FilterSet;
 pub use filters::FilterId;
 pub use group::{Group, GroupId, Member};
 pub use index::{Entry, Index, Subscribed, SubscriptionId, Unsubscribed};
-pub use interest::{Interest, Mark, Place, Presence, WishChange, node_shard};
+pub use interest::{Interest, InterestChange, Mark, Presence, ScanPosition, node_shard};
 pub use pending::Pending;
 pub use query::RouteQuery;
 pub use retained::{Retained, RetainedCursor, RetainedFull, RetainedLimits};

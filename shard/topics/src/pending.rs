@@ -1,4 +1,4 @@
-//! A route that is being asked for.
+//! A route that is being resolved.
 
 use wire_message::{Seed, ShardId, ShardSet};
 
@@ -6,9 +6,9 @@ use crate::buckets::Buckets;
 use crate::summary::Summary;
 use crate::{Epochs, Interest, Route, TopicKey};
 
-/// What is known of a topic's route while owners are being asked.
+/// A partial route that awaits replies from the owner shards.
 ///
-/// The counters were read before anybody was asked, so an answer is never older than they say.
+/// The epochs are read before any query is sent, so a reply is never older than they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pending {
     owners: ShardSet,
@@ -40,26 +40,26 @@ impl Stamp {
         used.map(|bucket| bucket.owner(epochs.shards()))
     }
 
-    /// Whether no counter has moved.
+    /// Whether all epochs are unchanged.
     #[inline]
     pub(crate) fn is_valid(&self, epochs: &Epochs, everywhere_version: u32) -> bool {
         let sum = epochs.sum(self.buckets.as_slice(), epochs.load_depth_counter());
         sum + u64::from(everywhere_version) == self.sum
     }
 
-    /// Bytes of memory besides the value itself.
+    /// The heap memory used, in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.buckets.heap_bytes()
     }
 }
 
 impl Pending {
-    /// Begins to resolve the topic: reads the counters, answers what `interest`'s shard owns, and
-    /// notes who else must be asked.
+    /// Starts resolving a topic: reads the epochs, adds the local shard's part, and determines the
+    /// other owners to query.
     ///
     /// # Panics
     ///
-    /// In a process of one shard without a cluster: its [`Interest`] is empty, only the index knows the route.
+    /// In a standalone process with one shard, whose [`Interest`] is empty.
     #[must_use]
     pub fn new(key: TopicKey<'_>, seed: Seed, epochs: &Epochs, interest: &Interest) -> Self {
         assert!(
@@ -94,7 +94,7 @@ impl Pending {
         }
     }
 
-    /// What is known of the route so far: all of it once every owner has answered.
+    /// The route so far. It is complete once every owner has replied.
     #[must_use]
     pub const fn route(&self) -> &Route {
         &self.route
@@ -106,8 +106,8 @@ impl Pending {
         &self.owners
     }
 
-    /// Takes the answer of one owner in; true if it was the last. An answer of somebody who was not
-    /// asked, or has answered, is passed over.
+    /// Merges an owner's reply, ignoring unexpected and duplicate ones. Returns true if the route
+    /// is complete.
     pub fn merge(&mut self, from: ShardId, answer: Route) -> bool {
         if self.owners.remove(from) {
             self.route.merge(answer);
@@ -115,7 +115,7 @@ impl Pending {
         self.owners.is_empty()
     }
 
-    /// Whether every owner has answered, and no counter has moved since they were asked.
+    /// Whether the route is complete and its epochs are unchanged.
     pub(crate) fn is_current(&self, epochs: &Epochs, interest: &Interest) -> bool {
         self.owners.is_empty() && self.stamp.is_valid(epochs, interest.everywhere_version())
     }

@@ -1,4 +1,4 @@
-//! Values under 32-bit numbers, in chunks: growth copies nothing, and empty chunks are given back.
+//! A chunked slab with 32-bit IDs. Growth copies no values, and empty chunks are freed.
 
 use std::collections::BTreeSet;
 
@@ -26,11 +26,11 @@ const _: () = assert!(
     "a slot's place in its chunk is a u8 below NONE"
 );
 
-/// A slab of chunks without generations: whoever holds a number knows that it lives.
+/// A chunked slab without generations. Callers must use only live IDs.
 #[derive(Debug)]
 pub(crate) struct Pool<T> {
     chunks: Vec<Chunk<T>>,
-    /// Chunks with room. The lowest is filled first, so that the highest ones run empty.
+    /// Chunks with free slots. The lowest is filled first, so that the highest can drain.
     open: BTreeSet<u32>,
     len: usize,
 }
@@ -49,7 +49,7 @@ impl<T> Pool<T> {
         self.len
     }
 
-    /// Puts `value` in and names it.
+    /// Inserts a value and returns its ID.
     pub(crate) fn insert(&mut self, value: T) -> u32 {
         self.len += 1;
         let number = self
@@ -58,14 +58,14 @@ impl<T> Pool<T> {
             .copied()
             .unwrap_or_else(|| self.add_chunk());
         let chunk = &mut self.chunks[number as usize];
-        let place = chunk.insert(value);
+        let offset = chunk.insert(value);
         if u32::from(chunk.used) == CHUNK {
             self.open.remove(&number);
         }
-        number * CHUNK + u32::from(place)
+        number * CHUNK + u32::from(offset)
     }
 
-    /// Takes the value `id` out.
+    /// Removes and returns a value.
     pub(crate) fn remove(&mut self, id: u32) -> T {
         self.len -= 1;
         let number = id / CHUNK;
@@ -95,8 +95,8 @@ impl<T> Pool<T> {
         }
     }
 
-    /// Calls `take` with the values of the next chunk from number `from` on, and returns the number to go on from,
-    /// `None` at the end. Values keep their numbers while others come and go.
+    /// Visits the values of one chunk, starting at ID `from`. Returns the next cursor, or `None` at
+    /// the end. IDs are stable across other changes.
     pub(crate) fn walk(&self, from: u32, mut take: impl FnMut(&T)) -> Option<u32> {
         let number = from / CHUNK;
         let chunk = self.chunks.get(number as usize)?;
@@ -134,7 +134,7 @@ impl<T> Pool<T> {
     }
 }
 
-/// The number of the last chunk, which is there.
+/// The index of the last chunk, which must exist.
 fn last_number<T>(chunks: &[Chunk<T>]) -> u32 {
     u32::try_from(chunks.len() - 1).expect("ids end before chunks do")
 }
@@ -149,23 +149,23 @@ impl<T> Chunk<T> {
             self.slots.push(Slot::Used(value));
             return self.used - 1;
         }
-        let place = self.free;
-        let slot = &mut self.slots[usize::from(place)];
+        let offset = self.free;
+        let slot = &mut self.slots[usize::from(offset)];
         let Slot::Free { next } = *slot else {
             unreachable!("the free list holds free slots")
         };
         self.free = next;
         *slot = Slot::Used(value);
-        place
+        offset
     }
 
-    fn remove(&mut self, place: u32) -> T {
+    fn remove(&mut self, offset: u32) -> T {
         let freed = Slot::Free { next: self.free };
-        let slot = core::mem::replace(&mut self.slots[place as usize], freed);
+        let slot = core::mem::replace(&mut self.slots[offset as usize], freed);
         let Slot::Used(value) = slot else {
             unreachable!("a number is removed once")
         };
-        self.free = u8::try_from(place).expect("a place is below CHUNK");
+        self.free = u8::try_from(offset).expect("a place is below CHUNK");
         self.used -= 1;
         if self.used == 0 {
             (self.slots, self.free) = (Vec::new(), NONE);

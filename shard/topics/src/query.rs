@@ -1,4 +1,4 @@
-//! Asking one owner for its parts of several routes.
+//! A batched route query to one owner shard.
 
 use wire_message::TopicRef;
 
@@ -13,11 +13,11 @@ pub struct RouteQuery {
 }
 
 impl RouteQuery {
-    /// Adds a topic that the requester knows by `place`.
+    /// Adds a topic under the requester's index.
     #[inline]
-    pub fn push(&mut self, place: usize, key: TopicKey<'_>) {
+    pub fn push(&mut self, index: usize, key: TopicKey<'_>) {
         self.topics.push(key);
-        self.routes.push((place, Route::default()));
+        self.routes.push((index, Route::default()));
     }
 
     /// Whether it is about more than one topic.
@@ -26,7 +26,7 @@ impl RouteQuery {
         self.routes.len() > 1
     }
 
-    /// Fills in what the owner knows.
+    /// Fills in the owner's part of each route.
     pub fn answer(&mut self, interest: &Interest) {
         for (number, (_, route)) in self.routes.iter_mut().enumerate() {
             interest.add_owned(self.topics.key(number), route);
@@ -54,19 +54,19 @@ impl TopicList {
         self.ends.push((key.hash(), self.text.len()));
     }
 
-    pub(crate) fn key(&self, place: usize) -> TopicKey<'_> {
-        let topic = TopicRef::new(self.text(place)).expect("only topics are added");
-        TopicKey::with_hash(topic, self.ends[place].0)
+    pub(crate) fn key(&self, index: usize) -> TopicKey<'_> {
+        let topic = TopicRef::new(self.text(index)).expect("only topics are added");
+        TopicKey::with_hash(topic, self.ends[index].0)
     }
 
     #[inline]
-    pub(crate) fn is_at(&self, place: usize, key: TopicKey<'_>) -> bool {
-        self.ends[place].0 == key.hash() && self.text(place) == key.topic().as_str()
+    pub(crate) fn is_at(&self, index: usize, key: TopicKey<'_>) -> bool {
+        self.ends[index].0 == key.hash() && self.text(index) == key.topic().as_str()
     }
 
     #[inline]
-    fn text(&self, place: usize) -> &str {
-        let start = place.checked_sub(1).map_or(0, |before| self.ends[before].1);
-        &self.text[start..self.ends[place].1]
+    fn text(&self, index: usize) -> &str {
+        let start = index.checked_sub(1).map_or(0, |before| self.ends[before].1);
+        &self.text[start..self.ends[index].1]
     }
 }

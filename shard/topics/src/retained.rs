@@ -15,8 +15,8 @@ use self::seek::Next;
 /// Bounds of a shard's retained messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetainedLimits {
-    /// Messages. Full: a message on a new topic is refused; one on a topic that has a message takes
-    /// its place.
+    /// The maximum number of messages. Full: new topics are refused, but existing ones can be
+    /// updated.
     pub messages_max: usize,
     /// Bytes, as [`Message::cost_bytes`] counts them. Full: a message that does not fit is refused.
     pub bytes_max: usize,
@@ -41,28 +41,28 @@ pub enum RetainedFull {
     },
 }
 
-/// Where a walk over retained messages stands; it survives all changes between two steps.
+/// A position in a scan of retained messages. It stays valid across changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetainedCursor(Position);
 
 impl RetainedCursor {
-    /// A walk that goes on with what follows this topic.
+    /// A cursor that resumes after this topic.
     #[must_use]
     pub fn behind(topic: &str) -> Self {
         Self(Position::Behind(topic.into()))
     }
 
-    /// A walk that goes on with this text, or what follows it.
+    /// A cursor that resumes at the first topic not less than `text`.
     #[must_use]
     pub fn at(text: &str) -> Self {
         Self(Position::From(text.into()))
     }
 
-    /// The text that [`Self::at`] makes the same walk of.
+    /// The text for which [`Self::at`] returns an equivalent cursor.
     #[must_use]
     pub fn start(&self) -> Box<str> {
         match &self.0 {
-            // No text lies between these two.
+            // The immediate successor in byte order.
             Position::Behind(text) => format!("{text}\0").into(),
             Position::From(text) => text.clone(),
             Position::Start => Box::default(),
@@ -78,7 +78,7 @@ enum Position {
     Start,
 }
 
-/// Topics that a step looks at for each message it may return.
+/// Topics visited per requested message in one scan step.
 const VISITS_PER_MESSAGE: usize = 4;
 
 /// Retained messages in the order of their topics.
@@ -93,7 +93,7 @@ pub struct Retained {
 }
 
 impl Retained {
-    /// No retained messages.
+    /// Creates an empty store.
     #[must_use]
     pub const fn new(limits: RetainedLimits) -> Self {
         Self {
@@ -164,7 +164,7 @@ impl Retained {
         Ok(old)
     }
 
-    /// Clears a topic; returns what was there.
+    /// Removes and returns a topic's message.
     pub fn clear(&mut self, topic: TopicRef<'_>) -> Option<Arc<Message>> {
         let old = self.messages.remove(topic.as_str());
         self.forget_expiry(old.as_ref());
@@ -207,12 +207,12 @@ impl Retained {
         self.expiring.first()?.0.expiry().instant()
     }
 
-    /// Appends up to `limit` messages that match `filter` and have not expired, in the order of
-    /// topics, and moves `cursor` behind them; true if there are no more.
+    /// Appends up to `limit` unexpired messages that match `filter` in topic order, and advances
+    /// `cursor`. Returns true at the end.
     ///
-    /// A topic that is there during the whole walk comes once; one that comes or goes meanwhile may
-    /// come or not. A step looks at four topics at the most for each message of `limit`, so it
-    /// may append fewer than `limit`, even none, and still not be the last.
+    /// A topic that exists throughout the scan is returned exactly once. One added or removed
+    /// meanwhile may be missed. A step visits at most four times `limit` topics, so it may append
+    /// few or no messages without being the last.
     pub fn scan(
         &self,
         filter: FilterRef<'_>,
@@ -224,7 +224,7 @@ impl Retained {
         self.scan_counting(filter, cursor, limit, now, out).0
     }
 
-    /// [`Self::scan`], which also returns how many topics it looked at without appending them.
+    /// Like [`Self::scan`], and also returns the number of topics skipped.
     pub fn scan_counting(
         &self,
         filter: FilterRef<'_>,

@@ -62,7 +62,7 @@ impl FromIterator<GroupRoute> for GroupRoutes {
 pub struct GroupRoute {
     /// The share name.
     pub group: Box<str>,
-    /// The filter; a group's name means another group with another filter.
+    /// The filter. The same share name with another filter is a different group.
     pub filter: Box<str>,
     /// A hash of both, the same on every shard: names the group's [`crate::Cursors`].
     pub hash: u64,
@@ -71,7 +71,7 @@ pub struct GroupRoute {
 }
 
 impl GroupRoute {
-    /// The same without members elsewhere than on some shards; `None` if that leaves nobody out, or nobody in.
+    /// The group restricted to some shards, or `None` if that selects all or none of them.
     #[must_use]
     pub fn within(&self, is_wanted: impl Fn(ShardId) -> bool) -> Option<Self> {
         let members = self.shards.iter();
@@ -92,7 +92,7 @@ pub struct GroupShard {
     pub shard: ShardId,
     /// Members that are connected.
     pub online: u32,
-    /// Members whose session outlives their connection, which is gone.
+    /// Members that are offline.
     pub offline: u32,
 }
 
@@ -105,13 +105,13 @@ impl Route {
         }
     }
 
-    /// Whether nobody wants the topic's messages.
+    /// Whether the topic has no subscribers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.shards.is_empty() && self.groups.is_empty()
     }
 
-    /// Bytes of memory besides the value itself.
+    /// The heap memory used, in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         let groups = self
             .groups

@@ -1,9 +1,9 @@
-//! What a shard learnt about topics.
+//! A shard's cache of routes and local matches by topic.
 
 mod cached;
 mod clock;
+mod hash_index;
 mod miss;
-mod places;
 mod prefetch;
 
 use std::sync::Arc;
@@ -16,16 +16,16 @@ use crate::{Epochs, FilterId, FilterSet, Index, Interest, Pending, Route, TopicK
 
 pub use self::prefetch::Prefetch;
 
-/// Bounds of a [`RouteCache`]. Full: an entry that was not used for long makes room.
+/// The limits of a [`RouteCache`]. Full: an entry that was not recently used is evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RouteCacheLimits {
-    /// Topics; one at the least.
+    /// The maximum number of topics. At least one is cached.
     pub entries_max: usize,
     /// Memory of all entries. The entry used last stays, whatever its size.
     pub bytes_max: usize,
 }
 
-/// What the cache says about a topic.
+/// The result of a cache lookup.
 #[derive(Debug)]
 pub enum Lookup<'a> {
     /// Other shards must be asked first; then call [`RouteCache::store`].
@@ -39,7 +39,7 @@ pub enum Lookup<'a> {
     },
 }
 
-/// What the cache knows of a topic, up to date.
+/// A topic's valid route and local matches.
 #[derive(Clone, Copy, Debug)]
 pub struct Current<'a> {
     /// The topic.
@@ -50,14 +50,15 @@ pub struct Current<'a> {
     pub route: &'a Route,
     /// Matches in this shard's index. They may be left out if the route does not lead to this shard.
     pub local: &'a [FilterId],
-    /// Whether the route is a guess: one other shard, which may find that nobody subscribes. No other shard has a subscriber.
+    /// Whether the route is speculative. It then names the only other shard that can have a
+    /// subscriber, but may have none.
     pub is_guess: bool,
 }
 
-/// What routes are made from.
+/// The tables that routes are built from.
 type Tables<'a> = (&'a Epochs, &'a Interest, &'a Index);
 
-/// What the cache knows of a topic for the sessions of its own shard, up to date.
+/// A topic's valid local matches.
 #[derive(Clone, Copy, Debug)]
 pub struct Local<'a> {
     /// The topic.
@@ -68,10 +69,10 @@ pub struct Local<'a> {
     pub matches: &'a [FilterId],
 }
 
-/// Routes and local matches by topic, valid while no counter they were built from has moved.
+/// Routes and local matches by topic, valid while their epochs are unchanged.
 ///
-/// One entry serves both sides: the publisher's shard takes the route from it, the subscribers'
-/// shard the matches in its own index. A topic in use is matched once, whatever is published on it.
+/// A publisher's shard uses an entry's route, and a subscriber's shard its local matches. An active
+/// topic is thus matched once, not per message.
 #[derive(Debug)]
 pub struct RouteCache {
     seed: Seed,
@@ -80,7 +81,7 @@ pub struct RouteCache {
     uncached: (Route, Vec<FilterId>),
     /// Routes for the next misses.
     prefetch: Prefetch,
-    /// The filters of rules. [`Self::current`] knows no topic that one of them matches.
+    /// The filters of rules. [`Self::current`] declines topics that match them.
     tapped: Option<Arc<FilterSet>>,
 }
 
@@ -97,7 +98,8 @@ impl RouteCache {
         }
     }
 
-    /// Has [`Self::current`] decline the topics that match these filters, so that they take the general path.
+    /// Makes [`Self::current`] decline topics that match these filters, so that they take the
+    /// general path.
     pub fn set_tapped(&mut self, filters: Option<Arc<FilterSet>>) {
         self.tapped = filters;
         self.entries.clear();
@@ -202,7 +204,8 @@ impl RouteCache {
         cached.is_some_and(|it| it.is_route_valid(epochs, interest.everywhere_version()))
     }
 
-    /// Has the next misses served from `prefetch`. What is left of the previous one is still to be used, and is cached.
+    /// Serves the next misses from `prefetch`. Unused routes of the previous one are still needed,
+    /// and move into the cache.
     pub fn set_prefetch(&mut self, prefetch: Prefetch, index: &Index) {
         let previous = core::mem::replace(&mut self.prefetch, prefetch);
         for (key, pending) in previous.unused() {
@@ -211,20 +214,20 @@ impl RouteCache {
         }
     }
 
-    /// The topic whose text has this hash, if it is still known.
+    /// The cached topic with this hash, if any.
     #[must_use]
     pub fn topic(&self, hash: u64) -> Option<TopicRef<'_>> {
         self.entries.topic(hash)
     }
 
-    /// Keeps a route whose last owner has answered, and returns it with the local matches.
+    /// Caches a complete route, and returns it with the local matches.
     ///
-    /// If a counter has moved since the owners were asked, the route serves the publishes that
-    /// waited for it, and the next look-up asks again.
+    /// If an epoch changed during the query, the route serves only the publishes that waited for
+    /// it, and the next lookup queries again.
     ///
     /// # Panics
     ///
-    /// If an owner has not answered.
+    /// If an owner has not replied.
     pub fn store(
         &mut self,
         key: TopicKey<'_>,
@@ -251,7 +254,7 @@ impl RouteCache {
         }
     }
 
-    /// Forgets a topic on which nothing more is expected.
+    /// Evicts a topic on which no more messages are expected.
     pub fn forget(&mut self, key: TopicKey<'_>) {
         if let Some(place) = self.entries.find(key) {
             self.entries.remove(place);

@@ -9,34 +9,33 @@ pub use self::cursors::Cursors;
 
 /// Which member of a shared subscription gets a message.
 ///
-/// In two stages: the publisher's shard picks a shard, each as often as it has members; that shard
-/// picks the member. Offline members get nothing while an online one exists.
+/// The publisher's shard picks a shard, weighted by member count, and that shard picks the member.
+/// Offline members are picked only if none is online.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Strategy {
-    /// The same member for the same publisher, while the members stay.
+    /// The same member for the same publisher, while membership is unchanged.
     HashClientId,
-    /// The same member for the same topic, while the members stay.
+    /// The same member for the same topic, while membership is unchanged.
     HashTopic,
     /// The member with the fewest unacknowledged messages, on the shard whose turn it is.
     LeastInflight,
     /// Members on the publisher's shard in turn; all in turn if there are none.
     Local,
-    /// By chance.
+    /// A random member.
     Random,
-    /// One after the other.
+    /// Each member in turn.
     #[default]
     RoundRobin,
-    /// The same member for all that is published on a shard, until it goes or loses its
-    /// connection.
+    /// The same member for all publishes from a shard, until it leaves or disconnects.
     Sticky,
 }
 
-/// What a pick may depend on.
+/// The inputs for picking a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pick {
     /// The strategy of the group.
     pub strategy: Strategy,
-    /// The publisher's home.
+    /// The publisher's home shard.
     pub local: ShardId,
     /// A hash of the publisher's client id.
     pub client: u64,
@@ -47,9 +46,9 @@ pub struct Pick {
 }
 
 impl Pick {
-    /// The number that decides, of the strategies that need no memory.
+    /// The selection value of a stateless strategy.
     fn number(&self, group: u64) -> Option<u64> {
-        // Mixed with the group, so that two groups don't load the same places.
+        // Mix in the group, so that different groups do not favour the same positions.
         let mix = |hash: u64| {
             (hash ^ group)
                 .wrapping_mul(0x9e37_79b9_7f4a_7c15)
@@ -66,7 +65,7 @@ impl Pick {
     }
 }
 
-/// One of `count` places, from a number whose bits are all equally random.
+/// Maps a uniformly distributed `number` to `0..count`.
 fn scale(number: u32, count: usize) -> usize {
     // The product of two numbers of 32 bits, and its upper half is below `count`.
     ((u64::from(number) * count as u64) >> 32) as usize

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::{SessionIndex, Subscriber, Subscription};
 
-/// Members of a chunk: changing the set moves no more than this many.
+/// Members per chunk, which bounds the elements that one change moves.
 const CHUNK: usize = 256;
 
-/// Identifiers from here on are kept apart.
+/// Subscription identifiers from this value on are stored separately.
 const WIDE: u32 = 0xff_ffff;
 
 /// A set of subscribers, one for each session, 8 bytes each, in ascending order of sessions.
@@ -41,27 +41,27 @@ impl Subscribers {
 
     /// The subscription of `session`.
     pub(crate) fn find(&self, session: SessionIndex) -> Option<Subscription> {
-        let (chunk, place) = self.search(session);
-        let stored = self.chunks.get(chunk)?.get(place)?;
+        let (chunk, offset) = self.search(session);
+        let stored = self.chunks.get(chunk)?.get(offset)?;
         (stored.session == session.0).then(|| self.unpack(*stored).subscription)
     }
 
-    /// Adds a member, or replaces what it asked for; returns what it had.
+    /// Adds or updates a subscriber. Returns its previous options.
     pub(crate) fn insert(&mut self, member: Subscriber) -> Option<Subscription> {
         let old = self.find(member.session);
         let stored = self.pack(member);
-        let (chunk, place) = self.search(member.session);
+        let (chunk, offset) = self.search(member.session);
         self.persistent += usize::from(member.subscription.persistent);
         self.persistent -= usize::from(old.is_some_and(|old| old.persistent));
         if old.is_some() {
-            self.chunks[chunk][place] = stored;
+            self.chunks[chunk][offset] = stored;
             return old;
         }
         self.count += 1;
         if self.chunks.is_empty() {
             self.chunks.push(Vec::new());
         }
-        self.chunks[chunk].insert(place, stored);
+        self.chunks[chunk].insert(offset, stored);
         if self.chunks[chunk].len() > CHUNK {
             let upper = self.chunks[chunk].split_off(CHUNK / 2);
             self.chunks.insert(chunk + 1, upper);
@@ -69,12 +69,12 @@ impl Subscribers {
         None
     }
 
-    /// Takes `session` out; returns what it had.
+    /// Removes a subscriber and returns its options.
     pub(crate) fn remove(&mut self, session: SessionIndex) -> Option<Subscription> {
         let old = self.find(session)?;
-        let (chunk, place) = self.search(session);
+        let (chunk, offset) = self.search(session);
         let members = &mut self.chunks[chunk];
-        members.remove(place);
+        members.remove(offset);
         if members.is_empty() {
             self.chunks.remove(chunk);
         } else if members.len() * 4 < members.capacity() {
@@ -94,7 +94,7 @@ impl Subscribers {
             .map(|stored| self.unpack(*stored))
     }
 
-    /// The chunk and the place in it where `session` is or belongs.
+    /// The chunk and offset at which `session` is, or would be inserted.
     fn search(&self, session: SessionIndex) -> (usize, usize) {
         let behind = |chunk: &Vec<Stored>| chunk[0].session <= session.0;
         let chunk = self.chunks.partition_point(behind).saturating_sub(1);

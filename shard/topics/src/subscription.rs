@@ -6,7 +6,7 @@ use wire_message::Qos;
 
 /// The index of a session in its shard's table.
 ///
-/// Without generation: a session takes its subscriptions out before its place is given away.
+/// It needs no generation, because a session's subscriptions are removed before its slot is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionIndex(pub u32);
 
@@ -27,8 +27,7 @@ pub enum RetainHandling {
     Never = 2,
 }
 
-/// What a session asked for with a filter, and what it was granted. Copied by value; stored in 1
-/// byte plus the identifier.
+/// The granted options of a subscription, stored in 1 byte plus the identifier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -43,7 +42,7 @@ pub struct Subscription {
     pub retain_as_published: bool,
     /// When retained messages are sent.
     pub retain_handling: RetainHandling,
-    /// Taken with `$exclusive/`: a claim at the topic's owner goes with it.
+    /// Whether it is an `$exclusive/` subscription, with a claim at the topic's owner.
     pub exclusive: bool,
     /// Its session is stored: acknowledgements wait for it, see [`crate::Mark::Persistent`].
     pub persistent: bool,
@@ -54,9 +53,9 @@ pub struct Subscription {
 /// A session and its subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Subscriber {
-    /// Who.
+    /// The session.
     pub session: SessionIndex,
-    /// What it asked for.
+    /// The subscription options.
     pub subscription: Subscription,
 }
 
@@ -108,7 +107,7 @@ pub(crate) const fn is_persistent(options: u8) -> bool {
     options & 128 != 0
 }
 
-/// What every byte of options stands for: a delivery reads it at once.
+/// A lookup table for unpacking options on the delivery path.
 static UNPACKED: [Subscription; 256] = {
     let mut unpacked = [Subscription::unpack_options(0); 256];
     let mut options = 0_u8;

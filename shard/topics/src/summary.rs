@@ -1,10 +1,11 @@
-//! What all shards know of a bucket without asking its owner.
+//! A bucket's interest summary, which shards read without querying its owner.
 
 use wire_message::ShardId;
 
 use crate::{BUCKETS, Bucket};
 
-/// Which shards want any filter of a bucket. It may name more than there are: it narrows only when the bucket is empty.
+/// A superset of the shards with interest in a bucket. It shrinks only when the bucket becomes
+/// empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Summary {
     #[default]
@@ -16,7 +17,7 @@ pub(crate) enum Summary {
 }
 
 impl Summary {
-    /// That of both together.
+    /// The union of two summaries.
     #[inline]
     pub(crate) fn join(self, other: Self) -> Self {
         match (self, other) {

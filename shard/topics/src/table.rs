@@ -1,18 +1,17 @@
 //! A hash table from 32 bits of hash to 32-bit values.
 
-/// Segments, each a table of its own, so that growing stops the shard for a small part of it only.
+/// The hash bits that select a segment. Segments resize independently, which keeps pauses short.
 const SEGMENT_BITS: u32 = 6;
 
 /// Slots in a bucket: a cache line.
 const WIDTH: usize = 8;
 
-/// A multimap from 32-bit hashes to values, which are not 0.
+/// A multimap from 32-bit hashes to non-zero values.
 ///
-/// Buckets of a cache line, in which all hashes are compared at once: a look-up is one line and no
-/// branch that depends on chance, so the processor goes on to the next look-up while it waits for
-/// memory. A full bucket runs over into the next ones. There may be any number of buckets, so a
-/// segment grows by a quarter and is 60 to 75 % full. Equal hashes of different texts are one key to
-/// the table; who uses it knows what follows.
+/// Each bucket is one cache line, whose hashes are compared at once. A lookup has no unpredictable
+/// branch, so the CPU can overlap the memory accesses of several. A full bucket overflows into the
+/// following ones. The bucket count is arbitrary, so a segment grows by a quarter and stays 60 to
+/// 75 % full. Callers must resolve hash collisions.
 #[derive(Debug)]
 pub(crate) struct Table {
     segments: Box<[Segment; 1 << SEGMENT_BITS]>,
@@ -21,9 +20,9 @@ pub(crate) struct Table {
 #[derive(Clone, Debug)]
 struct Segment {
     buckets: Vec<Bucket>,
-    /// A hash of another segment: stands in empty slots, so that no look-up finds them.
+    /// Marks empty slots. It is a hash of another segment, so no lookup matches it.
     vacant: u32,
-    /// Buckets in which a hash may have its home; behind them stand some more to run over into.
+    /// The number of home buckets. A few overflow buckets follow them.
     homes: u32,
     used: u32,
 }
@@ -72,7 +71,7 @@ impl Table {
         }
     }
 
-    /// The first value of `hash` for which `test` says something.
+    /// The first `Some` that `test` returns for a value of `hash`.
     pub(crate) fn find<R>(&self, hash: u32, mut test: impl FnMut(u32) -> Option<R>) -> Option<R> {
         let mut found = None;
         self.each(hash, |value| {
@@ -83,10 +82,10 @@ impl Table {
         found
     }
 
-    /// Calls `take` with hashes from `from` on and their values, in no order: about as many as `count` buckets hold.
-    /// Returns the hash to go on from, `None` at the end.
+    /// Visits about `count` buckets of entries with hashes of at least `from`, unordered. Returns
+    /// the next cursor, or `None` at the end.
     ///
-    /// Who goes on to the end gets once what was there all the time, whatever else came and went meanwhile.
+    /// A full scan visits each entry that exists throughout exactly once, despite other changes.
     pub(crate) fn walk(
         &self,
         from: u32,
@@ -108,7 +107,7 @@ impl Table {
                     take(*hash, *value);
                 }
             }
-            // What has its home before the end may have run over it.
+            // Entries in range may have overflowed past `end`.
             if place + 1 >= end && !bucket.is_full() {
                 break;
             }
@@ -116,19 +115,19 @@ impl Table {
         (!is_last).then_some(next)
     }
 
-    /// Adds a value; the same one may not be there.
+    /// Inserts a value, which must not be present.
     pub(crate) fn insert(&mut self, hash: u32, value: u32) {
         self.segments[segment_of(hash)].insert(hash, value);
     }
 
-    /// Puts the value `to` in the place of `from`, which must be there.
+    /// Replaces the value `from`, which must be present, with `to`.
     pub(crate) fn replace(&mut self, hash: u32, from: u32, to: u32) {
         let segment = &mut self.segments[segment_of(hash)];
         let (place, slot) = segment.find(hash, from);
         segment.buckets[place].values[slot] = to;
     }
 
-    /// Takes a value out; it must be there.
+    /// Removes a value, which must be present.
     pub(crate) fn remove(&mut self, hash: u32, value: u32) {
         self.segments[segment_of(hash)].remove(hash, value);
     }
@@ -177,14 +176,14 @@ impl Bucket {
 }
 
 impl Segment {
-    /// The bucket where a hash belongs.
+    /// The home bucket of a hash.
     #[inline]
     fn home(&self, hash: u32) -> usize {
         let rest = u64::from(hash << SEGMENT_BITS);
         ((rest * u64::from(self.homes)) >> 32) as usize
     }
 
-    /// The lowest hash, without the bits of the segment, that has its home at `place` or behind it.
+    /// The lowest hash, without the segment bits, whose home bucket is at least `place`.
     fn first_hash(&self, place: usize) -> Option<u32> {
         if place >= self.homes as usize {
             return None;
@@ -217,7 +216,7 @@ impl Segment {
         true
     }
 
-    /// The bucket and the slot of a value that is there.
+    /// The bucket and slot of a value, which must be present.
     fn find(&self, hash: u32, value: u32) -> (usize, usize) {
         let mut place = self.home(hash);
         loop {
@@ -247,8 +246,8 @@ impl Segment {
         }
     }
 
-    /// Brings back what ran over from `hole` or a bucket before it, so that a bucket with room still
-    /// means that nothing ran over it.
+    /// Shifts overflowed entries back into `hole`, so that a bucket with a free slot still ends a
+    /// probe.
     fn refill(&mut self, mut hole: usize) {
         let mut place = hole + 1;
         while place < self.buckets.len() {
@@ -275,7 +274,7 @@ impl Segment {
         }
     }
 
-    /// Puts the slots of `old` into `count` new buckets; false if they run over the end.
+    /// Rehashes `old` into `count` new buckets. Returns false if they overflow at the end.
     fn fill(&mut self, old: &[Bucket], count: usize) -> bool {
         self.buckets = vec![Bucket::empty(self.vacant); count];
         old.iter().all(|bucket| {
@@ -336,7 +335,7 @@ mod tests {
     }
 
     proptest! {
-        /// A walk sees once what was there from its begin to its end, a few buckets at a time.
+        /// An incremental scan visits each unchanged entry exactly once.
         #[test]
         fn a_walk_survives_changes(
             steps in prop::collection::vec((0..400_u32, 1..3_u32), 0..900),

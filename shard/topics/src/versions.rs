@@ -1,4 +1,4 @@
-//! The versions of a shard's own index: when a cached list of matches is stale.
+//! Version counters of a shard's index, which invalidate cached local matches.
 
 use wire_message::{FilterRef, Seed};
 
@@ -24,14 +24,14 @@ impl DepthCounts {
         self.set
     }
 
-    /// A filter with a key at `depth` comes; true if it is the first there.
+    /// Counts a filter at `depth`. Returns true if it is the first.
     pub(crate) fn add(&mut self, depth: usize) -> bool {
         self.counts[depth] += 1;
         self.set.insert(depth);
         self.counts[depth] == 1
     }
 
-    /// A filter with a key at `depth` goes; true if it was the last there.
+    /// Removes a filter at `depth`. Returns true if it was the last.
     pub(crate) fn remove(&mut self, depth: usize) -> bool {
         self.counts[depth] -= 1;
         if self.counts[depth] == 0 {
@@ -41,7 +41,7 @@ impl DepthCounts {
     }
 }
 
-/// What [`crate::Epochs`] is among shards, for the filters of one: plain counters by key.
+/// The shard-local counterpart of [`crate::Epochs`], with non-atomic counters.
 #[derive(Debug)]
 pub(crate) struct Versions {
     seed: Seed,
@@ -65,7 +65,7 @@ impl Versions {
         self.depths.set()
     }
 
-    /// A filter came.
+    /// Records an added filter.
     pub(crate) fn add(&mut self, filter: FilterRef<'_>) {
         if let FilterKey::Prefix(_, depth) = filter_key(filter, self.seed) {
             self.common = self.common.wrapping_add(self.depths.add(depth).into());
@@ -73,7 +73,7 @@ impl Versions {
         self.change(filter);
     }
 
-    /// A filter is gone.
+    /// Records a removed filter.
     pub(crate) fn remove(&mut self, filter: FilterRef<'_>) {
         if let FilterKey::Prefix(_, depth) = filter_key(filter, self.seed) {
             self.common = self.common.wrapping_add(self.depths.remove(depth).into());
@@ -81,7 +81,7 @@ impl Versions {
         self.change(filter);
     }
 
-    /// What a filter leads to changed.
+    /// Records a change to a filter's subscribers.
     pub(crate) fn change(&mut self, filter: FilterRef<'_>) {
         match filter_key(filter, self.seed) {
             FilterKey::Everywhere => self.common = self.common.wrapping_add(1),

@@ -29,7 +29,7 @@ pub(crate) struct Authorizer {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DeferringPolicy {
     policy_version: u32,
-    pub(crate) edition: u64,
+    pub(crate) acl_version: u64,
     cache_generation: u32,
 }
 
@@ -49,15 +49,21 @@ impl Authorizer {
         &*self.policy
     }
 
-    /// Why a tenant's client has to go, judged by the ID of its session: operators see that one, and ban it.
-    pub(crate) fn expels_session(
+    /// Checks a tenant's client against bans by its session ID, which is the ID that operators see.
+    pub(crate) fn session_disconnect_reason(
         &self,
-        who: &Principal<'_>,
+        principal: &Principal<'_>,
         session: &ClientId,
         now: UnixMillis,
     ) -> Option<ReasonCode> {
-        let client = Some(session.as_str()).filter(|client| *client != who.client)?;
-        self.policy.expels(&Principal { client, ..*who }, now)
+        let client = Some(session.as_str()).filter(|client| *client != principal.client)?;
+        self.policy.disconnect_reason(
+            &Principal {
+                client,
+                ..*principal
+            },
+            now,
+        )
     }
 
     pub(crate) const fn cache_mut(&mut self) -> &mut AclCache {
@@ -93,11 +99,11 @@ impl Authorizer {
         }
     }
 
-    /// What to keep with a request to the control plane, for [`Self::is_current`].
+    /// The version to store with a request to the control plane, for [`Self::is_current`].
     pub(crate) fn version(&self) -> DeferringPolicy {
         DeferringPolicy {
             policy_version: self.policy_version,
-            edition: self.policy.edition(),
+            acl_version: self.policy.acl_version(),
             cache_generation: self.cache_generation,
         }
     }
@@ -106,12 +112,15 @@ impl Authorizer {
     /// faster than the backend answers would have it repeated for ever.
     pub(crate) fn is_current<'i>(
         &self,
-        asked_by: DeferringPolicy,
-        who: &Principal<'_>,
-        mut intents: impl Iterator<Item = AclAction<'i>>,
+        deferred_by: DeferringPolicy,
+        principal: &Principal<'_>,
+        mut actions: impl Iterator<Item = AclAction<'i>>,
     ) -> bool {
-        let keeps = |intent| self.policy.keeps(asked_by.edition, who, &intent);
-        asked_by == self.version()
-            || asked_by.cache_generation == self.cache_generation && intents.all(keeps)
+        let is_valid = |action| {
+            self.policy
+                .is_still_valid(deferred_by.acl_version, principal, &action)
+        };
+        deferred_by == self.version()
+            || deferred_by.cache_generation == self.cache_generation && actions.all(is_valid)
     }
 }

@@ -8,14 +8,14 @@ use super::{Access, AclAction, AclRules, AuthDecision, CredentialKind, Permissio
 /// A policy that defers to the control plane.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExternalAccess {
-    /// Who may connect; anybody otherwise.
+    /// Whether to defer authentication. If not, all clients may connect.
     pub connecting: bool,
-    /// What clients may do; everything otherwise.
+    /// Whether to defer authorization. If not, all actions are allowed.
     pub acting: bool,
 }
 
 impl AclRules for ExternalAccess {
-    fn permit(&self, _who: &Principal<'_>, _intent: &AclAction<'_>) -> Permission {
+    fn permit(&self, _principal: &Principal<'_>, _action: &AclAction<'_>) -> Permission {
         if self.acting {
             Permission::Undecided
         } else {
@@ -25,15 +25,19 @@ impl AclRules for ExternalAccess {
 }
 
 impl Access for ExternalAccess {
-    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         if self.connecting {
-            AuthDecision::Ask
+            AuthDecision::Defer
         } else {
             AuthDecision::Accept
         }
     }
 
-    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(
+        &self,
+        _principal: &Principal<'_>,
+        _now: UnixMillis,
+    ) -> Option<ReasonCode> {
         None
     }
 
@@ -41,7 +45,7 @@ impl Access for ExternalAccess {
         !self.acting
     }
 
-    fn proves_names(&self) -> bool {
+    fn authenticates_usernames(&self) -> bool {
         self.connecting
     }
 }
@@ -51,17 +55,21 @@ impl Access for ExternalAccess {
 pub struct Closed;
 
 impl AclRules for Closed {
-    fn permit(&self, _who: &Principal<'_>, _intent: &AclAction<'_>) -> Permission {
+    fn permit(&self, _principal: &Principal<'_>, _action: &AclAction<'_>) -> Permission {
         Permission::Deny
     }
 }
 
 impl Access for Closed {
-    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         AuthDecision::Refuse(ReasonCode::NotAuthorized)
     }
 
-    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(
+        &self,
+        _principal: &Principal<'_>,
+        _now: UnixMillis,
+    ) -> Option<ReasonCode> {
         Some(ReasonCode::NotAuthorized)
     }
 
@@ -75,17 +83,21 @@ impl Access for Closed {
 pub struct Open;
 
 impl AclRules for Open {
-    fn permit(&self, _who: &Principal<'_>, _intent: &AclAction<'_>) -> Permission {
+    fn permit(&self, _principal: &Principal<'_>, _action: &AclAction<'_>) -> Permission {
         Permission::Allow
     }
 }
 
 impl Access for Open {
-    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         AuthDecision::Accept
     }
 
-    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(
+        &self,
+        _principal: &Principal<'_>,
+        _now: UnixMillis,
+    ) -> Option<ReasonCode> {
         None
     }
 

@@ -5,7 +5,7 @@ use core::hash::BuildHasher as _;
 use shard_table::Recent;
 use wire_message::{Instant, Seed};
 
-use super::NEVER_JUDGED;
+use super::NEVER_AUTHORIZED;
 use super::policy::{Access, AclAction, Permission};
 use super::transport_info::PeerAddress;
 use crate::key::ConnectionKey;
@@ -15,38 +15,38 @@ use crate::limits::DECISIONS_MAX;
 #[derive(Debug)]
 pub(crate) struct AclCache {
     seed: Seed,
-    /// By the hash of what was asked.
+    /// Decisions by the hash of their request.
     recent: Recent<u64, Decision>,
-    /// How many of them were noted lately about each connection.
-    shares: Recent<ConnectionKey, Share>,
-    /// As many as are remembered about one connection: see [`Access::decisions_max`].
-    share_max: u32,
-    /// Which rights hold: see [`Access::edition`].
-    edition: u64,
-    /// Whether some may have been said under earlier ones.
+    /// The number of recently cached decisions per connection.
+    quotas: Recent<ConnectionKey, Quota>,
+    /// The limit per connection: see [`Access::decisions_max`].
+    quota_max: u32,
+    /// The current [`Access::acl_version`].
+    acl_version: u64,
+    /// Whether the cache may hold decisions of an earlier version.
     has_earlier: bool,
 }
 
-/// A connection and where its client is: what was said about it elsewhere is not said here.
-type Whose = (ConnectionKey, PeerAddress);
+/// A connection and its peer address. A decision is valid for that address only.
+type Requester = (ConnectionKey, PeerAddress);
 
-/// What was asked, but for the topic: whose right, from which address, and everything else.
-type Question = (ConnectionKey, u128, u8);
+/// A request without its topic: connection, IP address, and action flags.
+type RequestKey = (ConnectionKey, u128, u8);
 
 /// The number of decisions cached for one connection, and until when they count.
 #[derive(Clone, Copy, Debug)]
-struct Share {
+struct Quota {
     count: u32,
     until: Instant,
 }
 
 #[derive(Debug)]
 struct Decision {
-    question: Question,
+    request_key: RequestKey,
     topic: Box<str>,
     permission: Permission,
     until: Instant,
-    edition: u64,
+    acl_version: u64,
 }
 
 impl AclCache {
@@ -54,22 +54,22 @@ impl AclCache {
         Self {
             seed,
             recent: Recent::new(DECISIONS_MAX, seed),
-            shares: Recent::new(DECISIONS_MAX, seed),
-            share_max: access.decisions_max(),
-            edition: access.edition(),
+            quotas: Recent::new(DECISIONS_MAX, seed),
+            quota_max: access.decisions_max(),
+            acl_version: access.acl_version(),
             has_earlier: false,
         }
     }
 
-    /// Other rights hold from now on. What was said before is good for nothing until [`Self::renew`] says otherwise; if nobody
-    /// counts editions, or goes back to an earlier one, it is forgotten.
+    /// Switches to a new policy. Decisions of earlier versions are unusable until [`Self::renew`]
+    /// revalidates them. An unversioned policy or a lower version clears the cache.
     pub(super) fn change(&mut self, access: &dyn Access) {
-        let edition = access.edition();
-        self.share_max = access.decisions_max();
-        if edition == 0 || edition < self.edition {
+        let acl_version = access.acl_version();
+        self.quota_max = access.decisions_max();
+        if acl_version == 0 || acl_version < self.acl_version {
             self.clear(access);
-        } else if edition > self.edition {
-            self.edition = edition;
+        } else if acl_version > self.acl_version {
+            self.acl_version = acl_version;
             self.has_earlier = !self.recent.is_empty();
         }
     }
@@ -78,44 +78,47 @@ impl AclCache {
         *self = Self::new(self.seed, access);
     }
 
-    /// Forgets what was said about a connection. Looks at all that there is, which takes a millisecond at the most.
+    /// Invalidates a connection's decisions. Scans the whole cache, which takes at most a
+    /// millisecond.
     pub(super) fn forget(&mut self, connection: ConnectionKey) {
         let decisions = self.recent.values_mut();
-        for decision in decisions.filter(|decision| decision.question.0 == connection) {
-            (decision.until, decision.edition) = (Instant::ZERO, NEVER_JUDGED);
+        for decision in decisions.filter(|decision| decision.request_key.0 == connection) {
+            (decision.until, decision.acl_version) = (Instant::ZERO, NEVER_AUTHORIZED);
         }
     }
 
-    /// Whether something may have been said under earlier rights.
+    /// Whether the cache may hold decisions of an earlier version.
     pub(crate) const fn has_earlier(&self) -> bool {
         self.has_earlier
     }
 
-    /// Under which earlier rights something was said about the same, if it was.
-    pub(crate) fn earlier(&mut self, whose: Whose, intent: &AclAction<'_>) -> Option<u64> {
-        let edition = self.said(whose, intent, self.hash(intent))?.edition;
-        (edition < self.edition).then_some(edition)
+    /// The version of the cached decision for this action, if it is older than the current one.
+    pub(crate) fn earlier(&mut self, requester: Requester, action: &AclAction<'_>) -> Option<u64> {
+        let acl_version = self
+            .entry(requester, action, self.hash(action))?
+            .acl_version;
+        (acl_version < self.acl_version).then_some(acl_version)
     }
 
-    /// What was said about the same holds under these rights, too.
-    pub(crate) fn renew(&mut self, whose: Whose, intent: &AclAction<'_>) {
-        let edition = self.edition;
-        if let Some(decision) = self.said(whose, intent, self.hash(intent)) {
-            decision.edition = edition;
+    /// Marks the cached decision for this action as valid under the current version.
+    pub(crate) fn renew(&mut self, requester: Requester, action: &AclAction<'_>) {
+        let acl_version = self.acl_version;
+        if let Some(decision) = self.entry(requester, action, self.hash(action)) {
+            decision.acl_version = acl_version;
         }
     }
 
-    /// What was said about the same and still holds.
+    /// The cached decision for this action, unless it is expired or stale.
     pub(crate) fn find(
         &mut self,
-        whose: Whose,
-        intent: &AclAction<'_>,
+        requester: Requester,
+        action: &AclAction<'_>,
         now: Instant,
     ) -> Option<Permission> {
-        self.find_hashed(whose, intent, self.hash(intent), now)
+        self.find_hashed(requester, action, self.hash(action), now)
     }
 
-    /// The same for those who know the hash of the topic.
+    /// Like [`Self::find`], with a precomputed topic hash.
     #[expect(
         clippy::inline_always,
         reason = "the call would take 20 of 150 instructions"
@@ -123,25 +126,25 @@ impl AclCache {
     #[inline(always)]
     pub(crate) fn find_hashed(
         &mut self,
-        whose: Whose,
-        intent: &AclAction<'_>,
+        requester: Requester,
+        action: &AclAction<'_>,
         hash: u64,
         now: Instant,
     ) -> Option<Permission> {
         if self.recent.is_empty() {
             return None;
         }
-        let edition = self.edition;
-        let decision = self.said(whose, intent, hash)?;
-        let holds = decision.until > now && decision.edition == edition;
-        holds.then_some(decision.permission)
+        let acl_version = self.acl_version;
+        let decision = self.entry(requester, action, hash)?;
+        let is_valid = decision.until > now && decision.acl_version == acl_version;
+        is_valid.then_some(decision.permission)
     }
 
-    /// Keeps what was said until then.
+    /// Caches a decision that expires at `until`.
     pub(crate) fn note(
         &mut self,
-        whose: Whose,
-        intent: &AclAction<'_>,
+        requester: Requester,
+        action: &AclAction<'_>,
         permission: Permission,
         until: Instant,
         now: Instant,
@@ -149,61 +152,67 @@ impl AclCache {
         if until <= now {
             return;
         }
-        let question = question(whose, intent);
+        let request_key = request_key(requester, action);
         let decision = Decision {
-            question,
-            topic: intent.topic().into(),
+            request_key,
+            topic: action.topic().into(),
             permission,
             until,
-            edition: self.edition,
+            acl_version: self.acl_version,
         };
-        let place = self.place(self.hash(intent), question);
-        let is_known = self.recent.find(place).is_some();
-        if is_known || self.has_share(whose.0, until, now) {
-            self.recent.insert(place, decision);
+        let slot = self.slot(self.hash(action), request_key);
+        let is_known = self.recent.find(slot).is_some();
+        if is_known || self.charge_quota(requester.0, until, now) {
+            self.recent.insert(slot, decision);
         }
     }
 
-    /// Whether one more may be noted about a connection, and counts it.
-    fn has_share(&mut self, connection: ConnectionKey, until: Instant, now: Instant) -> bool {
-        let share = self.shares.find(connection);
-        match share.filter(|share| share.until > now) {
-            Some(share) if share.count >= self.share_max => false,
-            Some(share) => {
-                share.count += 1;
+    /// Charges one decision to the connection's quota. Returns false if the quota is exhausted.
+    fn charge_quota(&mut self, connection: ConnectionKey, until: Instant, now: Instant) -> bool {
+        let quota = self.quotas.find(connection);
+        match quota.filter(|quota| quota.until > now) {
+            Some(quota) if quota.count >= self.quota_max => false,
+            Some(quota) => {
+                quota.count += 1;
                 true
             }
             None => {
-                self.shares.insert(connection, Share { count: 1, until });
+                self.quotas.insert(connection, Quota { count: 1, until });
                 true
             }
         }
     }
 
-    /// Where a decision is; a client whose address changes has the next one in the same place.
+    /// The table key. It omits the address, so that after an address change the new decision
+    /// replaces the old one.
     #[inline]
-    fn place(&self, hash: u64, (connection, _, rest): Question) -> u64 {
+    fn slot(&self, hash: u64, (connection, _, rest): RequestKey) -> u64 {
         self.seed.hash_one((hash, connection, rest))
     }
 
-    /// What was said about the same at whatever time; `hash` is that of the topic.
+    /// The entry for this action, even if expired or stale. `hash` is the topic hash.
     #[expect(clippy::inline_always, reason = "as above")]
     #[inline(always)]
-    fn said(&mut self, whose: Whose, intent: &AclAction<'_>, hash: u64) -> Option<&mut Decision> {
-        let question = question(whose, intent);
-        let decision = self.recent.find(self.place(hash, question))?;
-        // Hashes can be the same.
-        let is_same = decision.question == question && *decision.topic == *intent.topic();
+    fn entry(
+        &mut self,
+        requester: Requester,
+        action: &AclAction<'_>,
+        hash: u64,
+    ) -> Option<&mut Decision> {
+        let request_key = request_key(requester, action);
+        let decision = self.recent.find(self.slot(hash, request_key))?;
+        // Guard against hash collisions.
+        let is_same = decision.request_key == request_key && *decision.topic == *action.topic();
         is_same.then_some(decision)
     }
 
-    fn hash(&self, intent: &AclAction<'_>) -> u64 {
-        self.seed.hash(intent.topic().as_bytes())
+    fn hash(&self, action: &AclAction<'_>) -> u64 {
+        self.seed.hash(action.topic().as_bytes())
     }
 }
 
-fn question((connection, address): Whose, intent: &AclAction<'_>) -> Question {
-    let rest = match intent {
+fn request_key((connection, address): Requester, action: &AclAction<'_>) -> RequestKey {
+    let rest = match action {
         AclAction::Publish { qos, retain, .. } => qos.bits() | u8::from(*retain) << 2,
         AclAction::Subscribe { qos, .. } => qos.bits() | 1 << 3,
     };
@@ -227,22 +236,31 @@ mod tests {
         }
     }
 
-    /// Rights of one client that are remembered.
+    /// A policy with the given cache limit per client.
     #[derive(Debug)]
-    struct Most(u32);
+    struct Limited(u32);
 
-    impl AclRules for Most {
-        fn permit(&self, _who: &Principal<'_>, _intent: &AclAction<'_>) -> Permission {
+    impl AclRules for Limited {
+        fn permit(&self, _principal: &Principal<'_>, _action: &AclAction<'_>) -> Permission {
             Permission::Undecided
         }
     }
 
-    impl Access for Most {
-        fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+    impl Access for Limited {
+        fn authenticate(
+            &self,
+            _: &Principal<'_>,
+            _: CredentialKind,
+            _: UnixMillis,
+        ) -> AuthDecision {
             AuthDecision::Accept
         }
 
-        fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+        fn disconnect_reason(
+            &self,
+            _principal: &Principal<'_>,
+            _now: UnixMillis,
+        ) -> Option<ReasonCode> {
             None
         }
 
@@ -254,25 +272,25 @@ mod tests {
             self.0
         }
 
-        fn edition(&self) -> u64 {
+        fn acl_version(&self) -> u64 {
             1
         }
     }
 
-    fn from(index: u64) -> Whose {
+    fn from(index: u64) -> Requester {
         let address = core::net::SocketAddr::from(([192, 0, 2, 1], 5));
         (ConnectionKey::from_bits(index), address.into())
     }
 
     #[test]
-    fn a_client_with_very_many_topics_has_nobody_forgotten() {
-        let mut decisions = AclCache::new(Seed(1), &Most(100));
+    fn a_client_with_many_topics_evicts_no_other_client() {
+        let mut decisions = AclCache::new(Seed(1), &Limited(100));
         let [greedy, other] = [1, 2].map(from);
         let now = Instant::from_secs(1);
-        let mut note = |whose, topic: &str, now| {
-            let lasts = core::time::Duration::from_mins(1);
-            decisions.note(whose, &on(topic), Permission::Allow, now + lasts, now);
-            decisions.find(whose, &on(topic), now).is_some()
+        let mut note = |requester, topic: &str, now| {
+            let ttl = core::time::Duration::from_mins(1);
+            decisions.note(requester, &on(topic), Permission::Allow, now + ttl, now);
+            decisions.find(requester, &on(topic), now).is_some()
         };
         assert!(note(other, "a", now));
         let topics = 2 * DECISIONS_MAX;
@@ -280,26 +298,26 @@ mod tests {
         assert_eq!(known.count(), 100);
         assert!(
             note(greedy, "b", Instant::from_secs(61)),
-            "the others hold no longer"
+            "the earlier decisions have expired"
         );
         assert!(decisions.find(other, &on("a"), now).is_some());
     }
 
     #[test]
-    fn what_is_known_of_one_client_can_be_forgotten() {
-        let mut decisions = AclCache::new(Seed(1), &Most(2));
+    fn the_decisions_of_one_client_can_be_invalidated() {
+        let mut decisions = AclCache::new(Seed(1), &Limited(2));
         let (now, until) = (Instant::from_secs(1), Instant::from_secs(9));
-        for (whose, topic) in [(1, "a"), (1, "b"), (2, "a")] {
-            decisions.note(from(whose), &on(topic), Permission::Allow, until, now);
+        for (requester, topic) in [(1, "a"), (1, "b"), (2, "a")] {
+            decisions.note(from(requester), &on(topic), Permission::Allow, until, now);
         }
         decisions.forget(from(1).0);
-        let mut known = |whose, topic| decisions.find(from(whose), &on(topic), now);
+        let mut known = |requester, topic| decisions.find(from(requester), &on(topic), now);
         assert_eq!((known(1, "a"), known(1, "b")), (None, None));
         assert_eq!(known(2, "a"), Some(Permission::Allow));
         assert_eq!(
             decisions.earlier(from(1), &on("a")),
-            Some(NEVER_JUDGED),
-            "nor does it hold on"
+            Some(NEVER_AUTHORIZED),
+            "it cannot be revalidated"
         );
         decisions.note(from(1), &on("a"), Permission::Deny, until, now);
         let known = decisions.find(from(1), &on("a"), now);

@@ -21,28 +21,28 @@ use crate::limits::DECISIONS_PER_CLIENT_MAX;
 pub struct Principal<'a> {
     /// Client id, without its tenant.
     pub client: &'a str,
-    /// What it calls itself, if anything.
+    /// The username that the client presented or was assigned.
     pub username: Option<&'a str>,
-    /// Whether it has proved to be that user. Anybody can call himself anything.
+    /// Whether the username is authenticated. A client can claim any name.
     pub is_user: bool,
-    /// The far end.
+    /// The client's IP address.
     pub address: IpAddr,
-    /// The listener it came through: `tcp:default`.
+    /// The listener's name, such as `tcp:default`.
     pub listener: &'a str,
-    /// The zone of that listener; empty: none.
+    /// The name of the listener's zone, or empty.
     pub zone: &'a str,
-    /// What its authentication brought, if anything.
+    /// The result of authentication, if any.
     pub grant: Option<&'a Grant>,
 }
 
 impl<'a> Principal<'a> {
-    /// What is known of the client under that name.
+    /// The value of a client attribute.
     #[must_use]
     pub fn attribute(&self, name: &str) -> Option<&'a str> {
         self.grant?.attributes.find(name)
     }
 
-    /// What its certificate says, if it has shown one.
+    /// The client certificate, if one was presented.
     #[must_use]
     pub fn certificate(&self) -> Option<&'a Certificate> {
         self.grant?.certificate.as_deref()
@@ -50,23 +50,23 @@ impl<'a> Principal<'a> {
 }
 
 /// What a client wants to do. Topics are those after rewriting, without mount point unless
-/// [`crate::Settings::rules_see_mounts`], and without `$delayed/<seconds>/`, `$share/<group>/`, `$queue/` or `$exclusive/`.
+/// [`crate::Settings::acl_sees_mountpoint`], and without `$delayed/<seconds>/`, `$share/<group>/`, `$queue/` or `$exclusive/`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclAction<'a> {
     /// Publish a message, or have it published as a will.
     Publish {
-        /// To which topic.
+        /// The topic name.
         topic: &'a str,
-        /// The message's.
+        /// The QoS of the message.
         qos: Qos,
-        /// Whether it is to be retained.
+        /// The RETAIN flag.
         retain: bool,
     },
     /// Subscribe.
     Subscribe {
-        /// To which topics; not checked for form.
+        /// The topic filter, not validated.
         filter: &'a str,
-        /// The highest wanted.
+        /// The requested maximum QoS.
         qos: Qos,
     },
 }
@@ -74,33 +74,33 @@ pub enum AclAction<'a> {
 /// An ACL decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
-    /// It may.
+    /// Allow the action.
     Allow,
-    /// It may not, and is told as far as its version can be.
+    /// Deny the action, and report that if the protocol version allows.
     Deny,
-    /// It may not, and has to go for having tried.
+    /// Deny the action and disconnect the client.
     Disconnect,
-    /// Somebody else decides.
+    /// Defer to the next authorization source.
     Undecided,
 }
 
 /// The kind of credentials that a connecting client presents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CredentialKind {
-    /// Its transport has proved a name of it, and there is a password besides.
+    /// Both a transport identity and a password.
     Both,
-    /// No password; a user name alone proves nothing.
+    /// No credentials. A username alone does not count.
     Nothing,
-    /// A password, or whatever stands in its place.
+    /// A password, or a token in the password field.
     Password,
-    /// Its transport has proved a name of it, as by a certificate.
+    /// An identity authenticated by the transport, such as a client certificate.
     Transport,
 }
 
 impl CredentialKind {
-    /// What comes with CONNECT and what came before it.
-    pub(crate) const fn new(has_password: bool, is_introduced: bool) -> Self {
-        match (has_password, is_introduced) {
+    /// Classifies the credentials from CONNECT and from the transport.
+    pub(crate) const fn new(has_password: bool, has_transport_identity: bool) -> Self {
+        match (has_password, has_transport_identity) {
             (true, true) => Self::Both,
             (true, false) => Self::Password,
             (false, true) => Self::Transport,
@@ -112,65 +112,84 @@ impl CredentialKind {
 /// Whether a client may connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthDecision {
-    /// It may.
+    /// Accept the client.
     Accept,
-    /// The control side decides; the connection waits.
-    Ask,
-    /// It may not, for this reason.
+    /// Defer to the control plane. The connection waits.
+    Defer,
+    /// Refuse the client with this reason code.
     Refuse(ReasonCode),
 }
 
-/// Rules for what clients may do. A decision takes no lock, allocates nothing and does not wait.
+/// A set of ACL rules. Evaluation never locks, allocates or blocks.
 pub trait AclRules: fmt::Debug + Send + Sync {
-    /// Whether the client may do what it wants. The same question has the same answer each time.
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission;
+    /// Authorizes an action. The result is deterministic.
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission;
 
-    /// The same, and whether any rule was about it: if not, what holds for all the rest has decided.
-    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
-        (self.permit(who, intent), true)
+    /// Like [`Self::permit`], and also returns whether a rule matched. If none did, the decision is
+    /// the default.
+    fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+        (self.permit(principal, action), true)
     }
 }
 
 /// An immutable snapshot of the access policy, by which a shard decides without the control plane.
 pub trait Access: AclRules {
     /// Whether the client may connect.
-    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision;
+    fn authenticate(
+        &self,
+        principal: &Principal<'_>,
+        credentials: CredentialKind,
+        now: UnixMillis,
+    ) -> AuthDecision;
 
-    /// Why a client that is connected has to go, if it has to.
-    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode>;
+    /// The reason code with which to disconnect a connected client, or `None` if it may stay.
+    fn disconnect_reason(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode>;
 
-    /// Whether [`AclRules::permit`] allows everything to everybody, so that nobody need ask.
+    /// Whether [`AclRules::permit`] always allows, so that the check can be skipped.
     fn permits_all(&self) -> bool;
 
-    /// Whether clients can prove user names. Then one that nobody has proved has no place in a topic: it may be another's.
-    fn proves_names(&self) -> bool {
+    /// Whether usernames can be authenticated. If so, an unauthenticated username is never
+    /// substituted into a topic, because it may belong to another user.
+    fn authenticates_usernames(&self) -> bool {
         false
     }
 
-    /// Whether a listener has its gateway's own authenticator chain. Then its clients can prove user names too.
+    /// Whether a listener has its gateway's own authenticator chain, which authenticates usernames
+    /// too.
     fn has_own_chain(&self, _listener: &str) -> bool {
         false
     }
 
-    /// The number of its rights, which grows with each change of them; 0: nobody counts, and any change may concern
-    /// everybody.
-    fn edition(&self) -> u64 {
+    /// The ACL version, which increases with every change. 0 means unversioned: any change may
+    /// affect any client.
+    fn acl_version(&self) -> u64 {
         0
     }
 
-    /// How many answers of the control side about the rights of one client are remembered at the most.
+    /// The maximum number of control plane decisions cached per client.
     fn decisions_max(&self) -> u32 {
         DECISIONS_PER_CLIENT_MAX
     }
 
-    /// Whether what others said about this under an earlier edition holds still, because no change since then is about it.
-    fn keeps(&self, _edition: u64, _who: &Principal<'_>, _intent: &AclAction<'_>) -> bool {
+    /// Whether an external decision made under an earlier version is still valid, because no later
+    /// change affects this action.
+    fn is_still_valid(
+        &self,
+        _version: u64,
+        _principal: &Principal<'_>,
+        _action: &AclAction<'_>,
+    ) -> bool {
         false
     }
 
-    /// Whether the rule of this name has decided about an intent. For whoever watches the rule: it takes longer than
+    /// Whether the named rule decides this action. For tracing only: it is slower than
     /// [`AclRules::permit`], and may allocate.
-    fn rests_on(&self, _rule: &str, _who: &Principal<'_>, _intent: &AclAction<'_>) -> bool {
+    fn is_decided_by(
+        &self,
+        _rule: &str,
+        _principal: &Principal<'_>,
+        _action: &AclAction<'_>,
+    ) -> bool {
         false
     }
 }
@@ -178,39 +197,40 @@ pub trait Access: AclRules {
 /// The result of a successful authentication. The default is a client that may connect.
 #[derive(Clone, Debug, Default)]
 pub struct Grant {
-    /// The client is the user that it calls itself.
+    /// Whether the username is authenticated.
     pub is_user: bool,
-    /// What the client is called from here on, in place of what it calls itself; empty: nothing.
+    /// Overrides the username in CONNECT. An empty string removes it.
     pub username: Option<Box<str>>,
-    /// Stands in place of the client id in CONNECT. For a client of an isolated tenant, the shard puts its own ID here.
+    /// Overrides the client ID in CONNECT. For a client of an isolated tenant, the shard stores the
+    /// ID without the tenant here.
     pub client_id: Option<Box<str>>,
-    /// The client may do everything.
+    /// Whether the client bypasses the ACL.
     pub superuser: bool,
-    /// Rules of its own, asked before all others.
+    /// Per-client ACL rules, evaluated before all others.
     pub rules: Option<Arc<dyn AclRules>>,
-    /// When the client has to go.
+    /// When the credentials expire and the client is disconnected.
     pub expires_at: Option<UnixMillis>,
-    /// The method by which it may prove itself anew, if it has done so in several steps.
+    /// The enhanced authentication method, if one was used. Re-authentication must use it too.
     pub method: Option<Box<str>>,
-    /// What the client is told with it, in the words of that method.
+    /// The final Authentication Data to send to the client.
     pub answer: Option<Box<[u8]>>,
-    /// What its certificate says, for rules, and to be judged again. The shard adds it.
+    /// The client certificate, for ACL rules and rechecks. Set by the shard.
     pub certificate: Option<Arc<Certificate>>,
-    /// What is known of the client beside its names.
+    /// The client attributes.
     pub attributes: ClientAttributes,
-    /// Its place among the clients of its tenant, if it has one.
+    /// The client's connection slot in its tenant, if any.
     pub tenant: Option<Arc<TenantPermit>>,
 }
 
 impl Grant {
-    /// The ID that a client with this grant knows itself by, given that of its session.
+    /// The client ID without its tenant, given the session's ID.
     #[inline]
     pub(crate) fn own_id<'a>(grant: Option<&'a Self>, session: &'a str) -> &'a str {
         let own = grant.and_then(|grant| grant.client_id.as_deref());
         own.unwrap_or(session)
     }
 
-    /// `connect` with the user name that counts.
+    /// Returns `connect` with the effective username.
     pub(crate) fn apply<'a>(&'a self, connect: &Connect<'a>) -> Connect<'a> {
         let username = match self.username.as_deref() {
             None => connect.username,
@@ -227,12 +247,12 @@ impl Grant {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Granted {
     pub(crate) is_user: bool,
-    /// All of it, if there is more.
+    /// The full grant, if it holds more than `is_user`.
     pub(crate) more: Option<Arc<Grant>>,
 }
 
 impl Granted {
-    /// What is known of a client that nobody was asked about.
+    /// The grant of a client that was accepted without the control plane.
     pub(crate) fn of(certificate: Option<Arc<Certificate>>) -> Self {
         Self::from(Grant {
             certificate,
@@ -240,18 +260,18 @@ impl Granted {
         })
     }
 
-    /// `connect` with the user name that counts.
+    /// Returns `connect` with the effective username.
     pub(crate) fn apply<'a>(&'a self, connect: &Connect<'a>) -> Connect<'a> {
         let more = self.more.as_deref();
         more.map_or(*connect, |grant| grant.apply(connect))
     }
 
-    /// The id that the client has been given.
+    /// The client ID override, if any.
     pub(crate) fn client_id(&self) -> Option<&str> {
         self.more.as_ref()?.client_id.as_deref()
     }
 
-    /// The ID that the client knows itself by, given that of its session.
+    /// The client ID without its tenant, given the session's ID.
     pub(crate) fn own_id<'a>(&'a self, session: &'a ClientId) -> &'a str {
         Grant::own_id(self.more.as_deref(), session.as_str())
     }
@@ -261,12 +281,13 @@ impl Granted {
         Arc::make_mut(self.more.get_or_insert_default()).client_id = Some(client.as_str().into());
     }
 
-    /// What is known of the client under that name.
+    /// The value of a client attribute.
     pub(crate) fn attribute(&self, name: &str) -> Option<&str> {
         self.more.as_ref()?.attributes.find(name)
     }
 
-    /// Keeps what the client came with and does not prove anew: it has its place in the topics by that.
+    /// Carries over the fields that re-authentication must not change, because the client's topics
+    /// depend on them.
     pub(crate) fn keep(&mut self, before: &Grant) {
         let grant = Arc::make_mut(self.more.get_or_insert_default());
         grant.attributes.clone_from(&before.attributes);
@@ -302,7 +323,7 @@ impl<'a> AclAction<'a> {
         }
     }
 
-    /// The same, to be kept.
+    /// Converts to an owned request.
     pub(crate) fn to_request(self) -> AclRequest {
         match self {
             Self::Publish { topic, qos, retain } => AclRequest::Publish {
@@ -319,7 +340,7 @@ impl<'a> AclAction<'a> {
 }
 
 impl AclRequest {
-    /// The same, as rules see it.
+    /// Borrows the request as an action.
     #[must_use]
     pub fn intent(&self) -> AclAction<'_> {
         match self {
@@ -338,18 +359,18 @@ impl AclRequest {
 pub enum AclRequest {
     /// Publish a message, or have it published as a will.
     Publish {
-        /// To which topic.
+        /// The topic name.
         topic: Box<str>,
-        /// The message's.
+        /// The QoS of the message.
         qos: Qos,
-        /// Whether it is to be retained.
+        /// The RETAIN flag.
         retain: bool,
     },
     /// Subscribe.
     Subscribe {
-        /// To which topics.
+        /// The topic filter.
         filter: Box<str>,
-        /// The highest wanted.
+        /// The requested maximum QoS.
         qos: Qos,
     },
 }

@@ -5,16 +5,16 @@ use crate::metrics::Counters;
 /// Why a publish on a fast path was allowed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum DecisionReason {
-    /// Everybody may do everything: there is nothing to count.
+    /// The policy allows everything. Not counted.
     #[default]
-    Freedom,
-    /// No rule was about it.
+    Unrestricted,
+    /// No rule matched.
     NoMatch,
-    /// Somebody else had said so.
-    Remembered,
-    /// A rule.
+    /// A cached external decision.
+    Cached,
+    /// A rule matched.
     Rule,
-    /// The client may do everything.
+    /// The client is a superuser.
     Superuser,
 }
 
@@ -23,16 +23,17 @@ pub(crate) enum DecisionReason {
 pub(crate) struct DecisionCounts {
     pub(crate) allowed: u64,
     pub(crate) denied: u64,
-    /// By somebody else, who was asked.
+    /// Decided by the control plane after a cache miss.
     pub(crate) asked: u64,
-    /// By somebody else, who had been asked before.
+    /// Decided by the cache.
     pub(crate) remembered: u64,
     pub(crate) of_superuser: u64,
     pub(crate) unmatched: u64,
 }
 
 impl DecisionCounts {
-    /// What decided, for the column `authz_source`. Of a packet with several filters, the first that applies to any.
+    /// The value of the column `authz_source`. For a packet with several filters, the first source
+    /// that decided any of them.
     pub(crate) const fn source(self) -> &'static str {
         if self.of_superuser > 0 {
             "superuser"
@@ -49,8 +50,8 @@ impl DecisionCounts {
 }
 
 impl Counters {
-    /// Counts the wishes of a packet.
-    pub(crate) const fn count_rights(&mut self, decision_counts: DecisionCounts) {
+    /// Counts the ACL decisions of a packet.
+    pub(crate) const fn count_decisions(&mut self, decision_counts: DecisionCounts) {
         self.authorization_allow += decision_counts.allowed;
         self.authorization_deny += decision_counts.denied;
         self.authorization_cache_hit += decision_counts.remembered;
@@ -59,18 +60,18 @@ impl Counters {
         self.authorization_nomatch += decision_counts.unmatched;
     }
 
-    /// Counts so many simple publishes that were allowed.
+    /// Counts `count` allowed simple publishes.
     #[inline]
-    pub(crate) fn count_right(&mut self, basis: DecisionReason, count: u32) {
-        if matches!(basis, DecisionReason::Freedom) {
+    pub(crate) fn count_allowed(&mut self, reason: DecisionReason, count: u32) {
+        if matches!(reason, DecisionReason::Unrestricted) {
             return;
         }
         let count = u64::from(count);
         self.authorization_allow += count;
-        match basis {
+        match reason {
             DecisionReason::NoMatch => self.authorization_nomatch += count,
-            DecisionReason::Remembered => self.authorization_cache_hit += count,
-            DecisionReason::Freedom | DecisionReason::Rule => {}
+            DecisionReason::Cached => self.authorization_cache_hit += count,
+            DecisionReason::Unrestricted | DecisionReason::Rule => {}
             DecisionReason::Superuser => self.authorization_superuser += count,
         }
     }

@@ -7,35 +7,36 @@ use wire_mqtt::Connect;
 
 use super::tls_suite::TlsSuite;
 
-/// A client's identity according to its transport. Of use for CONNECT only, and gone after it.
+/// A client's identity according to its transport. Dropped once CONNECT is processed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransportInfo {
-    /// The client's address, if somebody else connected for it.
+    /// The client's real address, if it connected through a proxy.
     pub peer: Option<SocketAddr>,
-    /// Stands in place of the user name in CONNECT.
+    /// Overrides the username in CONNECT.
     pub username: Option<Box<str>>,
-    /// Stands in place of the client id in CONNECT.
+    /// Overrides the client ID in CONNECT.
     pub client_id: Option<Box<str>>,
-    /// The client's process, if it is on this machine and the kernel says so.
+    /// The peer credentials of a Unix socket.
     pub process: Option<PeerProcess>,
-    /// What it has shown, whether or not it is called by that.
+    /// The client certificate, whether or not a name is taken from it.
     pub certificate: Option<Arc<Certificate>>,
     /// The cipher suite, if the connection has TLS.
     pub tls: Option<TlsSuite>,
-    /// It is a web page from elsewhere, whose browser connects for it. If that is on this machine, the page is not: it counts as
-    /// being at no known address, `0.0.0.0`.
+    /// Whether the client is a cross-origin web page. If its browser runs on this machine, its
+    /// address counts as `0.0.0.0`, because the page itself is not local.
     pub is_foreign: bool,
 }
 
-/// What a client's verified certificate says of it. Empty: nothing.
+/// The fields of a verified client certificate. Unknown fields are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Certificate {
-    /// The common name of the subject; the identity of a client that has a shared key instead.
+    /// The subject's common name, or the identity of a PSK client.
     pub common_name: Box<str>,
-    /// The whole subject, as RFC 4514 writes it. Neither this nor what follows is known of clients whose TLS ends at a
-    /// proxy.
+    /// The subject in RFC 4514 format. This and the following fields are empty if a proxy
+    /// terminates TLS.
     pub subject: Box<str>,
-    /// The subject's alternative names: host names, mail addresses, addresses and URIs, without commas.
+    /// The subject alternative names: DNS names, email addresses, IP addresses and URIs. None
+    /// contains a comma.
     pub alternative_names: Box<[Box<str>]>,
     /// SHA-256 of the certificate, in hexadecimal digits.
     pub fingerprint: Box<str>,
@@ -44,16 +45,16 @@ pub struct Certificate {
 /// The process at the other end of a Unix socket, as the kernel knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerProcess {
-    /// Its number, when it connected.
+    /// The process ID at the time of connecting.
     pub pid: u32,
-    /// The user that it ran as.
+    /// The user ID.
     pub uid: u32,
-    /// The group that it ran as.
+    /// The group ID.
     pub gid: u32,
 }
 
 impl TransportInfo {
-    /// `connect` with the user name that counts.
+    /// Returns `connect` with the effective username.
     pub(crate) fn apply<'a>(&'a self, connect: &Connect<'a>) -> Connect<'a> {
         Connect {
             username: self.username.as_deref().or(connect.username),
@@ -75,7 +76,8 @@ impl PeerAddress {
         Ipv6Addr::from(self.ip).to_canonical()
     }
 
-    /// What of the address one client can't change at will: who has one of IPv6 has its whole network.
+    /// The IPv4 address or the IPv6 /64 prefix. An IPv6 client can choose any address in its
+    /// network.
     pub(crate) const fn network(self) -> [u8; 16] {
         let mut ip = self.ip;
         if Ipv6Addr::from_octets(ip).to_ipv4_mapped().is_none() {
@@ -85,7 +87,7 @@ impl PeerAddress {
         ip
     }
 
-    /// The same as a number, to be compared.
+    /// The IP address as an integer, for comparison.
     pub(super) const fn ip_bits(self) -> u128 {
         u128::from_ne_bytes(self.ip)
     }

@@ -12,58 +12,58 @@ use wire_message::Instant;
 
 use crate::limits::{CONNECT_RATE_GROUPS, CONNECT_RATES_PER_GROUP};
 
-/// The connect rate buckets of clients and addresses. There is no table before the first one that is counted.
+/// The connect rate buckets of clients and addresses, allocated on first use.
 #[derive(Default)]
-pub(super) struct ConnectRates(OnceLock<Box<[Counted]>>);
+pub(super) struct ConnectRates(OnceLock<Box<[Bucket]>>);
 
 #[derive(Debug, Default)]
-struct Counted {
-    /// A secret hash of the client or the address.
-    whose: AtomicU64,
-    left: SharedLimiter,
+struct Bucket {
+    /// A keyed hash of the client or the address.
+    key: AtomicU64,
+    tokens: SharedLimiter,
 }
 
 impl ConnectRates {
-    /// Whether `whose` has one left.
-    pub(super) fn has(&self, whose: u64, rate: Rate, now: Instant) -> bool {
+    /// Whether the bucket for `key` has a token.
+    pub(super) fn has(&self, key: u64, rate: Rate, now: Instant) -> bool {
         let table = self.0.get();
-        let own = table.and_then(|table| find(group_of(table, whose), whose));
-        own.is_none_or(|own| own.left.has(1, rate, now))
+        let own = table.and_then(|table| find(group_of(table, key), key));
+        own.is_none_or(|own| own.tokens.has(1, rate, now))
     }
 
-    /// Takes one of the connections that `whose` has left; false if there is none.
+    /// Takes a token from the bucket for `key`. Returns false if it is empty.
     ///
-    /// Shards don't wait for each other: if two take the same place at the same moment, one of them counts for the other.
-    pub(super) fn charge(&self, whose: u64, rate: Rate, now: Instant) -> bool {
-        let places = 0..CONNECT_RATE_GROUPS * CONNECT_RATES_PER_GROUP;
-        let table = || places.map(|_| Counted::default()).collect();
-        let group = group_of(self.0.get_or_init(table), whose);
-        let counted = find(group, whose).unwrap_or_else(|| {
-            // Who has all of them left need not be remembered.
-            let free = group.iter().find(|it| it.left.is_full(now));
-            let other = &group[place(whose >> 32, group.len())];
-            let counted = free.unwrap_or(other);
-            counted.whose.store(whose, Ordering::Relaxed);
-            counted.left.refill();
-            counted
+    /// Lock-free: if two shards claim the same slot at once, one charges the other's bucket.
+    pub(super) fn charge(&self, key: u64, rate: Rate, now: Instant) -> bool {
+        let slots = 0..CONNECT_RATE_GROUPS * CONNECT_RATES_PER_GROUP;
+        let table = || slots.map(|_| Bucket::default()).collect();
+        let group = group_of(self.0.get_or_init(table), key);
+        let bucket = find(group, key).unwrap_or_else(|| {
+            // A full bucket can be evicted without losing state.
+            let free = group.iter().find(|it| it.tokens.is_full(now));
+            let other = &group[slot(key >> 32, group.len())];
+            let bucket = free.unwrap_or(other);
+            bucket.key.store(key, Ordering::Relaxed);
+            bucket.tokens.refill();
+            bucket
         });
-        counted.left.charge(1, rate, now) == Charge::Passed
+        bucket.tokens.charge(1, rate, now) == Charge::Passed
     }
 }
 
-/// Where `whose` may stand.
-fn group_of(table: &[Counted], whose: u64) -> &[Counted] {
-    let first = place(whose, CONNECT_RATE_GROUPS) * CONNECT_RATES_PER_GROUP;
+/// The slots that may hold `key`.
+fn group_of(table: &[Bucket], key: u64) -> &[Bucket] {
+    let first = slot(key, CONNECT_RATE_GROUPS) * CONNECT_RATES_PER_GROUP;
     &table[first..first + CONNECT_RATES_PER_GROUP]
 }
 
-fn find(group: &[Counted], whose: u64) -> Option<&Counted> {
+fn find(group: &[Bucket], key: u64) -> Option<&Bucket> {
     let mut group = group.iter();
-    group.find(|it| it.whose.load(Ordering::Relaxed) == whose)
+    group.find(|it| it.key.load(Ordering::Relaxed) == key)
 }
 
-fn place(hash: u64, places: usize) -> usize {
-    usize::try_from(hash % places as u64).unwrap_or_default()
+fn slot(hash: u64, slots: usize) -> usize {
+    usize::try_from(hash % slots as u64).unwrap_or_default()
 }
 
 impl fmt::Debug for ConnectRates {
@@ -83,22 +83,22 @@ mod tests {
     }
 
     #[test]
-    fn each_has_a_rate_of_its_own() {
+    fn each_key_has_its_own_bucket() {
         let rates = ConnectRates::default();
-        let passed = |whose, s| (0..5).filter(|_| rates.charge(whose, RATE, at(s))).count();
+        let passed = |key, s| (0..5).filter(|_| rates.charge(key, RATE, at(s))).count();
         let came = [(7, 10), (8, 10), (7, 10), (7, 12), (8, 20)];
-        assert_eq!(came.map(|(whose, s)| passed(whose, s)), [3, 3, 0, 2, 3]);
+        assert_eq!(came.map(|(key, s)| passed(key, s)), [3, 3, 0, 2, 3]);
     }
 
     #[test]
-    fn who_has_to_wait_is_remembered_while_others_come_and_go() {
+    fn an_empty_bucket_survives_churn_in_its_group() {
         let rates = ConnectRates::default();
         let groups = CONNECT_RATE_GROUPS as u64;
         for _ in 0..3 {
             assert!(rates.charge(7, RATE, at(10_000)));
         }
         for other in 1..1000 {
-            // In the same group, and one after the other.
+            // Successive keys that collide in one group.
             let now = at(10_000) + core::time::Duration::from_micros(other);
             assert!(!rates.charge(7, RATE, now), "{other}");
             let fast = Rate::per_second(1_000_000, 3);
@@ -107,9 +107,9 @@ mod tests {
     }
 
     #[test]
-    fn of_more_than_there_is_room_for_nobody_waits_for_another() {
+    fn a_full_table_refuses_no_new_key() {
         let rates = ConnectRates::default();
-        let places = (CONNECT_RATE_GROUPS * CONNECT_RATES_PER_GROUP) as u64;
-        assert!((1..3 * places).all(|whose| rates.charge(whose, RATE, at(10))));
+        let slots = (CONNECT_RATE_GROUPS * CONNECT_RATES_PER_GROUP) as u64;
+        assert!((1..3 * slots).all(|key| rates.charge(key, RATE, at(10))));
     }
 }

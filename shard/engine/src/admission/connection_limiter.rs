@@ -8,17 +8,17 @@ use wire_mqtt::{Packet, PacketType, Side, Version};
 
 use super::connect_rate::ConnectRates;
 
-/// The connections of a listener, or of a tenant, on all shards, the rate at which they come, and what they may send together.
+/// The connection count, connect rate and shared traffic limits of a listener or tenant.
 ///
-/// Shards count together, so that limits hold exactly however the kernel spreads connections. It is
-/// written when a connection comes and when it goes, and for packets only where a rate is limited that clients share.
+/// All shards share it, so limits are exact however the kernel distributes connections. It is
+/// written on connect and disconnect, and per packet only if a shared rate limit is set.
 #[derive(Debug, Default)]
 pub struct ConnectionLimiter {
     connections: AtomicU32,
     rate: SharedLimiter,
     received: Buckets,
     delivered: Buckets,
-    /// What each client has left.
+    /// The connect rates per client and per address.
     connect_rates: ConnectRates,
 }
 
@@ -65,7 +65,7 @@ impl Buckets {
 }
 
 impl Cost {
-    /// What a whole packet of a client costs.
+    /// The cost of a complete packet from a client.
     pub(crate) fn of(packet: &[u8], version: Version) -> Self {
         let is = |kind: PacketType| packet[0] >> 4 == kind as u8;
         let mut cost = Self {
@@ -73,7 +73,7 @@ impl Cost {
             subscriptions: 0,
             bytes: packet.len() as u64,
         };
-        // One that can't be decoded is not held back, but refused.
+        // A malformed packet is refused later, so it need not be throttled.
         if is(PacketType::Subscribe)
             && let Ok(Packet::Subscribe(it)) = Packet::decode(packet, version, Side::Server)
         {
@@ -91,26 +91,27 @@ impl ConnectionLimiter {
         address: Option<(u64, Rate)>,
         now: Instant,
     ) -> bool {
-        let charge = |(whose, rate)| self.connect_rates.charge(whose, rate, now);
-        // A client that has to wait takes nothing from others, nor do they take anything from it.
-        client.is_none_or(|(whose, rate)| self.connect_rates.has(whose, rate, now))
+        let charge = |(key, rate)| self.connect_rates.charge(key, rate, now);
+        // Check the client first and charge it last, so that a refusal by one limit costs no token
+        // of the other.
+        client.is_none_or(|(key, rate)| self.connect_rates.has(key, rate, now))
             && address.is_none_or(charge)
             && client.is_none_or(charge)
     }
 
-    /// Connections that are inside now.
+    /// The current number of connections.
     #[must_use]
     pub fn connections(&self) -> u32 {
         self.connections.load(Ordering::Relaxed)
     }
 
-    /// Whether nobody is inside, and somebody who came now would be treated as the first one ever.
+    /// Whether there are no connections and the rate limits are back in their initial state.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         let are_full = self.received.are_full(now) && self.delivered.are_full(now);
         self.connections() == 0 && self.rate.is_full(now) && are_full
     }
 
-    /// Counts a new connection in, if these limits allow it.
+    /// Admits and counts a connection if the limits allow it.
     pub(crate) fn admit(
         &self,
         connections_max: u32,
@@ -132,12 +133,13 @@ impl ConnectionLimiter {
         Ok(())
     }
 
-    /// Pays for a packet by these rates, and says when it may pass; `None`: now.
+    /// Reserves tokens for an inbound packet. Returns when it may proceed, or `None` for
+    /// immediately.
     pub(crate) fn reserve(&self, rates: &Rates, cost: Cost, now: Instant) -> Option<Instant> {
         self.received.reserve(rates, cost, now)
     }
 
-    /// The same for a message to a client.
+    /// Like [`Self::reserve`], for a delivery.
     pub(crate) fn reserve_delivery(
         &self,
         rates: &Rates,
@@ -147,19 +149,19 @@ impl ConnectionLimiter {
         self.delivered.reserve(rates, cost, now)
     }
 
-    /// Counts a connection out. One that moves to another shard stays inside.
+    /// Releases a connection's slot. A handover between shards keeps the slot.
     pub(crate) fn leave(&self) {
         let before = self.connections.fetch_sub(1, Ordering::Relaxed);
-        assert!(before > 0, "only who came in leaves");
+        assert!(before > 0, "only admitted connections are released");
     }
 }
 
 /// Why a connection is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// The listener has as many connections as it may, or the tenant.
+    /// The connection limit of the listener or tenant is reached.
     Connections,
-    /// More may come in a moment.
+    /// The connect rate limit is exceeded.
     Rate,
     /// The engine is stopping.
     Stopping,

@@ -11,16 +11,16 @@ use core::time::Duration;
 use shard_table::Recent;
 use wire_message::{Instant, Seed};
 
-use crate::limits::DEPARTURES_MAX;
+use crate::limits::FLAPPING_CLIENTS_MAX;
 
 /// The thresholds of flapping detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlappingSettings {
-    /// So many connections that end
-    pub departures_max: u32,
-    /// within this time
+    /// The number of disconnects within `window` that triggers a ban.
+    pub disconnects_max: u32,
+    /// The detection window.
     pub window: Duration,
-    /// cost the client so much.
+    /// The duration of the ban.
     pub ban: Duration,
 }
 
@@ -29,15 +29,14 @@ pub struct FlappingSettings {
 pub(crate) struct Flapping {
     seed: Seed,
     /// By client id and user, see [`Self::key`].
-    recent: Recent<u64, Departures>,
+    recent: Recent<u64, Disconnects>,
 }
 
 #[derive(Debug)]
-struct Departures {
+struct Disconnects {
     count: u32,
-    /// When the first of them was.
+    /// The start of the current window.
     since: Instant,
-    /// Until when the client stays outside.
     banned_until: Instant,
 }
 
@@ -45,20 +44,20 @@ impl Flapping {
     pub(super) fn new(seed: Seed) -> Self {
         Self {
             seed,
-            recent: Recent::new(DEPARTURES_MAX, seed),
+            recent: Recent::new(FLAPPING_CLIENTS_MAX, seed),
         }
     }
 
-    /// Where a client id is counted for a user; `None`: for all who have not proved to be one. The hash is a secret one.
+    /// The keyed hash of a client ID and its user. `user` is `None` for unauthenticated clients.
     pub(crate) fn key(&self, client: &str, user: Option<&str>) -> u64 {
         let user = user.map_or(0, |name| self.seed.hash(name.as_bytes()).rotate_left(32));
         self.seed.hash(client.as_bytes()) ^ user
     }
 
-    /// A client is gone; whether it was once too often.
+    /// Records a disconnect. Returns whether it triggered a ban.
     pub(crate) fn note(&mut self, key: u64, settings: &FlappingSettings, now: Instant) -> bool {
         if self.recent.find(key).is_none() {
-            let none = Departures {
+            let none = Disconnects {
                 count: 0,
                 since: now,
                 banned_until: Instant::ZERO,
@@ -72,7 +71,7 @@ impl Flapping {
             (known.count, known.since) = (0, now);
         }
         known.count += 1;
-        let is_over = known.count >= settings.departures_max;
+        let is_over = known.count >= settings.disconnects_max;
         if is_over {
             (known.count, known.since) = (0, now);
             known.banned_until = now + settings.ban;
@@ -82,6 +81,6 @@ impl Flapping {
 
     pub(crate) fn bans(&mut self, key: u64, now: Instant) -> bool {
         let known = self.recent.find(key);
-        known.is_some_and(|departures| departures.banned_until > now)
+        known.is_some_and(|disconnects| disconnects.banned_until > now)
     }
 }

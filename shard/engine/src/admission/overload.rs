@@ -10,31 +10,34 @@ use core::time::Duration;
 
 use wire_message::Instant;
 
-/// One turn counts as this part of the patience at the most, for the whole machine may have stood still.
+/// The minimum number of late turns that start an overload. A single one may be a stall of the
+/// whole machine.
 const LATE_TURNS_MIN: u32 = 4;
 
-/// How much slower an overload ends than it begins, and begins while [`START_UP`] lasts.
+/// The factor by which overload ends more slowly than it begins. It also slows the onset during
+/// [`START_UP`].
 const SLOWER: u32 = 8;
 
-/// For how long all clients may come at once, from the first one on: they come back to a process that has just begun, and few
-/// are there that could suffer.
+/// The grace period after the first connection. Clients reconnect all at once after a restart, when
+/// few are connected that could be affected.
 const START_UP: Duration = Duration::from_secs(30);
 
-/// The user property that tells a client after how many seconds it should try again. HTTP's word for it.
+/// The user property with the retry delay in seconds, named after the HTTP header.
 pub(crate) const RETRY_AFTER: &str = "retry-after";
 
-/// The least that it says.
+/// The minimum retry delay in seconds.
 pub(crate) const RETRY_S_MIN: u64 = 5;
 
-/// Over how many seconds clients are spread, so that they don't all come back at once.
+/// The jitter range of the retry delay in seconds, so that clients do not all retry at once.
 pub(crate) const RETRY_S_SPREAD: u64 = 25;
 
 /// The thresholds of overload protection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OverloadSettings {
-    /// A turn that takes longer is late. While the shard is overloaded, one that takes longer than half of it is.
+    /// The duration above which a turn is late. Halved during overload.
     pub delay_max: Duration,
-    /// So much more time in late turns than other time begins an overload, and eight times as much the other way ends it.
+    /// Overload begins when time in late turns exceeds other time by this much, and ends after
+    /// eight times the opposite excess.
     pub patience: Duration,
 }
 
@@ -51,12 +54,12 @@ impl Default for OverloadSettings {
 /// Whether a shard is overloaded.
 #[derive(Debug)]
 pub(super) struct Overload {
-    /// None: it never is.
+    /// `None` disables overload protection.
     settings: Option<OverloadSettings>,
-    /// Time in late turns that other time has not made up for; `patience` at the most.
+    /// Time in late turns minus other time, capped at `patience`.
     late: Duration,
     is_active: bool,
-    /// When [`START_UP`] is over; `None`: nobody has come yet.
+    /// The end of [`START_UP`], or `None` before the first connection.
     settled_at: Option<Instant>,
 }
 
@@ -74,22 +77,22 @@ impl Overload {
         self.is_active
     }
 
-    /// A client has come.
+    /// Starts the grace period on the first connection.
     pub(super) fn note_client(&mut self, now: Instant) {
         self.settled_at.get_or_insert(now + START_UP);
     }
 
-    /// A turn took `busy`, and then there was nothing to do for `idle`. Whether an overload has begun or ended by that.
+    /// Records the busy and idle time of a turn. Returns whether the overload state changed.
     #[inline]
     pub(super) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
         let Some(settings) = self.settings else {
             return false;
         };
-        let is_well = self.late.is_zero() && busy <= settings.delay_max;
-        !is_well && self.weigh(&settings, busy, idle, now)
+        let is_healthy = self.late.is_zero() && busy <= settings.delay_max;
+        !is_healthy && self.update(&settings, busy, idle, now)
     }
 
-    fn weigh(
+    fn update(
         &mut self,
         settings: &OverloadSettings,
         busy: Duration,
@@ -121,7 +124,7 @@ impl Overload {
 mod tests {
     use super::*;
 
-    /// Turns in milliseconds, and how long the shard had nothing to do after each.
+    /// The busy and idle milliseconds of each turn.
     type Load = &'static [(u64, u64)];
 
     const NOTHING: Duration = Duration::ZERO;
@@ -130,14 +133,15 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    /// A shard by default, whose clients have been there for long.
+    /// A shard with default settings, past its grace period.
     fn shard() -> Overload {
         let mut shard = Overload::new(Some(OverloadSettings::default()));
         shard.settled_at = Some(Instant::ZERO);
         shard
     }
 
-    /// After how many milliseconds of a load the state changes; none: it doesn't in ten minutes.
+    /// The milliseconds until `load` changes the state, or `None` if it does not within ten
+    /// minutes.
     fn changes_after(shard: &mut Overload, load: Load) -> Option<u64> {
         let mut now = Instant::from_secs(1);
         for (busy, idle) in load.iter().cycle() {
@@ -194,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_that_grows_is_met_before_clients_wait_for_long() {
+    fn a_growing_load_is_detected_early() {
         let mut shard = shard();
         let mut turns =
             (1..1000).map(|took| (took, shard.turned(ms(took), NOTHING, Instant::ZERO)));
@@ -220,12 +224,12 @@ mod tests {
     }
 
     #[test]
-    fn all_may_come_at_once_to_a_process_that_has_just_begun() {
+    fn overload_begins_later_during_startup() {
         let start = Instant::from_secs(1);
         for (first_at, expected) in [
             (None, 4020),
             (Some(start), 4020),
-            // It is not new any more.
+            // The grace period is over.
             (Some(Instant::ZERO), 540),
         ] {
             let mut shard = Overload::new(Some(OverloadSettings::default()));

@@ -11,19 +11,20 @@ use super::connection_limiter::{ConnectionLimiter, Cost, DeliveryRates, Rates, R
 /// Limits of each tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TenantSettings {
-    /// Clients that are connected at the most. More: told 0x97, Quota exceeded.
+    /// The connection limit. Further clients get 0x97, Quota exceeded.
     pub connections_max: u32,
-    /// New connections. More: told 0x9F, Connection rate exceeded.
+    /// The connect rate limit. Further clients get 0x9F, Connection rate exceeded.
     pub connect_rate: Option<Rate>,
-    /// Messages that all of them may publish. More: they are not read for a while.
+    /// The total publish rate. Exceeding it pauses reading.
     pub messages_rate: Option<Rate>,
-    /// Bytes that all of them may send. More: they are not read for a while.
+    /// The total inbound byte rate. Exceeding it pauses reading.
     pub bytes_rate: Option<Rate>,
-    /// Subscriptions that all of them may ask for. More: they are not read for a while.
+    /// The total subscribe rate. Exceeding it pauses reading.
     pub subscribes_rate: Option<Rate>,
-    /// Messages that all of them may get. More: they wait in the sessions' queues.
+    /// The total delivery rates. Excess messages wait in the session queues.
     pub delivery_rates: DeliveryRates,
-    /// Subscriptions of all who are connected. More: told 0x97; those of a session that a client comes back to stay.
+    /// The limit on the subscriptions of all connected clients. Further ones get 0x97, but a
+    /// resumed session keeps its own.
     pub subscriptions_max: u32,
 }
 
@@ -42,7 +43,7 @@ impl Default for TenantSettings {
     }
 }
 
-/// The clients of one tenant, counted by all shards together, of which none waits for another.
+/// A tenant's usage counters, shared by all shards without locks.
 #[derive(Debug, Default)]
 pub struct Tenant {
     settings: TenantSettings,
@@ -50,13 +51,13 @@ pub struct Tenant {
     subscriptions: AtomicU32,
 }
 
-/// A client's connection slot in its tenant. It is free again when this is dropped.
+/// A client's connection slot in its tenant, released on drop.
 #[derive(Debug)]
 pub struct TenantPermit {
     tenant: Arc<Tenant>,
-    /// Of this client.
+    /// This client's subscription count.
     subscriptions: AtomicU32,
-    /// Its place among others, with whom it shares other limits.
+    /// A further permit whose limits also apply to the client.
     beside: Option<Arc<Self>>,
 }
 
@@ -70,23 +71,24 @@ impl Tenant {
         }
     }
 
-    /// Clients that have a place now.
+    /// The current number of connections.
     #[must_use]
     pub fn connections(&self) -> u32 {
         self.limiter.connections()
     }
 
-    /// Whether it has no clients, and is as if it never had any.
+    /// Whether there are no connections and the rate limits are back in their initial state.
     #[must_use]
     pub fn is_idle(&self, now: Instant) -> bool {
         self.limiter.is_idle(now)
     }
 
-    /// A place for another client.
+    /// Acquires a connection slot.
     ///
     /// # Errors
     ///
-    /// [`Refused::Connections`] if all are taken, [`Refused::Rate`] if too many come at once.
+    /// [`Refused::Connections`] at the connection limit, and [`Refused::Rate`] above the connect
+    /// rate.
     pub fn admit(self: &Arc<Self>, now: Instant) -> Result<TenantPermit, Refused> {
         let settings = &self.settings;
         let admitted = self
@@ -101,13 +103,13 @@ impl Tenant {
 }
 
 impl TenantPermit {
-    /// The same for a client that has a place among others, too. The limits of both hold.
+    /// Chains another permit, so that the limits of both apply.
     pub(crate) fn beside(mut self, other: Option<Arc<Self>>) -> Self {
         self.beside = other;
         self
     }
 
-    /// Whether there are rates to be kept by what clients send.
+    /// Whether any inbound rate limit applies.
     pub(crate) fn is_limited(&self) -> bool {
         let settings = &self.tenant.settings;
         let rates = [
@@ -118,13 +120,14 @@ impl TenantPermit {
         rates.iter().any(Option::is_some) || self.beside.as_deref().is_some_and(Self::is_limited)
     }
 
-    /// Whether there are rates to be kept by what clients get.
+    /// Whether any delivery rate limit applies.
     pub(crate) fn limits_deliveries(&self) -> bool {
         let is_limited = self.tenant.settings.delivery_rates.is_limited();
         is_limited || self.beside.as_deref().is_some_and(Self::limits_deliveries)
     }
 
-    /// Pays for a packet, and says when it may pass; `None`: now.
+    /// Reserves tokens for an inbound packet. Returns when it may proceed, or `None` for
+    /// immediately.
     pub(crate) fn reserve(&self, cost: Cost, now: Instant) -> Option<Instant> {
         let Tenant {
             settings, limiter, ..
@@ -140,7 +143,7 @@ impl TenantPermit {
         own.max(beside)
     }
 
-    /// The same for a message to the client.
+    /// Like [`Self::reserve`], for a delivery.
     pub(crate) fn reserve_delivery(&self, cost: Cost, now: Instant) -> Option<Instant> {
         let Tenant {
             settings, limiter, ..
@@ -151,7 +154,7 @@ impl TenantPermit {
         own.max(beside)
     }
 
-    /// Counts another subscription in; false if the tenant has as many as it may.
+    /// Counts a new subscription. Returns false if the limit is reached.
     pub(crate) fn add_subscription(&self) -> bool {
         if !self.add_own_subscription() {
             return false;
@@ -174,7 +177,7 @@ impl TenantPermit {
         is_added
     }
 
-    /// Says how many subscriptions the client has now, whether they were counted or not.
+    /// Sets the client's subscription count without checking the limit.
     pub(crate) fn set_subscriptions(&self, count: usize) {
         self.set_own_subscriptions(count);
         if let Some(beside) = &self.beside {
@@ -186,7 +189,7 @@ impl TenantPermit {
         let order = Ordering::Relaxed;
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let before = self.subscriptions.swap(count, order);
-        // Atomic numbers wrap, so that this takes away as well.
+        // Atomic addition wraps, so this also handles a decrease.
         let all = &self.tenant.subscriptions;
         all.fetch_add(count.wrapping_sub(before), order);
     }
@@ -212,22 +215,22 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_free_again_when_its_client_is_gone() {
+    fn dropping_a_permit_frees_its_slot() {
         let tenant = Arc::new(Tenant::new(TenantSettings {
             connections_max: 2,
             ..TenantSettings::default()
         }));
-        let seats = [0; 3].map(|_| tenant.admit(Instant::ZERO));
-        assert_eq!(seats[2].as_ref().err(), Some(&Refused::Connections));
+        let permits = [0; 3].map(|_| tenant.admit(Instant::ZERO));
+        assert_eq!(permits[2].as_ref().err(), Some(&Refused::Connections));
         assert_eq!(tenant.connections(), 2);
-        drop(seats);
+        drop(permits);
         assert_eq!(tenant.connections(), 0);
         let permit = tenant.admit(Instant::ZERO);
         assert!(permit.is_ok_and(|permit| !permit.is_limited()));
     }
 
     #[test]
-    fn clients_that_come_too_fast_have_no_place() {
+    fn clients_above_the_connect_rate_are_refused() {
         let tenant = Arc::new(Tenant::new(TenantSettings {
             connect_rate: Some(Rate::per_second(1, 2)),
             ..TenantSettings::default()
@@ -244,13 +247,13 @@ mod tests {
             subscriptions_max: 3,
             ..TenantSettings::default()
         }));
-        let seats = [0; 2].map(|_| tenant.admit(Instant::ZERO).expect("there is room"));
-        // One comes back to more than there may be.
-        seats[0].set_subscriptions(4);
-        assert!(!seats[1].add_subscription());
-        seats[0].set_subscriptions(2);
-        assert!(seats[1].add_subscription() && !seats[1].add_subscription());
-        let [one, other] = seats;
+        let permits = [0; 2].map(|_| tenant.admit(Instant::ZERO).expect("there is room"));
+        // A resumed session exceeds the limit.
+        permits[0].set_subscriptions(4);
+        assert!(!permits[1].add_subscription());
+        permits[0].set_subscriptions(2);
+        assert!(permits[1].add_subscription() && !permits[1].add_subscription());
+        let [one, other] = permits;
         drop(one);
         assert!(other.add_subscription() && other.add_subscription());
         assert!(!other.add_subscription());
@@ -259,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_two_places_keeps_the_limits_of_both() {
+    fn chained_permits_enforce_both_limits() {
         let of = |subscriptions_max, per_second| {
             Arc::new(Tenant::new(TenantSettings {
                 subscriptions_max,
@@ -301,11 +304,11 @@ mod tests {
             ..TenantSettings::default()
         }));
         let now = Instant::from_millis(1000);
-        let seats = [0; 2].map(|_| tenant.admit(now).expect("there is room"));
+        let permits = [0; 2].map(|_| tenant.admit(now).expect("there is room"));
         let after = |ms: u64| Some(Instant::from_millis(1000 + ms));
-        assert_eq!(seats[0].reserve(publish(50), now), None);
-        assert_eq!(seats[1].reserve(publish(50), now), after(100));
-        assert_eq!(seats[0].reserve(publish(500), now), after(200));
-        assert_eq!(seats[1].reserve(publish(1), now), after(600));
+        assert_eq!(permits[0].reserve(publish(50), now), None);
+        assert_eq!(permits[1].reserve(publish(50), now), after(100));
+        assert_eq!(permits[0].reserve(publish(500), now), after(200));
+        assert_eq!(permits[1].reserve(publish(1), now), after(600));
     }
 }

@@ -6,9 +6,13 @@ use super::Clients;
 use crate::key::{ConnectionKey, SessionKey};
 
 impl Clients {
-    /// Whether a client that wants to connect has done so too often, or others from its address have. A CONNECT counts once,
-    /// however often it is looked at. `client`: what it calls itself, if it does.
-    pub(crate) fn comes_too_often(&mut self, key: ConnectionKey, client: Option<&str>) -> bool {
+    /// Whether a CONNECT exceeds the connect rate of its client or address. It is charged once,
+    /// however often it is retried. `client` is the presented client ID, if any.
+    pub(crate) fn exceeds_connect_rate(
+        &mut self,
+        key: ConnectionKey,
+        client: Option<&str>,
+    ) -> bool {
         let Some(connection) = self.connections.get_mut(key) else {
             return false;
         };
@@ -31,7 +35,7 @@ impl Clients {
         is_refused
     }
 
-    /// Whether a client that wants to connect has come and gone too often, as this user; `None`: as nobody.
+    /// Whether a client is banned for flapping. `user` is `None` if it is unauthenticated.
     pub(crate) fn is_flapping(
         &mut self,
         connection: ConnectionKey,
@@ -49,8 +53,8 @@ impl Clients {
         is_banned
     }
 
-    /// The client of a session has gone, for whatever reason but that somebody else is there in its place.
-    pub(crate) fn note_departure(&mut self, key: SessionKey, now: Instant) {
+    /// Records a disconnect for flapping detection. Not called for a takeover by another user.
+    pub(crate) fn record_disconnect(&mut self, key: SessionKey, now: Instant) {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
@@ -62,9 +66,8 @@ impl Clients {
         }
     }
 
-    /// A client is about to take the connection of the one that has its client id. That one has gone if it is the same
-    /// user.
-    pub(crate) fn note_successor(
+    /// Records an imminent session takeover, which counts as a disconnect if the user is the same.
+    pub(crate) fn record_takeover(
         &mut self,
         connection: ConnectionKey,
         client: &str,
@@ -80,7 +83,7 @@ impl Clients {
             && session.connection.is_some()
             && session.user() == user
         {
-            self.note_departure(key, now);
+            self.record_disconnect(key, now);
             if let Some(connection) = self.connections.get_mut(connection) {
                 connection.pending_mut().succeeds = true;
             }

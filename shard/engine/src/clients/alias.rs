@@ -8,8 +8,8 @@ use crate::key::ConnectionKey;
 use crate::routing::{DeliveryOptions, Envelope};
 
 impl Clients {
-    /// The alias with which a PUBLISH is sent for certain to a client that allows some, if a packet with both
-    /// alias and topic is not larger than it accepts, \[v5 3.1.2-24\].
+    /// Assigns a topic alias to a PUBLISH that is certain to be sent. Returns `None` if alias and
+    /// topic together would exceed the Maximum Packet Size, \[v5 3.1.2-24\].
     pub(super) fn alias(
         &mut self,
         key: ConnectionKey,

@@ -1,8 +1,8 @@
-//! Sessions whose queues hold publishers back.
+//! Backpressure from session queues to publishers.
 //!
-//! When a session's queue passes its mark, its shard announces the session's filters to all shards. Until it withdraws them,
-//! QoS 1 and 2 publishes that match are paused or refused on the publisher's shard, before they are acknowledged. What was
-//! under way by then is still queued.
+//! When a queue passes its high-water mark, its shard announces the session's filters to all
+//! shards. Until they are withdrawn, matching QoS 1 and 2 publishes are paused or refused on the
+//! publisher's shard, before they are acknowledged. Messages already in transit are still queued.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::key::{ConnectionKey, SessionKey};
 #[derive(Debug)]
 pub(crate) struct Episode {
     pub(crate) notice: BlockNotice,
-    /// When a session that pauses is disconnected, and one that refuses is looked at again.
+    /// When a pausing session is disconnected, or a refusing one is rechecked.
     pub(crate) deadline: Instant,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Backpressure {
     filters: Option<Box<Index>>,
     /// How many sessions block each of them.
     counts: BTreeMap<(SubscriptionId, Block), u32>,
-    /// Kept for its memory.
+    /// Scratch buffer.
     matches: Vec<FilterId>,
     pub(crate) episodes: BTreeMap<SessionKey, Episode>,
     /// Sessions whose episodes may begin or end at the end of the call.
@@ -49,7 +49,7 @@ impl Backpressure {
         }
     }
 
-    /// What holds for a QoS 1 or 2 publish to the topic.
+    /// The block that applies to a QoS 1 or 2 publish to the topic, if any.
     #[inline]
     pub(crate) fn block_of(&mut self, topic: TopicRef<'_>) -> Option<Block> {
         if self.counts.is_empty() {
@@ -77,7 +77,8 @@ impl Backpressure {
         !self.episodes.is_empty() && self.episodes.contains_key(&key)
     }
 
-    /// Has a session looked at again if it blocks: its queue has shrunk, its client has gone, or its timer has fired.
+    /// Schedules a recheck of a blocking session, after its queue shrinks, it disconnects or its
+    /// timer fires.
     #[inline]
     pub(crate) fn recheck(&mut self, key: SessionKey) {
         if self.is_blocking(key) {
@@ -91,13 +92,13 @@ impl Backpressure {
         }
     }
 
-    /// Number of sessions to be looked at.
+    /// The number of sessions to recheck.
     #[inline]
     pub(crate) const fn changes(&self) -> usize {
         self.changed.len()
     }
 
-    /// A connection waits until a pause ends.
+    /// Registers a paused connection.
     pub(crate) fn pause(&mut self, key: ConnectionKey) {
         self.paused.push(key);
     }

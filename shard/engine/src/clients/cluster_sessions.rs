@@ -1,4 +1,5 @@
-//! What sessions need only in a cluster. It stands apart from them, so that a single node pays no memory for it.
+//! Session state that only a cluster needs, stored separately so that a single node uses no memory
+//! for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -18,14 +18,11 @@ use crate::settings::{ListenerId, ListenerSettings, Zone};
 
 /// One connection, from accept or handover to close.
 #[derive(Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "each is a question of its own"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct Connection {
     /// The session, once CONNECT was accepted.
     pub(crate) session: Option<SessionKey>,
-    /// What the packet at the front of the driver's buffer waits for, or has been granted.
+    /// The state of the parked packet at the front of the driver's buffer.
     pub(crate) pending: Option<Box<Pending>>,
     /// Token buckets, if the listener limits rates.
     pub(crate) throttle: Option<Box<Throttle>>,
@@ -44,7 +41,7 @@ pub(crate) struct Connection {
     pub(crate) unsent: u32,
     /// Bytes of `unsent` above which the client counts as slow.
     pub(crate) unsent_max: u32,
-    /// Since when the client takes nothing although it counts as slow; [`UNARMED`]: it takes.
+    /// When the congested client stopped reading, or [`UNARMED`] if it is reading.
     pub(crate) stalled: Instant,
     /// Largest packet the client accepts.
     pub(crate) packet_bytes_max: u32,
@@ -54,10 +51,10 @@ pub(crate) struct Connection {
     pub(crate) listener: ListenerId,
     /// The cipher suite, if the connection has TLS.
     pub(crate) tls: Option<TlsSuite>,
-    /// Whose limits hold for it.
     pub(crate) zone: Zone,
     pub(crate) version: Version,
-    /// Whether the client takes every packet as it is: any size, no alias, no mount point, at any pace.
+    /// Whether shared encodings can be sent unchanged: no size limit, topic alias, mount point or
+    /// rate limit.
     pub(crate) plain: bool,
     /// Whether the session has a mount point, to be taken off the topics of deliveries.
     pub(crate) mounted: bool,
@@ -65,11 +62,12 @@ pub(crate) struct Connection {
     pub(crate) congested: bool,
     /// Whether more of the session's queue is to follow as soon as the driver has sent something.
     pub(crate) has_backlog: bool,
-    /// Whether what promises something waits for the disk.
+    /// Whether acknowledgements wait for durability.
     pub(crate) strict: bool,
-    /// Whether CONNACK waits, and so everything else.
+    /// Whether CONNACK is still queued, which blocks all other packets.
     pub(crate) silent: bool,
-    /// Whether the client has proved itself anew: rules may say something else of it than when others were asked.
+    /// Whether the client has re-authenticated, so that earlier external ACL decisions may be
+    /// stale.
     pub(crate) renewed: bool,
     /// Whether the client set the bridge bit of the protocol level.
     pub(crate) is_bridge: bool,
@@ -83,9 +81,9 @@ pub(crate) struct Throttle {
     messages: Limiter,
     subscriptions: Limiter,
     bytes: Limiter,
-    /// Those for what it gets, if that is limited.
+    /// The delivery limiter, if deliveries are limited.
     pub(super) deliveries: Option<Box<DeliveryLimiter>>,
-    /// With whom it shares others.
+    /// The permit for limits shared with other clients.
     pub(super) tenant: Option<Arc<TenantPermit>>,
 }
 
@@ -100,7 +98,7 @@ pub(crate) struct Aliases {
 pub(crate) const UNARMED: Instant = Instant::from_nanos(u64::MAX);
 
 impl Connection {
-    /// A connection whose CONNECT has not come.
+    /// A connection that awaits CONNECT.
     pub(crate) fn new(listener: ListenerId, peer: SocketAddr, accepted_at: Instant) -> Self {
         Self {
             session: None,
@@ -135,7 +133,7 @@ impl Connection {
         }
     }
 
-    /// Has the client pay for what it sends, and for what it gets.
+    /// Enables inbound and outbound rate limiting.
     pub(crate) fn limit(&mut self, sending: bool, getting: bool) {
         if sending || getting {
             let throttle = self.throttle.get_or_insert_default();
@@ -145,8 +143,8 @@ impl Connection {
         }
     }
 
-    /// The same for what it shares with others.
-    pub(crate) fn limit_together(&mut self, tenant: &Arc<TenantPermit>) {
+    /// Enables the shared rate limits of a tenant or zone.
+    pub(crate) fn limit_shared(&mut self, tenant: &Arc<TenantPermit>) {
         let (sending, getting) = (tenant.is_limited(), tenant.limits_deliveries());
         self.limit(sending, getting);
         if let Some(throttle) = self.throttle.as_mut().filter(|_| sending || getting) {
@@ -166,7 +164,8 @@ impl Connection {
 }
 
 impl Throttle {
-    /// Pays for a packet; if the rates do not allow it yet, when they will. All or nothing.
+    /// Charges a packet to all of the client's buckets or to none. Returns when to retry if a limit
+    /// is exceeded.
     pub(crate) fn charge(
         &mut self,
         settings: &ListenerSettings,
@@ -190,8 +189,8 @@ impl Throttle {
         None
     }
 
-    /// Pays what all clients of the listener, and those of the client's tenant, have to pay together, and says when the packet
-    /// may pass; `None`: now.
+    /// Reserves tokens from the listener's and tenant's buckets. Returns when the packet may
+    /// proceed, or `None` for immediately.
     pub(crate) fn reserve(
         &self,
         settings: &ListenerSettings,

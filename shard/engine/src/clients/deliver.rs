@@ -14,7 +14,7 @@ use crate::limits::PUMP_MESSAGES_MAX;
 use crate::persistence::Watermarks;
 use crate::routing::{DeliveryOptions, Envelope};
 
-/// What became of a delivery.
+/// The outcome of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivered {
     /// Sent, queued, or dropped and counted.
@@ -24,7 +24,8 @@ pub(crate) enum Delivered {
 }
 
 impl Clients {
-    /// Delivers a message: now if the client is there and keeps up, otherwise through the queue.
+    /// Delivers a message immediately if the client is connected and keeping up, and queues it
+    /// otherwise.
     pub(crate) fn deliver(
         &mut self,
         key: SessionKey,
@@ -57,10 +58,10 @@ impl Clients {
             let (is_plain, version) = (connection.plain, connection.version);
             if connection.acks.as_ref().is_some_and(|acks| acks.delivers()) {
                 if !self.is_too_large(connection_key, options, envelope) {
-                    self.send_once(connection_key, options, envelope, Watermarks::NONE, out);
+                    self.send_qos0_after(connection_key, options, envelope, Watermarks::NONE, out);
                 }
             } else if is_plain {
-                // What most deliveries are: a form that others may share, nothing to look up.
+                // The common case: a shared encoding and no further lookups.
                 let encoded = envelope.encoded(version, options, &mut out.bytes);
                 self.counters.messages_delivered += 1;
                 self.raise_delivered(
@@ -101,7 +102,7 @@ impl Clients {
         outbound.push(delivery, now)
     }
 
-    /// Puts a message into a session's queue, by the queue's rules.
+    /// Enqueues a message, subject to the queue's limits and overflow policy.
     fn enqueue(
         &mut self,
         key: SessionKey,
@@ -115,12 +116,12 @@ impl Clients {
         self.enqueue_in_memory(key, delivery).0
     }
 
-    /// Sends what waits for a client: first what must be sent again, then its queue, as far as
-    /// its window and its speed allow. True if it could take more.
+    /// Sends retransmissions, then queued messages, as far as flow control allows. Returns true if
+    /// the client could accept more.
     pub(crate) fn pump(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) -> bool {
-        let is_paced = self.is_paced(key);
+        let is_delivery_limited = self.is_delivery_limited(key);
         for _ in 0..PUMP_MESSAGES_MAX {
-            if is_paced && self.is_next_early(key, now) {
+            if is_delivery_limited && self.is_next_early(key, now) {
                 return false;
             }
             let Some(session) = self.sessions.get_mut(key) else {
@@ -141,7 +142,7 @@ impl Clients {
             }
             let limits = &self.settings.zone(session.zone).queue;
             let before = session.queue.len() as u64;
-            // What comes next, and with which quality of service, shows only without these.
+            // Remove expired messages first, to see the QoS of the next delivery.
             let mut expired = Vec::new();
             session
                 .queue
@@ -176,7 +177,7 @@ impl Clients {
                 clients.send_delivery(key, connection, next, now, out);
             });
         }
-        // More is possible, but this client has had its share of the turn.
+        // The client has used up its budget for this turn.
         let connection = self.connection_of(key);
         if let Some(connection) = connection.and_then(|key| self.connections.get_mut(key)) {
             connection.has_backlog = true;
@@ -186,7 +187,7 @@ impl Clients {
         false
     }
 
-    /// Sends a delivery that waited, for the first time.
+    /// Sends a queued delivery for the first time.
     pub(crate) fn send_delivery(
         &mut self,
         key: SessionKey,
@@ -212,11 +213,11 @@ impl Clients {
                 return;
             }
             if stored.is_some() && self.is_strict(connection) {
-                self.store.journal_mut().hurry();
+                self.store.journal_mut().request_sync();
                 let waits = self.waits_written();
-                self.send_once(connection, &options, &envelope, waits, out);
+                self.send_qos0_after(connection, &options, &envelope, waits, out);
             } else if self.has_waiting_publish(connection) {
-                self.send_once(connection, &options, &envelope, Watermarks::NONE, out);
+                self.send_qos0_after(connection, &options, &envelope, Watermarks::NONE, out);
             } else {
                 self.send_publish(connection, &options, None, &mut envelope, out);
             }
@@ -227,7 +228,7 @@ impl Clients {
             return;
         }
         if self.stored(key).is_some() {
-            // A retained message: it has not been in the queue, and is written down with its id.
+            // A retained message bypasses the queue, so it is stored here with its packet ID.
             self.deliver_stored(key, connection, &options, &mut envelope, out);
             return;
         }
@@ -262,7 +263,7 @@ impl Clients {
         }
     }
 
-    /// Forgets a delivery that its client does not accept, as if it had been acknowledged.
+    /// Discards a delivery that the client cannot accept, as if it were acknowledged.
     pub(crate) fn give_up(&mut self, key: SessionKey, id: PacketId, now: Instant) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;

@@ -20,10 +20,10 @@ use crate::settings::ListenerSettings;
 pub(crate) struct DeliveryLimiter {
     messages: Limiter,
     bytes: Limiter,
-    /// Nothing goes before.
+    /// The earliest time for the next delivery.
     until: Instant,
-    /// What goes then is paid for.
-    is_paid: bool,
+    /// Whether tokens for the next delivery are already reserved.
+    is_reserved: bool,
 }
 
 impl From<DeliveryRates> for Rates {
@@ -37,32 +37,32 @@ impl From<DeliveryRates> for Rates {
 }
 
 impl DeliveryLimiter {
-    /// Pays for a delivery, and says when it may go; `None`: now.
-    fn pay(
+    /// Charges a delivery. Returns when it may be sent, or `None` for immediately.
+    fn acquire(
         &mut self,
         settings: &ListenerSettings,
         tenant: Option<&TenantPermit>,
         cost: Cost,
         now: Instant,
     ) -> Option<Instant> {
-        if core::mem::take(&mut self.is_paid) {
+        if core::mem::take(&mut self.is_reserved) {
             return None;
         }
-        // Who has to wait for his own rates takes nothing from others.
+        // A client blocked by its own limits must not consume shared tokens.
         let own = self.charge(settings.delivery_rates, cost, now);
         let wait = own.or_else(|| {
             let rates = settings.total_delivery_rates.into();
             let listener = settings.limiter.reserve_delivery(&rates, cost, now);
             let tenant = tenant.and_then(|permit| permit.reserve_delivery(cost, now));
             let together = listener.max(tenant);
-            self.is_paid = together.is_some();
+            self.is_reserved = together.is_some();
             together
         });
         self.until = wait.unwrap_or(self.until);
         wait
     }
 
-    /// Pays by the client's own rates. All or nothing.
+    /// Charges both of the client's buckets, or neither.
     fn charge(&mut self, rates: DeliveryRates, cost: Cost, now: Instant) -> Option<Instant> {
         let (mut messages, mut bytes) = (self.messages, self.bytes);
         if let Some(rate) = rates.messages
@@ -81,7 +81,7 @@ impl DeliveryLimiter {
 }
 
 impl Connection {
-    /// Pays for a message to the client, and says when it may go if that is not now.
+    /// Charges a delivery. Returns when it may be sent, or `None` for immediately.
     #[inline]
     pub(crate) fn delays(
         &mut self,
@@ -90,9 +90,9 @@ impl Connection {
         now: Instant,
     ) -> Option<Instant> {
         let throttle = self.throttle.as_deref_mut()?;
-        let pace = throttle.deliveries.as_deref_mut()?;
-        if now < pace.until {
-            return Some(pace.until);
+        let buckets = throttle.deliveries.as_deref_mut()?;
+        if now < buckets.until {
+            return Some(buckets.until);
         }
         let bytes = message.topic.as_str().len() + message.properties.len() + message.payload.len();
         let cost = Cost {
@@ -101,26 +101,26 @@ impl Connection {
             bytes: bytes as u64,
         };
         let settings = listeners.of(self.listener);
-        let wait = pace.pay(settings, throttle.tenant.as_deref(), cost, now);
+        let wait = buckets.acquire(settings, throttle.tenant.as_deref(), cost, now);
         counters.delivery_throttled += u64::from(wait.is_some());
         wait
     }
 
-    /// Whether the client has a pace.
-    pub(crate) fn is_paced(&self) -> bool {
+    /// Whether deliveries to the client are rate-limited.
+    pub(crate) fn is_delivery_limited(&self) -> bool {
         let throttle = self.throttle.as_ref();
         throttle.is_some_and(|throttle| throttle.deliveries.is_some())
     }
 
     /// When the client may get the next message, if that has to wait.
-    pub(crate) fn paced_until(&self, now: Instant) -> Option<Instant> {
-        let pace = self.throttle.as_ref()?.deliveries.as_ref()?;
-        (now < pace.until).then_some(pace.until)
+    pub(crate) fn throttled_until(&self, now: Instant) -> Option<Instant> {
+        let buckets = self.throttle.as_ref()?.deliveries.as_ref()?;
+        (now < buckets.until).then_some(buckets.until)
     }
 }
 
 impl Clients {
-    /// Pays for a message to a client; true if it may not go yet. Then the client's timer looks again.
+    /// Charges a delivery. Returns true, and arms the connection's timer, if it must wait.
     pub(crate) fn is_early(
         &mut self,
         key: ConnectionKey,
@@ -138,7 +138,7 @@ impl Clients {
         wait.is_some()
     }
 
-    /// Has what waits for a client looked at again when it may go.
+    /// Schedules a retry of throttled deliveries.
     pub(super) fn hold_back(&mut self, key: ConnectionKey, until: Instant) {
         self.arm_connection(key, until);
         let connection = self.connections.get(key);
@@ -147,14 +147,14 @@ impl Clients {
         }
     }
 
-    /// Whether a session's client has a pace.
-    pub(super) fn is_paced(&self, key: SessionKey) -> bool {
+    /// Whether deliveries to the client are rate-limited.
+    pub(super) fn is_delivery_limited(&self, key: SessionKey) -> bool {
         let session = self.sessions.get(key);
         let connection = session.and_then(|session| self.connections.get(session.connection?));
-        connection.is_some_and(Connection::is_paced)
+        connection.is_some_and(Connection::is_delivery_limited)
     }
 
-    /// The same as [`Self::is_early`] for what waits for a client first.
+    /// Like [`Self::is_early`], for the session's next pending delivery.
     pub(super) fn is_next_early(&mut self, key: SessionKey, now: Instant) -> bool {
         let Some(session) = self.sessions.get(key) else {
             return false;
@@ -166,7 +166,7 @@ impl Clients {
         let Some(receiver) = receiver.filter(|receiver| !receiver.congested) else {
             return false;
         };
-        if receiver.paced_until(now).is_some() {
+        if receiver.throttled_until(now).is_some() {
             return true;
         }
         let limits = &self.settings.zone(session.zone).queue;

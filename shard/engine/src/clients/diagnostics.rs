@@ -18,14 +18,14 @@ use super::{Clients, limit};
 use crate::interface::{Cause, Diagnostic};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{
-    DROP_EXAMPLES_MAX, TROUBLE_GROUPS, TROUBLE_TOPIC_BYTES_MAX, TROUBLES_PER_GROUP,
+    DIAGNOSTIC_GROUPS, DIAGNOSTIC_TOPIC_BYTES_MAX, DIAGNOSTICS_PER_GROUP, DROP_EXAMPLES_MAX,
 };
 use crate::settings::SlowSettings;
 
 pub(crate) use self::slow_subscribers::{topic_of, waited};
 
-/// Entries of the same client and cause with other topics. More: the oldest of them makes place.
-const TOPICS_MAX: usize = TROUBLES_PER_GROUP / 2;
+/// The limit on entries with the same client and cause. Beyond it, the oldest of them is evicted.
+const TOPICS_MAX: usize = DIAGNOSTICS_PER_GROUP / 2;
 
 /// A shard's diagnostic state. Nothing in it affects how clients are served.
 #[derive(Debug)]
@@ -64,14 +64,14 @@ impl Diagnostics {
     }
 
     /// Tracks slow subscribers with these settings, or stops. Other settings clear the list.
-    pub(crate) fn keep_slow(&mut self, settings: Option<SlowSettings>) {
+    pub(crate) fn track_slow(&mut self, settings: Option<SlowSettings>) {
         if self.slow().map(SlowSubscribers::settings) != settings.as_ref() {
             self.slow = settings.map(|settings| Box::new(SlowSubscribers::new(settings)));
         }
     }
 
     /// Clears the list of slow subscribers; false if they are not tracked.
-    pub(crate) fn forget_slow(&mut self) -> bool {
+    pub(crate) fn clear_slow(&mut self) -> bool {
         self.slow.as_mut().map(|slow| slow.forget()).is_some()
     }
 }
@@ -104,24 +104,25 @@ impl Entry {
     }
 }
 
-/// The most recent problems of a shard's clients, in a small table that is allocated with the first one.
+/// The recent diagnostics of a shard's clients, in a small set-associative table that is allocated
+/// on first use.
 ///
-/// Recording one costs a hash and a look at a few entries. Slots are chosen by the hash of the client id, so a client with
-/// many problems displaces those of a few others at the most.
+/// Recording costs a hash and a scan of one group. The client ID selects the group, so a noisy
+/// client evicts the entries of only a few others.
 #[derive(Debug)]
 pub(crate) struct RecentDiagnostics {
     seed: Seed,
-    /// Groups of places, one after the other; none before the first problem.
-    places: Vec<Option<Entry>>,
+    /// Consecutive groups of slots. Empty until the first diagnostic.
+    slots: Vec<Option<Entry>>,
 }
 
 impl RecentDiagnostics {
     const fn new(seed: Seed) -> Self {
-        let places = Vec::new();
-        Self { seed, places }
+        let slots = Vec::new();
+        Self { seed, slots }
     }
 
-    /// Notes a problem of a client.
+    /// Records a diagnostic for a client.
     #[cold]
     pub(crate) fn note(
         &mut self,
@@ -133,7 +134,7 @@ impl RecentDiagnostics {
         self.note_with_limit(client, (cause, reason), limit::of(cause), topic, now);
     }
 
-    /// The same with the limit that caused it.
+    /// Records a diagnostic with the limit that caused it.
     #[cold]
     pub(crate) fn note_with_limit(
         &mut self,
@@ -143,15 +144,15 @@ impl RecentDiagnostics {
         topic: Option<&str>,
         now: Instant,
     ) {
-        if self.places.is_empty() {
-            self.places = vec![None; TROUBLE_GROUPS * TROUBLES_PER_GROUP];
+        if self.slots.is_empty() {
+            self.slots = vec![None; DIAGNOSTIC_GROUPS * DIAGNOSTICS_PER_GROUP];
         }
         let client = self.seed.hash(client.as_bytes());
-        let topic = topic.map(shortened);
+        let topic = topic.map(truncated);
         let start = group(client);
-        let places = &mut self.places[start..start + TROUBLES_PER_GROUP];
+        let slots = &mut self.slots[start..start + DIAGNOSTICS_PER_GROUP];
         let is_same = |entry: &Entry| entry.client == client && entry.cause == cause;
-        let known = places.iter_mut().flatten().find(|entry| {
+        let known = slots.iter_mut().flatten().find(|entry| {
             is_same(entry)
                 && (entry.reason, entry.limit) == (reason, limit)
                 && entry.topic.as_deref() == topic
@@ -160,15 +161,15 @@ impl RecentDiagnostics {
             (entry.times, entry.last) = (entry.times + 1, now);
             return;
         }
-        let alike = places.iter().flatten().filter(|entry| is_same(entry));
+        let alike = slots.iter().flatten().filter(|entry| is_same(entry));
         let has_many = alike.count() >= TOPICS_MAX;
-        let may_go = |entry: &Option<Entry>| !has_many || entry.as_ref().is_some_and(is_same);
+        let is_evictable = |entry: &Option<Entry>| !has_many || entry.as_ref().is_some_and(is_same);
         let age = |entry: &&mut Option<Entry>| entry.as_ref().map(|entry| entry.last);
-        // An empty place is older than all others.
-        let oldest = places.iter_mut().filter(|entry| may_go(entry));
+        // Empty slots sort first.
+        let oldest = slots.iter_mut().filter(|entry| is_evictable(entry));
         let oldest = oldest.min_by_key(age);
-        if let Some(place) = oldest {
-            *place = Some(Entry {
+        if let Some(slot) = oldest {
+            *slot = Some(Entry {
                 client,
                 cause,
                 reason,
@@ -181,7 +182,7 @@ impl RecentDiagnostics {
         }
     }
 
-    /// Notes a message that left a client's queue, or did not enter it, without being sent.
+    /// Records a message that was evicted from or refused by a client's queue.
     #[cold]
     pub(super) fn note_drop(
         &mut self,
@@ -193,33 +194,33 @@ impl RecentDiagnostics {
         let cause = match reason {
             DropReason::Expired => Cause::Expired,
             DropReason::Full => Cause::QueueFull,
-            // That a client which is away gets none of them is as it should be.
+            // Dropping QoS 0 for an offline client is expected.
             DropReason::Qos0 => return,
         };
         let topic = Some(message.topic().as_str());
         self.note(client.as_str(), (cause, None), topic, now);
     }
 
-    /// What is known of a client, the newest first.
+    /// A client's diagnostics, newest first.
     pub(crate) fn of(&self, client: &str, clock: WallClock) -> Vec<Diagnostic> {
         let client = self.seed.hash(client.as_bytes());
-        let places = self.places.iter().skip(group(client));
-        let entries = places.take(TROUBLES_PER_GROUP).flatten();
+        let slots = self.slots.iter().skip(group(client));
+        let entries = slots.take(DIAGNOSTICS_PER_GROUP).flatten();
         let mut own: Vec<_> = entries.filter(|entry| entry.client == client).collect();
         own.sort_by_key(|entry| core::cmp::Reverse(entry.last));
         own.into_iter().map(|entry| entry.view(clock)).collect()
     }
 }
 
-/// Where the places of a client begin.
+/// The index of the first slot of a client's group.
 fn group(client: u64) -> usize {
-    // The low bits say which shard a client lives on.
-    let group = (client >> 32) % TROUBLE_GROUPS as u64;
-    usize::try_from(group).unwrap_or_default() * TROUBLES_PER_GROUP
+    // The low bits select the shard, so use the high ones.
+    let group = (client >> 32) % DIAGNOSTIC_GROUPS as u64;
+    usize::try_from(group).unwrap_or_default() * DIAGNOSTICS_PER_GROUP
 }
 
-fn shortened(topic: &str) -> &str {
-    &topic[..topic.floor_char_boundary(TROUBLE_TOPIC_BYTES_MAX)]
+fn truncated(topic: &str) -> &str {
+    &topic[..topic.floor_char_boundary(DIAGNOSTIC_TOPIC_BYTES_MAX)]
 }
 
 impl Clients {
@@ -228,7 +229,7 @@ impl Clients {
         let mut drops = Vec::new();
         let causes = Cause::ALL.iter();
         for cause in causes.filter(|cause| matches!(cause.kind(), "denial" | "drop")) {
-            let entries = self.diagnostics.recent.places.iter().flatten();
+            let entries = self.diagnostics.recent.slots.iter().flatten();
             let mut entries: Vec<_> = entries.filter(|entry| entry.cause == *cause).collect();
             entries.sort_by_key(|entry| core::cmp::Reverse(entry.last));
             for entry in entries.into_iter().take(DROP_EXAMPLES_MAX) {
@@ -240,7 +241,7 @@ impl Clients {
         drops
     }
 
-    /// Notes a problem of a session's client.
+    /// Records a diagnostic for a client.
     #[cold]
     pub(crate) fn note(&mut self, key: SessionKey, cause: Cause, topic: Option<&str>) {
         if let Some(session) = self.sessions.get(key) {
@@ -267,7 +268,7 @@ impl Clients {
         }
     }
 
-    /// Notes why a session's connection ended, by the word that events have for it.
+    /// Records why a connection ended, given the reason string of the disconnect event.
     pub(crate) fn note_end(&mut self, key: SessionKey, connection: &Connection, word: &str) {
         let limit = connection.pending.as_ref();
         let limit = limit.and_then(|it| it.limit);
@@ -275,12 +276,12 @@ impl Clients {
             let (client, cause) = (session.client.as_str(), (Cause::LimitExceeded, None));
             let recent = &mut self.diagnostics.recent;
             recent.note_with_limit(client, cause, limit, None, self.now);
-        } else if let Some(cause) = Cause::of_end(word) {
+        } else if let Some(cause) = Cause::of_disconnect(word) {
             self.note(key, cause, None);
         }
     }
 
-    /// Notes that a connected client's packet waits, if that is somebody's fault.
+    /// Records a parked packet, unless the wait is routine.
     pub(crate) fn note_wait(&mut self, key: ConnectionKey, wait: Wait) {
         if let Some(cause) = Cause::of_wait(wait)
             && let Some(session) = self.connections.get(key).and_then(|it| it.session)
@@ -306,9 +307,9 @@ mod tests {
     fn every_bad_end_has_a_cause() {
         for cause in Cause::ALL {
             let expected = (cause.kind() == "disconnect").then_some(*cause);
-            assert_eq!(Cause::of_end(cause.name()), expected, "{cause:?}");
+            assert_eq!(Cause::of_disconnect(cause.name()), expected, "{cause:?}");
         }
-        assert_eq!(Cause::of_end("normal"), None);
+        assert_eq!(Cause::of_disconnect("normal"), None);
     }
 
     #[test]
@@ -359,21 +360,21 @@ mod tests {
             );
         }
         assert_eq!(
-            diagnostics.places.len(),
-            TROUBLE_GROUPS * TROUBLES_PER_GROUP
+            diagnostics.slots.len(),
+            DIAGNOSTIC_GROUPS * DIAGNOSTICS_PER_GROUP
         );
-        assert!(diagnostics.places.iter().all(Option::is_some));
+        assert!(diagnostics.slots.iter().all(Option::is_some));
     }
 
     #[test]
     fn long_topics_are_cut_between_characters() {
         let mut diagnostics = RecentDiagnostics::new(Seed(1));
-        let topic = "ü".repeat(TROUBLE_TOPIC_BYTES_MAX);
+        let topic = "ü".repeat(DIAGNOSTIC_TOPIC_BYTES_MAX);
         for _ in 0..2 {
             note(&mut diagnostics, "c", Cause::Expired, &topic, 1);
         }
         let found = diagnostics.of("c", CLOCK);
         let length = found[0].topic.as_ref().map(|topic| topic.len());
-        assert_eq!((found.len(), length), (1, Some(TROUBLE_TOPIC_BYTES_MAX)));
+        assert_eq!((found.len(), length), (1, Some(DIAGNOSTIC_TOPIC_BYTES_MAX)));
     }
 }

@@ -63,7 +63,7 @@ pub(crate) const fn of_deny_reason(why: (DenyReason, ReasonCode)) -> Option<&'st
         (DenyReason::Limit, ReasonCode::QuotaExceeded) => "`zones.NAME.limits.max_connections`",
         (DenyReason::Limit, _) => "`zones.NAME.limits.max_conn_rate`",
         (DenyReason::Load, _) => "`overload_protection.max_delay`",
-        (DenyReason::Pace, _) => {
+        (DenyReason::ConnectRate, _) => {
             "the listener's `max_conn_rate_per_client` or `max_conn_rate_per_address`"
         }
         _ => return None,

@@ -2,18 +2,18 @@
 
 use crate::settings::{ListenerId, ListenerSettings, Zone};
 
-/// All listeners that the shard was told of, by number. None is forgotten, for it may have connections.
+/// All listeners of the shard by ID. None is removed, because it may still have connections.
 #[derive(Debug)]
 pub(crate) struct Listeners {
     all: Vec<Listener>,
-    /// The names of zones by number, as far as listeners had them: their clients keep them when a listener has another zone.
+    /// Zone names by index. Clients keep their zone when their listener's changes.
     zones: Vec<Box<str>>,
 }
 
 #[derive(Debug)]
 struct Listener {
     settings: ListenerSettings,
-    /// Its clients are told to go: from which connection on there may be some left.
+    /// The progress of disconnecting a stopped listener's clients.
     dismissed: Option<Dismissal>,
 }
 
@@ -35,11 +35,11 @@ impl Listeners {
         listeners
     }
 
-    /// What holds for a listener's connections now.
+    /// A listener's current settings.
     ///
     /// # Panics
     ///
-    /// If there is no such listener: the driver accepts on listeners that it told of only.
+    /// If the listener does not exist. The driver accepts only on listeners that it has registered.
     pub(crate) fn of(&self, listener: ListenerId) -> &ListenerSettings {
         &self.all[usize::from(listener.0)].settings
     }
@@ -56,12 +56,12 @@ impl Listeners {
         begun.is_some()
     }
 
-    /// How far that has come.
+    /// The progress of disconnecting a stopped listener's clients.
     pub(crate) fn dismissal_mut(&mut self, number: usize) -> &mut Option<Dismissal> {
         &mut self.all[number].dismissed
     }
 
-    /// Whether the clients of a listener are told to go.
+    /// Whether the listener's clients are to be disconnected.
     pub(crate) fn is_dismissed(&self, listener: ListenerId) -> bool {
         self.all[usize::from(listener.0)].dismissed.is_some()
     }
@@ -71,24 +71,25 @@ impl Listeners {
         self.zones.get(usize::from(zone)).map_or("", |name| name)
     }
 
-    /// The name by which a session's zone is found again after a start, or on another node; empty: it has none.
-    pub(crate) fn name_to_keep(&self, zone: Zone) -> &str {
+    /// The zone name to persist with a session, for restarts and other nodes. Empty for the default
+    /// zone.
+    pub(crate) fn stored_zone_name(&self, zone: Zone) -> &str {
         if zone == Zone::default() {
             return "";
         }
         self.zone_name(zone)
     }
 
-    /// The zone of this name, if a listener has it; by default none.
+    /// The zone with this name, or the default zone if no listener has it.
     pub(crate) fn zone_named(&self, name: &str) -> Zone {
         let mut zones = self.zones.iter().zip(0..=u8::MAX);
         let named = zones.find(|(zone, _)| !name.is_empty() && ***zone == *name);
         named.map_or(Zone::default(), |(_, number)| Zone(number))
     }
 
-    /// Makes a listener known, or changes it.
+    /// Adds or updates a listener.
     pub(crate) fn set(&mut self, number: usize, settings: ListenerSettings) {
-        assert!(number <= self.all.len(), "listeners come in their order");
+        assert!(number <= self.all.len(), "listener IDs are consecutive");
         let zone = usize::from(settings.zone.0);
         if self.zones.len() <= zone {
             self.zones.resize_with(zone + 1, Box::default);

@@ -1,7 +1,8 @@
-//! What a shard does while the process is near its memory limit.
+//! Load shedding near the process's memory limit.
 //!
-//! The control plane measures the whole process, so everything counts and no message pays for book-keeping. It tells the shards
-//! how near the limit is. They refuse what would grow, and look for the sessions that hold the most.
+//! The control plane measures the whole process, which needs no per-message accounting, and sends
+//! the pressure level to the shards. They refuse further growth and search for the largest
+//! sessions.
 
 use wire_message::{ClientId, Instant};
 
@@ -45,7 +46,7 @@ impl MemoryGuard {
 }
 
 impl Clients {
-    /// The control side has measured another pressure.
+    /// Applies a new pressure level from the control plane.
     pub(crate) fn set_pressure(&mut self, pressure: MemoryPressure) {
         self.memory.pressure = pressure;
         self.update_fast_path();
@@ -58,7 +59,7 @@ impl Clients {
         }
     }
 
-    /// Whether something is refused that is so from this pressure on; it is counted then.
+    /// Whether the pressure is at least `from`. Counts a refusal if so.
     pub(crate) fn lacks_memory(&mut self, from: MemoryPressure) -> bool {
         let is_refused = self.memory.pressure >= from;
         self.counters.memory_refused += u64::from(is_refused);
@@ -86,7 +87,7 @@ impl Clients {
         let Some(mut sweep) = sweep.filter(|_| pressure > MemoryPressure::Normal) else {
             return Vec::new();
         };
-        let (floor_bytes, rest) = pressure.sweeping();
+        let (floor_bytes, rest) = pressure.sweep_limits();
         let (mut large, mut work, mut due) = (Vec::new(), 0, now);
         while work < SWEEP_WORK_MAX {
             let Some(key) = self.sessions.key_from(sweep.next) else {
@@ -116,7 +117,7 @@ impl Clients {
         let unsent = connection.map_or(0, |connection| u64::from(connection.unsent));
         let in_flight = session.outbound.deliveries();
         let in_flight: u64 = in_flight.map(|it| it.message().cost_bytes() as u64).sum();
-        // What is unsent is mostly in flight too.
+        // Unsent bytes mostly overlap with in-flight ones.
         (
             session.queue.bytes() + in_flight.max(unsent),
             session.outbound.len(),

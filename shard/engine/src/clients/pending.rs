@@ -19,55 +19,57 @@ use crate::routing::PinnedRoute;
 
 /// The state of a connection whose front packet is parked.
 ///
-/// Grants stay until the packet is consumed, so that each wait happens once for each packet.
+/// Results are kept until the packet is consumed, so that each wait happens once per packet.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Pending {
-    /// What it waits for now; `None`: the driver was told to feed it again.
+    /// The current wait, or `None` once the driver has been asked to retry.
     pub(crate) waiting: Option<Wait>,
-    /// Its rates are paid.
+    /// Whether the packet has been charged to the rate limits.
     pub(crate) charged: bool,
-    /// Its retained message, and perhaps those of the next packets, are with their owners. Outlasts the packet.
+    /// The retained messages of this and following packets that were sent to their owners. Outlives
+    /// the packet.
     pub(crate) retained: RetainedRuns,
     /// The limit that ends or refuses the connection, as `skein why` names it.
     pub(crate) limit: Option<&'static str>,
-    /// Until when it waits for the store.
+    /// The deadline for waiting on the store.
     pub(crate) until: Option<Instant>,
-    /// It waited for the store as long as it may.
+    /// Whether that deadline has passed.
     pub(crate) refused: bool,
-    /// What publish hooks have made of it.
+    /// The result of the publish hooks.
     pub(super) hooked: Option<Box<Hooked>>,
     /// The route of its topic.
     pub(crate) route: Option<Box<PinnedRoute>>,
     /// The routes of the next packets.
     pub(crate) prefetch: Option<Box<Prefetching>>,
-    /// Who has its message from earlier attempts, if all were asked.
+    /// Evidence of earlier deliveries, once the dedup lookup is complete.
     pub(crate) witnesses: Option<Vec<Witness>>,
-    /// Who the client is by its transport.
+    /// The client's transport identity.
     pub(crate) transport_info: Option<Arc<TransportInfo>>,
     /// The client's process, if it came through a Unix socket.
     pub(crate) process: Option<PeerProcess>,
-    /// What its certificate says.
+    /// The client certificate.
     pub(crate) certificate: Option<Arc<Certificate>>,
     /// The client id it was assigned.
     pub(crate) client: Option<ClientId>,
-    /// Whether the client may connect, and what comes with it.
+    /// The result of authentication.
     pub(crate) authenticated: Option<Result<Granted, ReasonCode>>,
     /// Its CONNECT stops after authentication.
     pub(crate) is_held: bool,
-    /// The right to its client id, in a cluster.
+    /// The cluster-wide claim to the client ID.
     pub(crate) claimed: Option<Claimed>,
-    /// What the client may do, in the order the control side was asked.
+    /// The control plane's ACL decisions.
     pub(crate) authorized: Option<Authorized>,
-    /// Which snapshot left that to the control side.
-    pub(crate) asked_by: DeferringPolicy,
-    /// It has taken a connection of its own user's, and is not to stay outside for that: the last one stays.
+    /// The policy that deferred the decisions.
+    pub(crate) deferred_by: DeferringPolicy,
+    /// Whether the client took over its own user's connection. A resulting flapping ban does not
+    /// apply to it, so the last connection wins.
     pub(super) succeeds: bool,
-    /// The session that it comes back to.
+    /// The session being resumed.
     pub(crate) returns_to: Option<SessionKey>,
-    /// What it may keep of that.
+    /// The re-authorization of that session's subscriptions.
     pub(crate) inherited: Option<Box<ResumeCheck>>,
-    /// How far it has come that proves who it is in several steps. Outlasts the packet.
+    /// The enhanced authentication in progress. Outlives the packet.
     pub(crate) exchange: Option<Box<EnhancedAuth>>,
 }
 
@@ -82,36 +84,36 @@ pub(crate) struct Prefetching {
 /// The control plane's ACL decisions for a packet.
 #[derive(Clone, Debug)]
 pub(crate) struct Authorized {
-    /// In the order it was asked.
+    /// In request order.
     pub(crate) verdicts: Vec<Permission>,
-    /// Until when the same holds for the next packets.
+    /// When the cached decisions expire.
     pub(crate) until: Instant,
 }
 
 /// What a packet waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// The control side's word on the client.
+    /// Authentication by the control plane.
     Authenticated,
-    /// The control side's word on rights.
+    /// Authorization by the control plane.
     Authorized,
-    /// The same, on what a session has.
+    /// Re-authorization of a resumed session.
     Inherited,
     /// The verdict of a publish hook.
     Hook,
-    /// The right to its client id, and its session if another node has that.
+    /// The claim to the client ID, and the session if it is on another node.
     Claimed,
-    /// Its rate allows the packet at this time.
+    /// A rate limit, until this time.
     Rate(Instant),
     /// Room in a ring.
     Room,
     /// The messages that rules republish for a PUBLISH that is consumed already.
     Rules,
-    /// What the session has on the disk.
+    /// The session to load from the store.
     Loaded,
     /// The owners of a topic's keys.
     Route,
-    /// Its client to take what it was sent, or the disk: there are more answers than may wait.
+    /// A backlog of acknowledgements to drain, which waits for the client or the disk.
     Sent,
     /// The store to catch up.
     Store,
@@ -123,12 +125,12 @@ pub(crate) enum Wait {
     Subscribed,
     /// The will of the client's previous connection to be routed, until this time at the latest.
     Will(Instant),
-    /// The word of all shards on who has a message that is repeated.
+    /// The dedup lookup on all shards for a retransmitted message.
     Witnesses,
 }
 
 impl Pending {
-    /// Whether somebody else has answered something about the packet, which would be asked again for the next one.
+    /// Whether the packet holds replies that the next packet would have to request again.
     pub(crate) const fn has_answers(&self) -> bool {
         self.authenticated.is_some()
             || self.authorized.is_some()
@@ -137,11 +139,12 @@ impl Pending {
             || self.exchange.is_some()
     }
 
-    /// What is left of the note when its packet is consumed; `None`: nothing.
+    /// Takes the state that outlives the consumed packet, if any.
     fn outlast(&mut self) -> Option<Self> {
         let rest = Self {
             retained: core::mem::take(&mut self.retained),
-            // A SUBSCRIBE is consumed and still waits; what it was granted is not for the next packet.
+            // A consumed SUBSCRIBE still waits, but its results must not carry over to the next
+            // packet.
             waiting: self.waiting,
             exchange: self.exchange.take(),
             ..Self::default()
@@ -160,7 +163,7 @@ impl Pending {
 }
 
 impl Connection {
-    /// So many bytes of packets were applied: what they had been granted is used up.
+    /// Discards the per-packet state after `bytes` of packets were applied.
     #[inline]
     pub(crate) fn consume(&mut self, bytes: u32) {
         if let Some(pending) = self.pending.as_deref_mut() {
@@ -172,14 +175,14 @@ impl Connection {
         }
     }
 
-    /// The note, made if there is none.
+    /// The parked state, created on demand.
     pub(crate) fn pending_mut(&mut self) -> &mut Pending {
         self.pending.get_or_insert_default()
     }
 }
 
 impl Cause {
-    /// The cause of a packet's wait; none if that is nobody's fault.
+    /// The diagnostic cause of a wait, or `None` if the wait is routine.
     pub(super) const fn of_wait(wait: Wait) -> Option<Self> {
         match wait {
             Wait::Rate(_) => Some(Self::Throttled),
@@ -206,11 +209,11 @@ impl Cause {
 /// A granted claim to a client id in a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claimed {
-    /// Its place among all claims to the id.
+    /// Orders the claims to this client ID.
     pub(crate) epoch: u64,
-    /// The nodes that were up when it was given, as one number.
+    /// A digest of the nodes that were up when the claim was granted.
     pub(crate) voters: u64,
-    /// Whether somebody who may have the client's session has not answered.
+    /// Whether a node that may hold the session has not replied.
     pub(crate) is_unsure: bool,
 }
 
@@ -227,35 +230,35 @@ impl Claimed {
 /// The request to re-authorize a resumed session's subscriptions, and its answer.
 #[derive(Debug)]
 pub(crate) struct ResumeCheck {
-    /// Which subscriptions, in order. An id alone may be that of another one by now.
+    /// The subscriptions, in request order. An ID alone may have been reused since.
     pub(crate) asked: Vec<(SubscriptionId, AclRequest)>,
-    /// Which snapshot left them to the control side.
-    pub(crate) asked_by: DeferringPolicy,
-    /// What it has said.
+    /// The policy that deferred the decisions.
+    pub(crate) deferred_by: DeferringPolicy,
+    /// The control plane's decisions.
     pub(crate) verdicts: Option<Vec<Permission>>,
 }
 
 /// The state of an enhanced authentication in progress.
 #[derive(Debug, Default)]
 pub(crate) struct EnhancedAuth {
-    /// Its CONNECT, once that is consumed; `None`: it is at the front, or the client is connected.
+    /// The consumed CONNECT. `None` while it is still the front packet, and on re-authentication.
     pub(crate) connect: Option<Box<[u8]>>,
-    /// What the client has said and nobody has judged.
+    /// Authentication Data from the client, not yet verified.
     pub(crate) said: Option<Box<[u8]>>,
-    /// What the client is to be told.
+    /// Authentication Data to send to the client.
     pub(crate) answer: Option<Box<[u8]>>,
-    /// What the control side wants back.
+    /// The state to return to the control plane.
     pub(crate) memory: Option<AuthState>,
 }
 
 /// The outcome of authorizing a packet's actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Authorization {
-    /// The control side is being asked.
-    Asked,
-    /// The client has to go for having tried.
-    Forfeited,
-    /// One for each wish, in order; empty: everything is allowed.
+    /// Deferred to the control plane.
+    Deferred,
+    /// Denied, and the client must be disconnected.
+    Disconnect,
+    /// One result per action, in order. Empty if all are allowed.
     Known(Vec<Result<(), ReasonCode>>),
 }
 
@@ -269,7 +272,7 @@ impl Authorization {
 
     pub(crate) fn of(permissions: &[Permission]) -> Self {
         if permissions.contains(&Permission::Disconnect) {
-            return Self::Forfeited;
+            return Self::Disconnect;
         }
         let verdict = |permission: &Permission| match permission {
             Permission::Allow => Ok(()),

@@ -9,7 +9,7 @@ use wire_message::{Instant, Message, Qos, ShardSet, TopicFilter, TopicName, Topi
 
 use crate::limits::SUPERSEDED_MAX;
 
-/// The retained replays of one session, in the order of its subscriptions. As many as it has subscriptions at the most.
+/// A session's retained replays in subscription order, at most one per subscription.
 #[derive(Debug, Default)]
 pub(crate) struct RetainedReplays {
     pub(crate) queue: VecDeque<RetainedReplay>,
@@ -52,7 +52,8 @@ impl RetainedReplays {
         }
     }
 
-    /// The subscription is written down anew: what its replay would note about its end is out of date.
+    /// Records that the subscription was rewritten, so that its replay must not update the record
+    /// when it ends.
     pub(crate) fn replace(&mut self, id: SubscriptionId) {
         if !self.may_have(id) {
             return;
@@ -66,12 +67,12 @@ impl RetainedReplays {
         if !self.may_have(id) {
             return;
         }
-        // The answer to a question under way is for the first replay: it must stay until then.
+        // An outstanding reply belongs to the first replay, which must stay until it arrives.
         self.queue.retain_mut(|replay| {
             if replay.id == id {
                 replay.chunk.clear();
                 replay.owners = ShardSet::EMPTY;
-                // Its record is gone, or another one's.
+                // Its record is deleted or belongs to another subscription.
                 replay.is_noted = false;
             }
             replay.id != id || replay.asked
@@ -85,18 +86,18 @@ pub(crate) struct RetainedReplay {
     pub(crate) id: SubscriptionId,
     pub(crate) filter: TopicFilter,
     pub(crate) subscription: Subscription,
-    /// Owners that have not been asked for all they have.
+    /// The owner shards that are not yet exhausted.
     pub(crate) owners: ShardSet,
     pub(crate) cursor: Option<RetainedCursor>,
     pub(crate) chunk: VecDeque<Arc<Message>>,
     pub(crate) asked: bool,
-    /// The owner was not ready: when it is asked again, and how long that pause is.
+    /// The retry time and current backoff, if the owner was not ready.
     pub(crate) pause: Option<(Instant, Duration)>,
     /// Topics delivered live while a chunk was under way that may hold older values.
     pub(crate) superseded: BTreeSet<TopicName>,
-    /// Whether owners hear of what is retained a moment after it was delivered live, as that of other nodes.
+    /// Whether live delivery can precede the owner's update, as for messages from other nodes.
     pub(crate) is_ahead: bool,
-    /// It is written down that there is more to send.
+    /// Whether the stored subscription marks the replay as unfinished.
     pub(crate) is_noted: bool,
 }
 
@@ -106,11 +107,11 @@ impl RetainedReplay {
     }
 }
 
-/// How long a replay waits at first and at most before it asks an owner again that was not ready.
+/// The initial and maximum backoff for an owner that is not ready.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(4);
 pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(256);
 
-/// Feeds that are searched one by one.
+/// The number of replays up to which a linear search is used.
 const UNINDEXED_MAX: usize = 16;
 
 /// Whether the retained messages for a subscription are part of its session's state: those that are

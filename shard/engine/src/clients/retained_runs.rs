@@ -36,7 +36,7 @@ impl Run {
 }
 
 impl RetainedRuns {
-    /// Adds a run that awaits its outcome, and returns its place.
+    /// Adds a run that awaits its outcome, and returns its index.
     pub(crate) fn push(&mut self, run: Run) -> usize {
         self.awaited += 1;
         self.runs.push_back((run, None));

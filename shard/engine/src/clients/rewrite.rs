@@ -34,11 +34,13 @@ impl EffectiveTopic<'_> {
 }
 
 impl Clients {
-    /// Whether the names of a client that wants to connect can stand where the settings put them into topics.
-    /// With a wildcard in it, a name would stand for those of others; behind a slash in a mount point, it would
-    /// be in somebody else's place, and so would one that nobody has proved. The same holds for attributes, and a client that
-    /// lacks one would be in the place of all who lack it.
-    pub(crate) fn can_be_placed(
+    /// Whether a connecting client's ID, username and attributes are safe to substitute into the
+    /// configured topic templates.
+    ///
+    /// A wildcard would match other clients' topics. A slash in a mount point, or an
+    /// unauthenticated username, would reach into another client's namespace. All clients that lack
+    /// an attribute would share one namespace.
+    pub(crate) fn has_safe_placeholders(
         &self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -64,44 +66,46 @@ impl Clients {
             let text = |name| granted.attribute(name);
             attributes_in(template).all(|it| text(it).is_some_and(|text| !text.contains(marks)))
         };
-        let holder = Placeholders {
+        let values = Placeholders {
             client: client.as_str(),
             username: connect.username.unwrap_or(""),
             peer: connection.peer.into(),
             grant: granted.more.as_deref(),
         };
-        let is_claim = connect.username.is_some_and(|name| !name.is_empty());
-        let is_claim = is_claim && !granted.is_user && {
+        let is_unverified = connect.username.is_some_and(|name| !name.is_empty());
+        let is_unverified = is_unverified && !granted.is_user && {
             let (policy, listener) = (self.authorizer.policy(), connection.listener);
-            policy.proves_names() || policy.has_own_chain(&self.listeners.of(listener).name)
+            policy.authenticates_usernames()
+                || policy.has_own_chain(&self.listeners.of(listener).name)
         };
-        let is_anybodys = |template: &str| is_claim && template.contains("${username}");
-        // Topics that begin like that are the broker's own.
-        let is_hidden = || mountpoint.starts_with("${") && holder.fill(mountpoint).starts_with('$');
+        let is_spoofable = |template: &str| is_unverified && template.contains("${username}");
+        // Topics that start with `$` are reserved for the broker.
+        let is_reserved =
+            || mountpoint.starts_with("${") && values.fill(mountpoint).starts_with('$');
         let (levels, wildcards) = (&['/', '+', '#'], &['+', '#']);
         let filters = subscribed.iter().map(|automatic| &*automatic.filter);
         let destinations = rewrite.iter().map(|rule| &*rule.destination);
         let mut others = filters.clone().chain(destinations);
         fits(mountpoint, levels)
             && is_filled(mountpoint, levels)
-            && !is_hidden()
-            && !is_anybodys(mountpoint)
+            && !is_reserved()
+            && !is_spoofable(mountpoint)
             && others.all(|template| {
                 fits(template, wildcards)
-                    && !is_anybodys(template)
-                    && !(mountpoint.is_empty() && holder.hides(template))
+                    && !is_spoofable(template)
+                    && !(mountpoint.is_empty() && values.hides(template))
             })
             && filters
                 .clone()
                 .all(|template| is_filled(template, wildcards))
     }
 
-    /// The broker's topic for a client's.
+    /// The effective topic after rewriting and mounting.
     ///
     /// # Errors
     ///
-    /// [`ReasonCode::TopicNameInvalid`] if rewriting gives something that is no topic, [`ReasonCode::NotAuthorized`] if it gives
-    /// one of those in which the broker tells about itself.
+    /// [`ReasonCode::TopicNameInvalid`] if the result is not a valid topic, and
+    /// [`ReasonCode::NotAuthorized`] if it is under `$SYS/`.
     pub(crate) fn name_topic<'t>(
         &self,
         key: SessionKey,
@@ -124,7 +128,7 @@ impl Clients {
         }
     }
 
-    /// The broker's text for a client's topic, or for the text of its subscription.
+    /// Rewrites and mounts a session's topic or filter.
     pub(crate) fn name<'t>(
         &self,
         key: SessionKey,
@@ -140,7 +144,7 @@ impl Clients {
     }
 }
 
-/// The broker's text for that of a client whose topics stand behind `mount`.
+/// Rewrites a topic or filter and mounts it under `mount`.
 pub(crate) fn named<'t>(
     rules: &[RewriteRule],
     mount: &str,
@@ -160,7 +164,7 @@ pub(crate) fn named<'t>(
     Cow::Owned([prefix, mount, topic].concat())
 }
 
-/// The topic that the rules make, or the same if none matches.
+/// The rewritten topic, or the original if no rule matches.
 pub(crate) fn rewritten<'t>(
     rules: &[RewriteRule],
     topic: &'t str,
@@ -170,7 +174,7 @@ pub(crate) fn rewritten<'t>(
     rewrite(rules, topic, action, names).map_or(Cow::Borrowed(topic), Cow::Owned)
 }
 
-/// The topic that the last matching rule makes.
+/// Applies the last matching rule.
 fn rewrite(
     rules: &[RewriteRule],
     topic: &str,
@@ -241,10 +245,10 @@ pub(crate) fn split_prefix(text: &str) -> (&str, &str) {
     }
 }
 
-/// Whether a topic or filter keeps to the limits on both.
-pub(crate) fn keeps_limits(text: &str, mqtt: &MqttSettings) -> bool {
+/// Whether a topic or filter is within the length and level limits.
+pub(crate) fn is_within_limits(text: &str, mqtt: &MqttSettings) -> bool {
     let levels_max = usize::from(mqtt.topic_levels_max);
-    // So many levels need as many bytes, which most topics don't have.
+    // Each level needs a byte, so short topics skip the count.
     let few_levels = text.len() < levels_max || text.split('/').count() <= levels_max;
     text.len() <= usize::from(mqtt.topic_bytes_max) && few_levels
 }
@@ -306,19 +310,19 @@ mod tests {
     #[test]
     fn placeholders_are_filled() {
         let peer = "10.0.0.1:7".parse().expect("valid");
-        let holder = Placeholders {
+        let values = Placeholders {
             client: "c",
             username: "u",
             peer,
             grant: None,
         };
         assert_eq!(
-            holder.fill("t/${clientid}/${username}/${host}/${port}"),
+            values.fill("t/${clientid}/${username}/${host}/${port}"),
             "t/c/u/10.0.0.1/7"
         );
         let nested = Placeholders {
             client: "${username}",
-            ..holder
+            ..values
         };
         assert_eq!(
             nested.fill("${clientid}-${other}-$"),

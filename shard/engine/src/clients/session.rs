@@ -22,15 +22,15 @@ use crate::settings::Zone;
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) client: ClientId,
-    /// The connection of its client, if it is there.
+    /// The connection, or `None` while offline.
     pub(crate) connection: Option<ConnectionKey>,
-    /// The client's name in the messages it publishes.
+    /// Identifies the client in the messages that it publishes.
     pub(crate) publisher: PublisherId,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) outbound: Outbound,
     pub(crate) queue: Queue,
     pub(crate) inbound: Inbound,
-    /// What only some clients have, if this one has any of it.
+    /// Rarely used fields, allocated on demand.
     pub(crate) extras: Option<Box<SessionExtras>>,
     /// What a stored session has on the disk that is not in memory.
     pub(crate) disk: Option<Box<StoredState>>,
@@ -43,12 +43,12 @@ pub(crate) struct Session {
     /// When the connection was lost; meaningless while there is one.
     pub(crate) detached_at: Instant,
     pub(crate) expiry: SessionExpiry,
-    /// How its subscriptions are marked at the owners of their filters: as it was when the
-    /// session began, for it must be unmarked the same way.
+    /// The mark of its interest at the filters' owners. Fixed at creation, because removal must use
+    /// the same mark.
     pub(crate) mark: Mark,
-    /// Whose limits hold for it: those of the listener that its client came through last.
+    /// The zone of the listener that the client last connected through.
     pub(crate) zone: Zone,
-    /// It is of an earlier run and its state is still to be read.
+    /// Whether it was recovered at startup and is not yet loaded.
     pub(crate) unread: bool,
 }
 
@@ -58,25 +58,24 @@ pub(crate) struct SessionExtras {
     /// Retained messages on their way to new subscriptions.
     replays: Option<Box<RetainedReplays>>,
     will: Option<Box<Will>>,
-    /// Who has left it to be published later, and as what, for rules that change until then.
+    /// The principal and ACL request of a delayed will, for rechecks if the ACL changes.
     author: Option<Box<(OwnedPrincipal, AclRequest)>>,
-    /// Of the client that is connected; one that comes back tells it anew.
+    /// The connected client's identity, set on every connect.
     identity: Identity,
 }
 
-/// Who a client says it is, beside its id.
+/// A client's identity apart from its ID.
 #[derive(Debug, Default)]
 pub(crate) struct Identity {
     /// User name.
     pub(crate) username: Option<Box<str>>,
-    /// What stands before the client's topics in the broker; empty: nothing.
+    /// The mount point, or empty.
     pub(crate) mount: Box<str>,
-    /// What its authentication brought.
+    /// The result of authentication.
     pub(crate) grant: Granted,
 }
 
 impl Identity {
-    /// Whether there is nothing to keep.
     fn is_empty(&self) -> bool {
         self.username.is_none() && self.mount.is_empty() && self.grant.more.is_none()
     }
@@ -88,19 +87,19 @@ impl Session {
         self.number.0 != 0
     }
 
-    /// Whether nothing stands before a message that comes now.
+    /// Whether the queue is empty, both in memory and on disk.
     pub(crate) fn is_drained(&self) -> bool {
         self.queue.is_empty() && self.disk.as_ref().is_none_or(|disk| !disk.more)
     }
 
-    /// What stands before the client's topics in the broker; empty: nothing.
+    /// The mount point, or empty.
     pub(crate) fn mount(&self) -> &str {
         self.extras
             .as_ref()
             .map_or("", |extras| &extras.identity.mount)
     }
 
-    /// The ID that the client knows itself by, while it is connected: without its tenant.
+    /// The connected client's ID without its tenant.
     pub(crate) fn own_id(&self) -> &str {
         Grant::own_id(self.grant(), self.client.as_str())
     }
@@ -110,17 +109,17 @@ impl Session {
         self.extras.as_ref()?.identity.username.as_deref()
     }
 
-    /// What the client's authentication brought, if anything.
+    /// The result of authentication.
     pub(crate) fn grant(&self) -> Option<&Grant> {
         self.shared_grant().map(|grant| &**grant)
     }
 
-    /// The same, for those who keep it.
+    /// The grant as a shared reference.
     pub(crate) fn shared_grant(&self) -> Option<&Arc<Grant>> {
         self.extras.as_ref()?.identity.grant.more.as_ref()
     }
 
-    /// The client's place among those of its tenant, if it has one.
+    /// The client's tenant permit, if any.
     pub(crate) fn permit(&self) -> Option<&TenantPermit> {
         self.grant()?.tenant.as_deref()
     }
@@ -132,20 +131,20 @@ impl Session {
         }
     }
 
-    /// Tells the client's tenant how many subscriptions it has.
+    /// Updates the tenant's subscription count.
     pub(crate) fn update_tenant(&self) {
         if let Some(permit) = self.permit() {
             permit.set_subscriptions(self.subscriptions.len());
         }
     }
 
-    /// Whether the client has proved to be the user that it calls itself.
+    /// Whether the username is authenticated.
     pub(crate) fn is_user(&self) -> bool {
         let extras = self.extras.as_ref();
         extras.is_some_and(|extras| extras.identity.grant.is_user)
     }
 
-    /// The user that the client has proved to be.
+    /// The authenticated username.
     pub(crate) fn user(&self) -> Option<&str> {
         self.username().filter(|_| self.is_user())
     }
@@ -168,7 +167,7 @@ impl Session {
         }
     }
 
-    /// Takes note of who the client is; [`Identity::default`]: it is gone, or has not said.
+    /// Sets the identity. [`Identity::default`] stands for an offline or anonymous client.
     pub(crate) fn set_identity(&mut self, identity: Identity) {
         if self.extras.is_some() || !identity.is_empty() {
             self.extras.get_or_insert_default().identity = identity;
@@ -176,7 +175,7 @@ impl Session {
         }
     }
 
-    /// Takes note of what the client has proved anew.
+    /// Replaces the grant after re-authentication.
     pub(crate) fn set_grant(&mut self, grant: Granted) {
         self.extras.get_or_insert_default().identity.grant = grant;
         self.tidy_extras();
@@ -194,7 +193,6 @@ impl Session {
         self.extras.get_or_insert_default().will = Some(will);
     }
 
-    /// Takes the will away from the client.
     pub(crate) fn take_will(&mut self) -> Option<Box<Will>> {
         let extras = self.extras.as_mut()?;
         extras.author = None;
@@ -203,12 +201,12 @@ impl Session {
         will
     }
 
-    /// Whose the will is if the client is gone, and what it wants by it.
+    /// The principal and ACL request of a delayed will, for rechecks if the ACL changes.
     pub(crate) fn author(&self) -> Option<&(OwnedPrincipal, AclRequest)> {
         self.extras.as_ref()?.author.as_deref()
     }
 
-    /// The client is gone, and its will is still to be published.
+    /// Stores the principal and ACL request of a will that is pending after a disconnect.
     pub(crate) fn set_author(&mut self, asker: OwnedPrincipal, request: AclRequest) {
         self.extras.get_or_insert_default().author = Some(Box::new((asker, request)));
     }
@@ -218,7 +216,7 @@ impl Session {
         self.extras.as_mut()?.replays.as_deref_mut()
     }
 
-    /// The same, made if there are none.
+    /// The retained replays, created on demand.
     pub(crate) fn replays_or_default(&mut self) -> &mut RetainedReplays {
         let extras = self.extras.get_or_insert_default();
         extras.replays.get_or_insert_default()
@@ -231,13 +229,13 @@ impl Session {
         replays.is_some_and(|replays| replays.owe(id))
     }
 
-    /// Whether there are any.
-    pub(crate) fn is_fed(&self) -> bool {
+    /// Whether a retained replay is in progress.
+    pub(crate) fn has_replays(&self) -> bool {
         let extras = self.extras.as_ref();
         extras.is_some_and(|extras| extras.replays.is_some())
     }
 
-    /// All retained messages are out.
+    /// Frees the finished replays.
     pub(crate) fn end_replays(&mut self) {
         if let Some(extras) = self.extras.as_mut() {
             extras.replays = None;
@@ -245,7 +243,7 @@ impl Session {
         }
     }
 
-    /// Gives the memory back of what nothing is left of.
+    /// Frees the extras if they are empty.
     fn tidy_extras(&mut self) {
         let is_empty = |extras: &SessionExtras| {
             extras.replays.is_none() && extras.will.is_none() && extras.identity.is_empty()
@@ -260,7 +258,7 @@ impl Session {
 #[derive(Debug)]
 pub(crate) struct Redispatch {
     pub(crate) session: SessionKey,
-    /// When the client went. If it has been back since, the delivery was sent to it again.
+    /// When the client disconnected. If it has reconnected since, the delivery was resent to it.
     pub(crate) since: Instant,
     pub(crate) packet_id: PacketId,
     /// Where the delivery is stored, if it is.

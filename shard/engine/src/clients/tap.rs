@@ -37,13 +37,13 @@ pub(crate) struct Tap {
     pub(crate) state: Box<TapState>,
 }
 
-/// What is not needed while there are no rules.
+/// State that is only used when there are rules.
 #[derive(Debug)]
 pub(crate) struct TapState {
     pub(crate) set: Arc<RuleSet>,
     runner: RuleRunner,
     hook_context: HookContext,
-    /// The rules that select the topic at hand.
+    /// The rules that select the current topic.
     selected: Vec<u32>,
     filters: Vec<FilterId>,
     /// The effects of events. They arise in the middle of other work, and are applied at the end of the call.
@@ -55,16 +55,16 @@ pub(crate) struct TapState {
 }
 
 impl Tap {
-    pub(crate) fn new(set: &Arc<RuleSet>, place: &ShardInfo) -> Self {
-        let (mut random, mut seed) = (Rng::new(!place.chance), [0; 32]);
+    pub(crate) fn new(set: &Arc<RuleSet>, info: &ShardInfo) -> Self {
+        let (mut random, mut seed) = (Rng::new(!info.chance), [0; 32]);
         for chunk in seed.chunks_mut(8) {
             chunk.copy_from_slice(&random.next().to_le_bytes());
         }
         let state = TapState {
             set: Arc::clone(set),
-            runner: RuleRunner::new(place.shard.index(), seed),
+            runner: RuleRunner::new(info.shard.index(), seed),
             hook_context: HookContext {
-                thread: place.shard.index(),
+                thread: info.shard.index(),
                 ..HookContext::default()
             },
             selected: Vec::new(),

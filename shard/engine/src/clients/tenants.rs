@@ -11,19 +11,19 @@ use crate::access::Granted;
 use crate::key::SessionKey;
 use crate::settings::Settings;
 
-/// Where a client belongs.
+/// The tenant of an authenticated client.
 #[derive(Debug)]
 pub(crate) enum Tenancy {
     /// Outside of all tenants: they are not isolated, or it is a superuser without one.
     Global,
-    /// Nowhere.
+    /// The client has no valid tenant.
     Refused,
     /// In a tenant, with this ID for its session.
     Tenant(ClientId),
 }
 
 impl Settings {
-    /// Where an authenticated client belongs.
+    /// The tenant of an authenticated client.
     pub(crate) fn tenancy(&self, client: &ClientId, granted: &Granted) -> Tenancy {
         let Some(attribute) = &self.tenant_attribute else {
             return Tenancy::Global;
@@ -41,7 +41,7 @@ impl Settings {
         }
     }
 
-    /// A client's whole mount point: its listener's, behind that of its tenant.
+    /// The full mount point: the tenant's prefix, then the listener's.
     pub(crate) fn mount_in_tenant(&self, mount: String, granted: &Granted) -> String {
         let attribute = self.tenant_attribute.as_deref();
         match attribute.and_then(|attribute| granted.attribute(attribute)) {

@@ -7,38 +7,38 @@ use crate::key::{ConnectionKey, InternalKey, OfConnection, OfSession, SubscribeK
 /// Bits that a key leaves free at the top.
 const TAG_SHIFT: u32 = 60;
 
-/// What to look at when a timer fires. Timers are never cancelled: what is due is decided then.
+/// Identifies a timer. Timers are never cancelled, so the handler checks what is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimerId {
-    /// What other nodes are asked about sessions.
+    /// Session RPCs to other nodes.
     Cluster,
-    /// Silence, connect timeout, rate limit, a receiver that takes nothing.
+    /// Keep-alive, connect timeout, rate limits and send timeout.
     Connection(ConnectionKey),
-    /// Denials that were not told.
+    /// Reporting suppressed denials.
     Denials,
     /// Delayed publishes.
     Delayed,
-    /// Clients of listeners that are to go.
+    /// Disconnecting the clients of stopped listeners.
     Dismiss,
     /// Messages that wait for absent members of shared subscriptions.
     GroupBacklog,
-    /// A publish of the engine itself whose receipts could not be read.
-    Item(InternalKey),
-    /// A publish of the engine itself that could not be retained yet.
-    ItemRetry(InternalKey),
-    /// Sessions that hold much while memory is short.
+    /// An internal publish whose dedup records could not be read.
+    Internal(InternalKey),
+    /// An internal publish that could not be retained yet.
+    InternalRetry(InternalKey),
+    /// The sweep for large sessions under memory pressure.
     Memory,
     /// Expired retained messages.
     Retained,
-    /// New rules that sessions have to learn.
-    Review,
-    /// Will delay, session expiry, PUBRELs that did not come, resends.
+    /// Rechecking sessions after an ACL change.
+    Recheck,
+    /// Will delay, session expiry, PUBREL timeouts and retransmissions.
     Session(Key<OfSession>),
     /// The second phase of stopping.
     Stop,
     /// The next slice of a large SUBSCRIBE.
     Subscribe(SubscribeKey),
-    /// What new rules leave to others.
+    /// The part of an ACL recheck that is deferred to external backends.
     ExternalRecheck,
 }
 
@@ -47,15 +47,15 @@ impl TimerId {
         let (tag, bits): (u64, u64) = match self {
             Self::Connection(key) => (0, key.to_bits()),
             Self::Session(key) => (1, key.to_bits()),
-            Self::Item(key) => (3, key.to_bits()),
-            Self::ItemRetry(key) => (6, key.to_bits()),
+            Self::Internal(key) => (3, key.to_bits()),
+            Self::InternalRetry(key) => (6, key.to_bits()),
             Self::Subscribe(key) => (7, key.to_bits()),
             Self::GroupBacklog => (2, 16),
             Self::Delayed => (2, 0),
             Self::Retained => (2, 1),
             Self::Stop => (2, 2),
             Self::Dismiss => (2, 3),
-            Self::Review => (2, 4),
+            Self::Recheck => (2, 4),
             Self::Cluster => (2, 5),
             Self::Denials => (2, 6),
             Self::ExternalRecheck => (2, 7),
@@ -73,14 +73,14 @@ impl TimerId {
             (2, 1) => Self::Retained,
             (2, 2) => Self::Stop,
             (2, 3) => Self::Dismiss,
-            (2, 4) => Self::Review,
+            (2, 4) => Self::Recheck,
             (2, 5) => Self::Cluster,
             (2, 6) => Self::Denials,
             (2, 7) => Self::ExternalRecheck,
             (2, 15) => Self::Memory,
-            (3, key) => Self::Item(InternalKey::from_bits(key)),
+            (3, key) => Self::Internal(InternalKey::from_bits(key)),
             (2, 16) => Self::GroupBacklog,
-            (6, key) => Self::ItemRetry(InternalKey::from_bits(key)),
+            (6, key) => Self::InternalRetry(InternalKey::from_bits(key)),
             (7, key) => Self::Subscribe(SubscribeKey::from_bits(key)),
             _ => unreachable!("the wheel gives back what `to_bits` made"),
         }

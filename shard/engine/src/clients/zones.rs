@@ -11,7 +11,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::settings::{MqttSettings, Zone};
 
 impl Clients {
-    /// What holds for a connection.
+    /// The MQTT settings of a connection's zone.
     #[inline]
     pub(crate) fn mqtt_at(&self, key: ConnectionKey) -> &MqttSettings {
         if self.settings.zones.is_empty() {
@@ -20,11 +20,11 @@ impl Clients {
         self.settings.zone(self.zone_at(key))
     }
 
-    /// What a client gets that may connect, with a place among those of its zone.
+    /// Acquires a connection slot in the client's zone and adds it to the grant.
     ///
     /// # Errors
     ///
-    /// What it is told if all are taken, or too many come at once.
+    /// The CONNACK reason code if the zone's connection limit or connect rate is exceeded.
     pub(crate) fn permit(
         &self,
         key: ConnectionKey,
@@ -48,7 +48,7 @@ impl Clients {
         connection.map_or(Zone::default(), |connection| connection.zone)
     }
 
-    /// What holds for a session.
+    /// The MQTT settings of a session's zone.
     pub(crate) fn mqtt_of(&self, key: SessionKey) -> &MqttSettings {
         let zone = self.sessions.get(key).map(|session| session.zone);
         self.settings.zone(zone.unwrap_or_default())

@@ -30,36 +30,36 @@ pub use self::messages::{
 pub enum AdminQuery {
     /// Connected clients as the ACL sees them: all, or the one with this ID. Answered with [`AdminReply::Access`].
     Access(PageRequest<Option<Box<str>>>),
-    /// A delayed message is to be forgotten. Answered with [`AdminReply::Done`].
+    /// Cancel a delayed message. Answered with [`AdminReply::Done`].
     Cancel(DelayedId),
-    /// Sessions, with and without a client. Answered with [`AdminReply::Clients`].
+    /// List connected and offline sessions. Answered with [`AdminReply::Clients`].
     Clients(PageRequest<ClientFilter>),
-    /// Delayed messages behind this one. Answered with [`AdminReply::Delayed`].
+    /// List the delayed messages after this one. Answered with [`AdminReply::Delayed`].
     Delayed(DelayedId),
     /// The most recent drops and denials of each cause. Answered with [`AdminReply::Drops`].
     Drops,
-    /// The client is to go, told 0x98, and its session to end, whether it is there or not. Answered with
+    /// End a session, and disconnect its client with 0x98 if it is connected. Answered with
     /// [`AdminReply::Done`].
     End(Box<str>),
-    /// The topic's retained message is to go. Answered with [`AdminReply::Done`].
-    Forget(TopicName),
-    /// What others have said about a client's rights is to be asked again, also about what it has; `None`: everybody's.
-    /// Answered with [`AdminReply::Done`].
-    ForgetRights(Option<Box<str>>),
-    /// The slow clients that are kept are to be forgotten. Answered with [`AdminReply::Done`].
-    ForgetSlow,
+    /// Delete a topic's retained message. Answered with [`AdminReply::Done`].
+    DeleteRetained(TopicName),
+    /// Invalidate the cached ACL decisions of one client, or of all for `None`, and recheck what
+    /// was already granted. Answered with [`AdminReply::Done`].
+    ClearAclCache(Option<Box<str>>),
+    /// Clear the slow subscriber records. Answered with [`AdminReply::Done`].
+    ClearSlow,
     /// Asks the translators of gateway clients. The driver answers, with [`AdminReply::Gateway`].
     Gateway {
-        /// Client IDs, at most [`INQUIRY_ROWS_MAX`].
+        /// Client IDs, at most [`ADMIN_ROWS_MAX`].
         clients: Vec<Box<str>>,
         /// A command's name and its arguments as a JSON object; `None` asks for the protocol's fields.
         command: Option<(Box<str>, Box<str>)>,
     },
-    /// Slow clients are to be kept from now on, or not. Answered with [`AdminReply::Done`].
-    KeepSlow(Option<SlowSettings>),
-    /// Slow clients that are kept. Answered with [`AdminReply::KeptSlow`].
-    KeptSlow,
-    /// Messages that a client has not acknowledged, or that wait for it. Answered with [`AdminReply::Messages`].
+    /// Enable or disable slow subscriber tracking. Answered with [`AdminReply::Done`].
+    TrackSlow(Option<SlowSettings>),
+    /// List the slow subscriber records. Answered with [`AdminReply::SlowRecords`].
+    SlowRecords,
+    /// List a client's in-flight or queued messages. Answered with [`AdminReply::Messages`].
     Messages(MessagesOf),
     /// Messages to publish in the broker's name. Answered with [`AdminReply::Published`].
     Publish(Vec<PublishRequest>),
@@ -67,25 +67,29 @@ pub enum AdminQuery {
     ReadStore(Read),
     /// Retained messages of the topics that the shard owns. Answered with [`AdminReply::Retained`].
     Retained(RetainedQuery),
-    /// Clients that keep messages waiting for so long. Answered with [`AdminReply::Slow`].
+    /// List the clients whose messages have waited at least this long. Answered with
+    /// [`AdminReply::Slow`].
     Slow(PageRequest<Duration>),
-    /// A client is to have a subscription. Answered with [`AdminReply::Subscribed`].
+    /// Add a subscription for a client. Answered with [`AdminReply::Subscribed`].
     Subscribe(Box<AdminSubscription>),
     /// Subscriptions. Answered with [`AdminReply::Subscriptions`].
     Subscriptions(PageRequest<SubscriptionFilter>),
-    /// How many messages there were on topics that are counted. Answered with [`AdminReply::TopicCounts`].
+    /// Read the topic metrics. Answered with [`AdminReply::TopicCounts`].
     TopicCounts,
-    /// Topic filters that sessions want, each once, as [`SubscriptionView::filter`] shows them. Answered with [`AdminReply::Topics`].
+    /// List the distinct subscribed filters, in the form of [`SubscriptionView::filter`]. Answered
+    /// with [`AdminReply::Topics`].
     Topics(PageRequest<()>),
-    /// What went wrong for a client lately. Answered with [`AdminReply::Troubles`].
-    Troubles(Box<str>),
-    /// A client is to have a subscription no more: its id, and the filter as it would name it. Answered with
-    /// [`AdminReply::Subscribed`].
+    /// List a client's recent diagnostics. Answered with [`AdminReply::Diagnostics`].
+    Diagnostics(Box<str>),
+    /// Remove a subscription, given the client ID and the filter as the client would send it.
+    /// Answered with [`AdminReply::Subscribed`].
     Unsubscribe(Box<str>, Box<str>),
-    /// Which other nodes want this topic filter, as far as the shard knows. Answered with [`AdminReply::WantedFar`].
-    WantedFar(Box<str>),
-    /// Which of these topic filters sessions want; [`INQUIRY_ROWS_MAX`] at the most. Answered with [`AdminReply::Wants`].
-    Wants(Vec<Box<str>>),
+    /// List the other nodes known to have interest in this filter. Answered with
+    /// [`AdminReply::RemoteInterest`].
+    RemoteInterest(Box<str>),
+    /// Check which of these filters, at most [`ADMIN_ROWS_MAX`], have subscribers. Answered with
+    /// [`AdminReply::HasInterest`].
+    HasInterest(Vec<Box<str>>),
 }
 
 /// The answer to an [`AdminQuery`].
@@ -93,44 +97,47 @@ pub enum AdminQuery {
 pub enum AdminReply {
     /// The next clients. One with many subscriptions continues in the first row of the next page.
     Access(ListPage<AccessView>),
-    /// How many messages were taken, from the first on, and the full buffer that refused the next.
+    /// The number of leading messages accepted, and the full buffer that refused the next.
     BufferFull(usize, Box<str>),
-    /// Those that fit.
+    /// A page of matching clients.
     Clients(ListPage<ClientView>),
-    /// The next ones, the first due first; fewer than [`INQUIRY_ROWS_MAX`]: there are no more.
+    /// A page of delayed messages by due time. Fewer than [`ADMIN_ROWS_MAX`] means that it is the
+    /// last.
     Delayed(Vec<DelayedView>),
-    /// Whether there was such a thing here.
+    /// Whether the target existed on this shard.
     Done(bool),
     /// The newest first, each with its client if the session is found.
     Drops(Vec<(Option<ClientId>, Diagnostic)>),
     /// For each client that is connected here, its ID and a JSON result or an error message.
     Gateway(Vec<(Box<str>, Result<String, String>)>),
-    /// All, in no order.
-    KeptSlow(Vec<SlowView>),
-    /// The next ones, [`INQUIRY_ROWS_MAX`] at the most; `None`: there is no such client here.
+    /// All slow subscriber records, unordered.
+    SlowRecords(Vec<SlowView>),
+    /// A page of at most [`ADMIN_ROWS_MAX`] messages, or `None` if the client is not on this
+    /// shard.
     Messages(Option<MessagesPage>),
-    /// How many messages were taken, from the first on: the others found no room in the internal publishes.
+    /// The number of leading messages accepted. The rest did not fit in the queue of internal
+    /// publishes.
     Published(usize),
-    /// Those that match.
+    /// A page of matching retained messages.
     Retained(RetainedPage),
-    /// Those that fit.
+    /// A page of matching clients.
     Slow(ListPage<SlowView>),
     /// The store's answer, and the clock for its times. [`Answer::Unreadable`] also if the store is absent or busy.
     Stored(Box<Answer>, WallClock),
-    /// What the client would be told; `None`: it is not here.
+    /// The reason code that the client would get, or `None` if it is not on this shard.
     Subscribed(Option<ReasonCode>),
-    /// Those that fit.
+    /// A page of matching subscriptions.
     Subscriptions(ListPage<SubscriptionView>),
-    /// All, by filter.
+    /// The counters of each monitored filter.
     TopicCounts(Vec<(TopicFilter, TopicCounts)>),
-    /// All that sessions of the shard want.
+    /// A page of the shard's subscribed filters.
     Topics(ListPage<Box<str>>),
-    /// What is known, the newest first.
-    Troubles(Vec<Diagnostic>),
-    /// The numbers of those nodes.
-    WantedFar(PeerSet),
-    /// One for each that was asked about.
-    Wants(Vec<bool>),
+    /// The diagnostics, newest first.
+    Diagnostics(Vec<Diagnostic>),
+    /// The interested nodes.
+    RemoteInterest(PeerSet),
+    /// One result per filter in the query.
+    HasInterest(Vec<bool>),
 }
 
 /// A connected client as the ACL sees it.
@@ -151,53 +158,53 @@ impl PartialEq for AccessView {
 
 impl Eq for AccessView {}
 
-/// A place in a shard's lists. What is there all the time while a list is read from its first place to its end
-/// is in it once.
+/// A position in a shard's lists. An item that exists throughout a full scan is returned exactly
+/// once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListCursor {
-    /// The place of a session.
+    /// The session index.
     pub session: u32,
-    /// Among its subscriptions; in a list of topics, among all.
+    /// The index among the session's subscriptions or, in a topic list, among all filters.
     pub subscription: u32,
 }
 
 /// A request for one page of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PageRequest<F> {
-    /// Where to begin.
+    /// The start position.
     pub from: ListCursor,
-    /// Of what fits, this many are passed over first.
+    /// The number of matching rows to skip.
     pub skip: u32,
-    /// Rows at the most; never more than [`INQUIRY_ROWS_MAX`].
+    /// The maximum number of rows, capped at [`ADMIN_ROWS_MAX`].
     pub rows_max: usize,
-    /// What has to fit.
+    /// The condition that rows must match.
     pub filter: F,
 }
 
 /// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListPage<T> {
-    /// What fits, in the order of places. May be empty though more follows.
+    /// The matching rows, in cursor order. May be empty even if more pages follow.
     pub rows: Vec<T>,
-    /// How many were passed over.
+    /// The number of rows skipped.
     pub skipped: u32,
-    /// Where to go on; `None`: the list has ended.
+    /// The cursor for the next page, or `None` at the end.
     pub next: Option<ListCursor>,
 }
 
 /// A message to publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishRequest {
-    /// Where.
+    /// The topic name.
     pub topic: TopicName,
-    /// What.
+    /// The payload.
     pub payload: Box<[u8]>,
     /// As [`wire_message::MessageRef::properties`].
     pub properties: Box<[u8]>,
     /// Quality of service.
     pub qos: Qos,
-    /// Whether it is to be retained.
+    /// The RETAIN flag.
     pub retain: bool,
-    /// Seconds for which it is worth delivering.
+    /// The Message Expiry Interval in seconds.
     pub expiry_s: Option<u32>,
 }

@@ -4,9 +4,10 @@ use cluster_link::link::PacketsFreight;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef, append};
 use wire_mqtt::{RawPublish, Version};
 
-/// Packets as they came, one after the other; at most [`crate::PACKETS_BYTES_MAX`], if there are several.
+/// Concatenated raw packets. Only a single packet may exceed [`crate::PACKETS_BYTES_MAX`].
 ///
-/// Before them is room for what a frame to another node begins with, so that they become one without being copied.
+/// The buffer starts with headroom for a cluster frame header, so that it can become a frame
+/// without a copy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BatchBuffer(Vec<u8>);
 
@@ -19,12 +20,11 @@ impl BatchBuffer {
         Self(copy)
     }
 
-    /// The packets.
     pub(crate) fn packets(&self) -> &[u8] {
         self.0.get(PacketsFreight::ROOM..).unwrap_or_default()
     }
 
-    /// Bytes of the packets.
+    /// The total size of the packets in bytes.
     #[inline]
     pub(crate) const fn len(&self) -> usize {
         self.0.len().saturating_sub(PacketsFreight::ROOM)
@@ -35,18 +35,17 @@ impl BatchBuffer {
         self.0.is_empty()
     }
 
-    /// Adds a packet.
     #[inline]
     pub(crate) fn push(&mut self, packet: &[u8]) {
         if self.0.is_empty() {
-            let beside = PacketsFreight::ROOM + PacketsFreight::END;
-            self.0.reserve(beside + packet.len());
+            let overhead = PacketsFreight::ROOM + PacketsFreight::END;
+            self.0.reserve(overhead + packet.len());
             self.0.resize(PacketsFreight::ROOM, 0);
         }
         append(&mut self.0, packet);
     }
 
-    /// All packets, none of which stay. Many take their memory with them, few are copied out of it.
+    /// Takes all packets. Moves the allocation if it is more than half full, and copies otherwise.
     pub(crate) fn take(&mut self) -> Self {
         let room = self.0.capacity();
         if self.0.len() + PacketsFreight::END > room / 2 {
@@ -58,41 +57,41 @@ impl BatchBuffer {
         Self(few)
     }
 
-    /// The packets as a frame for another node, of which `freight` says the rest.
-    pub(crate) fn into_frame(self, freight: &PacketsFreight<'_>) -> Vec<u8> {
+    /// Converts the buffer into a cluster frame with the given header.
+    pub(crate) fn into_frame(self, header: &PacketsFreight<'_>) -> Vec<u8> {
         let mut frame = self.0;
-        freight.frame(&mut frame);
+        header.frame(&mut frame);
         frame
     }
 }
 
-/// Simple publishes of one client, wherever they stand.
+/// A borrowed batch of one client's simple publishes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PublishBatchRef<'a> {
-    /// Who published them, and when.
+    /// The publisher and the receive time.
     pub(crate) sender: BatchOrigin,
-    /// The packets, one after the other.
+    /// The concatenated packets.
     pub(crate) bytes: &'a [u8],
 }
 
 impl<'a> PublishBatchRef<'a> {
-    /// When they came to this node.
+    /// When the batch arrived on this node.
     pub(crate) const fn arrived_at(&self, now: Instant) -> Instant {
-        if self.sender.is_far {
+        if self.sender.is_remote {
             now
         } else {
             self.sender.now
         }
     }
 
-    /// The packet that begins at byte `at`, and its parts.
+    /// Parses the packet at byte offset `at`, and also returns its raw bytes.
     #[expect(clippy::inline_always, reason = "its result must stay in registers")]
     #[inline(always)]
     pub(crate) fn parse(&self, at: usize) -> Option<(RawPublish<'a>, &'a [u8])> {
         let rest = self.bytes.get(at..)?;
         let (plain, size) = RawPublish::parse(rest, self.sender.version)?;
-        // Nodes send only plain packets this way: nobody has checked others.
-        (plain.is_plain() || !self.sender.is_far).then(|| (plain, &rest[..size as usize]))
+        // Other nodes batch only plain packets. Anything else from them has not been validated.
+        (plain.is_plain() || !self.sender.is_remote).then(|| (plain, &rest[..size as usize]))
     }
 
     /// Each packet's message.
@@ -106,22 +105,23 @@ impl<'a> PublishBatchRef<'a> {
         .flatten()
     }
 
-    /// The message of one of the packets; `None` if its topic is none, which the sender has seen to.
+    /// The message of a packet, or `None` if the topic is invalid, which the sender has already
+    /// ruled out.
     pub(crate) fn checked(&self, plain: &RawPublish<'a>) -> Option<MessageRef<'a>> {
         let topic = TopicRef::from_bytes(plain.topic).ok()?;
         let BatchOrigin { publisher, now, .. } = self.sender;
-        Some(usual_message(plain, topic, publisher, now))
+        Some(simple_message(plain, topic, publisher, now))
     }
 }
 
-/// Who publishes, and when: the same for all packets of a call.
+/// The publisher and receive time that all packets of a batch share.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchOrigin {
     pub(crate) publisher: PublisherId,
     pub(crate) version: Version,
     pub(crate) now: Instant,
-    /// Whether that is the time of another node.
-    pub(crate) is_far: bool,
+    /// Whether `now` comes from another node's clock.
+    pub(crate) is_remote: bool,
 }
 
 impl BatchOrigin {
@@ -130,29 +130,29 @@ impl BatchOrigin {
             publisher,
             version,
             now,
-            is_far: false,
+            is_remote: false,
         }
     }
 }
 
-/// Where the first byte of a PUBLISH has its quality of service.
+/// The QoS mask for the first byte of a PUBLISH.
 pub(crate) const QOS_BITS: u8 = 6;
 
 /// Simple publishes of one client for the receiver's sessions, in order: without expiry and topic alias, and
 /// for no shared subscription. Those for another node have neither RETAIN nor properties.
 #[derive(Clone, Debug)]
 pub struct PublishBatch {
-    /// Who published them.
+    /// The publisher.
     pub publisher: PublisherId,
-    /// When they came.
+    /// When the packets were received.
     pub received_at: Instant,
-    /// Whether another node has received them, by its own clock.
-    pub is_far: bool,
+    /// Whether another node received them. If so, `received_at` comes from its clock.
+    pub is_remote: bool,
     /// The publisher's version.
     pub version: Version,
-    /// The highest quality of service among them.
+    /// The highest QoS in the batch.
     pub qos_max: Qos,
-    /// Whether somebody waits until the receiver has them.
+    /// Whether an acknowledgement waits for the receiver to confirm the batch.
     pub is_awaited: bool,
     /// Whether some were sent without knowing that they have a subscriber. The receiver counts those that have none as dropped.
     pub has_guess: bool,
@@ -161,13 +161,13 @@ pub struct PublishBatch {
 }
 
 impl PublishBatch {
-    /// What is read of them.
+    /// Borrows the batch.
     pub(crate) fn borrowed(&self) -> PublishBatchRef<'_> {
         let sender = BatchOrigin {
             publisher: self.publisher,
             version: self.version,
             now: self.received_at,
-            is_far: self.is_far,
+            is_remote: self.is_remote,
         };
         let bytes = self.buffer.packets();
         PublishBatchRef { sender, bytes }
@@ -180,7 +180,7 @@ impl PublishBatch {
 }
 
 /// The message of a simple publish.
-pub(crate) const fn usual_message<'a>(
+pub(crate) const fn simple_message<'a>(
     plain: &RawPublish<'a>,
     topic: TopicRef<'a>,
     publisher: PublisherId,
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_packets_take_their_memory_along_and_few_leave_it_for_the_next() {
+    fn take_moves_a_large_batch_and_copies_a_small_one() {
         let mut collected = BatchBuffer::default();
         for count in [50, 100, 1, 100] {
             assert!(collected.is_empty() && collected.packets().is_empty());

@@ -2,29 +2,29 @@
 
 macro_rules! causes {
     ($($(#[doc = $about:literal])+ $cause:ident = $name:literal, $kind:literal;)+) => {
-        /// What kept something from a client.
+        /// The cause of a delay, denial, disconnect or drop.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Cause {
             $($(#[doc = $about])+ $cause,)+
         }
 
         impl Cause {
-            /// All of them.
+            /// All causes.
             pub const ALL: &[Self] = &[$(Self::$cause),+];
 
-            /// The cause in a word.
+            /// The machine-readable name.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$cause => $name,)+ }
             }
 
-            /// What came of it: a `delay`, `denial`, `disconnect` or `drop`.
+            /// The category: `delay`, `denial`, `disconnect` or `drop`.
             #[must_use]
             pub const fn kind(self) -> &'static str {
                 match self { $(Self::$cause => $kind,)+ }
             }
 
-            /// What it means, in a sentence without its end.
+            /// A one-sentence description without a final period.
             #[must_use]
             pub const fn about(self) -> &'static str {
                 match self { $(Self::$cause => concat!($($about),+).trim_ascii(),)+ }
@@ -97,8 +97,8 @@ causes! {
 }
 
 impl Cause {
-    /// The cause of a connection's end, by the word that events have for it; none if all was well.
-    pub(crate) fn of_end(word: &str) -> Option<Self> {
+    /// The cause for the reason string of a disconnect event, or `None` for a normal disconnect.
+    pub(crate) fn of_disconnect(word: &str) -> Option<Self> {
         Some(match word {
             "frame_too_large" => Self::PacketTooLarge,
             "internal_error" => Self::InternalError,

@@ -11,9 +11,9 @@ use wire_mqtt::ReasonCode;
 pub struct PeerIncarnation {
     /// Its number, the same on all shards of this process.
     pub peer: Peer,
-    /// Its run.
+    /// The incarnation number.
     pub run: u64,
-    /// Its shards.
+    /// The node's shard count.
     pub shards: u16,
 }
 
@@ -24,7 +24,7 @@ pub struct InterestUpdate {
     pub partner: PeerIncarnation,
     /// The other node's shard.
     pub shard: ShardId,
-    /// What one tells the other.
+    /// The update.
     pub content: Content,
 }
 
@@ -40,9 +40,9 @@ pub struct Address {
 /// An RPC between shards, with its addressing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RpcEnvelope {
-    /// To whom it goes; once it is there, from whom it comes.
+    /// The destination when sending, and the source when receiving.
     pub address: Address,
-    /// What one tells the other.
+    /// The RPC.
     pub letter: Letter,
 }
 
@@ -60,13 +60,13 @@ pub struct SpoolRef {
 /// MQTT 5.0 section 4.11.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evacuation {
-    /// Sessions that leave this node in a second, with and without a client.
+    /// Sessions evacuated per second, connected or offline.
     pub rate: u32,
-    /// What 5.0 clients are told: [`ReasonCode::UseAnotherServer`], or [`ReasonCode::ServerMoved`] if this one will not
-    /// be back.
+    /// The reason code for MQTT 5 clients: [`ReasonCode::UseAnotherServer`], or
+    /// [`ReasonCode::ServerMoved`] if the node leaves permanently.
     pub reason: ReasonCode,
-    /// Where they are to go; `None`: they have to know.
+    /// The Server Reference to send, if any.
     pub server_reference: Option<Box<str>>,
-    /// Whether all leave, or only those above this node's share.
+    /// Whether to evacuate all sessions, or only those above this node's share.
     pub is_whole: bool,
 }

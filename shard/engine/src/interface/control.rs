@@ -27,111 +27,111 @@ use crate::rules::{RuleEffects, RuleReport, RuleSet};
 
 /// The control plane's id for a request, returned in the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct QuestionId(pub u64);
+pub struct ControlRequestId(pub u64);
 
 /// A message from the control plane.
 #[derive(Debug)]
 pub enum ControlInput {
-    /// From now on this decides about clients, those included that are connected.
+    /// Replace the access policy. It also applies to connected clients.
     Access(Arc<dyn Access>),
     /// The answer to [`ControlOutput::Authenticate`].
     Authenticated {
-        /// Whose.
+        /// The connection.
         connection: ConnectionKey,
-        /// What comes with it, or why not: goes into CONNACK.
+        /// The grant, or the reason code for CONNACK.
         verdict: Result<Grant, ReasonCode>,
     },
     /// The answer to [`ControlOutput::Authorize`].
     Authorized {
-        /// Whose.
+        /// The connection.
         connection: ConnectionKey,
-        /// That of the question.
-        occasion: AclTrigger,
-        /// One for each wish, in order. What is undecided even there is denied, unless the client has it already.
-        /// An MQTT 3 publisher gets no acknowledgement for such a message.
+        /// Copied from the request.
+        trigger: AclTrigger,
+        /// One decision per request, in order. An undecided action is denied unless it was already
+        /// granted. An MQTT 3 publisher gets no acknowledgement for such a message.
         verdicts: Vec<Permission>,
-        /// For how long the connection need not ask the same again.
-        lasts: Duration,
+        /// How long the decisions may be cached.
+        ttl: Duration,
     },
-    /// The answer to [`ControlOutput::Authenticate`] for a client that has to say more, \[v5 4.12.0-2\].
+    /// The answer to [`ControlOutput::Authenticate`] if enhanced authentication needs another step,
+    /// \[v5 4.12.0-2\].
     Challenge {
-        /// Whose.
+        /// The connection.
         connection: ConnectionKey,
-        /// What it is told, in the words of its method.
+        /// The Authentication Data to send.
         data: Box<[u8]>,
-        /// What comes back with its next step.
+        /// State to return with the client's next step.
         memory: AuthState,
     },
     /// The answer to [`ControlOutput::Hook`].
     Hooked {
-        /// Whose.
+        /// The connection.
         connection: ConnectionKey,
-        /// What becomes of its message.
+        /// The hook's verdict on the message.
         verdict: Verdict,
     },
-    /// An operator wants something. Answered with [`ControlOutput::Found`].
-    Inquire {
-        /// The question's number.
-        question: QuestionId,
-        /// What is wanted.
-        inquiry: AdminQuery,
+    /// Run an admin query. Answered with [`ControlOutput::Reply`].
+    Query {
+        /// The request ID.
+        id: ControlRequestId,
+        /// The query.
+        query: AdminQuery,
     },
-    /// How near the process is to its memory limit from now on.
+    /// Set the memory pressure level.
     MemoryPressure(MemoryPressure),
-    /// Disconnect a client, if it lives here.
+    /// Disconnect a client if it is on this shard.
     Kick {
-        /// Who.
+        /// The client ID.
         client: ClientId,
-        /// What a 5.0 client is told.
+        /// The reason code for an MQTT 5 client.
         reason: ReasonCode,
     },
     /// Publish in the broker's name, retained if the message says so. Never refused; if the
     /// queue of internal publishes is full the message is dropped and counted.
     Publish(Arc<Message>),
-    /// Apply what rules have produced on another thread. Answered with [`ControlOutput::Found`] when it is durable.
-    RuleEffects(QuestionId, RuleEffects),
+    /// Apply what rules have produced on another thread. Answered with [`ControlOutput::Reply`] when it is durable.
+    RuleEffects(ControlRequestId, RuleEffects),
     /// Remove finished entries from an action's buffer.
     Release(Box<Release>),
-    /// From now on these rules run.
+    /// Replace the rule set.
     Rules(Arc<RuleSet>),
-    /// From now on the packets of these are told, and of no others. Answered, again and again, with
-    /// [`ControlOutput::Seen`].
-    Watch(Arc<[TraceTarget]>),
+    /// Replace the trace targets. Matching packets are reported with [`ControlOutput::Traced`].
+    Trace(Arc<[TraceTarget]>),
     /// Report counters and gauges. Answered with [`ControlOutput::Report`].
-    Report(QuestionId),
+    Report(ControlRequestId),
 }
 
 /// A request or report to the control plane.
 #[derive(Debug)]
 pub enum ControlOutput {
-    /// May this client connect? The connection waits, in its table entry only.
+    /// Authenticate a client. The connection waits, holding only its table entry.
     Authenticate {
         /// The connection.
         connection: ConnectionKey,
-        /// Who it says it is.
+        /// The client's credentials.
         credentials: Credentials,
     },
-    /// May this client do these things?
+    /// Authorize a client's actions.
     Authorize {
         /// The connection.
         connection: ConnectionKey,
-        /// Who.
-        asker: OwnedPrincipal,
-        /// What the shard could not decide, in the order of the packet.
-        wishes: Vec<AclRequest>,
-        /// Why that is asked.
-        occasion: AclTrigger,
+        /// The client.
+        principal: OwnedPrincipal,
+        /// The actions that the shard could not decide, in packet order.
+        requests: Vec<AclRequest>,
+        /// What triggered the check.
+        trigger: AclTrigger,
     },
-    /// A client wanted something that it may not.
+    /// An action was denied.
     Denied(Box<Denial>),
-    /// So many more denials were not told one by one.
+    /// The number of further denials that were not reported individually.
     DeniedMore(u64),
-    /// The answer to [`ControlInput::Inquire`].
-    Found {
-        /// To which question.
-        question: QuestionId,
-        /// What was found, or done.
-        finding: AdminReply,
+    /// The answer to [`ControlInput::Query`].
+    Reply {
+        /// The request ID.
+        id: ControlRequestId,
+        /// The result.
+        reply: AdminReply,
     },
     /// A publish hook needs I/O. The connection waits for [`ControlInput::Hooked`].
     Hook {
@@ -140,38 +140,39 @@ pub enum ControlOutput {
         /// To be polled.
         verdict: PendingVerdict,
     },
-    /// What decided about clients until [`ControlInput::Access`] brought something else. It may be large, and whoever has it
-    /// last takes it apart: not a shard.
+    /// The policy that [`ControlInput::Access`] replaced. It may be large, so it must not be
+    /// dropped on a shard.
     Replaced(Arc<dyn Access>),
     /// The answer to [`ControlInput::Report`].
     Report {
-        /// Whose.
-        question: QuestionId,
+        /// The request ID.
+        id: ControlRequestId,
         /// All counters since start.
         counters: Box<Counters>,
         /// All gauges now.
         gauges: Gauges,
-        /// How long clients and messages waited since start.
-        delays: Box<Latencies>,
+        /// The latency histograms since start.
+        latencies: Box<Latencies>,
     },
-    /// Something about rules.
+    /// A report from the rule engine.
     Rule(RuleReport),
-    /// What a client that is watched has sent, or is being sent.
-    Seen(Box<TraceEvent>),
-    /// Every client was told to go and all outputs are out: the answer to [`crate::Input::Stop`].
+    /// Traced packets.
+    Traced(Box<TraceEvent>),
+    /// The answer to [`crate::Input::Stop`]: all clients are disconnected and all outputs are
+    /// emitted.
     Stopped,
 }
 
-/// Why the control plane is asked what a client may do.
+/// What triggered an authorization request to the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclTrigger {
-    /// The client wants to do it. The connection waits, in its table entry only.
+    /// A packet from the client. The connection waits, holding only its table entry.
     Packet,
-    /// It comes back to a session that has it, and waits as well. What nobody can tell has to stay undecided, and not to be
-    /// denied.
-    Return,
-    /// It has that, and rules have changed. The same, and nobody waits.
-    Review,
+    /// The client resumes a session, and waits. An action that no source can decide must stay
+    /// undecided instead of being denied.
+    Resume,
+    /// The ACL has changed. Like [`Self::Resume`], but the connection does not wait.
+    Recheck,
 }
 
 /// An owned [`Principal`](crate::Principal), for requests to the control plane.
@@ -179,17 +180,17 @@ pub enum AclTrigger {
 pub struct OwnedPrincipal {
     /// The ID of the client's session, with its tenant. [`Self::who`] has the one that rules see.
     pub client: ClientId,
-    /// What it is called, if anything.
+    /// The username that the client presented or was assigned.
     pub username: Option<Box<str>>,
-    /// Whether it has proved to be that user.
+    /// Whether the username is authenticated.
     pub is_user: bool,
-    /// The far end.
+    /// The peer address.
     pub peer: SocketAddr,
-    /// The listener it came through: `tcp:default`.
+    /// The listener's name, such as `tcp:default`.
     pub listener: Box<str>,
-    /// The zone of that listener; empty: none.
+    /// The name of the listener's zone, or empty.
     pub zone: Box<str>,
-    /// What its authentication brought, if anything. What that decides is decided before anybody asks.
+    /// The result of authentication, if any. The shard has already applied its rules.
     pub grant: Option<Arc<Grant>>,
 }
 
@@ -229,7 +230,7 @@ impl OwnedPrincipal {
 /// The credentials of a connecting client.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// The client id, assigned if it brought none.
+    /// The client ID, assigned by the broker if CONNECT had none.
     pub client: ClientId,
     /// User name, if any.
     pub username: Option<Box<str>>,
@@ -237,23 +238,23 @@ pub struct Credentials {
     pub password: Option<Box<[u8]>>,
     /// Protocol version.
     pub version: Version,
-    /// The listener it came through: `tcp:default`.
+    /// The listener's name, such as `tcp:default`.
     pub listener: Box<str>,
-    /// The zone of that listener; empty: none.
+    /// The name of the listener's zone, or empty.
     pub zone: Box<str>,
-    /// The far end.
+    /// The peer address.
     pub peer: SocketAddr,
-    /// The client's process, if it came through a Unix socket.
+    /// The peer credentials of a Unix socket.
     pub process: Option<PeerProcess>,
-    /// What its certificate says, if it has shown one.
+    /// The client certificate, if one was presented.
     pub certificate: Option<Arc<Certificate>>,
-    /// What it says, if it proves who it is in several steps; then nothing else counts.
+    /// The enhanced authentication step. If present, other credentials are ignored.
     pub step: Option<AuthenticationStep>,
-    /// What it brings to prove who it is.
+    /// The kind of credentials presented.
     pub proof: CredentialKind,
-    /// Whether its transport has proved the user name.
+    /// Whether the transport has authenticated the username.
     pub is_named: bool,
-    /// What else is known of it, if it is connected and proves itself anew: that stays then.
+    /// On re-authentication, the client's current attributes, which stay unchanged.
     pub known: Option<ClientAttributes>,
     /// The user properties of its CONNECT, in order, up to [`crate::USER_PROPERTY_BYTES_MAX`].
     pub user_properties: Box<[(Box<str>, Box<str>)]>,
@@ -273,15 +274,15 @@ impl fmt::Debug for Credentials {
 /// The client's part of one step of an enhanced authentication.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AuthenticationStep {
-    /// How it wants to prove who it is.
+    /// The Authentication Method.
     pub method: Box<str>,
-    /// What it says, in the words of the method.
+    /// The Authentication Data.
     pub data: Box<[u8]>,
-    /// What came with the last [`crate::ControlInput::Challenge`]; `None`: this is the first step.
+    /// The state from the last [`crate::ControlInput::Challenge`], or `None` in the first step.
     pub memory: Option<AuthState>,
 }
 
-/// Never shows what proves the client.
+/// Omits the authentication data.
 impl fmt::Debug for AuthenticationStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AuthenticationStep")
@@ -290,7 +291,7 @@ impl fmt::Debug for AuthenticationStep {
     }
 }
 
-/// The control plane's state between the steps of an enhanced authentication. The shard keeps it and does not look at it.
+/// The control plane's state between the steps of an enhanced authentication. Opaque to the shard.
 #[derive(Clone)]
 pub struct AuthState(pub Arc<dyn Any + Send + Sync>);
 
@@ -302,7 +303,7 @@ impl PartialEq for AuthState {
 
 impl Eq for AuthState {}
 
-/// Says nothing of what it holds.
+/// Omits the contents.
 impl fmt::Debug for AuthState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Memory")
@@ -312,18 +313,20 @@ impl fmt::Debug for AuthState {
 /// How near the process is to its memory limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemoryPressure {
-    /// Far enough.
+    /// No restrictions apply.
     #[default]
     Normal,
-    /// Nothing that lasts may be added: sessions, subscriptions, retained and delayed messages. Queues are short.
+    /// New sessions, subscriptions, and retained and delayed messages are refused. Queue limits are
+    /// reduced.
     High,
     /// All connections and publishes are refused.
     Critical,
 }
 
 impl MemoryPressure {
-    /// Bytes that a session may always hold, and the time between sweeps, in which freed memory shows.
-    pub(crate) const fn sweeping(self) -> (u64, Duration) {
+    /// The bytes that a session may always hold, and the sweep interval, which lets freed memory
+    /// show in measurements.
+    pub(crate) const fn sweep_limits(self) -> (u64, Duration) {
         match self {
             Self::Normal | Self::High => (4 << 20, Duration::from_secs(1)),
             Self::Critical => (64 << 10, Duration::from_millis(250)),

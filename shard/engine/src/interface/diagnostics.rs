@@ -10,75 +10,76 @@ use crate::access::AclRequest;
 /// The action that was denied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeniedAction {
-    /// To come in.
+    /// Connecting.
     Connect,
-    /// To keep a subscription that it had, or a will.
+    /// Keeping an existing subscription or will.
     Keep(AclRequest),
-    /// To stay.
+    /// Staying connected.
     Stay,
-    /// To come in with a will.
+    /// Connecting with a will.
     Will(AclRequest),
-    /// To publish or to subscribe.
-    Wish(AclRequest),
+    /// Publishing or subscribing.
+    Request(AclRequest),
 }
 
-/// What denied it.
+/// The reason for a denial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DenyReason {
-    /// The snapshot that decides about clients, or whoever was asked instead.
+    /// The access policy or an external backend.
     Access,
-    /// Its listener takes no more connections, or none from its address. The client was not heard, and is told nothing.
-    Door,
-    /// What let it in holds no more.
+    /// The listener accepts no more connections, or none from this address. Nothing was read or
+    /// sent.
+    Listener,
+    /// The credentials have expired.
     Expiry,
-    /// It has come and gone too often.
+    /// The client is banned for flapping.
     Flapping,
-    /// There are as many as there may be, of its kind or of what it wants; or they come too fast.
+    /// A count or rate limit is reached.
     Limit,
-    /// The broker, or its disk, can't keep up.
+    /// The broker or its disk is overloaded.
     Load,
-    /// It wants to prove itself in several steps, and nobody asks it to.
+    /// The client requested enhanced authentication, which is not configured.
     Method,
-    /// It has proved to be somebody else than before.
+    /// Re-authentication yielded a different identity.
     Name,
-    /// It connects too often, or others from its address do.
-    Pace,
-    /// Its names or attributes can't stand where the settings put them into topics.
-    Place,
+    /// The connect rate of the client or its address is exceeded.
+    ConnectRate,
+    /// The client's ID, username or attributes are not valid for a topic placeholder.
+    Placeholder,
     /// Tenants are isolated, and it has no valid tenant.
     Tenant,
-    /// Nobody may publish there, whatever the rules say, or it is no topic.
+    /// The topic is invalid, or reserved regardless of the ACL.
     Topic,
 }
 
 /// A denied action of a client.
 #[derive(Clone, Debug)]
 pub struct Denial {
-    /// Who.
+    /// The client.
     pub asker: OwnedPrincipal,
-    /// What.
+    /// The denied action.
     pub act: DeniedAction,
-    /// Why not.
+    /// Why it was denied.
     pub deny_reason: DenyReason,
-    /// What it is told, if it can be told.
+    /// The reason code, sent if the protocol allows.
     pub reason: ReasonCode,
 }
 
 /// Something that happened to a client, once or several times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnostic {
-    /// What kept it from the client.
+    /// The cause.
     pub cause: Cause,
-    /// What the client was told, if that tells more.
+    /// The reason code sent to the client, if it adds information.
     pub reason: Option<ReasonCode>,
     /// The limit behind it, usually a configuration key in backticks.
     pub limit: Option<&'static str>,
-    /// The topic or filter it was about; long ones are cut off.
+    /// The topic or filter, truncated if long.
     pub topic: Option<Box<str>>,
-    /// How often.
+    /// The number of occurrences.
     pub times: u64,
-    /// When first.
+    /// The first occurrence.
     pub first: UnixMillis,
-    /// When last.
+    /// The latest occurrence.
     pub last: UnixMillis,
 }

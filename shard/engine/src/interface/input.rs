@@ -11,51 +11,53 @@ use super::control::ControlInput;
 use super::ring::{RingMessage, RingReply};
 use crate::key::ConnectionKey;
 
-/// Something that happened outside, apart from bytes (see [`crate::Engine::received`]).
+/// An external event other than received bytes (see [`crate::Engine::received`]).
 #[derive(Debug)]
 pub enum Input {
     /// A shard answered a request.
     Answer {
-        /// Who answered.
+        /// The sending shard.
         from: ShardId,
-        /// What.
+        /// The reply.
         answer: RingReply,
     },
-    /// Streams of the client's take no deliveries, or take them again. Before [`Self::Sent`] for bytes of these.
+    /// Some of the client's streams are blocked or unblocked. Must precede [`Self::Sent`] for their
+    /// bytes.
     Aside {
         /// The connection.
         connection: ConnectionKey,
-        /// What became of them.
+        /// The state change.
         aside: Box<Aside>,
     },
-    /// The transport is gone, and every byte that came before was consumed. Not to be told for a
-    /// connection that the engine closed or handed over.
+    /// The transport is closed and all its bytes are consumed. Must not be sent for a connection
+    /// that the engine closed or handed over.
     Closed {
         /// The connection.
         connection: ConnectionKey,
     },
-    /// The control side wants something.
+    /// A message from the control plane.
     Control(Box<ControlInput>),
-    /// Another shard has made durable what this shard's entries up to `through` had it write.
+    /// Another shard's writes for this shard's ring entries up to `through` are durable.
     Durable {
-        /// Which shard.
+        /// The sending shard.
         from: ShardId,
-        /// The number of the last of the entries, counted from 1 without handovers.
+        /// The sequence number of the last durable entry. Entries count from 1, excluding
+        /// handovers.
         through: u64,
     },
-    /// A shard sent an entry. [`RingMessage::Adopt`] does not come this way: see
+    /// A shard sent an entry. [`RingMessage::Handover`] does not come this way: see
     /// [`crate::Engine::accept_handover`].
     Entry {
-        /// Who sent it.
+        /// The sending shard.
         from: ShardId,
-        /// What.
+        /// The message.
         entry: RingMessage,
     },
-    /// The client has another address now, on the same connection.
+    /// The connection has migrated to a new peer address.
     Moved {
         /// The connection.
         connection: ConnectionKey,
-        /// Where the client is.
+        /// The new address.
         peer: SocketAddr,
     },
     /// The ring of entries to a shard has this many free slots.
@@ -65,30 +67,30 @@ pub enum Input {
         /// Free slots now.
         slots: usize,
     },
-    /// This many bytes for the connection were taken by the kernel.
+    /// The kernel has accepted bytes for the connection.
     Sent {
         /// The connection.
         connection: ConnectionKey,
-        /// How many.
+        /// The number of bytes.
         bytes: u32,
     },
-    /// The store says something.
+    /// An event from the store.
     Store(Event),
-    /// A stream of the client's has ended that may not have delivered everything. The client has others.
+    /// One of the client's streams has ended and may have lost deliveries. Other streams remain.
     StreamLost {
         /// The connection.
         connection: ConnectionKey,
-        /// The packet ids of what was under way on it.
+        /// The packet IDs that were in flight on the stream.
         deliveries: Vec<PacketId>,
     },
-    /// The process is to end: tell clients, publish what is due.
+    /// Shut down: disconnect the clients and publish pending messages.
     Stop,
 }
 
-/// What became of bytes given to [`crate::Engine::received`].
+/// The result of [`crate::Engine::received`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// How many the engine is done with, from the front. The driver keeps the rest.
+    /// The number of leading bytes consumed. The driver keeps the rest.
     pub consumed: usize,
     /// What the driver does next.
     pub next: Next,
@@ -97,13 +99,13 @@ pub struct Received {
 /// What the driver does after feeding a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Feed the rest again in the next turn: this connection has had its share of this one.
+    /// Feed the rest in the next turn: the connection has used up its budget for this one.
     Again,
-    /// Nothing more: the outputs close the connection or hand it over.
+    /// Stop feeding: the outputs close the connection or hand it over.
     Gone,
-    /// Read on; the packet at the front of the rest has `wanted` bytes in all as far as is known.
+    /// Read more: the next packet is incomplete.
     More {
-        /// Bytes from the front of the rest, at least one more than the rest has.
+        /// The packet's size as far as known. Always greater than the unconsumed length.
         wanted: usize,
     },
     /// Do not read, and do not tell [`Input::Closed`], until [`Output::Resume`] comes: then feed

@@ -11,47 +11,47 @@ use super::control::ControlOutput;
 use super::ring::{Handover, RingMessage, RingReply};
 use crate::key::ConnectionKey;
 
-/// One thing for the driver to do, in order.
+/// An action for the driver. Actions must be performed in order.
 #[derive(Debug)]
 pub enum Output {
-    /// Put into the ring of answers to `to`, which has room because its requester saw to it.
+    /// Push to the reply ring of `to`. The requester has reserved the slot.
     Answer {
         /// The shard that asked.
         to: ShardId,
         /// The answer.
         answer: RingReply,
     },
-    /// Ask the store, whose ring has room: after the batches before.
+    /// Submit a store read, ordered after earlier batches. The store's ring has a free slot.
     Ask(RequestId, Read),
-    /// Send what is queued for the connection, then close it. Its key is void from here on; a
-    /// peer that takes nothing is cut off after a grace of the driver's.
+    /// Flush and close the connection, which invalidates its key. The driver drops a peer that does
+    /// not read after a grace period.
     Close {
         /// The connection.
         connection: ConnectionKey,
-        /// Whether the client has said that nothing more comes from it.
+        /// Whether the client has sent DISCONNECT.
         goodbye: bool,
     },
-    /// Tell the control side.
+    /// Send a message to the control plane.
     Control(Box<ControlOutput>),
-    /// Tell a shard that what its entries up to `through` had this one write is durable. Cumulative:
-    /// of several only the last need arrive.
+    /// Notify a shard that the writes for its entries up to `through` are durable. Cumulative, so
+    /// only the latest notification must arrive.
     Durable {
         /// The shard.
         to: ShardId,
-        /// The number of the last of the entries.
+        /// The sequence number of the last durable entry.
         through: u64,
     },
-    /// Pass the connection's transport, with all bytes not consumed, to another shard, as
-    /// [`RingMessage::Adopt`]. Its key is void from here on. One ring slot was kept for it.
+    /// Move the transport and its unconsumed bytes to another shard as [`RingMessage::Handover`],
+    /// which invalidates the connection's key. A ring slot is reserved.
     HandOver {
         /// The connection.
         connection: ConnectionKey,
-        /// Where its session lives.
+        /// The session's home shard.
         to: ShardId,
-        /// What the other engine must know; the driver adds transport and bytes.
+        /// The connection's state. The driver adds the transport and the bytes.
         handover: Box<Handover>,
     },
-    /// Put into the ring of entries to `to`; the engine counted the room.
+    /// Push to the message ring of `to`. The engine has reserved the slot.
     Push {
         /// The receiver.
         to: ShardId,
@@ -63,29 +63,30 @@ pub enum Output {
         /// The connection.
         connection: ConnectionKey,
     },
-    /// Append bytes to what is to be sent to the connection.
+    /// Append bytes to the connection's send buffer.
     Send {
         /// The connection.
         connection: ConnectionKey,
-        /// Which of [`Outputs::bytes`]; many connections may share a range.
+        /// A range of [`Outputs::bytes`], which many connections may share.
         range: Range<u32>,
-        /// Where in the range to put which packet id (big-endian), in this connection's copy.
+        /// An offset in the range, and the packet ID to write there (big-endian) in this
+        /// connection's copy.
         packet_id: Option<(u32, PacketId)>,
     },
-    /// Append the message's payload to what is to be sent to the connection, without a copy.
+    /// Queue a message's payload on the connection without copying it.
     SendPayload {
         /// The connection.
         connection: ConnectionKey,
-        /// Whose payload.
+        /// The message.
         message: Arc<Message>,
     },
     /// Hand a batch to the store, whose ring has room.
     Store(Batch),
 }
 
-/// The driver's reusable buffer for what the engine wants done.
+/// A reusable buffer for the engine's outputs.
 ///
-/// The driver takes all actions in order, then clears both parts.
+/// The driver performs all actions in order, then clears the buffer.
 #[derive(Debug, Default)]
 pub struct Outputs {
     /// What to do, in order.
@@ -95,7 +96,7 @@ pub struct Outputs {
 }
 
 impl Outputs {
-    /// Forgets everything, keeps the memory.
+    /// Clears the buffer and keeps its capacity.
     pub fn clear(&mut self) {
         self.actions.clear();
         self.bytes.clear();
@@ -106,7 +107,7 @@ impl Outputs {
         self.actions.push(Output::Control(Box::new(output)));
     }
 
-    /// Has a connection closed whose client has not sent DISCONNECT.
+    /// Closes a connection whose client has not sent DISCONNECT.
     pub(crate) fn close(&mut self, connection: ConnectionKey) {
         self.actions.push(Output::Close {
             connection,
@@ -114,7 +115,7 @@ impl Outputs {
         });
     }
 
-    /// Has bytes sent to a connection; with those before them at once if these follow them.
+    /// Sends bytes to a connection, merging with the previous action if the ranges are adjacent.
     pub(crate) fn send(
         &mut self,
         connection: ConnectionKey,

@@ -23,30 +23,30 @@ use crate::access::{Certificate, Granted, PeerProcess, TlsSuite, TransportInfo};
 use crate::settings::ListenerId;
 
 /// The initial capacity of [`RingMessage::Publishes`].
-const PUBLISHES_AT_FIRST: usize = 16;
+const PUBLISHES_CAPACITY: usize = 16;
 
-/// The requester's number for a request, given back in the answer.
+/// A request ID, chosen by the requester and returned in the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u32);
 
-/// A connection on its way to the shard where its session lives.
+/// A connection that is moving to its home shard.
 #[derive(Clone, Debug)]
 pub struct Handover {
     /// The listener that accepted it, on every shard the same.
     pub listener: ListenerId,
-    /// The far end.
+    /// The peer address.
     pub peer: SocketAddr,
     /// When it was accepted; its CONNECT is due within the connect timeout from here.
     pub accepted_at: Instant,
-    /// Who the client is by its transport.
+    /// The client's transport identity.
     pub transport_info: Option<Arc<TransportInfo>>,
-    /// Its process, if it came through a Unix socket.
+    /// The peer credentials of a Unix socket.
     pub process: Option<PeerProcess>,
-    /// What its certificate says.
+    /// The client certificate, if one was presented.
     pub certificate: Option<Arc<Certificate>>,
     /// The cipher suite, if the connection has TLS.
     pub(crate) tls: Option<TlsSuite>,
-    /// What its authentication brought, if that has called it by the id that belongs to the receiver.
+    /// The result of authentication, if that assigned a client ID whose home is the receiver.
     pub(crate) granted: Option<Granted>,
 }
 
@@ -55,34 +55,33 @@ pub struct Handover {
 pub enum RingMessage {
     /// A connection whose session lives here. The driver fills in the transport and passes it to
     /// [`crate::Engine::accept_handover`].
-    Adopt(Box<Handover>),
-    /// A session of the sender holds publishers back, or no longer does.
+    Handover(Box<Handover>),
+    /// A session on the sender starts or stops applying backpressure to publishers.
     Backpressure(Box<BlockNotice>),
-    /// Give the exclusive right to a topic to a session of the sender. Answered with
+    /// Claim an exclusive subscription for a session on the sender. Answered with
     /// [`RingReply::Claimed`].
     ExclusiveClaim(RequestId, Box<TopicFilter>, SessionIndex),
-    /// A session of the sender gives the exclusive right to a topic back.
+    /// Release an exclusive subscription of a session on the sender.
     ExclusiveRelease(Box<TopicFilter>, SessionIndex),
-    /// Answer when all nodes know what the receiver has told them so far. Answered with [`RingReply::Known`].
-    Fence(RequestId),
+    /// A barrier. Answered with [`RingReply::Known`] once all nodes have applied the receiver's
+    /// earlier updates.
+    Barrier(RequestId),
     /// Redispatch the next page of what waits for absent members of a shared subscription.
     /// Answered with [`RingReply::GroupBacklog`].
     GroupBacklog(RequestId, Box<BacklogQuery>),
-    /// The sender has one session more for the filter. Answered with [`RingReply::Known`].
+    /// A session on the sender has subscribed to the filter. Answered with [`RingReply::Known`].
     InterestAdd(RequestId, Box<Interested>),
-    /// The sender has one session less for the filter.
+    /// A session on the sender has unsubscribed from the filter.
     InterestRemove(Box<Interested>),
-    /// Pushed for another node: what has waited for it on the disk.
-    Kept(Box<SpooledFrame>),
-    /// What another node, or another shard of this one, says about sessions; or, pushed for another node, what it is
-    /// to be told.
-    Letter(Box<RpcEnvelope>),
-    /// Another node can answer again: what the receiver has asked it may be lost.
+    /// A spooled frame for another node.
+    Spooled(Box<SpooledFrame>),
+    /// An RPC about sessions, from or to another node or shard.
+    Rpc(Box<RpcEnvelope>),
+    /// A node is reachable again. The receiver's earlier requests to it may be lost.
     NodeBack(Peer),
-    /// What another node says of its interest, for the receiver to know; or, pushed for another node, what it is
-    /// to be told.
+    /// An interest update from or to another node.
     NodeInterest(Box<InterestUpdate>),
-    /// A member of a shared subscription came or went; the presence is the new one.
+    /// A member of a shared subscription has connected or disconnected. Carries its new presence.
     Presence(Box<Interested>),
     /// Deliver simple publishes to the receiver's sessions.
     Packets(Box<PublishBatch>),
@@ -92,62 +91,64 @@ pub enum RingMessage {
     Publishes(Vec<Publish>),
     /// Which shards have sessions for these topics? Answered with [`RingReply::Route`].
     RouteQuery(RequestId, Box<RouteQuery>),
-    /// Retained messages, please. Answered with [`RingReply::Retained`].
+    /// Request matching retained messages. Answered with [`RingReply::Retained`].
     RetainedQuery(RequestId, Box<RetainedQuery>),
-    /// Retain the message, or forget the topic's if the payload is empty. Answered with
-    /// [`RingReply::Stored`] or [`RingReply::NotStored`]. The flag says whether somebody waits until that is durable.
+    /// Store a retained message, or delete it if the payload is empty. Answered with
+    /// [`RingReply::Stored`] or [`RingReply::NotStored`]. The flag is set if a client waits for
+    /// durability.
     RetainedStore(RequestId, Arc<Message>, Retaining, bool),
-    /// Whether the sender has as much to write as it may: then what its stored sessions are to get is held.
+    /// Whether the sender's journal is full. While it is, publishes to its stored sessions are
+    /// parked.
     StoreBehind(bool),
 }
 
-/// A frame for another node that has waited on the disk.
+/// A frame for another node, read back from the spool.
 #[derive(Debug)]
 pub struct SpooledFrame {
-    /// The frame, as the payload of a message that expires when what it holds does.
+    /// The frame, wrapped in a message that expires with the frame's contents.
     pub(crate) message: Arc<Message>,
-    /// Where it is on the disk.
+    /// Its position in the spool.
     pub(crate) copy: SpoolRef,
 }
 
-/// A filter, and the kind of session that wants it.
+/// A session's interest in a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interested {
     /// The filter.
     pub filter: TopicFilter,
-    /// How.
+    /// The kind of subscription.
     pub wish: InterestOptions,
 }
 
-/// How a session wants a filter.
+/// The kind of subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InterestOptions {
-    /// As a member of the group of this name.
+    /// A shared subscription in the named group.
     Member(Box<str>, Presence),
-    /// All messages.
+    /// A non-shared subscription.
     Plain(Mark),
 }
 
-/// A message for the receiver's sessions: one entry, however many they are.
+/// A message for any number of the receiver's sessions.
 #[derive(Clone, Debug)]
 pub struct Publish {
     /// The message.
     pub message: Arc<Message>,
-    /// For whom it is in particular.
+    /// Explicitly selected recipients.
     pub picks: Option<Box<Picks>>,
-    /// Goes with a QoS 2 message that must not be stored twice.
+    /// The deduplication tag of a QoS 2 message that must not be stored twice.
     pub taking: Option<Box<DedupTag>>,
     /// Whether plain subscriptions get it too.
     pub plain: bool,
-    /// Whether stored sessions are among its receivers, and the sender is to be told when what the
-    /// receiver writes for them is durable.
+    /// Whether the recipients include stored sessions, so that the sender needs a durability
+    /// notification.
     pub stored: bool,
-    /// Whether a client waits for that.
+    /// Whether a client waits for durability.
     pub urgent: bool,
 }
 
 impl RingMessage {
-    /// Adds a message to an entry of messages.
+    /// Appends a publish to an entry of publishes.
     pub(crate) fn join(&mut self, publish: Publish) {
         if let Self::Publishes(all) = self {
             return all.push(publish);
@@ -155,27 +156,27 @@ impl RingMessage {
         let Self::Publish(first) = core::mem::replace(self, Self::StoreBehind(false)) else {
             unreachable!("only messages share an entry");
         };
-        let mut all = Vec::with_capacity(PUBLISHES_AT_FIRST);
+        let mut all = Vec::with_capacity(PUBLISHES_CAPACITY);
         all.extend([first, publish]);
         *self = Self::Publishes(all);
     }
 
-    /// Whether it is answered.
+    /// Whether the message expects a reply.
     pub(crate) const fn is_request(&self) -> bool {
         match self {
             Self::ExclusiveClaim(..)
-            | Self::Fence(_)
+            | Self::Barrier(_)
             | Self::GroupBacklog(..)
             | Self::InterestAdd(..)
             | Self::RetainedQuery(..)
             | Self::RetainedStore(..)
             | Self::RouteQuery(..) => true,
-            Self::Adopt(_)
+            Self::Handover(_)
             | Self::Backpressure(_)
             | Self::ExclusiveRelease(..)
             | Self::InterestRemove(_)
-            | Self::Kept(_)
-            | Self::Letter(_)
+            | Self::Spooled(_)
+            | Self::Rpc(_)
             | Self::NodeBack(_)
             | Self::NodeInterest(_)
             | Self::Packets(_)
@@ -187,17 +188,17 @@ impl RingMessage {
     }
 }
 
-/// For which of the receiver's sessions a message is, if not just for all that want it.
+/// The recipients that the sender has selected on the receiving shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Picks {
     /// Shared subscriptions for which the receiver picks one member each.
     pub groups: Vec<GroupPick>,
-    /// Of plain subscriptions only those of these sessions get it.
+    /// Restricts non-shared delivery to these relay targets.
     pub leavers: Option<Leavers>,
 }
 
 impl Picks {
-    /// `None` if there is nothing particular.
+    /// Returns `None` if nothing is selected.
     #[inline]
     pub(crate) fn boxed(groups: Vec<GroupPick>, leavers: Option<Leavers>) -> Option<Box<Self>> {
         (!groups.is_empty() || leavers.is_some()).then(|| Box::new(Self { groups, leavers }))
@@ -209,8 +210,8 @@ impl Picks {
 pub struct GroupPick {
     /// Names group and filter; see [`shard_topics::GroupRoute::hash`].
     pub hash: u64,
-    /// Whether the shard was picked for its connected members. If it has none by now, it passes
-    /// the message on; if not, an absent member gets it.
+    /// Whether the shard was picked for its connected members. If so, and none is left, it forwards
+    /// the message. Otherwise an offline member gets it.
     pub online: bool,
 }
 
@@ -221,7 +222,8 @@ pub enum Retaining {
     Client,
     /// The broker's own publish. It is delivered anyway, so the topic's outdated value is removed.
     Internal,
-    /// A will of an earlier run: the same, unless its client has published to the topic since.
+    /// A will recovered after a restart. Like [`Self::Internal`], unless its client has since
+    /// published to the topic.
     RecoveredWill,
 }
 
@@ -238,7 +240,7 @@ pub enum NotRetained {
     TooLarge,
 }
 
-/// A chunk of retained messages that match a filter.
+/// A query for the next chunk of retained messages that match a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetainedQuery {
     /// The filter.
@@ -252,18 +254,18 @@ pub struct RetainedQuery {
 pub struct RetainedChunk {
     /// The messages, in the order of their topics.
     pub messages: Vec<Arc<Message>>,
-    /// Where to go on, if there may be more.
+    /// The cursor for the next page, or `None` at the end.
     pub after: Option<RetainedCursor>,
 }
 
 /// A reply in the ring of replies.
 #[derive(Debug)]
 pub enum RingReply {
-    /// Whether the exclusive right was given.
+    /// Whether the exclusive subscription was granted.
     Claimed(RequestId, bool),
     /// How far a shared subscription's backlog has been redispatched.
     GroupBacklog(RequestId, Box<BacklogPage>),
-    /// It is done: the filter is routed from here on.
+    /// The request is applied, and the filter is routed from now on.
     Known(RequestId),
     /// The message is not retained.
     NotStored(RequestId, NotRetained),
@@ -271,8 +273,8 @@ pub enum RingReply {
     Retained(RequestId, Option<Box<RetainedChunk>>),
     /// The query, with the routes filled in.
     Route(RequestId, Box<RouteQuery>),
-    /// The message is retained, and durable with the requester's entry of this number; 0: it is
-    /// not stored.
+    /// The message is retained. It is durable once the requester's entry with this number is; 0
+    /// means that it is not persisted.
     Stored(RequestId, u64),
 }
 
@@ -282,15 +284,16 @@ const _: () = assert!(size_of::<RingMessage>() <= 32);
 /// The deduplication identity that goes with a stored session's QoS 2 message to every shard that stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DedupTag {
-    /// Which message.
+    /// Identifies the message.
     pub origin: Origin,
-    /// How many shards store it, and when it came.
+    /// The dedup record: the number of shards that store the message, and its receive time.
     pub receipt: Receipt,
-    /// Who has it from before a crash.
+    /// Evidence of deliveries in earlier attempts, before a crash.
     pub witnesses: Vec<Witness>,
-    /// Other nodes may have it from before a crash, with a ticket above this number.
+    /// Other nodes may have received it before a crash, under a dedup key above this number.
     pub since: Option<Number>,
-    /// Whether it gets a ticket wherever it goes: the end of its exchange ends the doubt about earlier ones.
+    /// Whether every destination gets a dedup key, so that completing this exchange also settles
+    /// earlier ones.
     pub wants_ticket: bool,
 }
 
@@ -323,25 +326,25 @@ impl BacklogQuery {
     }
 }
 
-/// What came of a [`BacklogQuery`].
+/// The result of a [`BacklogQuery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BacklogPage {
-    /// How to go on; `None`: the shard has no more.
+    /// The query for the next page, or `None` at the end.
     pub(crate) next: Option<BacklogQuery>,
     /// Whether to pause first, because messages are under way or the shard is busy.
     pub(crate) pause: bool,
 }
 
-/// What a full queue does to publishers. The stronger one is the greater.
+/// How a full queue blocks publishers, ordered by severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Block {
-    /// Their connections are not read.
+    /// Stop reading from their connections.
     Pause,
-    /// They get 0x97.
+    /// Refuse their publishes with 0x97.
     Refuse,
 }
 
-/// What a shard tells all others: a session of its own blocks publishes to these filters, or no longer does.
+/// Notifies all other shards that a session starts or stops blocking publishes to these filters.
 #[derive(Clone, Debug)]
 pub struct BlockNotice {
     pub(crate) filters: Arc<[TopicFilter]>,

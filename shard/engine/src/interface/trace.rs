@@ -10,43 +10,44 @@ use wire_mqtt::Version;
 /// What a packet trace covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TraceTarget {
-    /// Everybody at this address.
+    /// All clients at this IP address.
     Address(IpAddr),
     /// The client with this id.
     Client(Box<str>),
-    /// Nobody, but publishes to these topics are counted; see [`crate::AdminQuery::TopicCounts`].
+    /// Counts publishes to these topics without tracing them; see
+    /// [`crate::AdminQuery::TopicCounts`].
     Counted(TopicFilter),
     /// Like [`Self::Topic`], but only packets from clients, so that fan-out does not use up the rate limit.
     Published(TopicFilter),
-    /// Whoever wants something about which this rule decides: see [`crate::Access::rests_on`]. Only that is told.
+    /// Only the packets that this ACL rule decides: see [`crate::Access::is_decided_by`].
     Rule(Box<str>),
-    /// Whoever sends or gets what is published to one of these topics, in the broker's names. Only that is told.
+    /// Only PUBLISH packets, in either direction, whose topic with its mount point matches.
     Topic(TopicFilter),
 }
 
 impl TraceTarget {
-    /// Whether this is the client.
+    /// Whether the target selects this client.
     #[must_use]
     pub fn is(&self, client: &str, address: IpAddr) -> bool {
         match self {
-            Self::Address(watched) => *watched == address,
-            Self::Client(watched) => **watched == *client,
+            Self::Address(traced) => *traced == address,
+            Self::Client(traced) => **traced == *client,
             Self::Counted(_) | Self::Published(_) | Self::Rule(_) | Self::Topic(_) => false,
         }
     }
 
-    /// Whether something was seen for this.
+    /// Whether the event belongs to this target.
     #[must_use]
-    pub fn wants(&self, sight: &TraceEvent) -> bool {
-        if let Some(acl_trace) = &sight.acl_trace {
+    pub fn wants(&self, event: &TraceEvent) -> bool {
+        if let Some(acl_trace) = &event.acl_trace {
             return matches!(self, Self::Rule(rule) if *rule == acl_trace.rule);
         }
-        match (self, &sight.topic) {
+        match (self, &event.topic) {
             (Self::Published(filter), Some(topic)) => {
-                sight.is_from_client && filter.as_ref().matches(topic.as_ref())
+                event.is_from_client && filter.as_ref().matches(topic.as_ref())
             }
             (Self::Topic(filter), Some(topic)) => filter.as_ref().matches(topic.as_ref()),
-            (Self::Address(_) | Self::Client(_), None) => self.is(&sight.client, sight.peer.ip()),
+            (Self::Address(_) | Self::Client(_), None) => self.is(&event.client, event.peer.ip()),
             (Self::Counted(_) | Self::Rule(_), _)
             | (Self::Published(_) | Self::Topic(_), None)
             | (Self::Address(_) | Self::Client(_), Some(_)) => false,
@@ -59,21 +60,21 @@ impl TraceTarget {
 pub struct TraceEvent {
     /// The client id; empty before its CONNECT is accepted.
     pub client: Arc<str>,
-    /// The far end.
+    /// The peer address.
     pub peer: SocketAddr,
-    /// What it speaks.
+    /// The protocol version.
     pub version: Version,
-    /// When.
+    /// The capture time.
     pub at: UnixMillis,
     /// Whether the client sent them.
     pub is_from_client: bool,
-    /// Whole packets, one after the other.
+    /// Complete packets, concatenated.
     pub packets: Vec<u8>,
-    /// The topic for which it was seen, if that is watched: then there is one packet, a PUBLISH.
+    /// The matched topic in a topic trace. `packets` is then a single PUBLISH.
     pub topic: Option<TopicName>,
-    /// What the rule has decided for which it was seen, if that is watched: then there is one packet, too.
+    /// The rule's decision in an ACL trace. `packets` is then a single packet.
     pub acl_trace: Option<AclTrace>,
-    /// How many sights were passed over since the last one, because there was too much to be seen.
+    /// The number of events dropped by the rate limit since the previous one.
     pub missed: u64,
 }
 
@@ -84,11 +85,11 @@ pub struct AclTrace {
     pub rule: Box<str>,
     /// Topics and filters that it has allowed, as rules see them.
     pub allowed: Vec<Box<str>>,
-    /// Those that it has denied.
+    /// Topics and filters that it has denied.
     pub denied: Vec<Box<str>>,
 }
 
-/// Publishes to some topics, each by quality of service.
+/// The publish counts of a topic filter, indexed by QoS.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicCounts {
     /// From clients.

@@ -1,4 +1,4 @@
-//! What the engine counts, declared once: name, meaning, field.
+//! A shard's counters, each declared once: description, field and metric name.
 
 use shard_session::DropReason;
 use wire_message::Qos;
@@ -13,7 +13,7 @@ macro_rules! counters {
         }
 
         impl Counters {
-            /// Every counter: its name in the field's dotted form, its meaning, its value.
+            /// The dotted name, description and value of every counter.
             pub fn iter(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
                 [$(($name, concat!($($help),+).trim_ascii_start(), self.$field),)+].into_iter()
             }
@@ -328,7 +328,7 @@ impl Counters {
         } += 1;
     }
 
-    /// Counts deliveries that were dropped because their client may not have them any more.
+    /// Counts deliveries dropped because their authorization was revoked.
     pub(crate) const fn count_revoked(&mut self, count: usize) {
         self.delivery_dropped += count as u64;
         self.delivery_dropped_revoked += count as u64;

@@ -29,7 +29,7 @@ gauges! {
     connections = "connections.count", "Open connections, including those before CONNECT";
     /// Clients connected.
     live_connections = "live_connections.count", "Clients connected";
-    /// Clients that have taken less than they are sent for as long as operators have patience.
+    /// Clients that have been reading too slowly for longer than the configured threshold.
     congested_connections = "congested_connections.count", "Clients that have been reading too slowly for longer than alarms.client_congestion";
     /// Sessions, with and without a client.
     sessions = "sessions.count", "Sessions, connected and offline";
@@ -43,11 +43,11 @@ gauges! {
     retained = "retained.count", "Retained messages";
     /// Delayed messages waiting here.
     delayed = "delayed.count", "Delayed messages waiting";
-    /// Topics with a remembered route.
+    /// Topics in the route cache.
     routes_cached = "routes.count", "Topics in the route cache";
     /// Messages in queues.
     queued_messages = "queued_messages.count", "Messages in sessions' queues";
-    /// Bytes on the disk that wait for absent clients.
+    /// Bytes queued on disk for offline clients.
     waiting_bytes = "waiting.bytes", "Bytes queued on disk for offline clients";
     /// How near the process is to its memory limit: 0 normal, 1 high, 2 critical.
     memory_pressure = "memory.pressure", "Memory pressure by node.max_memory: 0 normal, 1 high, 2 critical";
@@ -58,10 +58,10 @@ gauges! {
 }
 
 impl Gauges {
-    /// Those of which the most is told, if these are the most that there was: name, meaning, value.
+    /// The name, description and value of each peak metric, where `self` holds the maxima.
     pub fn highest(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         let about = "Highest sampled value since startup";
-        let most = [
+        let peaks = [
             ("connections.max", self.connections),
             ("live_connections.max", self.live_connections),
             ("sessions.max", self.sessions),
@@ -71,13 +71,14 @@ impl Gauges {
             ("retained.max", self.retained),
             ("delayed.max", self.delayed),
         ];
-        most.into_iter()
+        peaks
+            .into_iter()
             .map(move |(name, value)| (name, about, value))
     }
 
-    /// Keeps the larger one of each of these and those that are told by [`Self::highest`].
+    /// Raises each gauge that [`Self::highest`] reports to at least its value in `other`.
     pub fn raise(&mut self, other: &Self) {
-        for (most, now) in [
+        for (peak, now) in [
             (&mut self.connections, other.connections),
             (&mut self.live_connections, other.live_connections),
             (&mut self.sessions, other.sessions),
@@ -87,7 +88,7 @@ impl Gauges {
             (&mut self.retained, other.retained),
             (&mut self.delayed, other.delayed),
         ] {
-            *most = now.max(*most);
+            *peak = now.max(*peak);
         }
     }
 }
@@ -97,21 +98,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_of_each_is_kept() {
+    fn each_gauge_keeps_its_peak() {
         let seen = |sessions, retained| Gauges {
             sessions,
             retained,
             ..Gauges::default()
         };
-        let mut most = Gauges::default();
+        let mut peaks = Gauges::default();
         for now in [seen(3, 1), seen(2, 5), seen(0, 0)] {
-            most.raise(&now);
+            peaks.raise(&now);
         }
-        assert_eq!(most, seen(3, 5));
-        let told = most.highest().filter(|(_, _, value)| *value > 0);
-        let told = told.map(|(name, _, value)| (name, value));
+        assert_eq!(peaks, seen(3, 5));
+        let reported = peaks.highest().filter(|(_, _, value)| *value > 0);
+        let reported = reported.map(|(name, _, value)| (name, value));
         assert_eq!(
-            told.collect::<Vec<_>>(),
+            reported.collect::<Vec<_>>(),
             [("sessions.max", 3), ("retained.max", 5)]
         );
     }

@@ -3,7 +3,7 @@
 use core::f64::consts::SQRT_2;
 use core::time::Duration;
 
-/// Bounds of the steps between a number and its double, as parts of the number.
+/// The bucket bounds within one doubling, as factors.
 const BOUNDS: [f64; Histogram::PER_DOUBLING] = [
     1.0,
     1.090_507_732_665_257_7,
@@ -15,32 +15,32 @@ const BOUNDS: [f64; Histogram::PER_DOUBLING] = [
     1.834_008_086_409_342_4,
 ];
 
-/// The bits of a number that say which part of the way to the next power of two it is.
+/// The mantissa mask of an `f64`.
 const FRACTION: u64 = (1 << 52) - 1;
 
-/// The exponent of [`Histogram::LEAST_S`] as numbers have it.
+/// The biased exponent of [`Histogram::LEAST_S`].
 const LEAST_EXPONENT: usize = 1023 - 20;
 
-/// A latency histogram with buckets 9 % apart. They are those of Prometheus' native histograms with schema 3: the step `n` ends
-/// at 2^(n/8) seconds, which belong to it.
+/// A latency histogram with buckets 9 % apart, matching Prometheus native histograms with schema 3.
+/// Bucket `n` has the inclusive upper bound 2^(n/8) seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Histogram(Box<[u64]>);
 
 impl Histogram {
-    /// Steps from a number to its double.
+    /// The number of buckets per doubling.
     pub const PER_DOUBLING: usize = 8;
 
-    /// Seconds up to which nothing is told apart: a microsecond.
+    /// The upper bound of the zero bucket in seconds: about a microsecond.
     pub const LEAST_S: f64 = 1.0 / 1_048_576.0;
 
-    /// Places for counts: one for all up to [`Self::LEAST_S`], and the steps from there to twelve days. What takes longer counts as
-    /// that.
+    /// The number of buckets, from the zero bucket up to twelve days. Longer durations fall in the
+    /// last.
     pub const PLACES: usize = 1 + 40 * Self::PER_DOUBLING;
 
-    /// The place where something is counted that took so long.
+    /// The bucket index of a duration.
     #[must_use]
     pub fn place(took: Duration) -> usize {
-        // Nanoseconds are whole: 953 are not more than the least, and 954 are.
+        // `LEAST_S` lies between 953 and 954 ns.
         if took <= Duration::from_nanos(953) {
             return 0;
         }
@@ -52,7 +52,7 @@ impl Histogram {
         (doublings.saturating_mul(Self::PER_DOUBLING) + step).clamp(1, Self::PLACES - 1)
     }
 
-    /// Counts something that took so long, and happened so many `times`.
+    /// Records a duration `times` times.
     pub fn count(&mut self, took: Duration, times: u64) {
         self.count_at(Self::place(took), times);
     }
@@ -61,21 +61,21 @@ impl Histogram {
         self.0[place] += times;
     }
 
-    /// How many took no more than [`Self::LEAST_S`].
+    /// The count of the zero bucket, up to [`Self::LEAST_S`].
     #[must_use]
     pub fn least(&self) -> u64 {
         self.0[0]
     }
 
-    /// The steps in which there is something, by their numbers, and how much.
+    /// The Prometheus index and count of each non-empty bucket.
     pub fn counts(&self) -> impl Iterator<Item = (i32, u64)> + '_ {
-        // The least ends 20 doublings below a second.
+        // The zero bucket ends at 2^-20 seconds.
         let numbers = 1 - 20 * 8..;
         let counts = numbers.zip(self.0[1..].iter().copied());
         counts.filter(|(_, count)| *count > 0)
     }
 
-    /// How many there are in all.
+    /// The number of samples.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.0.iter().sum()
@@ -94,7 +94,7 @@ impl Default for Histogram {
     }
 }
 
-/// Counts by their places; missing ones are zero.
+/// Collects counts by bucket index. Missing ones are zero.
 impl FromIterator<u64> for Histogram {
     fn from_iter<T: IntoIterator<Item = u64>>(counts: T) -> Self {
         let counts = counts.into_iter().chain(core::iter::repeat(0));
@@ -106,7 +106,7 @@ impl FromIterator<u64> for Histogram {
 mod tests {
     use super::*;
 
-    /// The number of the step in which something is counted.
+    /// The Prometheus bucket index of a duration.
     fn step(took: Duration) -> Option<i32> {
         let mut steps = Histogram::default();
         steps.count(took, 1);

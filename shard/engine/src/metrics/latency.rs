@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::counters::Counters;
 use super::histogram::Histogram;
 
-/// The times that are told apart, microseconds.
+/// The upper bounds of the classic buckets, in microseconds.
 const BOUNDS_US: [u64; 15] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 10_000_000,
@@ -14,13 +14,13 @@ const BOUNDS_US: [u64; 15] = [
 /// A latency distribution.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Durations {
-    /// Each once; the last place is for those above all bounds.
+    /// Non-cumulative counts. The last is the overflow bucket.
     counts: [u64; BOUNDS_US.len() + 1],
     steps: Histogram,
     sum: Duration,
 }
 
-/// A time, and where it is counted.
+/// A duration and its bucket indices.
 #[derive(Clone, Copy)]
 struct Sample {
     took: Duration,
@@ -40,7 +40,7 @@ impl Sample {
 }
 
 impl Durations {
-    /// Counts something that took so long, and happened so many `times`.
+    /// Records a duration `times` times.
     pub(crate) fn count(&mut self, took: Duration, times: u64) {
         self.count_at(Sample::of(took), times);
     }
@@ -51,7 +51,7 @@ impl Durations {
         self.sum += place.took * u32::try_from(times).unwrap_or(u32::MAX);
     }
 
-    /// How many took up to so long, in ascending order.
+    /// The cumulative count for each upper bound, in ascending order.
     #[must_use]
     pub fn up_to(&self) -> Vec<(Duration, u64)> {
         let mut count = 0;
@@ -63,19 +63,19 @@ impl Durations {
         bounds.collect()
     }
 
-    /// The same, told apart more finely.
+    /// The high-resolution histogram.
     #[must_use]
     pub const fn steps(&self) -> &Histogram {
         &self.steps
     }
 
-    /// How many there were.
+    /// The number of samples.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// What they took together.
+    /// The sum of all samples.
     #[must_use]
     pub const fn sum(&self) -> Duration {
         self.sum
@@ -90,31 +90,31 @@ impl Durations {
     }
 }
 
-/// How long messages and clients of one shard waited since its start.
+/// A shard's latency histograms since startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Latencies {
-    /// Clients, from their connection accepted to their being let in.
+    /// From accepting a connection to admitting its client.
     pub connect: Durations,
-    /// Messages, from their arrival at the broker to their being handed to a receiver's connection. Those for a client that was
-    /// away count from when it came.
+    /// From a message's arrival to its handoff to a subscriber's connection, excluding time
+    /// offline.
     pub delivery: Durations,
-    /// What other shards sent, from the arrival of its first message at the broker to its arrival here.
+    /// From the arrival of a ring entry's first message at the broker to its arrival on this shard.
     pub ring: Durations,
-    /// What clients of this shard want, from its telling all other nodes to the last one's answer that it knows.
+    /// From announcing interest to the last node's confirmation.
     pub known: Durations,
-    /// Nodes that came or went, from their doing so to this shard's knowing what is wanted on the others, and which sessions there are.
+    /// From a membership change until this shard knows the other nodes' interest and sessions.
     pub settled: Durations,
 }
 
 impl Latencies {
-    /// Counts what came from another shard, and was sent to so many clients at once.
+    /// Records a ring entry that was delivered immediately to `receivers` clients.
     pub(crate) fn crossed(&mut self, took: Duration, receivers: u64) {
         let place = Sample::of(took);
         self.ring.count_at(place, 1);
         self.delivery.count_at(place, receivers);
     }
 
-    /// With the messages that waited for nothing, which nobody counts here while they are sent.
+    /// A copy that includes the immediate deliveries, which are not recorded as they are sent.
     pub(crate) fn completed(&self, counters: &Counters) -> Self {
         let mut all = self.clone();
         let waited = all.delivery.total();

@@ -1,6 +1,7 @@
-//! What one connection has carried.
+//! Per-connection traffic counters.
 
-/// MQTT packets in one direction of a connection. Their numbers wrap around at 2³², because every connection pays for the width.
+/// The traffic in one direction of a connection. Packet counts wrap at 2³², which saves memory per
+/// connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Bytes of all packets.
@@ -12,7 +13,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// So many PUBLISH packets, whose bytes are still to be added.
+    /// A count of PUBLISH packets, without their bytes.
     pub(crate) const fn of_messages(messages: u32) -> Self {
         Self {
             bytes: 0,
@@ -21,7 +22,7 @@ impl Traffic {
         }
     }
 
-    /// The same for other packets.
+    /// A count of other packets, without their bytes.
     pub(crate) const fn of_others(others: u32) -> Self {
         Self {
             bytes: 0,

@@ -6,43 +6,43 @@ use wire_message::Instant;
 use wire_mqtt::{PLAIN_ACK_BYTES, PacketId};
 
 use super::waiters::Watermarks;
-use crate::limits::LINE_PACKETS_MAX;
+use crate::limits::ACK_QUEUE_PACKETS_MAX;
 
-/// The packets of one connection that wait, in order. What comes after one that waits waits too,
-/// so that answers keep the order of what they answer.
+/// A connection's packets that wait for durability. Later packets queue behind them, so that
+/// acknowledgements keep the order of their requests.
 ///
-/// Bounded by what the client may have open: its publishes by the Receive Maximum, its deliveries
-/// by the window or, at quality of service 0, by the bytes that a client may leave unsent. Whoever has
-/// [`LINE_PACKETS_MAX`] packets here all the same is not read.
+/// Bounded by flow control: the Receive Maximum for publishes, the in-flight window for deliveries,
+/// and the unsent byte limit for QoS 0. At [`ACK_QUEUE_PACKETS_MAX`] packets, reading from the client
+/// pauses.
 #[derive(Debug)]
 pub(crate) struct AckQueue {
     packets: VecDeque<(Watermarks, QueuedPacket)>,
     bytes: VecDeque<u8>,
-    /// Deliveries among them.
+    /// The number of queued deliveries.
     publishes: u32,
-    /// SUBACKs and UNSUBACKs among them.
+    /// The number of queued SUBACKs and UNSUBACKs.
     promises: u32,
-    /// PUBACKs that share the place of another one.
+    /// The number of PUBACKs coalesced into an earlier entry.
     joined: usize,
-    /// Since when the first one waits.
+    /// When the front packet began to wait.
     since: Instant,
 }
 
 /// A packet in an [`AckQueue`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueuedPacket {
-    /// An encoded packet of so many bytes.
+    /// An encoded packet, with its length.
     Bytes(u32),
-    /// CONNACK, of so many bytes: deliveries may follow.
+    /// A CONNACK, with its length. Deliveries may start after it.
     Connack(u32),
-    /// SUBACK or UNSUBACK, of so many bytes: retained messages come after it.
-    Promise(u32),
-    /// PUBACK of so many bytes; if it is a promise, for this packet id.
+    /// A SUBACK or UNSUBACK, with its length. Retained messages must follow it.
+    SubscriptionAck(u32),
+    /// A PUBACK, with its packet ID if it guarantees durability, and its length.
     Puback(Option<PacketId>, u32),
-    /// So many PUBACKs of four bytes that are promises, and wait for the same.
+    /// A number of four-byte PUBACKs that wait for the same watermarks.
     Pubacks(u32),
-    /// PUBLISH of quality of service 0, of so many bytes.
-    Once(u32),
+    /// A QoS 0 PUBLISH, with its length.
+    Qos0(u32),
     /// PUBLISH of the delivery that is in flight under this packet id.
     Publish(PacketId),
 }
@@ -63,14 +63,15 @@ impl AckQueue {
     }
 
     pub(crate) fn push(&mut self, waits: Watermarks, packet: QueuedPacket, bytes: &[u8]) {
-        let is_delivery = matches!(packet, QueuedPacket::Once(_) | QueuedPacket::Publish(_));
+        let is_delivery = matches!(packet, QueuedPacket::Qos0(_) | QueuedPacket::Publish(_));
         self.publishes += u32::from(is_delivery);
-        self.promises += u32::from(matches!(packet, QueuedPacket::Promise(_)));
+        self.promises += u32::from(matches!(packet, QueuedPacket::SubscriptionAck(_)));
         self.packets.push_back((waits, packet));
         self.bytes.extend(bytes);
     }
 
-    /// Puts a PUBACK of success to the last one, if that waits for the same; false if it needs a place of its own.
+    /// Coalesces a successful PUBACK with the last entry, if that is a PUBACK with the same
+    /// watermarks. Returns false otherwise.
     pub(crate) fn join(&mut self, waits: &Watermarks, id: PacketId) -> bool {
         let Some((last, packet)) = self.packets.back_mut() else {
             return false;
@@ -80,8 +81,8 @@ impl AckQueue {
             QueuedPacket::Pubacks(count) => *count,
             QueuedPacket::Bytes(_)
             | QueuedPacket::Connack(_)
-            | QueuedPacket::Once(_)
-            | QueuedPacket::Promise(_)
+            | QueuedPacket::Qos0(_)
+            | QueuedPacket::SubscriptionAck(_)
             | QueuedPacket::Puback(..)
             | QueuedPacket::Publish(_) => return false,
         };
@@ -95,7 +96,7 @@ impl AckQueue {
         true
     }
 
-    /// The packets whose PUBACKs stand here; `None` if anything else does.
+    /// The packet IDs of the queued PUBACKs, or `None` if any other packet is queued.
     pub(crate) fn promised(&self) -> Option<Vec<PacketId>> {
         let (mut ids, mut at) = (Vec::new(), 0);
         for (_, packet) in &self.packets {
@@ -114,8 +115,8 @@ impl AckQueue {
                 }
                 QueuedPacket::Bytes(_)
                 | QueuedPacket::Connack(_)
-                | QueuedPacket::Once(_)
-                | QueuedPacket::Promise(_)
+                | QueuedPacket::Qos0(_)
+                | QueuedPacket::SubscriptionAck(_)
                 | QueuedPacket::Puback(None, _)
                 | QueuedPacket::Publish(_) => return None,
             };
@@ -129,7 +130,7 @@ impl AckQueue {
         self.packets.front().map(|(waits, _)| waits)
     }
 
-    /// Since when it waits.
+    /// When the front packet began to wait.
     pub(crate) const fn since(&self) -> Instant {
         self.since
     }
@@ -142,33 +143,33 @@ impl AckQueue {
         self.bytes.len()
     }
 
-    /// Whether the client is not to add to it.
+    /// Whether reading from the client must pause.
     pub(crate) fn is_full(&self) -> bool {
-        self.packets.len() + self.joined >= LINE_PACKETS_MAX
+        self.packets.len() + self.joined >= ACK_QUEUE_PACKETS_MAX
     }
 
-    /// Whether deliveries wait, behind which others must stand.
+    /// Whether a delivery is in the ack queue, so that later ones must queue behind it.
     pub(crate) const fn delivers(&self) -> bool {
         self.publishes > 0
     }
 
-    /// Whether a SUBACK waits, before which no retained message may come.
+    /// Whether a SUBACK or UNSUBACK is queued, which retained messages must not overtake.
     pub(crate) const fn promises(&self) -> bool {
         self.promises > 0
     }
 
-    /// Takes the first packet out, its bytes into `bytes`.
+    /// Removes the front packet and appends its encoding to `bytes`.
     pub(crate) fn pop(&mut self, bytes: &mut Vec<u8>) -> Option<QueuedPacket> {
         let (_, packet) = self.packets.pop_front()?;
         let length = match packet {
             QueuedPacket::Bytes(length)
             | QueuedPacket::Connack(length)
             | QueuedPacket::Puback(_, length) => length,
-            QueuedPacket::Promise(length) => {
+            QueuedPacket::SubscriptionAck(length) => {
                 self.promises -= 1;
                 length
             }
-            QueuedPacket::Once(length) => {
+            QueuedPacket::Qos0(length) => {
                 self.publishes -= 1;
                 length
             }

@@ -6,14 +6,14 @@ use std::sync::{Arc, Weak};
 use store_model::{Number, StoredEntry};
 use wire_message::Message;
 
-/// Entries of the table that are looked at for each one that is added, to remove those that no session holds any more.
+/// The number of entries checked for dead references on each insert.
 const PRUNED_PER_INSERT: usize = 2;
 
-/// The messages of several sessions that some session of this shard has in memory, by their numbers in the store.
+/// Weak references to the shared messages in memory, by store sequence number.
 #[derive(Debug, Default)]
 pub(crate) struct Bodies {
     known: BTreeMap<Number, Weak<Message>>,
-    /// Where pruning goes on.
+    /// The next key to prune.
     cursor: u64,
 }
 

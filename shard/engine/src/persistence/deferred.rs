@@ -4,7 +4,7 @@ use shard_table::{Key, Slab};
 use store_model::Operation;
 
 use super::waiters::Watermarks;
-use crate::interface::QuestionId;
+use crate::interface::ControlRequestId;
 
 /// Marks keys of deferred operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,13 +12,13 @@ pub(crate) enum OfDeferred {}
 
 pub(crate) type DeferredKey = Key<OfDeferred>;
 
-/// Operations that wait for others to be durable. As many as there are messages that move: wills,
-/// delayed and redispatched ones.
+/// Operations that wait for durability. One per message being moved: wills, delayed and
+/// redispatched messages.
 pub(super) type Deferred = Slab<(Watermarks, Continuation), OfDeferred>;
 
-/// What follows when something is durable.
+/// The work to do once the watermarks are durable.
 #[derive(Debug)]
 pub(crate) enum Continuation {
-    Answer(QuestionId),
+    Answer(ControlRequestId),
     Write(Vec<Operation>),
 }

@@ -1,4 +1,4 @@
-//! The operations of this shard, in batches: one for each turn, and in order.
+//! A shard's store operations, in order, batched per turn.
 
 #[cfg(test)]
 mod tests;
@@ -12,24 +12,26 @@ use wire_message::ShardId;
 use crate::interface::{Output, Outputs};
 use crate::limits::{JOURNAL_BYTES_MAX, TRANSACTION_OPERATIONS_MAX};
 
-/// Batches in the ring to the store that are not durable; questions have the rest.
+/// The limit on submitted batches that are not yet durable. The rest of the store's ring is for
+/// reads.
 const SUBMITTED_MAX: u64 = (REQUESTS_MAX - PENDING_READS_MAX) as u64;
 
-/// Numbers that are passed over at a start: an earlier run may have taken so many and stored nothing under them. Other nodes
-/// know some: of a session that was on its way they ask for what has come since such a number was taken.
-const LOST_MAX: u64 = 1 << 36;
+/// The sequence numbers skipped at startup, because an earlier incarnation may have allocated them
+/// without storing anything. Other nodes may know such numbers, and use them to request the tail of
+/// a migrating session.
+const RESTART_GAP: u64 = 1 << 36;
 
-/// What an operation without a message weighs, bytes.
+/// The estimated size of an operation without a message.
 const OPERATION_BYTES: u64 = 64;
 
-/// What this shard has the store write.
+/// A shard's pending writes to the store.
 #[derive(Debug)]
 pub(crate) struct Journal {
     numbers: Numbers,
     clock: WallClock,
     is_on: bool,
     state: StoreState,
-    /// Not submitted yet. The last one takes operations if its sequence is `last` and it is open.
+    /// Unsubmitted batches. The last one accepts operations while `is_open`.
     batches: VecDeque<Batch>,
     is_open: bool,
     /// Whether the last batch is to be synced at once.
@@ -40,22 +42,22 @@ pub(crate) struct Journal {
     submitted: u64,
     /// The last batch that is durable.
     durable: u64,
-    /// Bytes of each batch after the durable ones.
-    weights: VecDeque<u64>,
-    weight: u64,
+    /// The size in bytes of each batch that is not yet durable.
+    batch_sizes: VecDeque<u64>,
+    size: u64,
     operations: u64,
-    /// In the batch submitted last: the next one is likely to have as many.
-    usual_operations: usize,
-    /// The number by which the store knows of this run: see [`Self::mark_run`].
+    /// The length of the last submitted batch, as a capacity hint.
+    capacity_hint: usize,
+    /// The sequence number that records this incarnation: see [`Self::mark_incarnation`].
     marked: Option<Number>,
 }
 
 impl Journal {
-    /// A journal whose numbers begin behind `first`, and behind all that an earlier run may have taken; without one
-    /// nothing is stored.
+    /// Creates a journal whose sequence numbers start beyond `first` and any that an earlier
+    /// incarnation may have allocated. `None` disables persistence.
     pub(crate) fn new(shard: ShardId, first: Option<Number>, clock: WallClock) -> Self {
         // Zero stands for "no number".
-        let begin = Number(first.map_or(1, |first| first.0.saturating_add(LOST_MAX)));
+        let begin = Number(first.map_or(1, |first| first.0.saturating_add(RESTART_GAP)));
         Self {
             numbers: Numbers::new(begin, shard),
             marked: None,
@@ -68,14 +70,14 @@ impl Journal {
             last: 0,
             submitted: 0,
             durable: 0,
-            weights: VecDeque::new(),
-            weight: 0,
+            batch_sizes: VecDeque::new(),
+            size: 0,
             operations: 0,
-            usual_operations: 0,
+            capacity_hint: 0,
         }
     }
 
-    /// Whether anything is stored at all.
+    /// Whether persistence is enabled.
     pub(crate) const fn is_on(&self) -> bool {
         self.is_on
     }
@@ -84,13 +86,13 @@ impl Journal {
         self.clock
     }
 
-    /// From here on times are written by this clock.
+    /// Sets the clock for future timestamps.
     pub(crate) const fn set_clock(&mut self, clock: WallClock) {
         self.clock = clock;
     }
 
-    /// The store is in another state. Once it has failed nothing more is written down, and nobody
-    /// hears that anything is durable.
+    /// Updates the store's state. After a failure, operations are discarded and nothing becomes
+    /// durable.
     pub(crate) fn set_state(&mut self, state: StoreState) {
         self.state = state;
         if state == StoreState::Failed {
@@ -100,7 +102,7 @@ impl Journal {
         }
     }
 
-    /// Whether what is written down gets to the disk, sooner or later.
+    /// Whether appended operations eventually reach the disk.
     pub(crate) fn can_write(&self) -> bool {
         self.is_on && !self.has_failed()
     }
@@ -110,42 +112,42 @@ impl Journal {
         self.durable
     }
 
-    /// Whether so much waits that other shards must not add to it.
+    /// Whether the journal is full, so that other shards must not add to it.
     pub(crate) fn is_heavy(&self) -> bool {
-        self.weight >= JOURNAL_BYTES_MAX && !self.has_failed()
+        self.size >= JOURNAL_BYTES_MAX && !self.has_failed()
     }
 
-    /// Whether so much waits that whoever is stored must not add to it.
+    /// Whether the journal is at twice its limit, so that stored sessions must not add to it.
     pub(crate) const fn is_overfull(&self) -> bool {
-        self.weight >= 2 * JOURNAL_BYTES_MAX
+        self.size >= 2 * JOURNAL_BYTES_MAX
     }
 
-    /// Whether nothing becomes durable any more.
+    /// Whether the store has failed permanently.
     pub(crate) fn has_failed(&self) -> bool {
         self.state == StoreState::Failed
     }
 
-    /// A number that nothing else ever had.
+    /// Allocates a unique sequence number.
     pub(crate) const fn take_number(&mut self) -> Number {
         self.numbers.take()
     }
 
-    /// Has the next run begin behind the numbers of this one, though nothing may be stored under them: other nodes put tickets
-    /// in the order of those. It holds when what is written down after it is durable.
-    pub(crate) fn mark_run(&mut self) {
+    /// Ensures that the next incarnation's sequence numbers exceed this one's, even if nothing else
+    /// is stored. Other nodes order dedup keys by them. Takes effect once later writes are durable.
+    pub(crate) fn mark_incarnation(&mut self) {
         if self.marked.is_none() {
             let session = *self.marked.insert(self.numbers.take());
             self.push(Operation::DropSession { session });
         }
     }
 
-    /// Sets numbers aside: see [`Numbers::reserve`].
+    /// Reserves sequence numbers: see [`Numbers::reserve`].
     pub(crate) const fn reserve(&mut self, count: u64) -> Numbers {
         self.numbers.reserve(count)
     }
 
-    /// Writes an operation down; the batch that it is in. Operations that follow at once, up to
-    /// [`TRANSACTION_OPERATIONS_MAX`], are in the same batch after [`Self::begin`].
+    /// Appends an operation and returns its batch. After [`Self::begin`], up to
+    /// [`TRANSACTION_OPERATIONS_MAX`] consecutive operations share a batch.
     pub(crate) fn push(&mut self, operation: Operation) -> Sequence {
         self.operations += 1;
         if self.has_failed() {
@@ -155,17 +157,17 @@ impl Journal {
         if !self.is_open || self.batches.back().is_some_and(full) {
             self.open();
         }
-        let weight = weigh(&operation);
-        self.weight += weight;
-        if let Some(last) = self.weights.back_mut() {
-            *last += weight;
+        let size = size_bytes(&operation);
+        self.size += size;
+        if let Some(last) = self.batch_sizes.back_mut() {
+            *last += size;
         }
         let batch = self.batches.back_mut().expect("a batch is open");
         batch.operations.push(operation);
         batch.sequence
     }
 
-    /// The operations that follow belong together: they must not be cut into two batches.
+    /// Begins a transaction: the following operations are not split across batches.
     pub(crate) fn begin(&mut self) {
         let room = BATCH_OPERATIONS_MAX - TRANSACTION_OPERATIONS_MAX;
         if self.is_open
@@ -185,25 +187,25 @@ impl Journal {
         self.last += 1;
         self.is_open = true;
         self.is_last_urgent = false;
-        self.weights.push_back(0);
+        self.batch_sizes.push_back(0);
         self.batches.push_back(Batch {
             sequence: Sequence(self.last),
-            operations: Vec::with_capacity(self.usual_operations),
+            operations: Vec::with_capacity(self.capacity_hint),
             urgent: false,
         });
     }
 
-    /// Somebody waits for what was written down so far: it is to be synced at once.
-    pub(crate) fn hurry(&mut self) {
+    /// Requests an immediate sync of everything appended so far.
+    pub(crate) fn request_sync(&mut self) {
         if self.batches.is_empty() && self.last > self.durable && !self.is_last_urgent {
-            // The batch is with the store already; an empty one has the store sync it.
+            // The batch is already submitted, so an empty urgent batch triggers the sync.
             self.open();
         }
         self.mark_urgent();
     }
 
-    /// Somebody waits for what is written down next.
-    pub(crate) fn hurry_next(&mut self) {
+    /// Requests an immediate sync of the next operation.
+    pub(crate) fn request_sync_next(&mut self) {
         if !self.is_open {
             self.open();
         }
@@ -217,30 +219,30 @@ impl Journal {
         }
     }
 
-    /// The last batch with operations: when it is durable, everything written down so far is.
+    /// The last batch. Once it is durable, so is everything appended so far.
     pub(crate) const fn written(&self) -> Sequence {
         Sequence(self.last)
     }
 
-    /// Whether the store is so far behind that nothing more should be written down for now.
+    /// Whether the store is unhealthy or lags so far that writes should pause.
     pub(crate) fn is_congested(&self) -> bool {
         self.is_on
             && (self.state != StoreState::Healthy
                 || self.last - self.durable >= SUBMITTED_MAX
-                || self.weight >= JOURNAL_BYTES_MAX)
+                || self.size >= JOURNAL_BYTES_MAX)
     }
 
-    /// Whether everything written down is durable.
+    /// Whether all operations are durable.
     pub(crate) const fn is_settled(&self) -> bool {
         self.durable == self.last
     }
 
-    /// Ends the turn's batch, and submits what the store's ring has room for.
-    /// How many batches, and operations in them.
+    /// Closes the turn's batch and submits as many as the store's ring accepts. Returns the numbers
+    /// of batches and operations submitted.
     pub(crate) fn end_turn(&mut self, out: &mut Outputs) -> (u64, u64) {
         let mut submitted = (0, 0);
-        if self.last - self.durable > SUBMITTED_MAX / 2 || self.weight > JOURNAL_BYTES_MAX / 2 {
-            // Though nobody waits for it: soon nothing more could be written down.
+        if self.last - self.durable > SUBMITTED_MAX / 2 || self.size > JOURNAL_BYTES_MAX / 2 {
+            // Sync early, before the journal fills up.
             self.mark_urgent();
         }
         self.is_open = false;
@@ -250,14 +252,14 @@ impl Journal {
             };
             submitted.0 += 1;
             submitted.1 += batch.operations.len() as u64;
-            self.usual_operations = batch.operations.len();
+            self.capacity_hint = batch.operations.len();
             self.submitted = batch.sequence.0;
             out.actions.push(Output::Store(batch));
         }
         submitted
     }
 
-    /// Whether everything written down is with the store.
+    /// Whether all operations are submitted to the store.
     pub(crate) fn is_submitted(&self) -> bool {
         self.batches.is_empty()
     }
@@ -277,7 +279,7 @@ impl Journal {
         }
     }
 
-    /// Operations written down since the start: tells whether something was between two looks.
+    /// The number of operations since startup. Callers compare it to detect writes.
     pub(crate) const fn operations(&self) -> u64 {
         self.operations
     }
@@ -286,13 +288,13 @@ impl Journal {
     pub(crate) fn durable(&mut self, through: Sequence) {
         while self.durable < through.0 {
             self.durable += 1;
-            let weight = self.weights.pop_front();
-            self.weight -= weight.expect("every batch that is not durable has its weight");
+            let size = self.batch_sizes.pop_front();
+            self.size -= size.expect("every pending batch has a size");
         }
     }
 }
 
-fn weigh(operation: &Operation) -> u64 {
+fn size_bytes(operation: &Operation) -> u64 {
     let message = match operation {
         Operation::Delay { message, .. }
         | Operation::PutReplica { message, .. }

@@ -17,26 +17,26 @@ pub(crate) struct Loading {
     pub(crate) receipts: Option<Vec<StoredReceipt>>,
     /// From the front of the queue.
     pub(crate) entries: Vec<StoredEntry>,
-    /// Where the queue goes on, if it does.
+    /// The cursor for the next page, if there is one.
     pub(crate) after: Option<EntryKey>,
-    /// Entries are awaited.
+    /// Whether a page read is outstanding.
     pub(crate) awaits_page: bool,
-    /// Where those in flight stand that are behind `after` and not read, once that is known.
+    /// The keys of unread in-flight entries beyond `after`, once known.
     pub(crate) behind: Option<Vec<EntryKey>>,
-    /// Those that are.
+    /// The in-flight entries beyond `after` that have been read.
     pub(crate) apart: Vec<StoredEntry>,
 }
 
 impl Loading {
-    /// Whether the last entry that was read is in flight, and so may be the next.
-    pub(crate) fn flies_on(&self, flights: &[StoredFlight]) -> bool {
+    /// Whether the last entry read is in flight, in which case the next may be too.
+    pub(crate) fn ends_in_flight(&self, flights: &[StoredFlight]) -> bool {
         self.entries.last().is_some_and(|last| {
             let mut sent = flights.iter().filter_map(place_of);
             last.queued.packet_id.is_some() || sent.any(|place| place.number == last.number)
         })
     }
 
-    /// Where those in flight stand that are behind what was read.
+    /// The keys of the in-flight entries beyond the pages read.
     pub(crate) fn unseen(&self, flights: &[StoredFlight]) -> Vec<EntryKey> {
         if self.after.is_none() {
             return Vec::new();
@@ -46,8 +46,8 @@ impl Loading {
         sent.filter(|place| !seen.contains(&place.number)).collect()
     }
 
-    /// Some of those have come.
-    pub(crate) fn take_apart(&mut self, chunk: QueueChunk) {
+    /// Adds a chunk of in-flight entries that were read by key.
+    pub(crate) fn add_inflight_chunk(&mut self, chunk: QueueChunk) {
         self.apart.extend(chunk.entries);
         let asked = self.behind.take().unwrap_or_default();
         let rest = chunk.after.map_or(Vec::new(), |after| {
@@ -59,7 +59,7 @@ impl Loading {
     }
 }
 
-/// Where the entry stands that is in flight.
+/// The key of an in-flight record's queue entry, unless it is released.
 const fn place_of(one: &StoredFlight) -> Option<EntryKey> {
     match one.flight.stage {
         FlightStage::Released => None,
@@ -83,7 +83,7 @@ pub(crate) enum InflightKind {
     Released,
 }
 
-/// What is in flight, in the order of sending, and what waits.
+/// Splits entries into in-flight ones, in send order, and queued ones.
 pub(crate) fn split(
     flights: Vec<StoredFlight>,
     entries: Vec<StoredEntry>,
@@ -116,7 +116,7 @@ pub(crate) fn split(
             None => waiting.push(entry),
         }
     }
-    // A delivery whose entry is gone, dropped or damaged, can only be brought to its end: by PUBREL.
+    // If the entry was dropped or damaged, the exchange can only be completed with PUBREL.
     in_flight.extend(by_number.into_values().map(|(rank, id)| Inflight {
         rank,
         id,

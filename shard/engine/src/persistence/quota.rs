@@ -3,14 +3,14 @@
 use store_model::limits::SHARED_ENTRY_BYTES_MAX;
 use wire_message::Message;
 
-/// What an entry takes beside its message.
+/// The size of a queue entry without its message.
 pub(crate) const ENTRY_BYTES: u64 = SHARED_ENTRY_BYTES_MAX as u64;
 
-/// Bytes of what waits on the disk for absent clients, and the most that there may be.
+/// The disk usage of offline sessions' queues, and its limit.
 ///
-/// The sum of what sessions say of themselves, each of which is zero when nothing waits: so no error
-/// of an estimate outlasts a queue. Once full it stays so until a sixteenth is free: every queue would
-/// else have a gap here and there instead of one.
+/// Usage is the sum of per-session estimates. Each is zero for an empty queue, so errors do not
+/// accumulate. A full quota stays full until a sixteenth is free, so that each queue has one gap
+/// instead of many.
 #[derive(Debug)]
 pub(crate) struct Quota {
     bytes: u64,
@@ -27,12 +27,12 @@ impl Quota {
         }
     }
 
-    /// Bytes that wait.
+    /// The bytes in use.
     pub(crate) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Bytes beyond the most that there may be.
+    /// The bytes above the limit.
     pub(crate) const fn excess(&self) -> u64 {
         self.bytes.saturating_sub(self.max)
     }
@@ -42,19 +42,19 @@ impl Quota {
         self.is_full && self.bytes > self.max - self.max / 16
     }
 
-    /// Whether so many more may wait.
+    /// Whether `more` bytes fit.
     pub(crate) const fn admits(&mut self, more: u64) -> bool {
         self.is_full = self.is_full() || self.bytes.saturating_add(more) > self.max;
         !self.is_full
     }
 
-    /// What one session has goes from `before` to `after`.
+    /// Updates one session's usage.
     pub(crate) const fn change(&mut self, before: u64, after: u64) {
         self.bytes = self.bytes + after - before;
     }
 }
 
-/// What a message takes, divided among as many entries as share it.
+/// One entry's share of the size of a message that `sharing` entries refer to.
 pub(crate) fn part_bytes(message: &Message, sharing: usize) -> u64 {
     message.cost_bytes().div_ceil(sharing.max(1)) as u64
 }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_full_is_so_until_a_part_is_free() {
+    fn a_full_quota_stays_full_until_a_sixteenth_is_free() {
         let mut quota = Quota::new(1_600);
         assert!(quota.admits(1_600) && !quota.admits(1_601));
         assert!(quota.admits(1), "what is too large for it fills nothing");

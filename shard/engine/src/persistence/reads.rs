@@ -9,20 +9,20 @@ use store_model::{QueueChunk, Read, RequestId};
 use wire_message::ShardId;
 
 use super::bodies::Bodies;
-use crate::interface::QuestionId;
+use crate::interface::ControlRequestId;
 use crate::key::{ExportKey, InboundLinkKey, InternalKey, SessionKey};
 use crate::limits::COUNTS_MAX;
 
-/// Store reads that are outstanding or queued. As many as there are sessions that are being read, times three; and one for each
-/// session of an earlier run that gets a message.
+/// Outstanding and queued store reads. At most three per loading session, and one per recovered
+/// session that receives a message.
 #[derive(Debug)]
 pub(crate) struct PendingReads {
     asked: Slab<(Reader, Priority)>,
     waiting: VecDeque<(RequestId, Read)>,
-    /// Queues to be measured, when others have been asked.
+    /// Queue measurements, issued after all other reads.
     background: VecDeque<(RequestId, Read)>,
     open: usize,
-    /// Of these, queues that are being measured.
+    /// The number of outstanding queue measurements.
     open_background: usize,
     /// Messages from earlier answers.
     bodies: Bodies,
@@ -39,24 +39,24 @@ enum Priority {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reader {
     /// The control plane, for an admin query.
-    Admin(QuestionId),
-    /// Another node, for a session that goes there.
+    Admin(ControlRequestId),
+    /// The export of a session to another node.
     Export(ExportKey),
-    /// A shard, for what waits for an absent member of a shared subscription.
+    /// A shard's query for the backlog of an offline shared subscription member.
     Group(ShardId),
-    /// A link from another node, for what has come over it before the start.
+    /// An inbound link, for what it received before the restart.
     InboundLink(InboundLinkKey),
-    /// A publish of the engine itself, for receipts from before a crash.
+    /// An internal publish, for dedup records from before a crash.
     Item(InternalKey),
-    /// A link to another node, for what waits for that.
+    /// An outbound link, for its spool.
     Node(NodeId),
     Session(SessionKey, ReadKind),
 }
 
-/// What is read of a session. Numbers tell late answers from those that are awaited.
+/// The part of a session to read. The `u16` is a generation that detects stale replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadKind {
-    /// Entries in flight that stand behind those that were read.
+    /// In-flight entries beyond the pages read.
     Apart(u16),
     /// Packet ids in use.
     Flights(u16),
@@ -107,8 +107,8 @@ impl PendingReads {
         self.bodies.share(&mut chunk.entries);
     }
 
-    /// The next question that may be asked now. Those who come back don't wait for what is only counted, of which there
-    /// may be much after a start.
+    /// The next read to issue. Session loads take priority over queue measurements, which can be
+    /// numerous after a restart.
     pub(crate) fn next(&mut self) -> Option<(RequestId, Read)> {
         if self.open >= PENDING_READS_MAX {
             return None;
@@ -130,7 +130,7 @@ impl PendingReads {
         self.open < PENDING_READS_MAX && (has_background || !self.waiting.is_empty())
     }
 
-    /// Questions that are not answered.
+    /// The number of queued and outstanding reads.
     pub(crate) const fn len(&self) -> usize {
         self.asked.len()
     }

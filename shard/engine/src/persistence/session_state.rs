@@ -11,58 +11,56 @@ use super::loading::Loading;
 use super::quota::Quota;
 use super::waiters::Watermarks;
 
-/// A stored session's other half: entries that are on the disk only, and QoS 2 exchanges whose
-/// receipts are.
+/// Tracks a stored session's disk-only queue entries, and the QoS 2 exchanges with dedup records on
+/// disk.
 #[derive(Debug, Default)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "each is a question of its own"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct StoredState {
-    /// Entries that are on the disk only and not in flight; of an earlier run, once they are counted.
+    /// The number of disk-only entries that are not in flight. Includes recovered entries once they
+    /// are measured.
     entries: u32,
-    /// Those in flight, while the client is away.
+    /// The number of in-flight entries while the client is offline.
     flying: u16,
-    /// Bytes of the messages of `entries`, whoever shares them.
+    /// The full message size of `entries`, regardless of sharing.
     pub(crate) bytes: u64,
-    /// What both take on the disk, with their parts of messages that they share.
+    /// The disk usage of queued and in-flight entries, with shared messages prorated.
     waiting_bytes: u64,
     /// QoS 2 messages of the client that shards have stored.
     pub(crate) exchanges: BTreeMap<PacketId, InboundQos2>,
-    /// What is only there while the queue is read, or shortened.
+    /// Present only while the queue is paged in or trimmed.
     reading: Option<Box<Reading>>,
-    /// Numbers the questions, so that late answers are known as such.
+    /// The read generation, which detects stale replies.
     pub(crate) turn: u16,
-    /// There is something behind [`Self::after`].
+    /// Whether more entries follow [`Self::after`].
     pub(crate) more: bool,
-    /// The first part is in memory, for a client that is about to be connected.
+    /// Whether the first page is in memory for a connecting client.
     pub(crate) is_loaded: bool,
-    /// A page was asked for and is not there yet.
+    /// Whether a page read is outstanding.
     pub(crate) asked: bool,
-    /// A question for the oldest entries is under way.
-    pub(crate) asks_oldest: bool,
-    /// One for their number is, because something came.
-    pub(crate) asks_measure: bool,
+    /// Whether a read of the oldest entries is outstanding.
+    pub(crate) is_reading_oldest: bool,
+    /// Whether a new message has triggered a queue measurement that is still outstanding.
+    pub(crate) is_measuring: bool,
     pub(crate) is_measured: bool,
 }
 
-/// A dormant session with messages has one.
+/// Every offline session with queued messages pays this size.
 const _: () = assert!(size_of::<StoredState>() <= 64);
 
-/// A queue on its way between disk and memory.
+/// The state of a queue that is being paged in.
 #[derive(Debug, Default)]
 pub(crate) struct Reading {
     /// The last entry that was read.
     pub(crate) after: Option<EntryKey>,
-    /// What came after the question: the page may show it or not.
+    /// Entries added after the read was issued. The page may or may not include them.
     pub(crate) late: Vec<(EntryKey, Delivery)>,
-    /// What was given to others after the question.
+    /// Entries redispatched after the read was issued.
     pub(crate) gone: BTreeSet<u64>,
-    /// Entries in flight that stand behind `after`: pages that show them are not to have them sent once more.
+    /// In-flight entries beyond `after`, which must not be sent again when a page includes them.
     pub(crate) apart: BTreeSet<u64>,
     /// What was read so far for a client that connects.
     pub(crate) loading: Option<Box<Loading>>,
-    /// What is dropped next if there is too much.
+    /// The eviction state.
     trimming: Trimming,
 }
 
@@ -71,11 +69,12 @@ pub(crate) struct Reading {
 pub(crate) struct InboundQos2 {
     /// What PUBREC waits for.
     pub(crate) waits: Watermarks,
-    /// Where its receipts are.
+    /// The locations of its dedup records.
     pub(crate) parts: Vec<Home>,
-    /// What other nodes have got with it last.
+    /// The dedup key last sent to other nodes.
     pub(crate) ticket: Option<Ticket>,
-    /// Not empty: a crash came between. The message is where these say, and is to come again for all others.
+    /// The dedup records found after a crash, if any. The retransmission is delivered only where
+    /// they are missing.
     pub(crate) partial: Vec<StoredReceipt>,
 }
 
@@ -85,35 +84,34 @@ impl StoredState {
         self.entries.into()
     }
 
-    /// There are more of them.
     pub(crate) fn add_entries(&mut self, more: u64) {
         let more = u32::try_from(more).unwrap_or(u32::MAX);
         self.entries = self.entries.saturating_add(more);
     }
 
-    /// Those in flight, while the client is away.
+    /// The number of in-flight entries while the client is offline.
     pub(crate) fn flying(&self) -> usize {
         self.flying.into()
     }
 
-    /// Notes how many there are. There are no more than packet ids.
-    pub(crate) fn set_flying(&mut self, count: u64) {
+    /// Sets the in-flight count, which the packet ID space bounds.
+    pub(crate) fn set_inflight(&mut self, count: u64) {
         self.flying = u16::try_from(count).unwrap_or(u16::MAX);
     }
 
-    /// What the entries take on the disk.
+    /// The disk usage of the entries.
     pub(crate) const fn waiting_bytes(&self) -> u64 {
         self.waiting_bytes
     }
 
-    /// Notes what they take now.
+    /// Sets the disk usage and updates the quota.
     pub(crate) const fn set_waiting(&mut self, bytes: u64, quota: &mut Quota) {
         quota.change(self.waiting_bytes, bytes);
         self.waiting_bytes = bytes;
     }
 
-    /// Some entries are not on the disk only any more. Messages differ in size; what is left is a
-    /// fair guess.
+    /// Subtracts `count` disk-only entries, and estimates the remaining usage from the average
+    /// size.
     pub(crate) fn took(&mut self, count: u64, quota: &mut Quota) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let left = self.entries.saturating_sub(count);
@@ -125,8 +123,9 @@ impl StoredState {
         self.set_waiting(bytes, quota);
     }
 
-    /// So many in flight are in memory again, which are all; the same guess.
-    pub(crate) fn took_flying(&mut self, count: u64, quota: &mut Quota) {
+    /// Records that all `count` in-flight entries are back in memory, and estimates the remaining
+    /// usage.
+    pub(crate) fn loaded_inflight(&mut self, count: u64, quota: &mut Quota) {
         self.flying = 0;
         if count > 0 {
             let bytes = self.waiting_bytes / (self.entries() + count) * self.entries();
@@ -134,13 +133,13 @@ impl StoredState {
         }
     }
 
-    /// One in flight goes to somebody else.
-    pub(crate) fn gave_away(&mut self, bytes: u64, quota: &mut Quota) {
+    /// Subtracts a redispatched in-flight entry.
+    pub(crate) fn remove_inflight(&mut self, bytes: u64, quota: &mut Quota) {
         self.flying = self.flying.saturating_sub(1);
         self.set_waiting(self.waiting_bytes.saturating_sub(bytes), quota);
     }
 
-    /// An entry was written that is on the disk only.
+    /// Records a new disk-only entry.
     pub(crate) fn added(&mut self, entry: EntryKey, delivery: Delivery) {
         self.add_entries(1);
         self.bytes += delivery.message().cost_bytes() as u64;
@@ -153,7 +152,7 @@ impl StoredState {
         }
     }
 
-    /// What is there while the queue is read, made if it is not.
+    /// The paging state, created on demand.
     pub(crate) fn reading_mut(&mut self) -> &mut Reading {
         self.reading.get_or_insert_default()
     }
@@ -163,7 +162,7 @@ impl StoredState {
         self.reading.as_ref()?.after
     }
 
-    /// Whether an entry was given to others after the question.
+    /// Whether an entry was redispatched after the read was issued.
     pub(crate) fn is_gone(&self, number: u64) -> bool {
         let reading = self.reading.as_ref();
         reading.is_some_and(|reading| reading.gone.contains(&number))
@@ -178,34 +177,34 @@ impl StoredState {
         self.reading.as_mut()?.loading.take()
     }
 
-    /// What is dropped next if there is too much.
+    /// The eviction state.
     pub(crate) fn trimming_mut(&mut self) -> &mut Trimming {
         &mut self.reading_mut().trimming
     }
 
-    /// Others may stand before the last one that was dropped from now on.
-    pub(crate) fn forget_dropped(&mut self) {
+    /// Resets the eviction cursor, because new entries may sort before it.
+    pub(crate) fn reset_trimming(&mut self) {
         if let Some(reading) = self.reading.as_mut() {
             reading.trimming = Trimming::default();
         }
     }
 
-    /// The queue, which is in memory as a whole, continues on the disk only from `entry` on. That has the lowest priority,
-    /// so all others stand before it.
+    /// Makes an in-memory queue continue on disk from `entry`. It must have the lowest priority, so
+    /// that all others sort before it.
     pub(crate) fn spill(&mut self, entry: EntryKey) {
         let number = Number(entry.number.0 - 1);
         self.reading_mut().after = Some(EntryKey { number, ..entry });
         (self.more, self.is_loaded) = (true, true);
     }
 
-    /// The queue is not in memory any more.
+    /// Discards the paging state when the queue is unloaded.
     pub(crate) fn stop_reading(&mut self) {
-        self.stop_asking();
+        self.cancel_page_read();
         self.reading = None;
     }
 
-    /// No page is awaited any more, and what came meanwhile does not matter.
-    pub(crate) fn stop_asking(&mut self) {
+    /// Abandons the outstanding page read and the changes tracked for it.
+    pub(crate) fn cancel_page_read(&mut self) {
         self.asked = false;
         if let Some(reading) = self.reading.as_mut() {
             reading.late.clear();
@@ -213,7 +212,6 @@ impl StoredState {
         }
     }
 
-    /// Whether there is nothing in it.
     pub(crate) fn is_empty(&self) -> bool {
         !self.more && !self.asked && self.exchanges.is_empty()
     }
@@ -223,9 +221,9 @@ impl StoredState {
 #[derive(Debug, Default)]
 pub(crate) struct Trimming {
     pub(crate) qos0: Qos0,
-    /// Known victims with their bytes, oldest first: of QoS 0 until there is none of those.
+    /// Eviction candidates with their sizes, oldest first. QoS 0 entries go before all others.
     victims: VecDeque<(EntryPlace, u64)>,
-    /// The last entry of QoS 0 that was dropped, and the last other one: the search goes on behind them.
+    /// The last evicted entries of QoS 0 and of higher QoS. The search resumes after them.
     last_qos0: Option<EntryKey>,
     last_other: Option<EntryKey>,
 }
@@ -247,7 +245,7 @@ impl Trimming {
     pub(crate) fn next(&mut self) -> Option<(EntryPlace, u64, Qos)> {
         let (place, bytes) = self.victims.pop_front()?;
         if self.victims.is_empty() {
-            // Its memory goes as well.
+            // Free the allocation.
             self.victims = VecDeque::new();
         }
         let (last, qos) = match self.qos0 {
@@ -258,7 +256,7 @@ impl Trimming {
         Some((place, bytes, qos))
     }
 
-    /// Whether only QoS 0 is to be asked for, and behind which entry.
+    /// The parameters of the next read: whether it is limited to QoS 0, and its cursor.
     pub(crate) fn question(&mut self) -> (bool, Option<EntryKey>) {
         if self.qos0 == Qos0::Absent {
             return (false, self.last_other);
@@ -284,7 +282,7 @@ impl Trimming {
 pub(crate) enum Qos0 {
     #[default]
     Possible,
-    /// The store is being asked, and none has come since.
+    /// A read is outstanding, and no QoS 0 entry has been added since.
     Asked,
     Absent,
 }

@@ -7,8 +7,8 @@ use wire_message::ShardId;
 use super::deferred::DeferredKey;
 use crate::key::{ConnectionKey, InboundLinkKey, InternalKey};
 
-/// What must be durable before something leaves: for this shard the sequence of a batch, for
-/// others the number of an entry in the ring to them. Each shard once; empty: nothing.
+/// The positions that must be durable before a packet is sent: a batch sequence for this shard, and
+/// a ring entry number for others. At most one per shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Watermarks {
     /// Nearly always the only one.
@@ -22,7 +22,7 @@ impl Watermarks {
         others: Vec::new(),
     };
 
-    /// Waits for one mark; 0 is none.
+    /// A single watermark, or none if `mark` is 0.
     pub(crate) fn on(shard: ShardId, mark: u64) -> Self {
         let first = (mark > 0).then_some((shard, mark));
         Self {
@@ -47,14 +47,14 @@ impl Watermarks {
         }
     }
 
-    /// Waits for all that `other` waits for too.
+    /// Merges in the watermarks of `other`.
     pub(crate) fn join(&mut self, other: &Self) {
         for (shard, mark) in other.marks() {
             self.add(shard, mark);
         }
     }
 
-    /// The same, but for `shard`.
+    /// Removes the watermark of `shard`.
     pub(crate) fn without(self, shard: ShardId) -> Self {
         let mut rest = Self::NONE;
         for (other, mark) in self.marks().filter(|(other, _)| *other != shard) {
@@ -76,21 +76,21 @@ impl Watermarks {
 /// What is resumed when a watermark is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DurableWaiter {
-    /// A session that has come from another node, or what waited there; by the hash of its client id.
+    /// The import of a session or its queue from another node, by client ID hash.
     Arrival(u64),
     /// The packets that wait in the ack queue of a connection.
     Connection(ConnectionKey),
-    /// Operations that follow from others.
+    /// A deferred operation.
     Deferred(DeferredKey),
     /// The messages of another node.
     InboundLink(InboundLinkKey),
-    /// A publish of the engine itself.
-    Item(InternalKey),
-    /// Shards that have asked who has a message.
+    /// An internal publish.
+    Internal(InternalKey),
+    /// Dedup lookups from other shards.
     DedupLookups,
 }
 
-/// How far each shard's writes are durable, and who waits for more.
+/// Each shard's durable position and its waiters.
 #[derive(Debug)]
 pub(crate) struct DurableWaiters {
     shards: Vec<Progress>,
@@ -110,19 +110,19 @@ impl DurableWaiters {
         }
     }
 
-    /// There is another node, under this number.
+    /// Adds a slot for another node.
     pub(crate) fn add_node(&mut self, node: ShardId) {
         let shards = self.shards.len().max(node.index() + 1);
         self.shards.resize_with(shards, Progress::default);
     }
 
-    /// The first that is not durable yet.
+    /// The first watermark that is not yet durable.
     pub(super) fn unmet(&self, waits: &Watermarks) -> Option<(ShardId, u64)> {
         let unmet = |(shard, mark): &(ShardId, u64)| self.shards[shard.index()].reached < *mark;
         waits.marks().find(unmet)
     }
 
-    /// Has `waiter` told when `shard` has reached `mark`.
+    /// Registers `waiter` for notification when the watermark is durable.
     pub(super) fn register(&mut self, (shard, mark): (ShardId, u64), waiter: DurableWaiter) {
         let queue = &mut self.shards[shard.index()].queue;
         let place = queue.partition_point(|(other, _)| *other <= mark);
@@ -135,7 +135,7 @@ impl DurableWaiters {
         progress.reached = progress.reached.max(through);
     }
 
-    /// The next one who waited for what `shard` has reached by now.
+    /// Pops the next waiter whose watermark on `shard` is durable.
     pub(crate) fn next_ready(&mut self, shard: ShardId) -> Option<DurableWaiter> {
         let progress = &mut self.shards[shard.index()];
         let ready = progress.queue.front();
@@ -147,15 +147,14 @@ impl DurableWaiters {
     pub(crate) fn take_items(&mut self, shard: ShardId) -> Vec<InternalKey> {
         let mut items = Vec::new();
         self.shards[shard.index()].queue.retain(|(_, waiter)| {
-            if let DurableWaiter::Item(key) = waiter {
+            if let DurableWaiter::Internal(key) = waiter {
                 items.push(*key);
             }
-            !matches!(waiter, DurableWaiter::Item(_))
+            !matches!(waiter, DurableWaiter::Internal(_))
         });
         items
     }
 
-    /// Whether nobody waits.
     pub(super) fn is_empty(&self) -> bool {
         self.shards.iter().all(|shard| shard.queue.is_empty())
     }
@@ -179,37 +178,37 @@ mod tests {
 
     #[test]
     fn what_waits_for_two_shards_waits_for_both() {
-        let mut awaiting = DurableWaiters::new(2);
+        let mut waiters = DurableWaiters::new(2);
         let mut waits = Watermarks::on(HERE, 3);
         waits.add(THERE, 7);
         waits.add(THERE, 5);
-        assert_eq!(awaiting.unmet(&waits), Some((HERE, 3)));
-        awaiting.reach(HERE, 3);
-        assert_eq!(awaiting.unmet(&waits), Some((THERE, 7)));
-        awaiting.reach(THERE, 6);
-        assert_eq!(awaiting.unmet(&waits), Some((THERE, 7)));
-        awaiting.reach(THERE, 9);
-        assert_eq!(awaiting.unmet(&waits), None);
-        assert_eq!(awaiting.unmet(&Watermarks::NONE), None);
+        assert_eq!(waiters.unmet(&waits), Some((HERE, 3)));
+        waiters.reach(HERE, 3);
+        assert_eq!(waiters.unmet(&waits), Some((THERE, 7)));
+        waiters.reach(THERE, 6);
+        assert_eq!(waiters.unmet(&waits), Some((THERE, 7)));
+        waiters.reach(THERE, 9);
+        assert_eq!(waiters.unmet(&waits), None);
+        assert_eq!(waiters.unmet(&Watermarks::NONE), None);
     }
 
     #[test]
-    fn waiters_are_told_in_the_order_of_their_marks_and_once() {
-        let mut awaiting = DurableWaiters::new(2);
+    fn waiters_are_notified_once_in_watermark_order() {
+        let mut waiters = DurableWaiters::new(2);
         for (mark, number) in [(5, 0), (9, 1), (5, 2), (7, 3)] {
-            awaiting.register((THERE, mark), waiter(number));
+            waiters.register((THERE, mark), waiter(number));
         }
-        assert_eq!(awaiting.next_ready(THERE), None);
-        awaiting.reach(THERE, 7);
-        awaiting.reach(THERE, 6);
-        let mut told = Vec::new();
-        while let Some(waiter) = awaiting.next_ready(THERE) {
-            told.push(waiter);
+        assert_eq!(waiters.next_ready(THERE), None);
+        waiters.reach(THERE, 7);
+        waiters.reach(THERE, 6);
+        let mut notified = Vec::new();
+        while let Some(waiter) = waiters.next_ready(THERE) {
+            notified.push(waiter);
         }
-        assert_eq!(told, [waiter(0), waiter(2), waiter(3)]);
-        assert!(!awaiting.is_empty());
-        awaiting.reach(THERE, 9);
-        assert_eq!(awaiting.next_ready(THERE), Some(waiter(1)));
-        assert!(awaiting.is_empty());
+        assert_eq!(notified, [waiter(0), waiter(2), waiter(3)]);
+        assert!(!waiters.is_empty());
+        waiters.reach(THERE, 9);
+        assert_eq!(waiters.next_ready(THERE), Some(waiter(1)));
+        assert!(waiters.is_empty());
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct MatchBudget {
     internal_waits: bool,
 }
 
-/// What is left of a ring entry that has yielded. It may be empty, and still makes the ring's next entry wait.
+/// The remainder of a ring entry that has yielded. Even if empty, it blocks the ring's next entry.
 #[derive(Debug)]
 pub(crate) enum EntryRest {
     /// The packets from this byte on.
@@ -30,9 +30,9 @@ pub(crate) enum EntryRest {
 /// What the publishes of one ring entry have written.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Written {
-    /// The sender waits to hear that the entry is durable.
+    /// Whether the sender needs a durability notification.
     pub(crate) is_stored: bool,
-    /// A client waits for that.
+    /// Whether a client waits for durability.
     pub(crate) is_urgent: bool,
 }
 
@@ -45,18 +45,18 @@ impl MatchBudget {
         }
     }
 
-    /// Whether the source at hand is to yield.
+    /// Whether the current source must yield.
     #[inline]
     pub(crate) const fn is_spent(&self) -> bool {
         self.spent >= MATCHES_PER_TURN_MAX
     }
 
-    /// The source at hand yields, and the next one begins afresh.
+    /// Resets the budget for the next source.
     pub(crate) const fn renew(&mut self) {
         self.spent = 0;
     }
 
-    /// The ring from a shard yields.
+    /// Defers the remainder of a ring entry to the next turn.
     pub(crate) fn defer_entry(&mut self, from: ShardId, rest: EntryRest) {
         self.renew();
         self.rests.push_back((from, rest));
@@ -74,7 +74,7 @@ impl MatchBudget {
         !self.rests.is_empty() && self.rests.iter().any(|(shard, _)| *shard == from)
     }
 
-    /// Takes the rest that has waited longest.
+    /// Takes the oldest deferred entry.
     pub(crate) fn take_entry(&mut self) -> Option<(ShardId, EntryRest)> {
         self.rests.pop_front()
     }

@@ -11,10 +11,10 @@ use wire_mqtt::{PacketId, Version, forward};
 use crate::interface::DedupTag;
 use crate::limits::SHARED_PAYLOAD_MIN;
 
-/// Forms that most receivers share: 5.0 or older, quality of service, RETAIN.
+/// The number of cached encodings: MQTT 5 or 3, times QoS, times RETAIN.
 const FORMS: usize = 12;
 
-/// A message being delivered, with what was already done for other receivers.
+/// A message being delivered, with its cached encodings.
 #[derive(Debug)]
 pub(crate) struct Envelope<'a> {
     message: MessageRef<'a>,
@@ -22,13 +22,13 @@ pub(crate) struct Envelope<'a> {
     /// By version, quality of service and RETAIN; empty ones have no bytes.
     forms: [Encoded; FORMS],
     expiry_remaining_s: Option<u32>,
-    /// What goes with it to shards that store it, if it must not be stored twice.
+    /// The deduplication tag of a QoS 2 message that must not be stored twice.
     pub(crate) taking: Option<Box<DedupTag>>,
-    /// Only these sessions get it.
+    /// Restricts delivery to these relay targets.
     pub(crate) leavers: Option<&'a Leavers>,
-    /// Whether a client waits for what is written of it.
+    /// Whether a client waits for durability.
     pub(crate) is_urgent: bool,
-    /// The hash by which sessions know its copies, once one of them had to.
+    /// The hash by which merging sessions detect duplicates, computed on first use.
     pub(crate) twin: Option<u64>,
     /// When the message came to this node.
     arrived_at: Instant,
@@ -39,7 +39,7 @@ pub(crate) struct Envelope<'a> {
 pub(crate) struct Encoded {
     pub(crate) start: u32,
     pub(crate) end: u32,
-    /// Where in it the packet id stands; 0: nowhere.
+    /// The offset of the packet ID, or 0 if there is none.
     packet_id_at: u32,
     /// Bytes of the whole packet.
     pub(crate) packet_bytes: u32,
@@ -59,7 +59,7 @@ pub(crate) struct DeliveryOptions<'a> {
 }
 
 impl<'a> DeliveryOptions<'a> {
-    /// That of a plain subscription for which a delivery was made; `ids` are its identifiers.
+    /// The options of a non-shared delivery with the subscription identifiers `ids`.
     pub(crate) fn of(delivery: &Delivery, ids: &'a [u32]) -> Self {
         Self {
             qos: delivery.qos(),
@@ -83,7 +83,7 @@ impl<'a> DeliveryOptions<'a> {
 }
 
 impl<'a> Envelope<'a> {
-    /// A message that is still in the packet it came in.
+    /// Wraps a message that borrows from its packet.
     #[inline]
     pub(crate) fn borrowed(message: MessageRef<'a>, now: Instant) -> Self {
         let expiry_remaining_s = message.expiry.remaining_s(now);
@@ -100,13 +100,13 @@ impl<'a> Envelope<'a> {
         }
     }
 
-    /// The same of a message that came to this node at another time than to that of its publisher.
+    /// Sets the local arrival time of a message from another node.
     pub(crate) const fn arrived(mut self, at: Instant) -> Self {
         self.arrived_at = at;
         self
     }
 
-    /// A message that others hold too.
+    /// Wraps a reference-counted message.
     pub(crate) fn shared(message: &'a Arc<Message>, now: Instant) -> Self {
         Self {
             owned: Some(Arc::clone(message)),
@@ -114,24 +114,23 @@ impl<'a> Envelope<'a> {
         }
     }
 
-    /// The message.
     pub(crate) const fn message(&self) -> &MessageRef<'a> {
         &self.message
     }
 
-    /// Who has it from earlier attempts.
+    /// Evidence of deliveries in earlier attempts, before a crash.
     pub(crate) fn witnesses(&self) -> &[Witness] {
         self.taking.as_ref().map_or(&[], |taking| &taking.witnesses)
     }
 
-    /// The message for somebody who keeps it; copied on the first call only.
+    /// The owned message, copied on the first call only.
     pub(crate) fn owned(&mut self) -> &Arc<Message> {
         self.owned.get_or_insert_with(|| {
             Arc::new(self.message.to_message().with_arrival(self.arrived_at))
         })
     }
 
-    /// Whether receivers share the payload instead of having it in their bytes.
+    /// Whether the payload is sent by reference instead of being copied.
     pub(crate) const fn has_shared_payload(&self) -> bool {
         self.message.payload.len() >= SHARED_PAYLOAD_MIN
     }
@@ -157,8 +156,8 @@ impl<'a> Envelope<'a> {
         encoded
     }
 
-    /// The packet in a form that nobody else shares: with a topic alias, sent again, or without
-    /// the first `mount` bytes of its topic, if there is a topic without them.
+    /// Encodes without caching, as needed for topic aliases, retransmissions and mount points.
+    /// Strips the first `mount` bytes of the topic if a valid topic remains.
     pub(crate) fn encode(&self, form: &Form<'_>, mount: usize, bytes: &mut Vec<u8>) -> Encoded {
         let start = index(bytes.len());
         let mut message = self.message;
@@ -200,7 +199,7 @@ impl Encoded {
         packet_bytes: 0,
     };
 
-    /// Where to put which packet id, for the driver.
+    /// The offset and packet ID for the driver to patch in.
     pub(crate) fn patch(&self, id: Option<PacketId>) -> Option<(u32, PacketId)> {
         id.map(|id| (self.packet_id_at, id))
     }

@@ -13,19 +13,19 @@ pub(crate) enum OfResolving {}
 
 pub(crate) type ResolvingKey = Key<OfResolving>;
 
-/// What an answer is for.
+/// The purpose of an outstanding request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// The subscriptions of a session that comes from another node being known; by the hash of its client id, and the claim
-    /// by which it comes.
+    /// Registers the interest of a session imported from another node. Holds its client ID hash and
+    /// its claim.
     Arrival(u64, u64),
-    /// The exclusive right for an item of a SUBSCRIBE.
+    /// Claims an exclusive subscription for a filter of a SUBSCRIBE.
     Claim(SubscribeKey, usize),
     /// A page of a shared subscription's backlog being redispatched.
     GroupBacklog,
-    /// A filter of a SUBSCRIBE being known.
+    /// Registers the interest for a filter of a SUBSCRIBE.
     Interest(SubscribeKey),
-    /// Nothing: nobody waits for the answer.
+    /// The reply is ignored.
     Nobody,
     /// Routes for the packets behind a connection's front packet.
     Prefetch(ConnectionKey),
@@ -39,8 +39,8 @@ pub(crate) enum Request {
     StoreItem(InternalKey),
 }
 
-/// All requests under way. Bounded: see [`crate::REQUESTS_PER_PEER_MAX`] for those in the
-/// rings; a connection has one packet in progress that may wait to ask.
+/// All outstanding requests. [`crate::REQUESTS_PER_PEER_MAX`] bounds those in the rings, and each
+/// connection has at most one packet that waits to send more.
 #[derive(Debug)]
 pub(crate) struct Requests {
     asked: Slab<Request>,
@@ -57,19 +57,19 @@ impl Requests {
         }
     }
 
-    /// Notes a request; its id goes with it.
+    /// Registers a request and returns its ID.
     pub(super) fn insert(&mut self, request: Request) -> RequestId {
         RequestId(self.asked.insert(request).index())
     }
 
-    /// The request that an answer is to.
+    /// Removes the request that a reply belongs to.
     pub(crate) fn take(&mut self, id: RequestId) -> Request {
         let key = self.asked.key_from(id.0);
-        let key = key.expect("a shard answers what it was asked, once");
+        let key = key.expect("each request gets exactly one reply");
         self.asked.remove(key).expect("the key was just found")
     }
 
-    /// The question for a topic's route that others may join.
+    /// The topic's pending route query that other publishes may join.
     pub(crate) fn resolving_mut(&mut self, topic: &str) -> Option<&mut Resolving> {
         let key = *self.by_topic.get(topic)?;
         self.resolving_by_key(key)
@@ -79,7 +79,7 @@ impl Requests {
         self.resolving.get_mut(key).map(|(resolving, _)| resolving)
     }
 
-    /// Notes a question for a route; others may join it if it is `listed`.
+    /// Registers a route query. Other publishes may join it if it is `listed`.
     pub(crate) fn insert_resolving(
         &mut self,
         topic: &str,
@@ -95,7 +95,7 @@ impl Requests {
 
     pub(crate) fn remove_resolving(&mut self, key: ResolvingKey) -> Resolving {
         let removed = self.resolving.remove(key);
-        let (resolving, listed) = removed.expect("the question is under way");
+        let (resolving, listed) = removed.expect("the route query is pending");
         if listed {
             self.by_topic.remove(resolving.topic());
         }
@@ -108,23 +108,23 @@ impl Requests {
     }
 }
 
-/// A route that was asked for one message. It is good for that even if it is outdated by now, unless a barrier has passed: then a
-/// session may be about to leave a node, and rely on all that follows going to its new one, too.
+/// A route resolved for one message, and valid for it even if stale. A barrier invalidates it,
+/// because a migrating session relies on later messages also reaching its new node.
 #[derive(Clone, Debug)]
 pub(crate) struct PinnedRoute {
     pub(crate) pending: Pending,
-    /// How many barriers had passed this shard when it was asked for.
+    /// The shard's barrier count when the query was sent.
     pub(crate) barriers: u64,
 }
 
-/// A route that is being asked for, and who waits for it.
+/// A pending route query and its waiters.
 #[derive(Debug)]
 pub(crate) struct Resolving {
     pub(crate) topic: TopicName,
     pub(crate) held: PinnedRoute,
-    /// Those for whom the owners were asked: any answer is fresh enough for them.
+    /// Waiters from before the query was sent. Any reply is fresh enough for them.
     pub(crate) first: Vec<RouteWaiter>,
-    /// Those who came later: an answer given before they came may be too old.
+    /// Waiters that joined later. The reply may be stale for them.
     pub(crate) later: Vec<RouteWaiter>,
 }
 
@@ -134,13 +134,13 @@ impl Resolving {
     }
 }
 
-/// Who waits for a route.
+/// A message source that waits for a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RouteWaiter {
     /// A connection whose front packet is a PUBLISH.
     Connection(ConnectionKey),
     /// The messages of another node.
     InboundLink(InboundLinkKey),
-    /// A publish of the engine itself.
-    Item(InternalKey),
+    /// An internal publish.
+    Internal(InternalKey),
 }

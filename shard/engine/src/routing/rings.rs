@@ -15,27 +15,27 @@ use crate::limits::{PACKETS_BYTES_MAX, REQUESTS_PER_PEER_MAX, RING_RESERVE};
 /// The ring to one shard.
 #[derive(Debug, Default)]
 struct Ring {
-    /// Free slots, less what was pushed since the driver last said.
+    /// The free slots that the driver last reported, minus later pushes.
     room: usize,
     /// Requests without an answer yet.
     outstanding: usize,
-    /// What packets in progress want to push and can't yet, in order.
+    /// Messages that cannot be pushed yet, in order.
     outbox: VecDeque<RingMessage>,
-    /// Connections that hold a packet until there is room.
+    /// Connections parked until a slot is free.
     waiting: Vec<ConnectionKey>,
-    /// Simple publishes that go together, and have their slot; empty between calls.
+    /// The open batch of simple publishes, whose slot is reserved. Empty between calls.
     packets: BatchBuffer,
-    /// The first bytes of them, all in one: that tells their qualities of service.
-    firsts: u8,
-    /// Whether one of them is acknowledged only when the other end has it.
+    /// The bitwise OR of the packets' first bytes, which gives the highest QoS.
+    first_bytes: u8,
+    /// Whether an acknowledgement waits for the receiver to confirm the batch.
     is_awaited: bool,
-    /// Whether the route of one of them is a guess.
+    /// Whether any packet of the batch was routed speculatively.
     has_guess: bool,
     /// Entries pushed so far, without handovers: the number of the last one.
     pushed: u64,
     /// The last entry that [`Rings::push_publish`] made.
     last_publish: LastPublish,
-    /// The shard has as much to write as it may.
+    /// Whether the destination shard's journal is full.
     is_behind: bool,
 }
 
@@ -43,7 +43,7 @@ struct Ring {
 #[derive(Debug, Default)]
 struct LastPublish {
     number: u64,
-    /// Its place among the actions of the outputs.
+    /// The index in the output actions.
     place: usize,
     bytes: usize,
 }
@@ -74,70 +74,70 @@ impl Rings {
         &mut self.requests
     }
 
-    /// There is a link to another node, under this number.
+    /// Adds a ring for the link to another node.
     pub(crate) fn add_node(&mut self, node: ShardId) {
         if node.index() >= self.peers.len() {
             self.peers.resize_with(node.index() + 1, Ring::default);
         }
     }
 
-    /// The link to a shard or node. Other shards may have told of a node before this one hears that it joins; what is for
-    /// the node waits until then, because there is no room.
-    fn link(&mut self, to: ShardId) -> &mut Ring {
+    /// The ring to a shard or node. Other shards may route to a node before this one sees it join.
+    /// Its ring has no free slots until then, so messages wait.
+    fn ring(&mut self, to: ShardId) -> &mut Ring {
         self.add_node(to);
         &mut self.peers[to.index()]
     }
 
     /// Whether a publish may be pushed now.
     pub(crate) fn has_room(&self, to: ShardId) -> bool {
-        let link = self.peers.get(to.index());
-        link.is_some_and(|link| link.outbox.is_empty() && link.room > RING_RESERVE)
+        let ring = self.peers.get(to.index());
+        ring.is_some_and(|ring| ring.outbox.is_empty() && ring.room > RING_RESERVE)
     }
 
-    /// Whether a publish may be pushed now to every one of `shards`, of which there is one, apart
-    /// from `here`.
+    /// Whether `shards` is non-empty and all of them except `here` have room for a publish.
     pub(crate) fn have_room(&self, shards: &ShardSet, here: ShardId) -> bool {
         !shards.is_empty() && shards.iter().all(|to| to == here || self.has_room(to))
     }
 
-    /// Whether a handover may be pushed now: into what publishes leave, so that they can't keep
-    /// clients from connecting; requests have the other half.
+    /// Whether a handover may be pushed now. Handovers use half of the reserve, so that publishes
+    /// cannot starve connects. Requests use the other half.
     pub(crate) fn has_room_for_handover(&self, to: ShardId) -> bool {
-        let link = &self.peers[to.index()];
-        link.outbox.is_empty() && link.room > RING_RESERVE / 2
+        let ring = &self.peers[to.index()];
+        ring.outbox.is_empty() && ring.room > RING_RESERVE / 2
     }
 
     /// Takes the slot that [`Self::has_room`] or [`Self::has_room_for_handover`] promised.
     pub(crate) fn take_slot(&mut self, to: ShardId) {
-        let link = &mut self.peers[to.index()];
-        assert!(link.room > 0, "only after `has_room`");
-        link.room -= 1;
+        let ring = &mut self.peers[to.index()];
+        assert!(ring.room > 0, "only after `has_room`");
+        ring.room -= 1;
     }
 
-    /// Pushes what can't be refused; it waits in the outbox while there is no room.
+    /// Pushes a message, or queues it in the outbox while the ring is full.
     ///
-    /// The outbox is bounded by what the packets in progress ask for: a connection has one packet
-    /// in progress, and a packet has a bounded size.
+    /// The outbox is bounded because each connection has at most one packet in progress, of bounded
+    /// size.
     pub(crate) fn push(&mut self, to: ShardId, entry: RingMessage, out: &mut Outputs) {
-        let link = self.link(to);
-        link.outbox.push_back(entry);
-        link.drain(to, out);
+        let ring = self.ring(to);
+        ring.outbox.push_back(entry);
+        ring.drain(to, out);
     }
 
-    /// Pushes what [`Self::has_room`] has promised a slot for; its number.
+    /// Pushes a message after [`Self::has_room`] returned true. Returns the entry's sequence
+    /// number.
     pub(crate) fn push_now(&mut self, to: ShardId, entry: RingMessage, out: &mut Outputs) -> u64 {
         self.take_slot(to);
-        let link = &mut self.peers[to.index()];
-        link.pushed += 1;
+        let ring = &mut self.peers[to.index()];
+        ring.pushed += 1;
         out.actions.push(Output::Push { to, entry });
-        link.pushed
+        ring.pushed
     }
 
-    /// The same for a message to a shard, which shares an entry with those before it if it can.
+    /// Like [`Self::push_now`], but appends the publish to the previous entry if possible.
     pub(crate) fn push_publish(&mut self, to: ShardId, publish: Publish, out: &mut Outputs) -> u64 {
-        let link = &mut self.peers[to.index()];
-        let (last, bytes) = (&mut link.last_publish, publish.message.cost_bytes());
-        if last.number == link.pushed
+        let ring = &mut self.peers[to.index()];
+        let (last, bytes) = (&mut ring.last_publish, publish.message.cost_bytes());
+        if last.number == ring.pushed
             && last.bytes + bytes <= PACKETS_BYTES_MAX
             && let Some(Output::Push { to: same, entry }) = out.actions.get_mut(last.place)
             && *same == to
@@ -147,25 +147,25 @@ impl Rings {
             return last.number;
         }
         *last = LastPublish {
-            number: link.pushed + 1,
+            number: ring.pushed + 1,
             place: out.actions.len(),
             bytes,
         };
         self.push_now(to, RingMessage::Publish(publish), out)
     }
 
-    /// Whether a shard can't take more for its stored sessions.
+    /// Whether the destination shard's journal is full.
     pub(crate) fn is_behind(&self, shard: ShardId) -> bool {
-        let link = self.peers.get(shard.index());
-        link.is_some_and(|link| link.is_behind)
+        let ring = self.peers.get(shard.index());
+        ring.is_some_and(|ring| ring.is_behind)
     }
 
-    /// A shard has as much to write as it may, or no longer.
+    /// Records whether a shard's journal is full.
     pub(crate) fn set_behind(&mut self, shard: ShardId, is_behind: bool) {
         self.peers[shard.index()].is_behind = is_behind;
     }
 
-    /// Tells the other ones of the first `shards` the same of this one.
+    /// Notifies the other shards whether this shard's journal is full.
     pub(crate) fn notify_behind(
         &mut self,
         (here, shards): (ShardId, usize),
@@ -177,32 +177,30 @@ impl Rings {
         }
     }
 
-    /// Leaves a note that `connection` waits for room.
+    /// Registers `connection` as waiting for a free slot.
     pub(crate) fn wait(&mut self, to: ShardId, connection: ConnectionKey) {
-        self.link(to).waiting.push(connection);
+        self.ring(to).waiting.push(connection);
     }
 
-    /// The driver's word on free slots.
+    /// Updates the free slots from the driver's report, and drains the outbox.
     pub(crate) fn set_room(&mut self, to: ShardId, slots: usize, out: &mut Outputs) {
-        let link = &mut self.peers[to.index()];
-        link.room = slots;
-        link.drain(to, out);
+        let ring = &mut self.peers[to.index()];
+        ring.room = slots;
+        ring.drain(to, out);
     }
 
-    /// An answer came: another request may go. Whether that was the last that publishes had to wait for.
+    /// Records a reply, which allows another request. Returns whether that emptied the outbox and
+    /// so unblocked publishes.
     pub(crate) fn answered(&mut self, from: ShardId, out: &mut Outputs) -> bool {
-        let link = &mut self.peers[from.index()];
-        assert!(
-            link.outstanding > 0,
-            "a shard answers only what it was asked"
-        );
-        link.outstanding -= 1;
-        let was_blocked = !link.outbox.is_empty();
-        link.drain(from, out);
-        was_blocked && link.outbox.is_empty()
+        let ring = &mut self.peers[from.index()];
+        assert!(ring.outstanding > 0, "every reply has a request");
+        ring.outstanding -= 1;
+        let was_blocked = !ring.outbox.is_empty();
+        ring.drain(from, out);
+        was_blocked && ring.outbox.is_empty()
     }
 
-    /// Those who waited for room, if there is some now; each is told once.
+    /// Takes the waiting connections if the ring has room.
     pub(crate) fn take_waiting(&mut self, to: ShardId) -> Vec<ConnectionKey> {
         if self.has_room(to) {
             core::mem::take(&mut self.peers[to.index()].waiting)
@@ -211,8 +209,8 @@ impl Rings {
         }
     }
 
-    /// Whether everything that packets in progress asked of the first so many shards is on its way and
-    /// answered. Behind them come other nodes.
+    /// Whether all messages to local shards are pushed and all requests answered. Rings from index
+    /// `shards` on belong to other nodes.
     pub(crate) fn is_idle(&self, shards: usize) -> bool {
         if !self.requests.is_empty() {
             return false;
@@ -220,7 +218,7 @@ impl Rings {
         self.peers
             .iter()
             .take(shards)
-            .all(|link| link.outbox.is_empty() && link.outstanding == 0)
+            .all(|ring| ring.outbox.is_empty() && ring.outstanding == 0)
     }
 }
 
@@ -237,7 +235,7 @@ impl Ring {
             self.outstanding += usize::from(asks);
             self.room -= 1;
             self.pushed += 1;
-            let entry = self.outbox.pop_front().expect("the front was looked at");
+            let entry = self.outbox.pop_front().expect("the outbox is not empty");
             out.actions.push(Output::Push { to, entry });
         }
     }

@@ -99,14 +99,15 @@ impl Router {
         self.routes.has_route(key, &info.epochs, &self.interest)
     }
 
-    /// The route of a topic, or whom to ask for it.
+    /// The route of a topic, or the shards to query for it.
     #[inline]
     pub(crate) fn lookup(&mut self, key: TopicKey<'_>, info: &ShardInfo) -> Lookup<'_> {
         let (interest, index) = (&self.interest, &self.index);
         self.routes.lookup(key, &info.epochs, interest, index)
     }
 
-    /// Begins a route with what this shard knows; the owners of the topic's keys add the rest.
+    /// Starts resolving a route from local interest. The owners of the topic's keys supply the
+    /// rest.
     pub(crate) fn begin_resolving(&self, key: TopicKey<'_>, info: &ShardInfo) -> Pending {
         Pending::new(key, info.seed, &info.epochs, &self.interest)
     }
@@ -137,7 +138,7 @@ impl Router {
         self.matches = matches;
     }
 
-    /// The index, with that buffer.
+    /// The index and the match buffer.
     pub(crate) const fn index_and_matches(&mut self) -> (&Index, &mut Vec<FilterId>) {
         (&self.index, &mut self.matches)
     }

@@ -36,7 +36,7 @@ struct Slot([AtomicU64; 8]);
 pub struct RuleCounters(Box<[Slot]>);
 
 impl RuleCounters {
-    /// Counters for so many threads, one at the least.
+    /// Creates counters for `slots` threads, at least one.
     #[must_use]
     pub fn new(slots: usize) -> Self {
         Self((0..slots.max(1)).map(|_| Slot::default()).collect())
@@ -82,13 +82,13 @@ impl BufferLevel {
         self.add(1, Self::cost(output_bytes));
     }
 
-    /// Counts entries that were there before.
+    /// Counts recovered entries.
     pub fn add(&self, entries: u64, bytes: u64) {
         self.entries.fetch_add(entries.cast_signed(), Relaxed);
         self.bytes.fetch_add(bytes.cast_signed(), Relaxed);
     }
 
-    /// Counts entries that have left.
+    /// Counts removed entries.
     pub fn remove(&self, entries: u64, bytes: u64) {
         self.entries.fetch_sub(entries.cast_signed(), Relaxed);
         self.bytes.fetch_sub(bytes.cast_signed(), Relaxed);

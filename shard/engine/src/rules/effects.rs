@@ -1,4 +1,4 @@
-//! What follows from running rules.
+//! The effects of running rules.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub(super) const REPUBLISHED: PublisherId = PublisherId(2);
 /// The publisher of a message that descends from a message event. It raises no such event itself, which would never end.
 pub(crate) const FROM_MESSAGE_EVENT: PublisherId = PublisherId(4);
 
-/// Something that a shard tells the control plane about rules.
+/// A shard's report about rules to the control plane.
 #[derive(Debug)]
 pub enum RuleReport {
     /// An entry for an action's buffer, on a node without a store.
@@ -33,7 +33,7 @@ pub enum RuleReport {
     Error {
         /// The rule's ID.
         rule: Arc<str>,
-        /// Why.
+        /// The error message.
         error: String,
         /// The start of the event's columns as JSON.
         input: Box<[u8]>,
@@ -67,7 +67,7 @@ pub struct RuleEffects {
     pub(crate) republications: VecDeque<Republication>,
     /// Entries for action buffers, whose levels include them already.
     pub appends: Vec<Append>,
-    /// What the control side is told.
+    /// Reports for the control plane.
     pub reports: Vec<RuleReport>,
     /// Republications and their bytes so far, including those that have been sent.
     pub(super) used: (usize, usize),

@@ -6,10 +6,10 @@ const ACKNOWLEDGED: u8 = 1;
 const FROM_MESSAGE_EVENT: u8 = 2;
 const HAS_SHARE: u8 = 4;
 
-/// How an event came about, as far as rules had a part in it.
+/// The chain of rules that caused an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
-    /// Whether it descends from a message that its publisher is promised to be durable.
+    /// Whether it descends from a message whose acknowledgement guarantees durability.
     pub is_acknowledged: bool,
     /// Republish actions that led to it.
     pub(super) depth: u8,
@@ -43,12 +43,12 @@ impl Share {
         }
     }
 
-    /// Whether so many messages and bytes use it up.
+    /// Whether this usage exhausts the share.
     pub(super) const fn is_spent_by(self, (messages, bytes): (usize, usize)) -> bool {
         messages >= self.messages as usize || bytes >= self.bytes as usize
     }
 
-    /// One of `parts` equal parts of what remains after so many messages and bytes.
+    /// Divides what remains after this usage into `parts` equal shares.
     pub(super) fn divide(self, (messages, bytes): (usize, usize), parts: usize) -> Self {
         let part = |whole: u32, used| (whole as usize).saturating_sub(used) / parts.max(1);
         Self::new((part(self.messages, messages), part(self.bytes, bytes)))
@@ -56,7 +56,7 @@ impl Share {
 }
 
 impl Lineage {
-    /// That of an event that no rule caused.
+    /// The lineage of an event that no rule caused.
     #[must_use]
     pub fn root(is_acknowledged: bool) -> Self {
         Self {
@@ -65,7 +65,7 @@ impl Lineage {
         }
     }
 
-    /// The same for a message that continues in a job of its own.
+    /// The lineage for a message that continues in a job of its own.
     pub(crate) const fn detached(self) -> Self {
         Self {
             is_detached: true,

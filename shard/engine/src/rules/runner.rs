@@ -59,13 +59,13 @@ impl From<shard_rules::EvalError> for Failure {
     }
 }
 
-/// One rule at work on one event.
+/// The evaluation of one rule on one event.
 struct Run<'a> {
     entry: &'a RuleEntry,
     lineage: Lineage,
     /// What `effects` had used before the first rule ran on the event.
     used_before: (usize, usize),
-    /// What orders the event's entries in buffers.
+    /// The ordering key of the event's buffer entries.
     order_by: &'a str,
     state: &'a mut State,
     effects: &'a mut RuleEffects,
@@ -100,7 +100,7 @@ impl RuleRunner {
         self.state.stamp(now)
     }
 
-    /// Shows `event` to a hook.
+    /// Passes `event` to a hook.
     pub fn show(
         &mut self,
         options: &RuleOptions,

@@ -73,7 +73,7 @@ pub enum RuleMode {
     Inline(Arc<[RuleAction]>),
     /// On a worker thread: its inputs are recorded in this buffer.
     Deferred(BufferTarget),
-    /// By the control side, for a dry run: a sample of its inputs is reported.
+    /// By the control plane, for a dry run: a sample of its inputs is reported.
     Sampled,
 }
 
@@ -130,7 +130,7 @@ impl RuleEntry {
     }
 }
 
-/// What holds for all rules.
+/// The options that all rules share.
 #[derive(Clone, Debug, Default)]
 pub struct RuleOptions {
     /// The column `node`.
@@ -171,7 +171,7 @@ pub struct RuleSet {
     pub(crate) entries: Vec<RuleEntry>,
     pub(crate) options: RuleOptions,
     pub(crate) topics: Arc<FilterSet>,
-    /// The same with the filters of publish hooks.
+    /// The filters of rules and publish hooks together.
     pub(crate) tapped: Arc<FilterSet>,
     /// The kinds that rules or hooks want.
     pub(crate) events: EventSet,
@@ -241,7 +241,7 @@ impl RuleSet {
         &self.entries
     }
 
-    /// What holds for all of them.
+    /// The options that all rules share.
     #[must_use]
     pub const fn options(&self) -> &RuleOptions {
         &self.options

@@ -8,24 +8,24 @@ use wire_mqtt::Version;
 
 use crate::admission::{ConnectionLimiter, DeliveryRates};
 
-/// The number of a listener, on every shard the same: the first are those of [`crate::Settings::listeners`] in
-/// their order, others follow by [`crate::Engine::listen`].
+/// A listener's index, identical on all shards. [`crate::Settings::listeners`] come first, then
+/// those added by [`crate::Engine::listen`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ListenerId(pub u16);
 
-/// A group of listeners whose clients have limits of their own: its place in [`crate::Settings::zones`], counted
-/// from 1; by default those of [`crate::Settings::mqtt`].
+/// A group of listeners with their own limits: a 1-based index into [`crate::Settings::zones`]. The
+/// default selects [`crate::Settings::mqtt`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Zone(pub u8);
 
-/// What is promised to clients about the disk, if there is a store.
+/// The durability guarantee, if there is a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
     /// Sessions are not stored.
     Memory,
-    /// Sessions are stored, and nothing waits for that.
+    /// Sessions are stored, but acknowledgements do not wait for the disk.
     Relaxed,
-    /// Sessions are stored, and what promises something leaves when it is on the disk.
+    /// Sessions are stored, and acknowledgements wait until the data is durable.
     #[default]
     Strict,
 }
@@ -35,54 +35,57 @@ pub enum Durability {
 pub struct ListenerSettings {
     /// Name, for events and logs: `tcp:default`.
     pub name: Box<str>,
-    /// What counts its connections, the same on every shard.
+    /// The connection limiter, shared by all shards.
     pub limiter: Arc<ConnectionLimiter>,
-    /// Connections at the most, on all shards together. More: closed right after accept, counted.
+    /// The connection limit across all shards. Further connections are closed after accept, and
+    /// counted.
     pub connections_max: u32,
-    /// New connections per second, on all shards together. More: closed right after accept, counted.
+    /// The connect rate across all shards. Further connections are closed after accept, and
+    /// counted.
     pub connect_rate: Option<Rate>,
-    /// Whose limits hold for its clients.
+    /// The zone whose limits apply.
     pub zone: Zone,
-    /// What rules call that; empty: nothing.
+    /// The name of the listener's zone, or empty.
     pub zone_name: Box<str>,
-    /// What clients may speak. Others are told 0x84, or 1 before 5.0.
+    /// The allowed protocol versions. Others get 0x84, or return code 1 before MQTT 5.
     pub versions: Vec<Version>,
-    /// Messages that one client may publish. More: the connection is not read for a while.
+    /// The publish rate per client. Exceeding it pauses reading.
     pub messages_rate: Option<Rate>,
-    /// Bytes that one client may send. More: the connection is not read for a while.
+    /// The inbound byte rate per client. Exceeding it pauses reading.
     pub bytes_rate: Option<Rate>,
-    /// Subscriptions that one client may ask for. More: the connection is not read for a while.
+    /// The subscribe rate per client. Exceeding it pauses reading.
     pub subscribes_rate: Option<Rate>,
-    /// Messages that all its clients may publish together. More: they are not read for a while, each in his turn.
+    /// The total publish rate. Exceeding it pauses reading, and clients resume in turn.
     pub total_messages_rate: Option<Rate>,
-    /// Bytes that all its clients may send together. More: the same.
+    /// The total inbound byte rate. Exceeding it pauses reading.
     pub total_bytes_rate: Option<Rate>,
-    /// Subscriptions that all its clients may ask for together. More: the same.
+    /// The total subscribe rate. Exceeding it pauses reading.
     pub total_subscribes_rate: Option<Rate>,
-    /// Messages that one client may get. More: they wait in the session's queue.
+    /// The delivery rates per client. Excess messages wait in the session queue.
     pub delivery_rates: DeliveryRates,
-    /// Messages that all its clients may get together. More: the same.
+    /// The total delivery rates. Excess messages wait in the session queues.
     pub total_delivery_rates: DeliveryRates,
-    /// How often one client may connect: an id from an address. More: told 0x9F, Connection rate exceeded.
+    /// The connect rate per pair of client ID and address. Further attempts get 0x9F, Connection
+    /// rate exceeded.
     pub client_connect_rate: Option<Rate>,
-    /// How often clients of one address may. More: the same.
+    /// The connect rate per address. Further attempts get 0x9F.
     pub address_connect_rate: Option<Rate>,
-    /// Put before every topic of the listener's clients and taken off deliveries; `${clientid}`,
-    /// `${username}` and `${host}` are replaced. Empty: none.
+    /// A prefix added to inbound topics and stripped from deliveries, or empty. Supports
+    /// `${clientid}`, `${username}` and `${host}`.
     pub mountpoint: Box<str>,
     /// Bytes handed to the driver and not yet sent, above which a client counts as slow and its
     /// messages wait in the session's queue.
     pub unsent_bytes_max: u32,
-    /// What is promised to the listener's clients about the disk.
+    /// The durability guarantee for the listener's clients.
     pub durability: Durability,
-    /// Time a client may stay slow without taking a byte before it is cut off.
+    /// How long a slow client may read nothing before it is disconnected.
     pub send_timeout: Duration,
-    /// Whether clients stay when the listener stops while the shard runs on.
+    /// Whether clients stay connected when only the listener stops.
     pub keeps_clients: bool,
 }
 
 impl ListenerSettings {
-    /// Whether packets of its clients have to be paid for.
+    /// Whether any inbound rate limit applies.
     pub(crate) const fn limits_rates(&self) -> bool {
         self.messages_rate.is_some()
             || self.bytes_rate.is_some()
@@ -92,7 +95,7 @@ impl ListenerSettings {
             || self.total_subscribes_rate.is_some()
     }
 
-    /// Whether messages to its clients have to be paid for.
+    /// Whether any delivery rate limit applies.
     pub(crate) const fn limits_deliveries(&self) -> bool {
         self.delivery_rates.is_limited() || self.total_delivery_rates.is_limited()
     }

@@ -7,7 +7,7 @@ use shard_session::{ConnectLimits, InboundLimits, QueueLimits};
 
 use crate::admission::{FlappingSettings, Tenant};
 
-/// What a client gets whose subscriptions overlap.
+/// How a message is delivered to overlapping subscriptions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Overlap {
     /// One copy for each matching subscription.
@@ -24,27 +24,29 @@ pub enum Overlap {
     reason = "independent switches of the operator"
 )]
 pub struct MqttSettings {
-    /// What CONNECT is judged by and CONNACK tells.
+    /// The limits that are checked on CONNECT and announced in CONNACK.
     pub connect: ConnectLimits,
     /// Messages from a client that await an acknowledgement; `receive_max` is that of `connect`.
     pub inbound: InboundLimits,
     /// The queue of every session.
     pub queue: QueueLimits,
-    /// Silence allowed, in hundredths of the keep alive: 150 by the standard.
+    /// The idle timeout as a percentage of the keep alive. The standard specifies 150.
     pub keep_alive_percent: u32,
-    /// Time from accept to a whole CONNECT, and between two parts of a later packet. Over: closed.
+    /// The time allowed from accept to a complete CONNECT, and between two parts of a later packet.
+    /// On timeout the connection is closed.
     pub connect_timeout: Duration,
-    /// Levels of a topic or filter. More: 0x90 or 0x8F.
+    /// The maximum levels of a topic or filter. Exceeding it yields 0x90 or 0x8F.
     pub topic_levels_max: u16,
-    /// Bytes of a topic or filter. More: 0x90 or 0x8F.
+    /// The maximum bytes of a topic or filter. Exceeding it yields 0x90 or 0x8F.
     pub topic_bytes_max: u16,
-    /// Subscriptions of one client. More: 0x97.
+    /// The subscription limit per client. Exceeding it yields 0x97.
     pub subscriptions_max: u32,
-    /// Wildcard and shared subscriptions of one client, of which any number can match one topic. More: 0x97.
+    /// The limit per client on wildcard and shared subscriptions, which may all match one topic.
+    /// Exceeding it yields 0x97.
     pub wildcard_subscriptions_max: u32,
-    /// Whether `$exclusive` subscriptions exist. If not: 0x8F.
+    /// Whether `$exclusive` subscriptions are enabled. If not, they get 0x8F.
     pub exclusive_available: bool,
-    /// Cap on every message's life, seconds.
+    /// The cap on the Message Expiry Interval, in seconds.
     pub message_expiry_max_s: Option<u32>,
     /// Resend of unacknowledged messages to a connected 3.x client; `None`: on reconnect only.
     pub retry_interval: Option<Duration>,
@@ -52,15 +54,15 @@ pub struct MqttSettings {
     pub upgrade_qos: bool,
     /// Whether a payload that claims to be UTF-8 is checked. If it is not: 0x99.
     pub payload_format_validated: bool,
-    /// What a client gets whose subscriptions overlap.
+    /// How a message is delivered to overlapping subscriptions.
     pub overlap: Overlap,
     /// Whether 3.x clients never get their own messages.
     pub ignore_loop_deliver: bool,
     /// Whether SUBACK waits until all nodes of a cluster know the subscription.
     pub subscribe_everywhere: bool,
-    /// When clients come and go too often; `None`: never.
+    /// Flapping detection, or `None` to disable it.
     pub flapping: Option<FlappingSettings>,
-    /// What all clients may do together for whom this holds; `None`: whatever they want.
+    /// The limits that all clients of the zone share, if any.
     pub together: Option<Arc<Tenant>>,
 }
 

@@ -10,15 +10,15 @@ use wire_message::{Qos, TopicFilter};
 /// exceeds one of them is refused, and its topic keeps its value.
 #[derive(Clone, Debug)]
 pub struct RetainedSettings {
-    /// Topics at the most. A further one is refused with 0x97, and counted.
+    /// The maximum number of topics. A further one is refused with 0x97, and counted.
     pub messages_max: usize,
-    /// Bytes at the most. Beyond: as with `messages_max`.
+    /// The maximum total bytes, enforced like `messages_max`.
     pub bytes_max: usize,
-    /// Bytes of a payload worth retaining. More: as with `messages_max`.
+    /// The maximum payload size, enforced like `messages_max`.
     pub payload_bytes_max: u32,
-    /// Life of a retained message without an expiry of its own, seconds.
+    /// The default expiry interval in seconds.
     pub expiry_default_s: Option<u32>,
-    /// Time between two sweeps for expired ones.
+    /// The interval between sweeps for expired messages.
     pub sweep_interval: Duration,
     /// Whether the publish that clears a retained message is kept from subscribers.
     pub clear_is_silent: bool,
@@ -40,9 +40,9 @@ impl Default for RetainedSettings {
 /// `$delayed/<seconds>/<topic>`.
 #[derive(Clone, Debug)]
 pub struct DelayedSettings {
-    /// Whether the prefix means anything; if not, such a publish is an ordinary one.
+    /// Whether delayed publishing is enabled. If not, the prefix is an ordinary topic level.
     pub enabled: bool,
-    /// Messages waiting on one shard at the most. More: refused with 0x97.
+    /// The maximum number of delayed messages per shard. Further ones are refused with 0x97.
     pub messages_max: u32,
 }
 
@@ -120,7 +120,7 @@ pub struct AutoSubscription {
 }
 
 impl AutoSubscription {
-    /// What the index keeps of it.
+    /// The subscription options for the index.
     #[must_use]
     pub const fn subscription(&self) -> Subscription {
         Subscription {
@@ -146,7 +146,7 @@ pub enum RewriteAction {
     Subscribe,
 }
 
-/// Another topic in place of the one a client named.
+/// A topic rewrite rule.
 #[derive(Clone, Debug)]
 pub struct RewriteRule {
     /// What it applies to.

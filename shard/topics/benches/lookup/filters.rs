@@ -3,7 +3,7 @@
 use shard_topics::{Index, SessionIndex, Subscription, TopicKey};
 use wire_message::{FilterTarget, Seed, TopicRef};
 
-/// Of every table here.
+/// The hash seed of all tables.
 pub(crate) const SEED: Seed = Seed(0x5eed);
 
 pub(crate) fn topic(n: usize) -> String {

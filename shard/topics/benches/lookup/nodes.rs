@@ -1,4 +1,4 @@
-//! Other nodes of a cluster and what they want.
+//! Simulated cluster nodes and their interest.
 
 use cluster_link::Peer;
 use cluster_link::interest::{Announcer, Pattern, Wish};
@@ -14,8 +14,7 @@ pub(crate) fn alarms(node: u8) -> String {
     format!("fleet/r{}/alarms/#", node % 17)
 }
 
-/// So many nodes join and say what they want: `each` topics of the fleet, the first one the first of them and so on, and
-/// alarms.
+/// Adds nodes that each subscribe to the next `each` topics of the fleet, and to alarms.
 pub(crate) fn join(interest: &mut Interest, nodes: u8, each: usize) {
     for node in 0..nodes {
         let (peer, shard) = (Peer(node), ShardId(0));

@@ -1,4 +1,4 @@
-//! Filters come, go, and are found by their text.
+//! Inserting, removing and finding filters by their text.
 
 use wire_message::FilterRef;
 
@@ -8,18 +8,18 @@ use super::target::Target;
 use super::text::Text;
 use super::{Entry, FilterId, Filters, LEAVES, NODE_DEPTH_MAX};
 
-/// Where a filter's slot is: the last place on its way.
+/// The location of a filter's slot, at the end of its path.
 #[derive(Clone, Copy, Debug)]
 struct Home {
     node: u32,
-    /// Runs of the filter before the last one on its way.
+    /// The number of runs on the path before the last.
     depth: usize,
     run: Run,
     key: u32,
 }
 
 impl<V> Filters<V> {
-    /// The filter's number.
+    /// The ID of a filter, if it is present.
     pub(crate) fn find(&self, filter: FilterRef<'_>) -> Option<FilterId> {
         let text = filter.as_str();
         if !filter.is_wildcard() {
@@ -36,7 +36,7 @@ impl<V> Filters<V> {
         None
     }
 
-    /// Adds a filter that is not there.
+    /// Inserts a filter, which must not be present.
     pub(crate) fn insert(&mut self, filter: FilterRef<'_>, value: V) -> FilterId {
         let text = filter.as_str();
         debug_assert!(self.find(filter).is_none(), "a filter is inserted once");
@@ -53,7 +53,7 @@ impl<V> Filters<V> {
         FilterId(id)
     }
 
-    /// Takes a filter out.
+    /// Removes a filter and returns its value.
     pub(crate) fn remove(&mut self, id: FilterId) -> V {
         let entry = self.entries.get(id.0);
         let text = entry.text.as_str();
@@ -62,12 +62,12 @@ impl<V> Filters<V> {
             self.table.remove(key, Target::Filter(id.0).pack());
             return self.entries.remove(id.0).value;
         }
-        let mut way = Vec::new();
-        let home = self.home(id.0, |node, run, key| way.push((node, run, key)));
+        let mut path = Vec::new();
+        let home = self.home(id.0, |node, run, key| path.push((node, run, key)));
         self.table.remove(home.key, Target::Filter(id.0).pack());
-        // From the end to the root, so that a node that runs empty is unlinked from its parent.
+        // Bottom up, so that an emptied node is unlinked from its parent.
         let mut below = None;
-        for (node, run, key) in way.into_iter().rev() {
+        for (node, run, key) in path.into_iter().rev() {
             if let Some(empty) = below.take() {
                 self.table.remove(key, Target::Node(empty).pack());
                 self.nodes.remove(empty - 1);
@@ -101,7 +101,7 @@ impl<V> Filters<V> {
         unreachable!("the last run of a filter is followed by no `+`");
     }
 
-    /// A filter goes from `node` over `run`.
+    /// Counts a filter on the edge for `run` below `node`.
     fn count(&mut self, node: u32, run: &Run) {
         let place = match node {
             ROOT => &mut self.root,
@@ -110,9 +110,9 @@ impl<V> Filters<V> {
         place.add(node, run, &self.hasher);
     }
 
-    /// Puts a node in the place of the filters that stand behind a `+` of `node`.
+    /// Replaces the leaf filters after a `+` of `node` with a child node.
     fn burst(&mut self, node: u32, depth: usize, key: u32) -> u32 {
-        // A collision may have brought filters here that belong elsewhere: they stay.
+        // Skip filters that share the key only through a collision.
         let mut leaves = self.filters_at(key);
         leaves.retain(|id| self.is_leaf(*id, node, depth));
         let next = self.nodes.insert(Node::default()) + 1;
@@ -131,7 +131,7 @@ impl<V> Filters<V> {
         next
     }
 
-    /// Whether the filter stands behind a `+` of `node` that is its `depth`th wildcard.
+    /// Whether the filter is a leaf after a `+` of `node`, at wildcard index `depth`.
     fn is_leaf(&self, id: u32, node: u32, depth: usize) -> bool {
         let text = self.entries.get(id).text.as_bytes();
         if !text.iter().any(|byte| matches!(byte, b'+' | b'#')) {
@@ -141,7 +141,7 @@ impl<V> Filters<V> {
         home.node == node && home.depth == depth && home.run.kind == Kind::Plus
     }
 
-    /// Goes the way of a filter with wildcards from the root to its slot.
+    /// Follows a wildcard filter's path from the root to its slot.
     fn home(&self, id: u32, mut pass: impl FnMut(u32, Run, u32)) -> Home {
         let mut node = ROOT;
         for (depth, run) in self
@@ -162,9 +162,9 @@ impl<V> Filters<V> {
             }
             node = self
                 .node_at(key)
-                .expect("the way of a filter leads to its slot");
+                .expect("a filter's path leads to its slot");
         }
-        unreachable!("the way of a filter ends at its slot");
+        unreachable!("a filter's path ends at its slot");
     }
 
     fn find_at(&self, key: u32, text: &str) -> Option<FilterId> {

@@ -1,4 +1,4 @@
-//! From a topic to the filters that match it.
+//! Matching a topic against the filters.
 
 use super::node::Node;
 use super::runs::{Kind, Prefixes};
@@ -6,17 +6,17 @@ use super::target::Target;
 use super::{FilterId, Filters};
 use crate::TopicKey;
 
-/// A place that the look-up has still to go on from: a node and the topic's levels before it.
-type Place = (u32, u32);
+/// A node still to visit, and the number of topic levels consumed before it.
+type Frame = (u32, u32);
 
-/// Places that wait, without an allocation as long as they are few.
-struct Places {
-    first: [Place; 8],
+/// The traversal stack. It allocates only when its inline array is full.
+struct Stack {
+    first: [Frame; 8],
     count: usize,
-    more: Vec<Place>,
+    more: Vec<Frame>,
 }
 
-impl Places {
+impl Stack {
     const fn new() -> Self {
         Self {
             first: [(0, 0); 8],
@@ -26,18 +26,18 @@ impl Places {
     }
 
     #[inline]
-    fn push(&mut self, place: Place) {
+    fn push(&mut self, frame: Frame) {
         match self.first.get_mut(self.count) {
             Some(free) => {
-                *free = place;
+                *free = frame;
                 self.count += 1;
             }
-            None => self.more.push(place),
+            None => self.more.push(frame),
         }
     }
 
     #[inline]
-    fn pop(&mut self) -> Option<Place> {
+    fn pop(&mut self) -> Option<Frame> {
         self.more.pop().or_else(|| {
             self.count = self.count.checked_sub(1)?;
             Some(self.first[self.count])
@@ -87,24 +87,23 @@ impl<V> Filters<V> {
         let mut prefixes = Prefixes::new();
         prefixes.fill(&self.hasher, key.topic().as_str().as_bytes());
         let prefixes = prefixes.as_slice();
-        let mut places = Places::new();
+        let mut stack = Stack::new();
         // [v5 4.7.2-1]: a first level that starts with `$` is matched by no wildcard.
         let first = usize::from(key.topic().is_dollar());
-        self.step(&self.root, 0, prefixes, first, &mut places, matches);
-        while let Some((node, start)) = places.pop() {
+        self.step(&self.root, 0, prefixes, first, &mut stack, matches);
+        while let Some((node, start)) = stack.pop() {
             self.step(
                 self.nodes.get(node - 1),
                 start,
                 prefixes,
                 0,
-                &mut places,
+                &mut stack,
                 matches,
             );
         }
     }
 
-    /// Asks for every run behind `node` that begins at the level `start` of the topic and has
-    /// `shortest` levels or more.
+    /// Probes each edge of `node` with at least `shortest` levels, starting at topic level `start`.
     #[inline]
     fn step(
         &self,
@@ -112,7 +111,7 @@ impl<V> Filters<V> {
         start: u32,
         prefixes: &[u64],
         shortest: usize,
-        places: &mut Places,
+        stack: &mut Stack,
         matches: &mut Vec<FilterId>,
     ) {
         let left = prefixes.len() - 1 - start as usize;
@@ -129,7 +128,7 @@ impl<V> Filters<V> {
             let key = edge.key(&self.hasher, prefixes, start as usize);
             let next = self.candidates(key, matches);
             if let (Some(next), Kind::Plus) = (next, edge.kind) {
-                places.push((next, start + edge.levels + 1));
+                stack.push((next, start + edge.levels + 1));
             }
         }
     }

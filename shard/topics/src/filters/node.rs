@@ -1,11 +1,11 @@
-//! A place behind a `+`.
+//! An inner node of the filter trie, which follows a `+`.
 
 use super::runs::{Hasher, Kind, Run};
 
-/// The number of the node where every filter begins; node `n` has place `n - 1` in the pool.
+/// The ID of the root. Node `n` has index `n - 1` in the pool.
 pub(super) const ROOT: u32 = 0;
 
-/// What leads away from a place: which runs to ask the table for.
+/// A node's outgoing edges, which determine the runs to look up.
 #[derive(Debug, Default)]
 pub(super) struct Node {
     /// Filters that lead through here or end in a slot below.
@@ -18,7 +18,7 @@ pub(super) struct Node {
 pub(super) struct Edge {
     pub(super) levels: u32,
     pub(super) kind: Kind,
-    /// Filters that go this way.
+    /// The number of filters that use this edge.
     filters: u32,
     /// [`Hasher::salt`] of these runs.
     salt: u64,
@@ -27,8 +27,7 @@ pub(super) struct Edge {
 }
 
 impl Edge {
-    /// The key of the run of a topic behind its first `start` levels, from the hashes of the topic's
-    /// prefixes.
+    /// The key of the topic's run after its first `start` levels, computed from the prefix hashes.
     #[inline]
     pub(super) fn key(&self, hasher: &Hasher, prefixes: &[u64], start: usize) -> u32 {
         let before = prefixes[start].wrapping_mul(self.power);
@@ -38,7 +37,7 @@ impl Edge {
 }
 
 impl Node {
-    /// A filter goes this way from here, which is the node `number`.
+    /// Counts a filter on the edge for `run`. `number` is this node's ID.
     pub(super) fn add(&mut self, number: u32, run: &Run, hasher: &Hasher) {
         self.filters += 1;
         let same = |edge: &&mut Edge| edge.levels == run.levels && edge.kind == run.kind;
@@ -55,7 +54,7 @@ impl Node {
         }
     }
 
-    /// A filter that went this way is gone.
+    /// Removes a filter from the edge for `run`.
     pub(super) fn remove(&mut self, run: &Run) {
         self.filters -= 1;
         let same = |edge: &Edge| edge.levels == run.levels && edge.kind == run.kind;

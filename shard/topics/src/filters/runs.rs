@@ -1,8 +1,8 @@
-//! Hashes of runs of literal levels, each in constant time from the hashes of prefixes.
+//! A rolling hash over runs of literal levels, computed in constant time from prefix hashes.
 //!
-//! The hash of levels is the polynomial of their hashes in a secret odd base, modulo 2^64. Whoever
-//! does not know the seed can force two runs to agree in all 64 bits only with more than a thousand
-//! levels, and gains a comparison by it.
+//! A run's hash is the polynomial of its level hashes in a secret odd base, modulo 2^64. Without
+//! the seed, forcing a 64-bit collision takes more than a thousand levels, and only causes an extra
+//! comparison.
 
 use wire_message::Seed;
 
@@ -30,10 +30,10 @@ pub(super) struct Run {
     pub(super) hash: u64,
 }
 
-/// Powers of the base that are kept.
+/// The number of precomputed powers of the base.
 const POWERS: usize = 33;
 
-/// The secrets of an index.
+/// The keyed hash functions of an index.
 #[derive(Debug)]
 pub(super) struct Hasher {
     seed: Seed,
@@ -90,7 +90,7 @@ impl Hasher {
         self.salted(run.hash, self.salt(node, run.levels, run.kind))
     }
 
-    /// What tells the runs of so many levels with this end below `node` from others.
+    /// The salt that distinguishes runs by node, length and terminator.
     #[inline]
     pub(super) fn salt(&self, node: u32, levels: u32, kind: Kind) -> u64 {
         let place = u64::from(node) << 34 | u64::from(levels) << 2 | kind as u64;
@@ -160,7 +160,7 @@ impl Prefixes {
         }
     }
 
-    /// Hashes the prefixes of `topic`; for once.
+    /// Hashes the prefixes of `topic`. Must be called only once.
     #[inline]
     pub(super) fn fill(&mut self, hasher: &Hasher, topic: &[u8]) {
         let (mut start, mut hash) = (0, 0);
@@ -198,7 +198,7 @@ impl Prefixes {
     }
 }
 
-/// Calls `found` with the place of every `/`, eight bytes at a time.
+/// Calls `found` with the offset of every `/`, scanning eight bytes at a time.
 #[inline]
 fn for_each_slash(text: &[u8], mut found: impl FnMut(usize)) {
     const LOW: u64 = 0x7f7f_7f7f_7f7f_7f7f;

@@ -1,4 +1,4 @@
-//! What a run leads to.
+//! The target of a table slot.
 
 /// The value of a slot: a node or a filter, numbered below 2^31 - 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

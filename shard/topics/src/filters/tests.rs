@@ -1,4 +1,4 @@
-//! The structure against a list that is searched from end to end.
+//! Tests of the filter trie against a linear search.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,7 @@ fn topic_text() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
-    /// A look-up finds what a search through all filters finds, whatever came and went before.
+    /// A lookup equals a linear search after any sequence of insertions and removals.
     #[test]
     fn lookups_agree_with_a_search_through_all(
         steps in prop::collection::vec(filter_text(), 1..200),
@@ -91,7 +91,7 @@ proptest! {
         prop_assert!(filters.root.edges.is_empty() && filters.root.filters == 0);
     }
 
-    /// The comparisons of bytes say the same as the one level by level.
+    /// The bytewise matchers agree with the level-by-level one.
     #[test]
     fn all_comparisons_agree(filter_text in filter_text(), topic_text in topic_text()) {
         let expected = filter(&filter_text).matches(topic(&topic_text).topic());
@@ -146,7 +146,7 @@ fn an_entry_is_a_cache_line() {
     assert_eq!(size_of::<Text>(), 48);
 }
 
-/// The keys, in the root, of the exact filter `x<n>` and of what stands behind `x<n>/+`.
+/// The root keys of the exact filter `x<n>` and of filters that start with `x<n>/+`.
 fn root_keys(filters: &Filters<u16>, n: u32) -> [(u32, bool, u32); 2] {
     let text = format!("x{n}");
     let exact = filters.hasher.exact_key(filters.hasher.text(&text));
@@ -203,7 +203,7 @@ fn keys_that_collide_cost_comparisons_only() {
     }
 }
 
-/// Inserts the filters in this order and takes them out again, and compares after each step.
+/// Inserts and then removes the filters in this order, checking lookups after each step.
 fn agree_while_removed(texts: &[String]) {
     let mut filters = Filters::new(Seed(1));
     let topics: Vec<String> = texts

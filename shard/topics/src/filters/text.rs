@@ -10,13 +10,13 @@ pub(super) enum Text {
     Short(Short),
 }
 
-/// A text in place, with what a comparison wants to know.
+/// An inline text with precomputed wildcard offsets.
 #[derive(Debug)]
 pub(super) struct Short {
     len: u8,
-    /// Where the first wildcard stands, or the end.
+    /// The offset of the first wildcard, or the length.
     first: u8,
-    /// What stands behind the last wildcard begins here; 0 if there is none.
+    /// The offset after the last wildcard, or 0 if there is none.
     tail: u8,
     bytes: [u8; SHORT],
 }
@@ -78,8 +78,7 @@ impl Short {
         &self.bytes[..usize::from(self.len)]
     }
 
-    /// Compares what stands before the first wildcard and behind the last one as a whole, and takes
-    /// only what is between them level by level.
+    /// Compares the literal prefix and suffix as slices, and only the middle level by level.
     #[inline]
     fn matches(&self, topic: &[u8]) -> bool {
         let filter = self.as_bytes();
@@ -112,7 +111,7 @@ impl Short {
 /// pass over bytes.
 #[inline]
 pub(super) fn matches(filter: &[u8], topic: &[u8]) -> bool {
-    // [v5 4.7.2-1]: wildcards in the first level pass topics by that start with `$`.
+    // [v5 4.7.2-1]: a leading wildcard does not match topics that start with `$`.
     if topic[0] == b'$' && matches!(filter[0], b'+' | b'#') {
         return false;
     }

@@ -1,10 +1,10 @@
-//! Who wants a filter on this shard.
+//! The local subscribers of a filter.
 
 use crate::subscribers::Subscribers;
 use crate::subscription::is_persistent;
 use crate::{GroupId, SessionIndex, Subscriber, Subscription};
 
-/// The value of a filter in the index: 16 bytes if one session wants it.
+/// A filter's value in the index: 16 bytes for a single subscriber.
 #[derive(Debug, Default)]
 pub(super) enum Local {
     Many(Box<Many>),
@@ -30,7 +30,7 @@ const _: () = assert!(
 );
 
 impl Local {
-    /// Nobody wants the filter.
+    /// Whether the filter has no subscribers.
     pub(super) const fn is_empty(&self) -> bool {
         matches!(self, Self::None)
     }
@@ -73,7 +73,7 @@ impl Local {
         }
     }
 
-    /// Adds a plain subscriber, or replaces what it asked for; returns what it had.
+    /// Adds or updates a subscriber. Returns its previous options.
     pub(super) fn insert(&mut self, member: Subscriber) -> Option<Subscription> {
         let alone = match self {
             Self::Many(_) => false,
@@ -88,7 +88,7 @@ impl Local {
         old
     }
 
-    /// Takes a plain subscriber out; returns what it had.
+    /// Removes a subscriber and returns its options.
     pub(super) fn remove(&mut self, session: SessionIndex) -> Option<Subscription> {
         let old = match self {
             Self::Many(many) => many.plain.remove(session),
@@ -129,7 +129,7 @@ impl Local {
         self.only().into_iter().chain(many)
     }
 
-    /// Gives the plain subscribers to `each`, in ascending order of sessions.
+    /// Visits the plain subscribers in session order.
     #[inline]
     pub(super) fn for_each(&self, each: impl FnMut(Subscriber)) {
         match self {
@@ -138,7 +138,7 @@ impl Local {
         }
     }
 
-    /// The plain subscriber of a filter that nobody else wants.
+    /// The plain subscriber, if the filter has no other subscription.
     #[inline]
     pub(super) fn only(&self) -> Option<Subscriber> {
         match self {
@@ -162,7 +162,7 @@ impl Local {
         }
     }
 
-    /// Makes room for more than one subscriber and for groups.
+    /// Converts to the heap representation, for several subscribers or groups.
     fn many(&mut self) -> &mut Many {
         if !matches!(self, Self::Many(_)) {
             let mut many = Box::<Many>::default();
@@ -177,7 +177,7 @@ impl Local {
         }
     }
 
-    /// Gives the room back when one plain subscriber or none is left.
+    /// Converts back to the inline representation if at most one plain subscriber remains.
     fn shrink(&mut self) {
         if let Self::Many(many) = self
             && many.groups.is_empty()

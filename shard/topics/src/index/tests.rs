@@ -253,7 +253,7 @@ fn online_members_come_first_whatever_comes_and_goes() {
     );
 }
 
-/// Whatever goes meanwhile, and however many sessions have it.
+/// Regardless of removals and of the number of subscribers.
 #[test]
 fn a_walk_finds_each_subscription_once() {
     let mut index = index(&["a", "b/+", "$share/g/b/+", "$share/g/c", "$share/h/c"]);

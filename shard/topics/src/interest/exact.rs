@@ -9,11 +9,10 @@ use crate::pool::Pool;
 use crate::table::Table;
 use crate::{Bucket, Route};
 
-/// From a filter's hash to the shards that want it: about 11 bytes a filter if one shard does.
+/// Maps a filter's hash to the interested shards: about 11 bytes per filter with one shard.
 ///
-/// Of the hash, the upper 32 bits and the bucket are kept. Of two filters that collide in both, each
-/// has the shards of both, which costs a hop in vain. They have the same bucket, so the epoch that
-/// was bumped for the one is the other's too, and nothing is missed.
+/// Only the upper 32 bits and the bucket are stored. Filters that collide in both share their
+/// shards, which costs an unnecessary hop. They also share an epoch, so no message is missed.
 #[derive(Debug)]
 pub(super) struct ExactInterest {
     table: Table,
@@ -34,7 +33,7 @@ impl ExactInterest {
         self.change(hash, |set| set.add(shard, mark))
     }
 
-    /// Takes one session out; true if the set of shards or of marks changed.
+    /// Removes one session. Returns true if the set of shards or marks changed.
     pub(super) fn remove(&mut self, hash: u64, shard: ShardId, mark: Mark) -> bool {
         self.change(hash, |set| set.remove(shard, mark))
     }
@@ -61,8 +60,8 @@ impl ExactInterest {
         self.table.find(high_32(hash), found).is_some()
     }
 
-    /// Calls `take` with what is kept of the hashes of some filters, see [`kept`]: of those whose upper halves are `from`
-    /// or higher. Returns the upper half to go on from, `None` at the end.
+    /// Visits a chunk of truncated hashes whose upper half is at least `from`. Returns the next
+    /// cursor, or `None` at the end.
     pub(super) fn walk(&self, from: u32, mut take: impl FnMut(u64)) -> Option<u32> {
         self.table.walk(from, WALKED_BUCKETS, |high, slot| {
             take(u64::from(high) << 32 | u64::from(self.bucket(slot).0));
@@ -104,11 +103,11 @@ impl ExactInterest {
     }
 }
 
-/// Buckets of the table that are looked through at once: some hundred filters.
+/// Table buckets scanned per step: a few hundred filters.
 const WALKED_BUCKETS: usize = 32;
 
-/// What is kept of a filter's hash: the upper half and the bucket.
-pub(super) const fn kept(hash: u64) -> u64 {
+/// The stored bits of a filter's hash: the upper half and the bucket.
+pub(super) const fn truncate_hash(hash: u64) -> u64 {
     hash & 0xffff_ffff_0000_ffff
 }
 
@@ -157,8 +156,8 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Packed or not, the sets are those of a map with plain counts, and so is what changed,
-        /// also when hashes agree in their upper half.
+        /// Sets and change flags match a map of counts, in both representations and with colliding
+        /// upper halves.
         #[test]
         fn the_sets_agree_with_plain_counts(
             steps in prop::collection::vec((0..4_u64, 0..3_u8, any::<bool>(), 0..30_u32), 0..60),

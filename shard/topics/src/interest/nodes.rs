@@ -1,74 +1,74 @@
-//! Nodes of the cluster tell each other what they want.
+//! The exchange of interest between cluster nodes.
 
 use cluster_link::interest::{Delta, Inquiry, Members, Pattern, Repair, Wish};
 use cluster_link::{Peer, PeerSet};
 use wire_message::{FilterRef, FilterTarget, ShardId};
 
-use super::exact::kept;
-use super::far::Far;
-use super::{Interest, Place};
+use super::exact::truncate_hash;
+use super::remote::RemoteNodes;
+use super::{Interest, ScanPosition};
 use crate::{Bucket, FilterId, FilterKey, filter_key};
 
-/// A filter that the first session of this node wants, or that none wants any more.
+/// A filter that gained its first subscriber on this node, or lost its last.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WishChange {
-    /// Whether it is wanted from here on.
+pub struct InterestChange {
+    /// Whether the interest was added.
     pub is_wanted: bool,
-    /// Decides which shard of another node is told.
+    /// Selects the destination shard on other nodes.
     pub key: FilterKey,
     /// The filter.
     pub wish: Wish,
-    /// Whether a walk has passed it, see [`Interest::walk`].
-    pub place: Place,
+    /// The filter's position in [`Interest::walk`].
+    pub place: ScanPosition,
 }
 
 /// Pages of a few hundred filters that are swept at once.
 const SWEEP: usize = 1 << 20;
 
-/// All of these concern processes that are nodes of a cluster, and panic in others.
+/// These methods are for cluster nodes, and may panic in a standalone process.
 impl Interest {
-    /// Another node has joined. It is sent everything until it has said what it wants: each of its `shards` is
-    /// to be asked by [`Self::inquiry`].
+    /// Adds a node, which gets all messages until its interest is known. Query each of its `shards`
+    /// with [`Self::inquiry`].
     pub fn open_peer(&mut self, peer: Peer, shards: usize) {
-        let far = self.far_mut();
-        far.is_watched = true;
-        far.remote.open(peer, shards);
+        let remote = self.remote_mut();
+        remote.is_announcing = true;
+        remote.filters.open(peer, shards);
         self.epochs.bump_all();
     }
 
-    /// A node is away that was there before this process began: it is sent everything until it has joined again and has
-    /// said what it wants.
+    /// Adds an offline node that is known from before a restart. It gets all messages until it has
+    /// rejoined and its interest is known.
     pub fn recall_peer(&mut self, peer: Peer) {
-        self.far_mut().remote.recall(peer);
+        self.remote_mut().filters.recall(peer);
         self.epochs.bump_all();
     }
 
-    /// A node that is known begins anew, with as many shards as before.
+    /// Handles the restart of a node with an unchanged shard count.
     pub fn restart_peer(&mut self, peer: Peer) {
-        self.far_mut().remote.restart(peer);
+        self.remote_mut().filters.restart(peer);
         self.epochs.bump_all();
     }
 
-    /// A node is gone for good, or comes back with another number of shards.
+    /// Removes a node that has left permanently or returns with a different shard count.
     pub fn close_peer(&mut self, peer: Peer) {
-        let far = self.far_mut();
-        far.remote.close(peer);
-        while !far.remote.sweep(SWEEP) {}
+        let remote = self.remote_mut();
+        remote.filters.close(peer);
+        while !remote.filters.sweep(SWEEP) {}
         self.epochs.bump_all();
     }
 
-    /// What to ask a node's shard, to learn or to compare; `None` if the node is not there.
+    /// The request to fetch or verify a remote shard's interest, or `None` if the node is absent.
     #[must_use]
     pub fn inquiry(&self, peer: Peer, shard: ShardId) -> Option<Inquiry> {
-        self.far.as_ref()?.remote.inquiry(peer, shard)
+        self.remote.as_ref()?.filters.inquiry(peer, shard)
     }
 
-    /// Takes what changed on another node. True if its shard must be asked by [`Self::inquiry`].
-    pub fn hear_delta(&mut self, peer: Peer, shard: ShardId, delta: &Delta) -> bool {
-        let far = self.far_mut();
-        let unknown = far.remote.unknown();
-        let asks = far.remote.handle_delta(peer, shard, delta);
-        let mut is_common = far.remote.unknown() != unknown;
+    /// Applies a remote delta. Returns true if the shard must be queried with [`Self::inquiry`].
+    pub fn apply_delta(&mut self, peer: Peer, shard: ShardId, delta: &Delta) -> bool {
+        let remote = self.remote_mut();
+        let unknown = remote.filters.unknown();
+        let needs_repair = remote.filters.handle_delta(peer, shard, delta);
+        let mut is_common = remote.filters.unknown() != unknown;
         for (_, wish) in &delta.changes {
             match self.key_of(wish) {
                 Some(FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _)) => {
@@ -82,33 +82,35 @@ impl Interest {
         if is_common {
             self.epochs.bump_all();
         }
-        asks
+        needs_repair
     }
 
-    /// Takes the answer to an inquiry. True if the node's shard must be asked again.
-    pub fn hear_repair(&mut self, peer: Peer, shard: ShardId, repair: &Repair) -> bool {
-        let asks = self.far_mut().remote.handle_repair(peer, shard, repair);
+    /// Applies a repair reply. Returns true if the shard must be queried again.
+    pub fn apply_repair(&mut self, peer: Peer, shard: ShardId, repair: &Repair) -> bool {
+        let needs_repair = self.remote_mut().filters.handle_repair(peer, shard, repair);
         self.add_depths(repair.parts.iter().flat_map(|(_, wishes)| wishes));
         self.epochs.bump_all();
-        asks
+        needs_repair
     }
 
-    /// What changed since the last call, if there is anybody to be told.
-    pub fn take_changes(&mut self) -> Vec<WishChange> {
-        let far = self.far.as_mut();
-        far.map_or_else(Vec::new, |far| core::mem::take(&mut far.changes))
+    /// Takes the changes to announce to other nodes.
+    pub fn take_changes(&mut self) -> Vec<InterestChange> {
+        let remote = self.remote.as_mut();
+        remote.map_or_else(Vec::new, |remote| core::mem::take(&mut remote.changes))
     }
 
-    /// Filters of other nodes that this shard knows.
+    /// The number of remote filters on this shard.
     #[must_use]
-    pub fn far_filters(&self) -> usize {
-        self.far.as_ref().map_or(0, |far| far.remote.len())
+    pub fn remote_filter_count(&self) -> usize {
+        self.remote
+            .as_ref()
+            .map_or(0, |remote| remote.filters.len())
     }
 
-    /// Other nodes that want this very filter, as far as this shard knows. For people who ask: routes know more.
+    /// The nodes known to subscribe to exactly this filter. For admin queries, not for routing.
     #[must_use]
-    pub fn far_wanting(&self, target: FilterTarget<'_>) -> PeerSet {
-        let Some(far) = &self.far else {
+    pub fn interested_peers(&self, target: FilterTarget<'_>) -> PeerSet {
+        let Some(remote) = &self.remote else {
             return PeerSet::EMPTY;
         };
         let filter = target.filter();
@@ -118,32 +120,33 @@ impl Interest {
                 pattern(filter.as_str(), "")
             }
             FilterTarget::Exclusive(_) | FilterTarget::Plain(_) => {
-                Wish::Exact(kept(self.seed.hash(filter.as_str().as_bytes())))
+                Wish::Exact(truncate_hash(self.seed.hash(filter.as_str().as_bytes())))
             }
         };
-        far.remote.wanting(&wish)
+        remote.filters.wanting(&wish)
     }
 
-    /// Other nodes whose filters this shard does not fully know, so that they are sent everything.
+    /// The number of nodes that get all messages because their interest is incomplete.
     #[must_use]
-    pub fn far_unknown(&self) -> usize {
-        let unknown = self.far.as_ref().map(|far| far.remote.unknown());
+    pub fn unknown_peer_count(&self) -> usize {
+        let unknown = self.remote.as_ref().map(|remote| remote.filters.unknown());
         unknown.map_or(0, |nodes| nodes.iter().count())
     }
 
-    /// Notes that a filter without wildcards came or went, for other nodes.
-    pub(super) fn note_exact(&mut self, is_wanted: bool, filter: FilterRef<'_>, hash: u64) {
-        let change = WishChange {
+    /// Queues the announcement of an added or removed exact filter.
+    pub(super) fn announce_exact(&mut self, is_wanted: bool, filter: FilterRef<'_>, hash: u64) {
+        let change = InterestChange {
             is_wanted,
             key: filter_key(filter, self.seed),
-            wish: Wish::Exact(kept(hash)),
-            place: Place::of_exact(hash),
+            wish: Wish::Exact(truncate_hash(hash)),
+            place: ScanPosition::of_exact(hash),
         };
-        self.far_mut().changes.push(change);
+        self.remote_mut().changes.push(change);
     }
 
-    /// Notes that another filter came or went, for other nodes; `group` is empty for an ordinary subscription.
-    pub(super) fn note(
+    /// Queues the announcement of an added or removed pattern. `group` is empty unless it is
+    /// shared.
+    pub(super) fn announce(
         &mut self,
         is_wanted: bool,
         filter: FilterRef<'_>,
@@ -151,7 +154,7 @@ impl Interest {
         id: FilterId,
     ) {
         let is_shared = !group.is_empty();
-        self.note_wish(
+        self.push_change(
             is_wanted,
             filter,
             pattern(filter.as_str(), group),
@@ -159,8 +162,8 @@ impl Interest {
         );
     }
 
-    /// Notes that a shared subscription has other members than it had, for other nodes.
-    pub(super) fn note_members(
+    /// Queues the announcement of a shared subscription's new member counts.
+    pub(super) fn announce_members(
         &mut self,
         filter: FilterRef<'_>,
         group: &str,
@@ -172,48 +175,50 @@ impl Interest {
         }
         for (is_wanted, members) in [(false, before), (true, now)] {
             if let Some(wish) = members.wish(filter.as_str(), group) {
-                self.note_wish(is_wanted, filter, wish, (true, id));
+                self.push_change(is_wanted, filter, wish, (true, id));
             }
         }
     }
 
-    fn note_wish(
+    fn push_change(
         &mut self,
         is_wanted: bool,
         filter: FilterRef<'_>,
         wish: Wish,
         (is_shared, id): (bool, FilterId),
     ) {
-        if !self.is_watched() {
+        if !self.is_announcing() {
             return;
         }
         let key = filter_key(filter, self.seed);
-        if key == FilterKey::Everywhere && !self.tells_everywhere() {
+        if key == FilterKey::Everywhere && !self.announces_everywhere() {
             return;
         }
-        self.far_mut().changes.push(WishChange {
+        self.remote_mut().changes.push(InterestChange {
             is_wanted,
             key,
             wish,
-            place: Place::of_pattern(key, is_shared, id),
+            place: ScanPosition::of_pattern(key, is_shared, id),
         });
     }
 
-    /// Whether other nodes are to be told what changes.
-    pub(super) fn is_watched(&self) -> bool {
-        self.far.as_ref().is_some_and(|far| far.is_watched)
+    /// Whether changes must be announced to other nodes.
+    pub(super) fn is_announcing(&self) -> bool {
+        self.remote
+            .as_ref()
+            .is_some_and(|remote| remote.is_announcing)
     }
 
-    pub(super) fn tells_everywhere(&self) -> bool {
+    pub(super) fn announces_everywhere(&self) -> bool {
         self.shard == ShardId(0)
     }
 
-    fn far_mut(&mut self) -> &mut Far {
-        let far = self.far.as_mut();
-        far.expect("only a node of a cluster hears of others")
+    fn remote_mut(&mut self) -> &mut RemoteNodes {
+        let remote = self.remote.as_mut();
+        remote.expect("only a cluster node has remote interest")
     }
 
-    /// Where a filter belongs; `None` if its text is none, which no node says.
+    /// The key of a filter, or `None` if it is invalid, which no correct node sends.
     pub(super) fn key_of(&self, wish: &Wish) -> Option<FilterKey> {
         match wish {
             Wish::Exact(hash) => Some(FilterKey::Exact(Bucket::of(*hash))),
@@ -224,17 +229,17 @@ impl Interest {
         }
     }
 
-    /// Has those who publish look for filters at these depths.
+    /// Publishes the key depths of these filters, so that lookups include them.
     fn add_depths<'a>(&mut self, wishes: impl Iterator<Item = &'a Wish>) {
-        let mut depths = self.far_mut().depths;
+        let mut depths = self.remote_mut().depths;
         for wish in wishes {
             if let Some(FilterKey::Prefix(_, depth)) = self.key_of(wish) {
                 depths.insert(depth);
             }
         }
-        if depths != self.far_mut().depths {
-            self.far_mut().depths = depths;
-            self.tell_depths();
+        if depths != self.remote_mut().depths {
+            self.remote_mut().depths = depths;
+            self.publish_depths();
         }
     }
 }

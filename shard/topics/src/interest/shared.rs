@@ -66,7 +66,7 @@ impl SharedSet {
         is_first
     }
 
-    /// Takes a member out; true if it was the group's last.
+    /// Removes a member. Returns true if it was the group's last.
     pub(super) fn leave(&mut self, name: &str, shard: ShardId, presence: Presence) -> bool {
         let group = self.0.get_mut(name);
         let shards = &mut group.expect("a member leaves the group it joined").shards;
@@ -75,7 +75,7 @@ impl SharedSet {
         let count = count(&mut shards[at], presence);
         *count = count
             .checked_sub(1)
-            .expect("a member leaves as what it was");
+            .expect("a member leaves with its recorded presence");
         if shards[at].online == 0 && shards[at].offline == 0 {
             shards.remove(at);
         }

@@ -17,7 +17,7 @@ pub(super) struct Slice {
     pub(super) exact: ExactInterest,
     pub(super) wildcards: Filters<WantedSet>,
     pub(super) shared: Filters<SharedSet>,
-    /// Memory for lookups.
+    /// Scratch buffer for lookups.
     matches: RefCell<Vec<FilterId>>,
 }
 
@@ -53,9 +53,10 @@ impl Slice {
     }
 }
 
-/// Changes the value of a filter, which comes before if it is new, and goes after if `is_empty`.
+/// Updates a filter's value, inserting it if absent and removing it if `is_empty` afterwards.
 ///
-/// Returns what `act` did, whether the filter came, and whether it went; with its number.
+/// Returns the result of `act`, whether the filter was inserted, whether it was removed, and its
+/// ID.
 pub(super) fn change<V: Default, R>(
     filters: &mut Filters<V>,
     filter: FilterRef<'_>,

@@ -1,4 +1,4 @@
-//! A walk through all filters that a shard tells other nodes of, a few at a time.
+//! An incremental scan of the filters that a shard announces to other nodes.
 
 use cluster_link::interest::Wish;
 
@@ -7,15 +7,15 @@ use super::nodes::pattern;
 use crate::bits::high_32;
 use crate::{FilterId, FilterKey};
 
-/// How far a walk has come. A filter keeps its place for as long as it is there, so of each change it can be said
-/// whether the walk has passed it, or will find it as it is then.
+/// A scan position. A filter's position is stable, so comparing the two shows whether the scan has
+/// passed a change or will still see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct ScanPosition {
     region: Region,
     at: u32,
 }
 
-/// The parts of a walk in their order.
+/// The phases of a scan, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Region {
     /// Filters without wildcards, by the upper half of their hashes.
@@ -28,8 +28,8 @@ enum Region {
     SharedEverywhere,
 }
 
-impl Place {
-    /// Where a walk begins.
+impl ScanPosition {
+    /// The start of a scan.
     pub const FIRST: Self = Self::start(Region::Exact);
 
     const fn start(region: Region) -> Self {
@@ -55,10 +55,14 @@ impl Place {
 }
 
 impl Interest {
-    /// Calls `take` with some hundred filters from `from` on, of all that this shard tells other nodes of, and returns
-    /// where to go on, `None` at the end. Of those that all shards hold, the first one tells.
-    pub fn walk(&self, from: Place, mut take: impl FnMut(FilterKey, Wish)) -> Option<Place> {
-        let mut tell = |wish: Wish| {
+    /// Visits a few hundred announced filters starting at `from`. Returns the next cursor, or
+    /// `None` at the end. Only shard 0 announces the filters that all shards hold.
+    pub fn walk(
+        &self,
+        from: ScanPosition,
+        mut take: impl FnMut(FilterKey, Wish),
+    ) -> Option<ScanPosition> {
+        let mut emit = |wish: Wish| {
             if let Some(key) = self.key_of(&wish) {
                 take(key, wish);
             }
@@ -68,32 +72,32 @@ impl Interest {
             Region::WildcardsEverywhere | Region::SharedEverywhere => &self.everywhere,
         };
         let next = match from.region {
-            Region::Exact => slice.exact.walk(from.at, |hash| tell(Wish::Exact(hash))),
+            Region::Exact => slice.exact.walk(from.at, |hash| emit(Wish::Exact(hash))),
             Region::Wildcards | Region::WildcardsEverywhere => {
-                let tell = |text: &str, _: &_| tell(pattern(text, ""));
-                let next = slice.wildcards.each_from(FilterId(from.at), tell);
+                let emit = |text: &str, _: &_| emit(pattern(text, ""));
+                let next = slice.wildcards.each_from(FilterId(from.at), emit);
                 next.map(|id| id.0)
             }
             Region::Shared | Region::SharedEverywhere => {
                 let next = slice.shared.each_from(FilterId(from.at), |text, groups| {
                     for (name, members) in groups.groups() {
-                        tell(pattern(text, name));
-                        members.wish(text, name).into_iter().for_each(&mut tell);
+                        emit(pattern(text, name));
+                        members.wish(text, name).into_iter().for_each(&mut emit);
                     }
                 });
                 next.map(|id| id.0)
             }
         };
         let region = from.region;
-        next.map(|at| Place { region, at }).or_else(|| {
+        next.map(|at| ScanPosition { region, at }).or_else(|| {
             let next = match region {
                 Region::Exact => Region::Wildcards,
                 Region::Wildcards => Region::Shared,
-                Region::Shared if self.tells_everywhere() => Region::WildcardsEverywhere,
+                Region::Shared if self.announces_everywhere() => Region::WildcardsEverywhere,
                 Region::WildcardsEverywhere => Region::SharedEverywhere,
                 Region::Shared | Region::SharedEverywhere => return None,
             };
-            Some(Place::start(next))
+            Some(ScanPosition::start(next))
         })
     }
 }

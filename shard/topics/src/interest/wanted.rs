@@ -57,7 +57,7 @@ impl WantedSet {
         }
     }
 
-    /// Takes one session out; true if the set of shards or of marks changed.
+    /// Removes one session. Returns true if the set of shards or marks changed.
     pub(super) fn remove(&mut self, shard: ShardId, mark: Mark) -> bool {
         let wanted = self.entry(shard);
         let count = match mark {

@@ -1,6 +1,6 @@
-//! Where a walk in the order of topics goes on behind a topic that does not match.
+//! Skipping ahead in an ordered scan after a topic that does not match.
 
-/// What to look at next.
+/// Where the scan continues.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// Nothing further can match.
@@ -11,17 +11,16 @@ pub(super) enum Next {
     From(String),
 }
 
-/// The character behind `/`: a topic followed by it is greater than all topics below that topic.
+/// The successor of `/`. Appended to a topic, it sorts after that topic's whole subtree.
 const BEHIND_SEPARATOR: char = '0';
 
-/// Says where `filter` can match again behind `topic`, which it does not match.
+/// The next position at which `filter` can match after the non-matching `topic`.
 ///
-/// Topics are in the order of their bytes, in which all topics that begin with the same levels and
-/// a `/` stand together. So behind a level that is too small, the next candidate is the level that
-/// the filter names; behind one that is too great, it is the next value of the last `+` before.
+/// In byte order, each subtree is contiguous. If the mismatching level is too small, seek to the
+/// filter's level. If it is too large, seek to the next value of the preceding `+`.
 pub(super) fn behind(filter: &str, topic: &str) -> Next {
     if topic.starts_with('$') && filter.starts_with(['+', '#']) {
-        // [v5 4.7.2-1]: all of them are passed by.
+        // [v5 4.7.2-1]: a leading wildcard does not match topics that start with `$`.
         return Next::From("%".into());
     }
     let mut names = topic.split('/');
@@ -30,7 +29,7 @@ pub(super) fn behind(filter: &str, topic: &str) -> Next {
     let mut levels = filter.split('/').peekable();
     while let Some(level) = levels.next() {
         let Some(name) = names.next() else {
-            // The topic ends early: what the filter names is longer.
+            // The topic has fewer levels than the filter.
             return Next::Following;
         };
         let end = start + name.len();
@@ -42,7 +41,7 @@ pub(super) fn behind(filter: &str, topic: &str) -> Next {
             if level > rest {
                 return Next::From([&topic[..start], level].concat());
             }
-            // Longer values of this level stand before the topics below the level itself.
+            // Longer level names can sort before this level's subtree.
             let below = [level, "/"].concat();
             if more && *below > *rest {
                 return Next::From([&topic[..start], &below].concat());
@@ -55,7 +54,7 @@ pub(super) fn behind(filter: &str, topic: &str) -> Next {
     after(&topic[..start - 1])
 }
 
-/// Behind all topics below `topic`.
+/// The position after the subtree of `topic`.
 fn after(topic: &str) -> Next {
     let mut text = topic.to_owned();
     text.push(BEHIND_SEPARATOR);

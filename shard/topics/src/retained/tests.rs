@@ -1,4 +1,4 @@
-//! Retained messages against a map, and walks against a search through all.
+//! Tests of the retained store against a map, and of scans against a linear search.
 
 use std::collections::BTreeSet;
 
@@ -62,8 +62,7 @@ fn filter_text() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
-    /// A walk meets every topic that is there all the time once, in order, whatever comes and goes
-    /// between its steps.
+    /// A scan returns each unchanged topic once and in order, despite changes between its steps.
     #[test]
     fn a_walk_misses_and_repeats_nothing_that_stayed(
         before in prop::collection::btree_set(topic_text(), 0..60),

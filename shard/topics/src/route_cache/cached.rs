@@ -1,4 +1,4 @@
-//! What is known about one topic.
+//! One entry of the route cache.
 
 use wire_message::{Seed, ShardId, TopicName, TopicRef};
 
@@ -6,7 +6,7 @@ use crate::buckets::Buckets;
 use crate::pending::Stamp;
 use crate::{Epochs, FilterId, GroupRoute, GroupShard, Index, Interest, Pending, Route, TopicKey};
 
-/// A topic, its route if it was asked for, and its matches in the shard's own index.
+/// A topic, its route if resolved, and its local matches.
 #[derive(Debug)]
 pub(super) struct Cached {
     topic: TopicName,
@@ -17,7 +17,7 @@ pub(super) struct Cached {
 }
 
 impl Cached {
-    /// An entry that knows nothing yet.
+    /// Creates an empty entry.
     pub(super) fn new(key: TopicKey<'_>) -> Self {
         Self {
             topic: key.topic().to_owned(),
@@ -36,13 +36,13 @@ impl Cached {
         self.topic.as_ref()
     }
 
-    /// Whether no counter that the matches were built from has moved.
+    /// Whether the local matches are still valid.
     #[inline]
     pub(super) fn is_local_valid(&self, index: &Index) -> bool {
         index.versions().sum(self.local_buckets.as_slice()) == self.local_sum
     }
 
-    /// Whether there is a route, and no counter that it was built from has moved.
+    /// Whether the entry has a route whose epochs are unchanged.
     #[inline]
     pub(super) fn is_route_valid(&self, epochs: &Epochs, everywhere_version: u32) -> bool {
         match &self.route {
@@ -51,12 +51,12 @@ impl Cached {
         }
     }
 
-    /// Whether route and matches are there, and no counter that they were built from has moved.
+    /// Whether the entry has both a valid route and valid local matches.
     #[inline]
     pub(super) fn is_valid(&self, epochs: &Epochs, interest: &Interest, index: &Index) -> bool {
         let route = match &self.route {
             Some((_, Some(stamp))) => stamp.is_valid(epochs, interest.everywhere_version()),
-            // Made from the matches, and goes with them.
+            // Derived from the local matches, and valid as long as they are.
             Some((_, None)) => true,
             None => false,
         };
@@ -69,7 +69,7 @@ impl Cached {
         &self.local
     }
 
-    /// The route, which is there, and the local matches.
+    /// The route, which must be present, and the local matches.
     #[inline]
     pub(super) fn known(&self) -> (&Route, &[FilterId]) {
         let (route, _) = self
@@ -79,7 +79,7 @@ impl Cached {
         (route, &self.local)
     }
 
-    /// Looks the topic up in the index. A route that was made from the index goes.
+    /// Recomputes the local matches, and discards a route derived from them.
     pub(super) fn set_local(&mut self, key: TopicKey<'_>, index: &Index, seed: Seed) {
         let versions = index.versions();
         self.local_buckets = Buckets::new(key, versions.depths(), seed);

@@ -1,4 +1,4 @@
-//! Topics without a valid entry.
+//! Handling cache misses.
 
 use wire_message::{Qos, ShardId};
 
@@ -92,15 +92,16 @@ impl RouteCache {
         index.lookup(key, &mut self.uncached.1);
     }
 
-    /// Makes a topic the uncached one that only this shard can have subscribers to.
+    /// Fills `uncached` for a topic that can only have local subscribers.
     #[inline]
     fn route_uncached(&mut self, key: TopicKey<'_>, index: &Index, here: ShardId) {
         self.match_uncached(key, index);
         self.uncached.0 = route_from(&self.uncached.1, index, here);
     }
 
-    /// Brings the topic's entry, which was `found` there, up to date, and returns its place. A topic that is not admitted has
-    /// none, and becomes the uncached one, with its matches only if this shard is alone. Fails if other shards must be asked.
+    /// Refreshes the topic's entry and returns its index. A topic that is not admitted goes into
+    /// `uncached` instead, with its matches only if this is the sole shard. Fails if other shards
+    /// must be queried.
     #[inline(never)]
     pub(super) fn refresh(
         &mut self,
@@ -144,7 +145,7 @@ impl RouteCache {
         Ok(None)
     }
 
-    /// The same for the local matches alone, which it returns.
+    /// Refreshes and returns only the local matches.
     #[inline(never)]
     pub(super) fn refresh_local(
         &mut self,
@@ -160,8 +161,8 @@ impl RouteCache {
         &self.uncached.1
     }
 
-    /// Makes the topic's entry unless one was `found`, renews its local matches if need be, and applies `change`.
-    /// Returns the entry's place.
+    /// Creates the entry unless it was `found`, refreshes stale local matches, and applies
+    /// `change`. Returns the entry's index.
     #[inline(never)]
     pub(super) fn update(
         &mut self,
@@ -188,7 +189,7 @@ impl RouteCache {
     }
 }
 
-/// Nothing keeps a message of QoS 0, so its topic is worth an entry only if it comes again.
+/// A QoS 0 message is never in flight, so its topic is only worth caching if it repeats.
 pub(super) fn admission(qos: Qos) -> Admission {
     if qos == Qos::AtMostOnce {
         Admission::Repeated

@@ -5,7 +5,7 @@ use wire_message::ShardId;
 use crate::query::{RouteQuery, TopicList};
 use crate::{Pending, TopicKey};
 
-/// Words of the filter that spares most searches for absent topics.
+/// The size in words of the Bloom filter that avoids most searches for absent topics.
 const FILTER_WORDS: usize = 32;
 
 /// The routes of topics that a client is about to publish on, in the order of its packets.
@@ -15,7 +15,7 @@ const FILTER_WORDS: usize = 32;
 pub struct Prefetch {
     topics: TopicList,
     routes: Vec<Pending>,
-    /// The place behind the last one that was used.
+    /// The index after the last route used.
     next: usize,
     filter: [u64; FILTER_WORDS],
 }
@@ -33,7 +33,7 @@ impl Prefetch {
         self.position(key).is_some()
     }
 
-    /// Adds a topic, and returns its place.
+    /// Adds a topic and returns its index.
     #[inline]
     pub fn push(&mut self, key: TopicKey<'_>, pending: Pending) -> usize {
         let (word, bit) = filter_bit(key);
@@ -45,21 +45,21 @@ impl Prefetch {
 
     /// Adds an owner's answers.
     pub fn merge(&mut self, from: ShardId, answered: RouteQuery) {
-        for (place, route) in answered.into_routes() {
-            self.routes[place].merge(from, route);
+        for (index, route) in answered.into_routes() {
+            self.routes[index].merge(from, route);
         }
     }
 
     /// The topic's route, which counts as used, as do those before it.
     pub(super) fn route(&mut self, key: TopicKey<'_>) -> Option<&Pending> {
-        let place = self.position(key)?;
-        self.next = self.next.max(place + 1);
-        Some(&self.routes[place])
+        let index = self.position(key)?;
+        self.next = self.next.max(index + 1);
+        Some(&self.routes[index])
     }
 
     /// The routes that have not been used.
     pub(super) fn unused(&self) -> impl Iterator<Item = (TopicKey<'_>, &Pending)> {
-        (self.next..self.routes.len()).map(|place| (self.topics.key(place), &self.routes[place]))
+        (self.next..self.routes.len()).map(|index| (self.topics.key(index), &self.routes[index]))
     }
 
     #[inline]
@@ -68,8 +68,8 @@ impl Prefetch {
         if self.filter[word] & bit == 0 {
             return None;
         }
-        let mut places = (self.next..self.routes.len()).chain(0..self.next);
-        places.find(|place| self.topics.is_at(*place, key))
+        let mut indices = (self.next..self.routes.len()).chain(0..self.next);
+        indices.find(|index| self.topics.is_at(*index, key))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Several shards against a list of who subscribed to what: interest, epochs and caches together.
+//! Model tests of interest, epochs and route caches across several shards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -170,7 +170,7 @@ impl World {
         assert_eq!(found, expected, "{topic}");
     }
 
-    /// Publishes, and asks whom the cache says at once, or later.
+    /// Publishes. Route queries are answered immediately if `at_once`.
     fn publish(&mut self, shard: usize, topic: &str, at_once: bool) {
         let Shard {
             index,
@@ -240,7 +240,7 @@ impl World {
         cache.set_prefetch(prefetch, index);
     }
 
-    /// One owner answers a question; true if it was the last.
+    /// Delivers one owner's reply. Returns true if it was the last.
     fn answer(&mut self, number: usize) -> bool {
         let (shard, topic, pending) = &mut self.asked[number];
         let owner = pending
@@ -303,8 +303,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// A route that the cache calls valid is the one that all subscriptions together make, whatever
-    /// came, went, was asked and evicted before.
+    /// A valid cached route equals the model's after any sequence of changes, queries and
+    /// evictions.
     #[test]
     fn a_valid_route_misses_nothing(steps in steps(), shards in 1..5_u8) {
         let mut world = World::new(shards);

@@ -6,31 +6,31 @@ use super::{Pick, Strategy, scale};
 use crate::bits::high_32;
 use crate::{GroupRoute, GroupShard};
 
-/// Whose turn it is in each shared subscription that this shard's sessions publish to.
+/// The round-robin position of each shared subscription that this shard publishes to.
 ///
-/// By group, not by topic: a group takes its turns over all topics that its filter matches.
+/// There is one position per group, across all topics that its filter matches.
 #[derive(Debug)]
 pub struct Cursors {
-    turns: Map<u64, Turn>,
+    by_group: Map<u64, Cursor>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Turn {
+struct Cursor {
     next: u32,
-    /// The number of members when it was last the group's turn, and their [`stride`].
+    /// The member count at the last pick, and its cached [`stride`].
     stride: (usize, usize),
     sticky: Option<ShardId>,
 }
 
-/// Shared subscriptions whose turn is remembered, 32 bytes each. Full: all turns start afresh.
-const TURNS_MAX: usize = 1 << 16;
+/// The maximum number of cursors, 32 bytes each. Full: all are reset.
+const CURSORS_MAX: usize = 1 << 16;
 
 impl Cursors {
-    /// No turns yet.
+    /// Creates an empty set of cursors.
     #[must_use]
     pub fn new(seed: Seed) -> Self {
         Self {
-            turns: Map::with_hasher(seed),
+            by_group: Map::with_hasher(seed),
         }
     }
 
@@ -63,44 +63,44 @@ impl Cursors {
         if pick.strategy == Strategy::Local && wanted(pick.local) {
             return Some(pick.local);
         }
-        let turn = self.turn(group.hash);
-        if pick.strategy == Strategy::Sticky && turn.sticky.is_some_and(wanted) {
-            return turn.sticky;
+        let cursor = self.cursor(group.hash);
+        if pick.strategy == Strategy::Sticky && cursor.sticky.is_some_and(wanted) {
+            return cursor.sticky;
         }
-        if turn.stride.0 != total {
-            turn.stride = (total, stride(total));
+        if cursor.stride.0 != total {
+            cursor.stride = (total, stride(total));
         }
-        let place = turn.next as usize % total * turn.stride.1 % total;
-        turn.next = turn.next.wrapping_add(1);
-        turn.sticky = at(&group.shards, weight, place);
-        turn.sticky
+        let position = cursor.next as usize % total * cursor.stride.1 % total;
+        cursor.next = cursor.next.wrapping_add(1);
+        cursor.sticky = at(&group.shards, weight, position);
+        cursor.sticky
     }
 
-    fn turn(&mut self, group: u64) -> &mut Turn {
-        if self.turns.len() >= TURNS_MAX && !self.turns.contains_key(&group) {
-            self.turns.clear();
+    fn cursor(&mut self, group: u64) -> &mut Cursor {
+        if self.by_group.len() >= CURSORS_MAX && !self.by_group.contains_key(&group) {
+            self.by_group.clear();
         }
-        self.turns.entry(group).or_default()
+        self.by_group.entry(group).or_default()
     }
 }
 
-/// The shard of the member number `place`, where members are counted shard by shard.
+/// The shard of the member number `position`, where members are counted shard by shard.
 fn at(
     shards: &[GroupShard],
     weight: impl Fn(&GroupShard) -> u32,
-    mut place: usize,
+    mut position: usize,
 ) -> Option<ShardId> {
     for shard in shards {
-        match place.checked_sub(weight(shard) as usize) {
-            Some(rest) => place = rest,
+        match position.checked_sub(weight(shard) as usize) {
+            Some(rest) => position = rest,
             None => return Some(shard.shard),
         }
     }
     None
 }
 
-/// The distance between turns in a cycle of `total`: every place comes once in a cycle, and neighbours are far apart, so that
-/// a shard's turns don't come all in a row.
+/// A step size coprime to `total`. It visits each position once per cycle, and spreads consecutive
+/// picks across shards.
 fn stride(total: usize) -> usize {
     // `total + 1` is coprime to `total`, so the search ends there at the latest.
     let mut stride = (total * 5 / 8).max(1);

@@ -4,8 +4,7 @@ use super::{Pick, Strategy, scale};
 use crate::bits::low_32;
 use crate::{Group, Member, SessionIndex};
 
-/// Members that are compared for the fewest unacknowledged messages. More: the next so many, in
-/// turn.
+/// The number of members compared for least in-flight. Larger groups use a rotating window.
 const COMPARED_MAX: usize = 64;
 
 impl Group {

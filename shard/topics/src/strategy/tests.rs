@@ -1,4 +1,4 @@
-//! Both stages together, as a publisher's shard and the members' shards run them.
+//! Tests of shard and member selection together.
 
 use std::collections::BTreeMap;
 
@@ -113,8 +113,7 @@ proptest! {
         prop_assert!(received.values().all(|count| *count == cycles), "{:?}", received);
     }
 
-    /// Whatever the strategy, offline members get nothing while an online one exists, and somebody
-    /// gets the message if there is anybody.
+    /// Every strategy prefers online members, and picks one from any non-empty group.
     #[test]
     fn offline_members_get_nothing_while_an_online_one_exists(
         members in members(), strategy in strategies(), number in any::<u64>(), local in 0..6_u8,
@@ -130,7 +129,7 @@ proptest! {
         }
     }
 
-    /// The hash strategies send equals to the same member; chance and hashes reach everybody.
+    /// Hash strategies are deterministic. Hash and random strategies reach every member.
     #[test]
     fn hashes_are_stable_and_reach_everybody(
         members in members(),
@@ -182,7 +181,7 @@ fn local_prefers_the_publishers_shard() {
 #[test]
 fn least_inflight_compares_what_members_owe() {
     let mut world = World::new(&[(10, 0)]);
-    // Sessions owe their number modulo 7: the eligible ones are 0 and 7.
+    // A session's in-flight count is its index modulo 7, so 0 and 7 are eligible.
     let picks: Vec<u32> = (0..10)
         .map(|n| {
             world

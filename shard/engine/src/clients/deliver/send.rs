@@ -43,7 +43,8 @@ impl Clients {
         true
     }
 
-    /// Whether the client does not accept the packet: then it counts as delivered and dropped.
+    /// Whether the packet exceeds the client's Maximum Packet Size. If so, it is counted as dropped
+    /// and treated as delivered.
     ///
     /// # Specification
     ///
@@ -62,7 +63,7 @@ impl Clients {
             return false;
         }
         let form = envelope.form(receiver.version, options);
-        // The mount point stays behind.
+        // The mount point is stripped before sending.
         let limit = limit as usize + self.mount_bytes(connection);
         let too_large = size(envelope.message(), &form) > limit;
         if too_large {
@@ -123,7 +124,7 @@ impl Clients {
         session.map_or(0, |session| session.mount().len())
     }
 
-    /// Has the driver send an encoded PUBLISH.
+    /// Emits an encoded PUBLISH to the driver.
     pub(super) fn emit(
         &mut self,
         connection: ConnectionKey,

@@ -8,62 +8,63 @@ use wire_message::Instant;
 use crate::key::ConnectionKey;
 use crate::limits::CONGESTED_MAX;
 
-/// Who caught up may have been sent more in the same moment, and is as far behind as before.
-const RESPITE: Duration = Duration::from_secs(1);
+/// How long a client must stay caught up to end a congestion period. It may fall behind again
+/// immediately.
+const RECOVERY_TIME: Duration = Duration::from_secs(1);
 
 /// Connections that have more unsent bytes than allowed, or had a moment ago.
 #[derive(Debug, Default)]
-pub(crate) struct Congestion(BTreeMap<ConnectionKey, Stretch>);
+pub(crate) struct Congestion(BTreeMap<ConnectionKey, Period>);
 
 #[derive(Debug)]
-struct Stretch {
+struct Period {
     since: Instant,
     /// When the client had caught up.
     until: Option<Instant>,
 }
 
 impl Congestion {
-    /// A client counts as slow from now on.
+    /// Marks a connection as congested.
     pub(crate) fn begin(&mut self, key: ConnectionKey, now: Instant) {
         if self.0.len() >= CONGESTED_MAX && !self.0.contains_key(&key) {
-            self.0.retain(|_, stretch| stretch.is_on(now));
+            self.0.retain(|_, period| period.is_on(now));
             if self.0.len() >= CONGESTED_MAX {
                 return;
             }
         }
-        let fresh = || Stretch {
+        let fresh = || Period {
             since: now,
             until: None,
         };
-        let stretch = self.0.entry(key).or_insert_with(fresh);
-        if !stretch.is_on(now) {
-            *stretch = fresh();
+        let period = self.0.entry(key).or_insert_with(fresh);
+        if !period.is_on(now) {
+            *period = fresh();
         }
-        stretch.until = None;
+        period.until = None;
     }
 
-    /// It does not any more.
+    /// Marks a connection as caught up.
     pub(crate) fn ease(&mut self, key: ConnectionKey, now: Instant) {
-        if let Some(stretch) = self.0.get_mut(&key) {
-            stretch.until = Some(now);
+        if let Some(period) = self.0.get_mut(&key) {
+            period.until = Some(now);
         }
     }
 
-    /// The client has gone.
+    /// Removes a closed connection.
     pub(crate) fn end(&mut self, key: ConnectionKey) {
         self.0.remove(&key);
     }
 
-    /// How many have been slow for so long.
-    pub(crate) fn count(&self, patience: Duration, now: Instant) -> u64 {
-        let is_long = |it: &&Stretch| it.is_on(now) && it.since + patience <= now;
+    /// The number of connections congested for at least `threshold`.
+    pub(crate) fn count(&self, threshold: Duration, now: Instant) -> u64 {
+        let is_long = |it: &&Period| it.is_on(now) && it.since + threshold <= now;
         self.0.values().filter(is_long).count() as u64
     }
 }
 
-impl Stretch {
+impl Period {
     fn is_on(&self, now: Instant) -> bool {
-        self.until.is_none_or(|until| now < until + RESPITE)
+        self.until.is_none_or(|until| now < until + RECOVERY_TIME)
     }
 }
 
@@ -82,29 +83,33 @@ mod tests {
     #[test]
     fn a_client_that_is_sent_more_as_soon_as_it_caught_up_stays_slow() {
         let mut congestion = Congestion::default();
-        let patience = Duration::from_mins(1);
+        let threshold = Duration::from_mins(1);
         for second in 0..60 {
             congestion.begin(key(1), at(second * 1_000));
             congestion.ease(key(1), at(second * 1_000 + 900));
         }
-        assert_eq!(congestion.count(patience, at(59_999)), 0);
-        assert_eq!(congestion.count(patience, at(60_000)), 1);
-        assert_eq!(congestion.count(patience, at(60_900)), 0, "it has time now");
+        assert_eq!(congestion.count(threshold, at(59_999)), 0);
+        assert_eq!(congestion.count(threshold, at(60_000)), 1);
+        assert_eq!(
+            congestion.count(threshold, at(60_900)),
+            0,
+            "it has time now"
+        );
         congestion.begin(key(1), at(62_000));
-        assert_eq!(congestion.count(patience, at(121_999)), 0);
-        assert_eq!(congestion.count(patience, at(122_000)), 1);
+        assert_eq!(congestion.count(threshold, at(121_999)), 0);
+        assert_eq!(congestion.count(threshold, at(122_000)), 1);
         congestion.end(key(1));
-        assert_eq!(congestion.count(patience, at(122_000)), 0);
+        assert_eq!(congestion.count(threshold, at(122_000)), 0);
     }
 
     #[test]
-    fn no_more_are_remembered_than_may_be() {
+    fn tracked_connections_are_bounded() {
         let mut congestion = Congestion::default();
         let more = CONGESTED_MAX as u64 + 5;
         (0..more).for_each(|number| congestion.begin(key(number), at(0)));
         let count = |it: &Congestion, ms| it.count(Duration::from_secs(1), at(ms));
         assert_eq!(count(&congestion, 1_000), CONGESTED_MAX as u64);
-        // Who has caught up makes room.
+        // A client that has caught up frees its slot.
         congestion.ease(key(0), at(1_000));
         congestion.begin(key(more), at(2_000));
         assert_eq!(count(&congestion, 3_000), CONGESTED_MAX as u64);

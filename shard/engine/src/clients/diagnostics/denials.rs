@@ -21,13 +21,14 @@ use crate::settings::ListenerId;
 #[derive(Debug, Default)]
 pub(super) struct Denials {
     limiter: Limiter,
-    /// For connections whose clients were not heard, so that no crowd of them hides what others may not.
+    /// A separate limit for connections refused before CONNECT, so that a flood of them cannot hide
+    /// other denials.
     listener_limiter: Limiter,
-    untold: u64,
+    suppressed: u64,
 }
 
 impl Clients {
-    /// Tells of a connection that was closed before its client was heard.
+    /// Reports a connection that was refused before CONNECT.
     pub(crate) fn report_closed(
         &mut self,
         listener: ListenerId,
@@ -49,11 +50,11 @@ impl Clients {
                 grant: None,
             })
         };
-        let why = (DenyReason::Door, reason);
+        let why = (DenyReason::Listener, reason);
         self.report_denial(asker, DeniedAction::Connect, why, out);
     }
 
-    /// A connected client as the control side knows it.
+    /// The principal of a connected client, for the control plane.
     pub(crate) fn asker(&self, key: SessionKey) -> Option<OwnedPrincipal> {
         let session = self.sessions.get(key)?;
         let connection = self.connections.get(session.connection?)?;
@@ -62,8 +63,8 @@ impl Clients {
         Some(OwnedPrincipal::new(&session.client, &who, peer, grant))
     }
 
-    /// The same for a client that wants to connect.
-    pub(crate) fn new_asker(
+    /// The principal of a connecting client.
+    pub(crate) fn new_owned_principal(
         &self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -75,7 +76,7 @@ impl Clients {
         Some(OwnedPrincipal::new(client, &who, peer, grant))
     }
 
-    /// Tells what a connected client may not.
+    /// Reports that the policy denied an action of a connected client.
     #[cold]
     pub(crate) fn deny(
         &mut self,
@@ -88,7 +89,7 @@ impl Clients {
         self.report_denial(asker, act, (DenyReason::Access, reason), out);
     }
 
-    /// `asker` is asked for only if there is something to tell.
+    /// Reports a denial. The principal is built only if the rate limit allows the report.
     #[cold]
     pub(crate) fn report_denial(
         &mut self,
@@ -99,17 +100,17 @@ impl Clients {
     ) {
         let rate = Rate::per_second(DENIALS_PER_S_MAX, DENIALS_PER_S_MAX);
         let denials = &mut self.diagnostics.denials;
-        let limiter = if deny_reason == DenyReason::Door {
+        let limiter = if deny_reason == DenyReason::Listener {
             &mut denials.listener_limiter
         } else {
             &mut denials.limiter
         };
         if limiter.charge(1, rate, self.now) != Charge::Passed {
-            if denials.untold == 0 {
+            if denials.suppressed == 0 {
                 let later = self.now + Duration::from_secs(1);
                 self.wheel.schedule(later, TimerId::Denials.to_bits());
             }
-            denials.untold += 1;
+            denials.suppressed += 1;
             return;
         }
         let denial = asker(self).map(|asker| Denial {
@@ -123,7 +124,7 @@ impl Clients {
         }
     }
 
-    /// Tells of a message that a connected client may not publish because of its topic, if that is why.
+    /// Reports a refused publish if its topic was the reason.
     #[cold]
     pub(crate) fn deny_topic(
         &mut self,
@@ -133,19 +134,19 @@ impl Clients {
         reason: ReasonCode,
         out: &mut Outputs,
     ) {
-        let intent = AclAction::Publish {
+        let action = AclAction::Publish {
             topic: topic.as_str(),
             qos: publish.qos,
             retain: publish.retain,
         };
         if is_about_topic(reason) {
-            let act = DeniedAction::Wish(intent.to_request());
+            let act = DeniedAction::Request(action.to_request());
             let why = (DenyReason::Topic, reason);
             self.report_denial(|clients| clients.asker(key), act, why, out);
         }
     }
 
-    /// The same for a will.
+    /// Reports a refused will if its topic was the reason.
     #[cold]
     pub(crate) fn deny_will(
         &mut self,
@@ -154,23 +155,23 @@ impl Clients {
         reason: ReasonCode,
         out: &mut Outputs,
     ) {
-        let intent = AclAction::Publish {
+        let action = AclAction::Publish {
             topic: will.topic.as_str(),
             qos: will.qos,
             retain: will.retain,
         };
         if is_about_topic(reason) {
-            let act = DeniedAction::Will(intent.to_request());
+            let act = DeniedAction::Will(action.to_request());
             let why = (DenyReason::Topic, reason);
             self.report_denial(asker, act, why, out);
         }
     }
 
-    /// Tells how many denials were not told.
+    /// Reports the number of denials that the rate limit suppressed.
     pub(crate) fn report_omitted(&mut self, out: &mut Outputs) {
-        let untold = core::mem::take(&mut self.diagnostics.denials.untold);
-        if untold > 0 {
-            out.control(ControlOutput::DeniedMore(untold));
+        let suppressed = core::mem::take(&mut self.diagnostics.denials.suppressed);
+        if suppressed > 0 {
+            out.control(ControlOutput::DeniedMore(suppressed));
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::clients::Clients;
 use crate::clients::connection::Connection;
 use crate::interface::{SlowState, SlowView};
 use crate::key::ConnectionKey;
-use crate::limits::TROUBLE_TOPIC_BYTES_MAX;
+use crate::limits::DIAGNOSTIC_TOPIC_BYTES_MAX;
 use crate::settings::SlowSettings;
 
 /// The slowest clients of a shard.
@@ -23,16 +23,16 @@ pub(crate) struct SlowSubscribers {
     settings: SlowSettings,
     /// One for each client and topic, in no order.
     rows: Vec<Row>,
-    /// All places are taken by those that took longer, until one of them is free again.
+    /// If the table is full: its lowest latency, and when its first row expires.
     full: Option<(Duration, Instant)>,
 }
 
-/// The message for which a client took longest.
+/// The highest latency of a client on one topic.
 #[derive(Debug)]
 struct Row {
     client: ClientId,
     topic: Box<str>,
-    took: Duration,
+    latency: Duration,
     at: Instant,
 }
 
@@ -49,63 +49,64 @@ impl SlowSubscribers {
         &self.settings
     }
 
-    /// Whether something that took so long may find a place.
-    fn wants(&self, took: Duration, now: Instant) -> bool {
-        let is_full = |(least, until): (Duration, Instant)| took <= least && now < until;
-        took >= self.settings.threshold && !self.full.is_some_and(is_full)
+    /// Whether this latency qualifies for the table.
+    fn wants(&self, latency: Duration, now: Instant) -> bool {
+        let is_full = |(least, until): (Duration, Instant)| latency <= least && now < until;
+        latency >= self.settings.threshold && !self.full.is_some_and(is_full)
     }
 
-    fn note(&mut self, client: &ClientId, topic: &str, took: Duration, now: Instant) {
+    fn note(&mut self, client: &ClientId, topic: &str, latency: Duration, now: Instant) {
         let SlowSettings { keep, rows_max, .. } = self.settings;
         self.rows.retain(|row| now.since(row.at) < keep);
-        let topic = &topic[..topic.floor_char_boundary(TROUBLE_TOPIC_BYTES_MAX)];
+        let topic = &topic[..topic.floor_char_boundary(DIAGNOSTIC_TOPIC_BYTES_MAX)];
         let is_same = |row: &Row| row.client == *client && *row.topic == *topic;
         let same = self.rows.iter().position(is_same);
         let quickest = |rows: &[Row]| {
             let rows = rows.iter().enumerate();
-            rows.min_by_key(|(_, row)| row.took).map(|(place, _)| place)
+            rows.min_by_key(|(_, row)| row.latency)
+                .map(|(place, _)| place)
         };
         let place = same.or_else(|| {
             let is_full = self.rows.len() >= rows_max;
             quickest(&self.rows).filter(|_| is_full)
         });
-        if place.is_none_or(|place| self.rows[place].took <= took) {
+        if place.is_none_or(|place| self.rows[place].latency <= latency) {
             if let Some(place) = place {
                 self.rows.swap_remove(place);
             }
             self.rows.push(Row {
                 client: client.clone(),
                 topic: topic.into(),
-                took,
+                latency,
                 at: now,
             });
         }
-        let least = self.rows.iter().map(|row| row.took).min();
+        let least = self.rows.iter().map(|row| row.latency).min();
         let first = self.rows.iter().map(|row| row.at + keep).min();
         self.full = least.zip(first).filter(|_| self.rows.len() >= rows_max);
     }
 
-    /// Those that are kept, in no order.
+    /// The unexpired rows, unordered.
     pub(crate) fn rows(&self, now: Instant, clock: WallClock) -> Vec<SlowView> {
         let rows = self.rows.iter();
         let rows = rows.filter(|row| now.since(row.at) < self.settings.keep);
         let view = |row: &Row| SlowView {
             client: row.client.clone(),
             topic: row.topic.clone(),
-            waits: row.took,
+            waits: row.latency,
             state: SlowState::Taken,
             at: clock.at(row.at),
         };
         rows.map(view).collect()
     }
 
-    /// Begins anew.
+    /// Clears the table.
     pub(super) fn forget(&mut self) {
         *self = Self::new(self.settings.clone());
     }
 }
 
-/// How long a client that is there has waited for a message: not while it was away.
+/// A message's latency, excluding the time that the client was offline.
 pub(crate) fn waited(message: Untaken<'_>, connection: &Connection, now: Instant) -> Duration {
     let received_at = match message {
         Untaken::Kept(delivery) => delivery.message().arrived_at(),
@@ -114,7 +115,7 @@ pub(crate) fn waited(message: Untaken<'_>, connection: &Connection, now: Instant
     now.since(received_at.max(connection.accepted_at))
 }
 
-/// The message's topic; empty if it was forgotten meanwhile.
+/// The message's topic, or empty if it has left the route cache.
 pub(crate) fn topic_of<'a>(routes: &'a RouteCache, message: Untaken<'a>) -> &'a str {
     match message {
         Untaken::Kept(delivery) => delivery.message().topic().as_str(),
@@ -140,15 +141,15 @@ impl Clients {
         let session = self.sessions.get(connection.session?)?;
         let (message, sent) = session.outbound.untaken_under(id, now)?;
         let waits = waited(message, connection, now);
-        let took = slow.settings.kind.measure(waits, sent);
-        if slow.wants(took, now) {
+        let latency = slow.settings.kind.measure(waits, sent);
+        if slow.wants(latency, now) {
             let topic = topic_of(routes, message);
-            slow.note(&session.client, topic, took, now);
+            slow.note(&session.client, topic, latency, now);
         }
         Some(())
     }
 
-    /// The same of a message that is sent now and is acknowledged by nobody.
+    /// Records the latency of a QoS 0 message as it is sent, if it was slow.
     pub(crate) fn note_sending(
         &mut self,
         key: ConnectionKey,
@@ -158,17 +159,17 @@ impl Clients {
         self.diagnostics.slow.as_ref()?;
         let waits = self.waited(key, delivery.message().arrived_at(), now);
         let slow = self.diagnostics.slow.as_mut()?;
-        let took = slow.settings.kind.measure(waits, None);
-        if delivery.qos() == Qos::AtMostOnce && slow.wants(took, now) {
+        let latency = slow.settings.kind.measure(waits, None);
+        if delivery.qos() == Qos::AtMostOnce && slow.wants(latency, now) {
             let session = self.connections.get(key)?.session?;
             let client = &self.sessions.get(session)?.client;
-            slow.note(client, delivery.message().topic().as_str(), took, now);
+            slow.note(client, delivery.message().topic().as_str(), latency, now);
         }
         Some(())
     }
 
-    /// Has a message sent that came at `received_at`, and counts how long it waited for its client. If it is not sent now, because
-    /// it waits for the disk as well or is too large, nothing is counted.
+    /// Calls `send` and records the delivery latency. Records nothing if the message is too large
+    /// or still waits for the disk.
     pub(crate) fn send_waited(
         &mut self,
         connection: ConnectionKey,
@@ -185,7 +186,7 @@ impl Clients {
         }
     }
 
-    /// How long a message that came at `received_at` has waited for a client, which may have come later.
+    /// A message's latency, excluding the time that the client was offline.
     fn waited(&self, connection: ConnectionKey, received_at: Instant, now: Instant) -> Duration {
         let came = self.connections.get(connection).map(|it| it.accepted_at);
         now.since(came.map_or(now, |came| came.max(received_at)))
@@ -225,23 +226,24 @@ mod tests {
             keep: Duration::from_secs(100),
             rows_max: 2,
         });
-        let mut note = |client: &str, topic: &str, took_s: u64, now_s: u64| {
+        let mut note = |client: &str, topic: &str, latency_s: u64, now_s: u64| {
             let client = ClientId::new(client);
-            let (took, now) = (Duration::from_secs(took_s), Instant::from_secs(now_s));
-            let is_wanted = slowest.wants(took, now);
+            let (latency, now) = (Duration::from_secs(latency_s), Instant::from_secs(now_s));
+            let is_wanted = slowest.wants(latency, now);
             if is_wanted {
-                slowest.note(&client, topic, took, now);
+                slowest.note(&client, topic, latency, now);
             }
             (is_wanted, rows(&slowest, now_s))
         };
-        let row = |client: &str, topic: &str, took_s| (client.to_owned(), topic.to_owned(), took_s);
+        let row =
+            |client: &str, topic: &str, latency_s| (client.to_owned(), topic.to_owned(), latency_s);
         assert!(!note("a", "t", 0, 1).0);
         note("a", "t", 5, 1);
         note("a", "t", 3, 2);
         assert_eq!(note("b", "t", 2, 3).1, [row("a", "t", 5), row("b", "t", 2)]);
         assert!(!note("c", "t", 2, 4).0, "others took longer");
         assert_eq!(note("c", "t", 3, 5).1, [row("a", "t", 5), row("c", "t", 3)]);
-        // The time of the first is over.
+        // The first row has expired.
         assert_eq!(
             note("a", "u", 1, 101).1,
             [row("a", "u", 1), row("c", "t", 3)]

@@ -1,4 +1,4 @@
-//! Sending packets once what they promise is durable.
+//! Sending packets once the data that they acknowledge is durable.
 
 use wire_message::Instant;
 use wire_mqtt::{AckKind, PacketId, ReasonCode, Version, encode_ack};
@@ -11,7 +11,7 @@ use crate::persistence::{AckQueue, DurableWaiter, QueuedPacket, Watermarks};
 use crate::routing::{DeliveryOptions, Envelope};
 
 impl Clients {
-    /// Sends PUBACK, PUBREC, PUBREL or PUBCOMP when `waits` allows, in its turn.
+    /// Sends PUBACK, PUBREC, PUBREL or PUBCOMP in order, once `waits` is durable.
     pub(crate) fn send_ack_after(
         &mut self,
         key: ConnectionKey,
@@ -37,8 +37,8 @@ impl Clients {
         self.enqueue_packet(key, waits, packet, start, out);
     }
 
-    /// Puts a PUBACK of success to the last packet in the ack queue, if that is another one and waits for the same; false if it needs
-    /// a place of its own.
+    /// Coalesces a successful PUBACK with the last entry, if that is a PUBACK with the same
+    /// watermarks. Returns false otherwise.
     #[inline]
     pub(crate) fn join_ack_queue(
         &mut self,
@@ -64,15 +64,15 @@ impl Clients {
         true
     }
 
-    /// Whether deliveries to a connection wait: others stand behind them.
+    /// Whether a delivery is in the ack queue, so that later ones must queue behind it.
     pub(crate) fn has_waiting_publish(&self, key: ConnectionKey) -> bool {
         let connection = self.connections.get(key);
         let acks = connection.and_then(|connection| connection.acks.as_ref());
         acks.is_some_and(|acks| acks.delivers())
     }
 
-    /// Tells a publisher that what it waits for does not get to the disk, message by message;
-    /// false if it waits for something else too.
+    /// Replaces each queued PUBACK with a 0x97 refusal. Returns false if other packets are queued
+    /// too, or the client is not MQTT 5.
     pub(crate) fn refuse_ack_queue(&mut self, key: ConnectionKey, out: &mut Outputs) -> bool {
         let Some(connection) = self.connections.get_mut(key) else {
             return false;
@@ -95,15 +95,15 @@ impl Clients {
         true
     }
 
-    /// So many PUBACKs leave the ack queue: the client may send as many more.
+    /// Releases receive quota for `count` PUBACKs that leave the ack queue.
     pub(crate) fn count_acknowledged(&mut self, key: ConnectionKey, count: u32) {
         if let Some((_, session)) = self.session_of(key) {
             (0..count).for_each(|_| session.inbound.acknowledged());
         }
     }
 
-    /// Puts a packet, whose bytes were encoded from `start` on, in the ack queue; sends it if nobody stands
-    /// there and it waits for nothing.
+    /// Appends the packet encoded from `start` to the ack queue. Sends it immediately if there is
+    /// no queue and `waits` is durable.
     pub(crate) fn enqueue_packet(
         &mut self,
         key: ConnectionKey,
@@ -128,12 +128,13 @@ impl Clients {
         if let Some(acks) = connection.acks.as_mut() {
             acks.push(waits, packet, &out.bytes[start..]);
             out.bytes.truncate(start);
-            // Messages of quality of service 0 have no window: the rest stays in the queue.
+            // QoS 0 has no in-flight window, so congestion keeps further messages in the session
+            // queue.
             connection.congested |= acks.bytes() > connection.unsent_max as usize;
             return;
         }
         let Some(unmet) = unmet else {
-            self.let_out(key, packet, start, out);
+            self.send_queued(key, packet, start, out);
             return;
         };
         let mut acks = AckQueue::new(now);
@@ -147,7 +148,7 @@ impl Clients {
     }
 
     /// Sends a packet whose bytes, if it has any, were encoded from `start` on.
-    pub(crate) fn let_out(
+    pub(crate) fn send_queued(
         &mut self,
         key: ConnectionKey,
         packet: QueuedPacket,
@@ -157,9 +158,9 @@ impl Clients {
         match packet {
             QueuedPacket::Bytes(_)
             | QueuedPacket::Connack(_)
-            | QueuedPacket::Promise(_)
+            | QueuedPacket::SubscriptionAck(_)
             | QueuedPacket::Puback(..) => self.sent_now(key, Traffic::of_others(1), start, out),
-            QueuedPacket::Once(_) => self.sent_now(key, Traffic::of_messages(1), start, out),
+            QueuedPacket::Qos0(_) => self.sent_now(key, Traffic::of_messages(1), start, out),
             QueuedPacket::Pubacks(count) => {
                 self.sent_now(key, Traffic::of_others(count), start, out);
             }
@@ -167,14 +168,14 @@ impl Clients {
         }
     }
 
-    /// When the message came that is in flight under a packet id.
+    /// The arrival time of the in-flight message with this packet ID.
     pub(crate) fn received_at(&mut self, key: ConnectionKey, id: PacketId) -> Option<Instant> {
         let (_, session) = self.session_of(key)?;
         let delivery = session.outbound.delivery(id)?;
         Some(delivery.message().arrived_at())
     }
 
-    /// Sends the delivery under a packet id for the first time, if it is still wanted.
+    /// Sends a delivery for the first time, if its packet ID is still in flight.
     pub(super) fn publish_waited(&mut self, key: ConnectionKey, id: PacketId, out: &mut Outputs) {
         let now = self.now;
         let Some((_, session)) = self.session_of(key) else {

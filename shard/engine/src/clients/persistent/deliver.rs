@@ -14,8 +14,8 @@ use crate::persistence::{QueuedPacket, Watermarks};
 use crate::routing::{DeliveryOptions, Envelope, index};
 
 impl Clients {
-    /// Sends a message of quality of service 1 or 2, for which there is room, and writes it down
-    /// with its packet id. One of quality of service 1 leaves at once, for it may come twice.
+    /// Stores a QoS 1 or 2 message with its packet ID and sends it. The window must have room. QoS
+    /// 1 does not wait for the disk, because duplicates are allowed.
     pub(crate) fn deliver_stored(
         &mut self,
         key: SessionKey,
@@ -25,7 +25,7 @@ impl Clients {
         out: &mut Outputs,
     ) {
         let mut record = self.next_record(envelope.message().topic);
-        // The packet ids of a session are known from the front of its queue, and from records.
+        // Recovery finds packet IDs only at the front of the queue and in flight records.
         record.has_flight = !self.settings.mqtt.queue.priorities.are_uniform();
         let delivery = options.delivery(envelope).with_record(record);
         let now = self.now;
@@ -47,7 +47,7 @@ impl Clients {
         }
     }
 
-    /// Sends a stored delivery that waited, for the first time.
+    /// Sends a stored, queued delivery for the first time.
     pub(crate) fn send_stored(
         &mut self,
         key: SessionKey,
@@ -76,9 +76,9 @@ impl Clients {
         }
     }
 
-    /// Sends a message of quality of service 0 through the ack queue: when its removal is durable, so that it does
-    /// not come a second time after a crash, \[v5 4.3.1\], and behind others for which that holds.
-    pub(crate) fn send_once(
+    /// Sends a QoS 0 message in order through the ack queue. It waits until its removal is durable,
+    /// so that a crash cannot duplicate it, \[v5 4.3.1\].
+    pub(crate) fn send_qos0_after(
         &mut self,
         key: ConnectionKey,
         options: &DeliveryOptions<'_>,
@@ -97,30 +97,30 @@ impl Clients {
         self.counters.count_publish_sent(options.qos);
         self.counters.messages_delivered += 1;
         self.raise_delivered(key, envelope.message(), (options.qos, options.retain));
-        let packet = QueuedPacket::Once(index(out.bytes.len() - start));
+        let packet = QueuedPacket::Qos0(index(out.bytes.len() - start));
         self.enqueue_packet(key, waits, packet, start, out);
     }
 
-    /// Sends the delivery under a packet id when what is being written is durable.
+    /// Sends an in-flight delivery once the current write is durable.
     fn publish_when_durable(&mut self, connection: ConnectionKey, id: PacketId, out: &mut Outputs) {
         if self.writing.is_open() {
-            self.store.journal_mut().hurry_next();
+            self.store.journal_mut().request_sync_next();
         } else {
-            self.store.journal_mut().hurry();
+            self.store.journal_mut().request_sync();
         }
         let waits = Watermarks::on(self.here, self.writing_batch());
         let end = out.bytes.len();
         self.enqueue_packet(connection, waits, QueuedPacket::Publish(id), end, out);
     }
 
-    /// Sends the delivery under a packet id after those that wait.
+    /// Sends an in-flight delivery after those in the ack queue.
     fn publish_behind(&mut self, connection: ConnectionKey, id: PacketId, out: &mut Outputs) {
         let end = out.bytes.len();
         let packet = QueuedPacket::Publish(id);
         self.enqueue_packet(connection, Watermarks::NONE, packet, end, out);
     }
 
-    /// The batch that what is being written is in.
+    /// The batch of the current write.
     fn writing_batch(&self) -> u64 {
         if self.writing.is_open() {
             self.store.journal().next_batch().0
@@ -129,12 +129,12 @@ impl Clients {
         }
     }
 
-    /// What must be durable for everything written down so far.
+    /// The watermark that covers all writes so far.
     pub(crate) fn waits_written(&self) -> Watermarks {
         Watermarks::on(self.here, self.store.journal().written().0)
     }
 
-    /// Whether what a client is promised waits for the disk.
+    /// Whether acknowledgements wait for durability.
     pub(crate) fn is_strict(&self, key: ConnectionKey) -> bool {
         self.connections.get(key).is_some_and(|c| c.strict)
     }

@@ -1,4 +1,4 @@
-//! Queue entries of stored sessions: written when a message comes, removed when it is done with.
+//! Writing and removing the queue entries of stored sessions.
 
 use core::num::NonZeroU64;
 use std::collections::BTreeMap;
@@ -23,11 +23,11 @@ pub(crate) struct Writing {
     is_shared: bool,
     number: Option<Number>,
     entries: Vec<Queued>,
-    /// Absent clients' sessions among those that share it.
+    /// The offline sessions among the recipients.
     pub(super) waiting: Vec<SessionKey>,
-    /// Who has the message from earlier attempts.
+    /// Evidence of deliveries in earlier attempts.
     pub(crate) witnesses: Vec<Witness>,
-    /// Entries that are being given to other sessions, and not to be read for their own.
+    /// Entries being redispatched, which their own session must skip when reading.
     pub(crate) moving: BTreeMap<(Number, u64), SessionKey>,
 }
 
@@ -39,16 +39,17 @@ impl Writing {
 }
 
 impl Clients {
-    /// A message is delivered to these sessions, each once; [`Self::end_message`] must follow.
+    /// Begins delivering a message to `receivers` distinct sessions. [`Self::end_message`] must
+    /// follow.
     pub(crate) fn begin_message(&mut self, receivers: usize) {
         self.store.journal_mut().begin();
         self.writing.is_open = true;
         self.writing.is_shared = receivers > 1;
-        // Usually one, and vectors begin with room for more.
+        // Usually one, for which `Vec` would over-allocate.
         self.writing.entries.reserve_exact(receivers);
     }
 
-    /// Writes the entries of the message down.
+    /// Appends the message and its entries to the journal.
     pub(crate) fn end_message(&mut self, envelope: &mut Envelope<'_>) {
         self.writing.is_open = false;
         if let Some(number) = self.writing.number.take() {
@@ -61,7 +62,7 @@ impl Clients {
             self.counters.messages_persisted += 1;
             self.store.push(Operation::Enqueue(Box::new(enqueue)));
         }
-        // Together they have it once.
+        // The message is stored once, so split its size among the sessions.
         let waiting = core::mem::take(&mut self.writing.waiting);
         for key in &waiting {
             let session = self.sessions.get_mut(*key);
@@ -72,19 +73,19 @@ impl Clients {
         }
     }
 
-    /// The message that is delivered next is not for sessions of which there are witnesses. All of
-    /// it is in one batch with its receipt.
-    pub(crate) fn begin_taking(&mut self, witnesses: &[Witness]) {
+    /// Makes the next delivery skip the sessions that `witnesses` cover. Its writes share a batch
+    /// with its dedup record.
+    pub(crate) fn begin_skipping(&mut self, witnesses: &[Witness]) {
         self.store.journal_mut().begin();
         self.writing.witnesses.extend_from_slice(witnesses);
     }
 
-    /// From here on all receivers may be delivered to.
+    /// Stops skipping sessions.
     pub(crate) fn end_skipping(&mut self) {
         self.writing.witnesses.clear();
     }
 
-    /// A place for an entry that is to be written next.
+    /// Allocates the position of the next queue entry.
     pub(crate) fn next_record(&mut self, topic: TopicRef<'_>) -> Record {
         let number = match self.writing.number {
             Some(number) => number,
@@ -102,7 +103,7 @@ impl Clients {
         }
     }
 
-    /// Writes an entry down; under `id` if it is sent at once.
+    /// Writes a queue entry, with `id` if it is sent immediately.
     pub(crate) fn write_entry(
         &mut self,
         session: Number,
@@ -138,7 +139,7 @@ impl Clients {
         }
     }
 
-    /// Writes down that an entry is in flight.
+    /// Writes an entry's flight record.
     pub(super) fn write_flight(
         &mut self,
         session: Number,
@@ -157,7 +158,7 @@ impl Clients {
         });
     }
 
-    /// Writes down that a delivery is done with; under `id` if it was in flight.
+    /// Removes a delivery from the store. `id` is its packet ID if it was in flight.
     pub(crate) fn write_removal(
         &mut self,
         session: Number,
@@ -175,8 +176,8 @@ impl Clients {
         }
     }
 
-    /// Writes down that the client has taken a QoS 2 delivery over: PUBREL is sent from now on.
-    /// False if it is not stored.
+    /// Records the PUBREC of a QoS 2 delivery, after which only PUBREL is resent. Returns false if
+    /// the delivery is not stored.
     pub(crate) fn write_release(
         &mut self,
         session: Number,
@@ -200,8 +201,8 @@ impl Clients {
         true
     }
 
-    /// Writes down that an exchange is over: with PUBACK for `delivery`, or with PUBCOMP.
-    pub(crate) fn write_over(
+    /// Records a completed exchange: PUBACK if `delivery` is given, and PUBCOMP otherwise.
+    pub(crate) fn write_completion(
         &mut self,
         session: Number,
         delivery: Option<&Delivery>,
@@ -217,8 +218,8 @@ impl Clients {
         }
     }
 
-    /// An entry that was given away is removed: what is being read may still show it.
-    pub(crate) fn moved_away(&mut self, place: &EntryPlace) {
+    /// Records the removal of a redispatched entry, which an outstanding read may still return.
+    pub(crate) fn finish_entry_move(&mut self, place: &EntryPlace) {
         let number = place.number.0;
         let Some(key) = self.writing.moving.remove(&(place.session, number)) else {
             return;
@@ -231,10 +232,10 @@ impl Clients {
         }
     }
 
-    /// A delivery goes to another member of its group: what is to be written down when it is
-    /// durable there. Until then it stays on the disk, and is not read from there. `id` is what it
-    /// was in flight under, and is free.
-    pub(crate) fn move_away(
+    /// Begins redispatching a delivery, and returns the operations to write once it is durable at
+    /// the other member. Until then the entry stays on disk, and reads skip it. Frees the packet ID
+    /// `id`.
+    pub(crate) fn begin_entry_move(
         &mut self,
         key: SessionKey,
         session: Number,
@@ -245,7 +246,7 @@ impl Clients {
             return Vec::new();
         };
         self.writing.moving.insert((session, record.number), key);
-        // Without its entry it would count as taken over, and PUBREL would be sent for it.
+        // Recovery would treat a flight record without its entry as released, and send PUBREL.
         if let Some(packet_id) = id.filter(|_| record.has_flight) {
             self.store
                 .push(Operation::DropFlight { session, packet_id });
@@ -253,15 +254,15 @@ impl Clients {
         vec![Operation::Remove(place(session, record))]
     }
 
-    /// Takes a delivery in flight away from a client that is still away; what is to be written down
-    /// when another one has it. `None`: it stays.
-    pub(crate) fn part_with(
+    /// Takes an in-flight delivery from a client that is still offline. Returns the operations to
+    /// write once another member has it, or `None` if it must stay.
+    pub(crate) fn take_for_redispatch(
         &mut self,
         offer: &Redispatch,
         message: &Message,
     ) -> Option<Vec<Operation>> {
         let Some(session) = self.sessions.get_mut(offer.session) else {
-            // What was in memory only has been given away with the session's end.
+            // A memory-only delivery was already redispatched when the session ended.
             return offer.record.map(|_| Vec::new());
         };
         if session.connection.is_some() || session.detached_at != offer.since {
@@ -271,15 +272,15 @@ impl Clients {
         if taken == Acknowledged::Unknown {
             offer.record?;
             if let Some(disk) = session.disk.as_mut() {
-                disk.gave_away(ENTRY_BYTES + part_bytes(message, 1), self.store.quota_mut());
+                disk.remove_inflight(ENTRY_BYTES + part_bytes(message, 1), self.store.quota_mut());
             }
         }
         let number = session.number;
-        Some(self.move_away(offer.session, number, offer.record, Some(offer.packet_id)))
+        Some(self.begin_entry_move(offer.session, number, offer.record, Some(offer.packet_id)))
     }
 }
 
-/// Where an entry stands.
+/// The store position of an entry.
 pub(crate) const fn place(session: Number, record: Record) -> EntryPlace {
     EntryPlace {
         session,

@@ -1,7 +1,7 @@
-//! A stored session's queue at its bounds.
+//! Overflow of a stored session's queue.
 //!
-//! The oldest entries of an offline session are on the disk only. So a new message is written first, and the queue is trimmed
-//! once the store has said which entries those are.
+//! The oldest entries of an offline session are only on disk. So a new message is written first,
+//! and the queue is trimmed once the store has identified them.
 
 use shard_session::limits::OVERSHOOT_BYTES_MAX;
 use shard_session::{DropReason, Overflow, QueueLimits};
@@ -19,11 +19,11 @@ use crate::persistence::{Qos0, ReadKind};
 pub(super) enum Room {
     /// It fits.
     Free,
-    /// It is taken beyond the bounds.
+    /// It is accepted although it exceeds the limits.
     Borrowed,
     /// It is dropped, and counted.
     Dropped,
-    /// The same, and the client is to be disconnected.
+    /// It is dropped and counted, and the client must be disconnected.
     Refused,
 }
 
@@ -38,7 +38,7 @@ impl Session {
         )
     }
 
-    /// Whether the queue would be within its bounds with so many messages and bytes more.
+    /// Whether `count` more messages of `cost` bytes in total fit within the limits.
     fn fits(&self, (count, cost): (u64, u64), limits: &QueueLimits) -> bool {
         let (length, bytes) = self.queued();
         length + count <= limits.messages_max.into() && bytes + cost <= limits.bytes_max
@@ -58,7 +58,7 @@ impl Session {
 }
 
 impl Clients {
-    /// Decides about a message that goes to the disk only and takes `waiting_bytes` there.
+    /// Applies the limits to a disk-only message that needs `waiting_bytes`.
     pub(super) fn make_room(
         &mut self,
         key: SessionKey,
@@ -81,7 +81,7 @@ impl Clients {
         let is_full = session.is_under_quota(limits)
             && !self.store.quota_mut().admits(waiting_bytes)
             && !(overshoots && self.store.quota().excess() < OVERSHOOT_BYTES_MAX);
-        // Nobody who publishes at quality of service 0 is held because the store is behind.
+        // QoS 0 publishers are never parked for a lagging store, so drop instead.
         if is_full || !is_acknowledged && self.store.journal().is_congested() {
             self.counters.delivery_dropped += 1;
             self.counters.delivery_dropped_waiting_full += 1;
@@ -96,8 +96,8 @@ impl Clients {
         let evicts = overflow.evicts() && cost <= limits.bytes_max && limits.messages_max > 0;
         let unread = session.unread;
         let disk = session.disk_mut();
-        if unread && !disk.is_measured && !disk.asks_measure {
-            disk.asks_measure = true;
+        if unread && !disk.is_measured && !disk.is_measuring {
+            disk.is_measuring = true;
             self.ask(key, ReadKind::Measure, |session| Read::Measure { session });
         }
         if fits {
@@ -133,7 +133,8 @@ impl Clients {
         while !session.fits((1, cost), limits)
             && session.queue.evict((priority, qos), limits, &mut evicted)
         {}
-        // With nothing left in memory the oldest are in the next page, and go when the next message comes.
+        // If memory is empty, the oldest entries are in the next page, and the next message evicts
+        // them.
         let is_taken =
             session.fits((1, cost), limits) || is_acknowledged && session.queue.is_empty();
         let (number, is_connected) = (session.number, session.connection.is_some());
@@ -151,7 +152,8 @@ impl Clients {
         is_taken
     }
 
-    /// Brings the queue of an offline session back within its bounds, as far as its oldest entries are known, and asks for more.
+    /// Evicts an offline session's oldest entries until its queue fits, and reads more candidates
+    /// as needed.
     pub(super) fn trim(&mut self, key: SessionKey) {
         while let Some(session) = self.sessions.get_mut(key) {
             let limits = &self.settings.zone(session.zone).queue;
@@ -159,12 +161,13 @@ impl Clients {
                 return;
             }
             let disk = session.disk_mut();
-            // An entry that two questions find would be removed twice, and with it a message that others still have.
-            if disk.asks_oldest || disk.asks_measure {
+            // Two concurrent reads could return the same entry. Removing it twice would free a
+            // message that other sessions still refer to.
+            if disk.is_reading_oldest || disk.is_measuring {
                 return;
             }
             let Some((place, bytes, qos)) = disk.trimming_mut().next() else {
-                disk.asks_oldest = true;
+                disk.is_reading_oldest = true;
                 let (only_qos0, after) = disk.trimming_mut().question();
                 let first = |session| EntryKey {
                     session,
@@ -188,7 +191,7 @@ impl Clients {
         }
     }
 
-    /// The oldest entries of a queue that has too many, or too large ones.
+    /// Handles the store's reply with eviction candidates.
     pub(crate) fn oldest_answered(
         &mut self,
         key: SessionKey,
@@ -202,7 +205,7 @@ impl Clients {
         let Some(disk) = session.disk.as_mut() else {
             return;
         };
-        disk.asks_oldest = false;
+        disk.is_reading_oldest = false;
         // If they are in memory by now, they are dropped there.
         if !is_read && disk.trimming_mut().answered(only_qos0, oldest) {
             self.trim(key);

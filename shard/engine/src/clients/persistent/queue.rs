@@ -1,5 +1,5 @@
-//! Messages that wait for a stored session: on the disk, and in memory as well while nothing
-//! before them is on the disk only.
+//! The queue of a stored session. Entries are on disk, and also in memory unless a disk-only entry
+//! precedes them.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::persistence::{ENTRY_BYTES, StoredState, part_bytes};
 use crate::routing::{DeliveryOptions, Envelope};
 
 impl Clients {
-    /// Puts a message into a stored session's queue, by the queue's rules.
+    /// Enqueues a message, subject to the queue's limits and overflow policy.
     pub(crate) fn enqueue_stored(
         &mut self,
         key: SessionKey,
@@ -29,7 +29,7 @@ impl Clients {
         let session = self.sessions.get(key);
         let is_present = session.is_some_and(|s| s.connection.is_some() && !s.is_paged());
         if options.qos == Qos::AtMostOnce && is_present {
-            // What a client misses because it is slow is not worth the disk.
+            // QoS 0 messages for a slow connected client are not persisted.
             return self.enqueue_in_memory(key, options.delivery(envelope)).0;
         }
         let record = self.next_record(envelope.message().topic);
@@ -59,8 +59,8 @@ impl Clients {
         delivered
     }
 
-    /// Puts a delivery into the queue in memory; whether it is there now. What is dropped for it
-    /// leaves the disk too.
+    /// Enqueues a delivery in memory, and also returns whether it was accepted. Evicted entries are
+    /// removed from the disk too.
     pub(crate) fn enqueue_in_memory(
         &mut self,
         key: SessionKey,
@@ -120,7 +120,7 @@ impl Clients {
         envelope: &mut Envelope<'_>,
     ) -> Delivered {
         let message = Arc::clone(envelope.owned());
-        let record = delivery.record().expect("it was given one");
+        let record = delivery.record().expect("a stored delivery has a record");
         let whole = part_bytes(&message, 1);
         let is_there = record.is_shared && !self.writing.waiting.is_empty();
         let added = ENTRY_BYTES + if is_there { 0 } else { whole };
@@ -136,7 +136,7 @@ impl Clients {
         };
         let disk = session.disk_mut();
         disk.added(entry, delivery);
-        // What several share is divided when it is known how many they are.
+        // A shared message is charged later, when the number of recipients is known.
         let own = ENTRY_BYTES + if record.is_shared { 0 } else { whole };
         disk.set_waiting(disk.waiting_bytes() + own, self.store.quota_mut());
         if record.is_shared {
@@ -150,7 +150,8 @@ impl Clients {
         Delivered::Done
     }
 
-    /// How many entries wait for a session from an earlier run, and the bytes of their messages and of those in flight.
+    /// Applies the measurement of a recovered queue: the count and bytes of queued and of in-flight
+    /// entries.
     pub(crate) fn measured(
         &mut self,
         key: SessionKey,
@@ -162,56 +163,57 @@ impl Clients {
             return;
         };
         if !session.unread || all_bytes == 0 && session.disk.is_none() {
-            // It has been read meanwhile, or has nothing.
+            // The queue has since been loaded, or is empty.
             if let Some(disk) = session.disk.as_mut() {
-                disk.asks_measure = false;
+                disk.is_measuring = false;
             }
             return;
         }
         let disk = session.disk_mut();
         if disk.is_measured {
-            // Who counts what there is may have asked as well. What is over the bound is being looked for: entries that were
-            // found twice would be removed twice, and with them a message that others still have.
+            // The background scan may have measured it too, and trimming may be in progress.
+            // Finding an entry twice would remove it twice, and free a message that other sessions
+            // still refer to.
             return;
         }
-        disk.asks_measure = false;
+        disk.is_measuring = false;
         disk.is_measured = true;
         let (has_grown, more) = (disk.entries() > 0, entries.saturating_sub(disk.entries()));
         disk.add_entries(more);
-        disk.set_flying(flying);
+        disk.set_inflight(flying);
         disk.more |= all_bytes > 0;
         disk.bytes = disk.bytes.max(bytes);
         disk.set_waiting(all_bytes.max(disk.waiting_bytes()), self.store.quota_mut());
         self.queued += more;
-        // What came before it was known how many there are was taken all the same. Without that, nothing is dropped for
-        // the sake of limits that were higher when it came.
+        // Messages that arrived before the measurement were accepted unchecked. Trim only if there
+        // were any, so that lowering a limit does not by itself drop messages.
         if has_grown {
             self.trim(key);
         }
         self.note_growth(key);
     }
 
-    /// Entries have come to a session that may stand before the last one that it has lost.
-    pub(crate) fn forget_dropped(&mut self, key: SessionKey) {
+    /// Resets the eviction cursor, because new entries may sort before it.
+    pub(crate) fn reset_trimming(&mut self, key: SessionKey) {
         if let Some(disk) = self.disk_of(key) {
-            disk.forget_dropped();
+            disk.reset_trimming();
         }
     }
 
-    /// A session's other half, if there is something in it.
+    /// A session's on-disk state, if any.
     pub(crate) fn disk_of(&mut self, key: SessionKey) -> Option<&mut StoredState> {
         self.sessions.get_mut(key)?.disk.as_deref_mut()
     }
 }
 
 impl Session {
-    /// Whether an entry stands behind others that are on the disk only, or all are there.
+    /// Whether an entry must be disk-only, because earlier entries or the whole queue are.
     fn is_behind(&self, entry: EntryKey) -> bool {
         let is_away = self.connection.is_none();
         let Some(disk) = self.disk.as_ref() else {
             return is_away;
         };
-        // Once its queue is read for it a client is as good as there: what stands before that is not read again.
+        // A loaded session counts as connected: entries before the cursor are not read again.
         if is_away && !disk.is_loaded {
             return true;
         }
@@ -219,20 +221,20 @@ impl Session {
         disk.asked || disk.more && !disk.after().is_some_and(is_passed)
     }
 
-    /// Whether something of its queue is on the disk only.
+    /// Whether part of the queue is only on disk.
     fn is_paged(&self) -> bool {
         self.disk
             .as_ref()
             .is_some_and(|disk| disk.more || disk.asked)
     }
 
-    /// Its other half, made if there is none.
+    /// The on-disk state, created on demand.
     pub(crate) fn disk_mut(&mut self) -> &mut StoredState {
         self.disk.get_or_insert_default()
     }
 }
 
-/// As keys sort.
+/// The sort order of entry keys in the store.
 pub(crate) fn order(key: EntryKey) -> (u8, u64) {
     (u8::MAX - key.priority, key.number.0)
 }

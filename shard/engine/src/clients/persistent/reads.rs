@@ -8,7 +8,7 @@ use crate::key::SessionKey;
 use crate::persistence::{ReadKind, Reader};
 
 impl Clients {
-    /// Asks the store about a session, once all that was written down before is submitted.
+    /// Queues a store read for a session. It is issued after all earlier writes are submitted.
     pub(crate) fn ask(
         &mut self,
         key: SessionKey,
@@ -22,19 +22,19 @@ impl Clients {
         self.ask_for(Reader::Session(key, asked), read);
     }
 
-    /// The same for any reader.
+    /// Queues a store read for any reader.
     pub(crate) fn ask_for(&mut self, asker: Reader, read: Read) {
         self.store.reads_mut().push(asker, read);
     }
 
-    /// Whether a question could be asked now.
-    pub(crate) fn has_questions(&self) -> bool {
+    /// Whether a read can be issued now.
+    pub(crate) fn has_reads(&self) -> bool {
         self.store.reads().has_next() || self.is_counting()
     }
 
-    /// Asks as many questions as may be open. An answer shows what was submitted before, so they
-    /// wait while something is not.
-    pub(crate) fn ask_store(&mut self, out: &mut Outputs) {
+    /// Issues reads up to the concurrency limit. A read sees only submitted writes, so it waits
+    /// until all are.
+    pub(crate) fn issue_reads(&mut self, out: &mut Outputs) {
         if !self.store.journal().is_submitted() {
             return;
         }

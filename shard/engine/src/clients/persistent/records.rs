@@ -19,14 +19,14 @@ impl Clients {
         session.is_stored().then_some(session.number)
     }
 
-    /// Writes a session's head down, if it is stored.
-    pub(crate) fn write_head(&mut self, key: SessionKey) {
-        self.write_head_as(key, false);
+    /// Writes the record of a stored session.
+    pub(crate) fn write_session(&mut self, key: SessionKey) {
+        self.write_session_as(key, false);
     }
 
-    /// Writes a session's head down, if it is stored, and whether the rest is still to come: without that it is worth
-    /// nothing.
-    pub(crate) fn write_head_as(&mut self, key: SessionKey, is_arriving: bool) {
+    /// Writes the record of a stored session. `is_arriving` marks an import, which is invalid until
+    /// complete.
+    pub(crate) fn write_session_as(&mut self, key: SessionKey, is_arriving: bool) {
         let Some(session) = self.sessions.get(key).filter(|session| session.is_stored()) else {
             return;
         };
@@ -41,14 +41,14 @@ impl Clients {
             detached_at: detached_at.then(|| clock.at(session.detached_at)),
             epoch: self.cluster.epoch(key),
             is_arriving,
-            zone: self.listeners.name_to_keep(session.zone).into(),
+            zone: self.listeners.stored_zone_name(session.zone).into(),
             lane: self.cluster.lane(key).map(shard_session::Lane::number),
             stays: self.cluster.residencies().of(key).cloned(),
         };
         self.store.push(Operation::PutSession(Box::new(head)));
     }
 
-    /// Writes down that a session ended, if it was stored.
+    /// Deletes a stored session.
     pub(crate) fn write_end(&mut self, key: SessionKey) {
         let session = self.sessions.get(key).filter(|session| session.is_stored());
         if let Some(session) = session {
@@ -57,12 +57,12 @@ impl Clients {
         }
     }
 
-    /// What must be durable before a client may be told that it has no session.
+    /// The watermark that must be durable before CONNACK may report no session.
     pub(crate) fn waits_ended(&self, client: &ClientId) -> Watermarks {
         Watermarks::on(self.here, self.store.ending(client))
     }
 
-    /// Writes a session's will down, if it is stored and has one.
+    /// Writes a stored session's will, if it has one.
     pub(crate) fn write_will(&mut self, key: SessionKey, now: Instant) {
         let will = self.sessions.get(key).and_then(|session| session.will());
         if let Some((session, will)) = self.stored(key).zip(will) {
@@ -76,7 +76,7 @@ impl Clients {
         }
     }
 
-    /// Writes a delayed message down, if anything is stored.
+    /// Writes a delayed message, if persistence is enabled.
     pub(crate) fn write_delayed(
         &mut self,
         due: Instant,
@@ -95,8 +95,7 @@ impl Clients {
         Some(DelayedKey { due, number })
     }
 
-    /// Writes a subscription down, if its session is stored; and whether retained messages are still
-    /// to be sent for it.
+    /// Writes a stored session's subscription, and whether its retained replay is unfinished.
     pub(crate) fn write_subscription(
         &mut self,
         key: SessionKey,
@@ -118,7 +117,7 @@ impl Clients {
         self.store.push(Operation::PutSubscription(Box::new(put)));
     }
 
-    /// Writes down that a subscription ended, if its session is stored.
+    /// Deletes a stored session's subscription.
     pub(crate) fn write_unsubscription(&mut self, key: SessionKey, filter: Box<str>) {
         if let Some(session) = self.stored(key) {
             let operation = Operation::DropSubscription { session, filter };
@@ -126,7 +125,7 @@ impl Clients {
         }
     }
 
-    /// Writes down a session that begins to come from another node.
+    /// Writes a session at the start of its import from another node.
     pub(crate) fn write_arriving(&mut self, stored: &StoredSession) {
         let session = stored.number;
         if session == Number(0) {
@@ -157,7 +156,7 @@ impl Clients {
     }
 }
 
-/// A subscription as it is written down, but for the retained messages that are owed.
+/// Converts a subscription to its stored form, with `owes_retained` unset.
 pub(crate) fn to_record(subscription: &shard_topics::Subscription) -> Subscription {
     Subscription {
         qos: subscription.qos,
@@ -174,7 +173,7 @@ pub(crate) fn to_record(subscription: &shard_topics::Subscription) -> Subscripti
     }
 }
 
-/// The inverse.
+/// Converts a stored subscription back, capping its QoS.
 pub(crate) fn from_record(subscription: &Subscription, qos_max: Qos) -> shard_topics::Subscription {
     shard_topics::Subscription {
         qos: subscription.qos.min(qos_max),

@@ -9,13 +9,12 @@ use crate::limits::{COUNT_STEPS_MAX, COUNTS_MAX};
 use crate::persistence::ReadKind;
 
 impl Clients {
-    /// Whether there may be sessions of an earlier run whose queues are not measured, and another
-    /// question for that may be asked.
+    /// Whether recovered queues may still be unmeasured, and another read is allowed.
     pub(super) const fn is_counting(&self) -> bool {
         self.store.uncounted().is_some() && self.store.reads().len() < COUNTS_MAX
     }
 
-    /// Has the queue of a session measured that has come from another node, and whose client is away.
+    /// Schedules measuring the queue of an offline session imported from another node.
     pub(crate) fn count_arrived(&mut self, key: SessionKey) {
         let first = self.store.uncounted().unwrap_or(u32::MAX).min(key.index());
         if self.store.reads().len() >= COUNTS_MAX {
@@ -25,7 +24,7 @@ impl Clients {
         }
     }
 
-    /// Has the next of them measured.
+    /// Advances the scan for unmeasured queues.
     pub(super) fn count_on(&mut self) {
         for _ in 0..COUNT_STEPS_MAX {
             let Some(index) = self.store.uncounted().filter(|_| self.is_counting()) else {
@@ -35,7 +34,7 @@ impl Clients {
             self.store.set_uncounted(next.map(|key| key.index() + 1));
             let Some(key) = next else { return };
             let session = self.sessions.get(key);
-            // Others are measured when something comes for them.
+            // Other sessions are measured when a message arrives for them.
             if session.is_some_and(is_uncounted) {
                 self.ask(key, ReadKind::Measure, |session| Read::Measure { session });
             }

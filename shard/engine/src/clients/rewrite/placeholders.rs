@@ -6,17 +6,17 @@ use std::borrow::Cow;
 use super::split_prefix;
 use crate::access::Grant;
 
-/// What placeholders stand for.
+/// The values of the placeholders.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Placeholders<'a> {
     pub(crate) client: &'a str,
     pub(crate) username: &'a str,
     pub(crate) peer: SocketAddr,
-    /// What its authentication brought.
+    /// The result of authentication.
     pub(crate) grant: Option<&'a Grant>,
 }
 
-/// How places for attributes begin.
+/// The prefix of attribute placeholders.
 const ATTRIBUTE: &str = "client_attrs.";
 
 impl Placeholders<'_> {
@@ -24,7 +24,7 @@ impl Placeholders<'_> {
     pub(crate) fn fill(&self, template: &str) -> String {
         let mut text = String::with_capacity(template.len());
         let mut rest = template;
-        // In one pass, so that a name with a placeholder in it stands for itself.
+        // A single pass, so that placeholders inside values are not expanded.
         while let Some((before, after)) = rest.split_once("${") {
             text.push_str(before);
             let place = after.split_once('}');
@@ -37,7 +37,7 @@ impl Placeholders<'_> {
         text
     }
 
-    /// Whether a name at the start of a template makes a topic of it that begins like the broker's own.
+    /// Whether a leading placeholder expands to a reserved `$` topic.
     pub(super) fn hides(&self, template: &str) -> bool {
         let (_, topic) = split_prefix(template);
         let place = topic.strip_prefix("${").and_then(|it| it.split_once('}'));
@@ -45,7 +45,7 @@ impl Placeholders<'_> {
         is_name && self.fill(topic).starts_with('$')
     }
 
-    /// What a place stands for; `None`: for itself.
+    /// The value of a placeholder, or `None` if it is unknown and stays literal.
     fn value(&self, name: &str) -> Option<Cow<'_, str>> {
         Some(match name {
             "clientid" => Cow::Borrowed(self.client),
@@ -62,7 +62,7 @@ impl Placeholders<'_> {
     }
 }
 
-/// The attributes that a template has places for.
+/// The attribute names that a template refers to.
 pub(super) fn attributes_in(template: &str) -> impl Iterator<Item = &str> {
     let places = template.split("${").skip(1);
     places.filter_map(|place| place.split_once('}')?.0.strip_prefix(ATTRIBUTE))

@@ -1,4 +1,4 @@
-//! Raising events: each function describes what happened as an [`Event`], if anybody wants it.
+//! Raising an [`Event`] for the rules and hooks that select it.
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -105,7 +105,7 @@ impl Tap {
 }
 
 impl Clients {
-    /// What is known of a connection without its CONNECT packet and its session.
+    /// The event fields of a connection that need neither its CONNECT nor its session.
     pub(crate) fn event_connection<'a>(
         &self,
         client: &'a Client<'a>,
@@ -313,7 +313,8 @@ impl Clients {
         }
     }
 
-    /// The rights to the `place`th topic or filter of a packet are known, unless they are being asked for.
+    /// Raises the authorization event for the topic or filter at index `place`, unless the decision
+    /// is pending.
     #[inline]
     pub(crate) fn raise_authorization(
         &mut self,
@@ -325,8 +326,8 @@ impl Clients {
             && let Some(session) = self.sessions.get(key)
         {
             let is_allowed = match rights {
-                Authorization::Asked => return,
-                Authorization::Forfeited => false,
+                Authorization::Deferred => return,
+                Authorization::Disconnect => false,
                 Authorization::Known(verdicts) => verdicts.get(place).is_none_or(Result::is_ok),
             };
             let view = EventClient::of_session(session, &self.connections);
@@ -342,7 +343,7 @@ impl Clients {
         }
     }
 
-    /// The rights to a SUBSCRIBE are known, unless they are being asked for.
+    /// Raises the authorization events of a SUBSCRIBE, unless the decisions are pending.
     pub(crate) fn raise_subscribe(
         &mut self,
         key: SessionKey,

@@ -56,7 +56,7 @@ impl Tap {
         result
     }
 
-    /// Shows an event to the hooks that want it.
+    /// Passes an event to the hooks that select it.
     pub(super) fn observe(&mut self, event: &Event<'_>, clock: WallClock, now: Instant) {
         self.with_hooks((clock, now), |hooks, caller| {
             for hook in hooks {
@@ -108,11 +108,11 @@ impl Caller<'_> {
     }
 }
 
-/// What hooks have made of a PUBLISH. It is kept while the packet is parked, so that they run once.
+/// The result of the publish hooks, kept while the packet is parked so that they run once.
 #[derive(Debug)]
 pub(crate) struct Hooked {
     pub(crate) verdict: Verdict,
-    /// The message's ID is made of it.
+    /// The message ID is derived from this.
     pub(crate) received_at: Instant,
 }
 
@@ -171,7 +171,7 @@ impl Clients {
         })
     }
 
-    /// Takes out what the hooks said before the connection's PUBLISH was parked.
+    /// Takes the hook result saved when the PUBLISH was parked.
     pub(crate) fn take_hooked(&mut self, key: ConnectionKey) -> Option<Hooked> {
         let pending = self.connections.get_mut(key)?.pending.as_mut()?;
         pending.hooked.take().map(|hooked| *hooked)
@@ -192,7 +192,7 @@ impl Clients {
         }
     }
 
-    /// Whether all subscribe hooks let a client have the subscription that it calls `text`.
+    /// Runs the subscribe hooks on the filter `text`, as the client sent it. All must allow it.
     #[inline]
     pub(crate) fn hook_subscribe(
         &mut self,
@@ -225,7 +225,7 @@ impl Clients {
         })
     }
 
-    /// Tells hooks about a session, if any wants that.
+    /// Sends a session signal to the interested hooks.
     #[inline]
     pub(crate) fn signal(&mut self, key: SessionKey, signal: Signal<'_>) {
         if self.rules.hooks.signals {
@@ -242,7 +242,7 @@ impl Clients {
         }
     }
 
-    /// Tells hooks about a SUBSCRIBE, if any wants that.
+    /// Signals a SUBSCRIBE to the interested hooks.
     #[inline]
     pub(crate) fn signal_subscribe(&mut self, key: SessionKey, subscribe: &Subscribe<'_>) {
         if self.rules.hooks.signals {
@@ -252,7 +252,7 @@ impl Clients {
         }
     }
 
-    /// Tells hooks about a CONNECT, unless it has been parked before.
+    /// Signals a CONNECT to the hooks, unless this is the retry of a parked one.
     #[cold]
     pub(crate) fn signal_connect(&mut self, key: ConnectionKey, connect: &Connect<'_>, id: &str) {
         let Some(connection) = self.connections.get(key) else {

@@ -11,30 +11,30 @@ use wire_mqtt::Version;
 use crate::access::{ClientAttributes, TlsSuite};
 use crate::metrics::Traffic;
 
-/// Which sessions are wanted: everything that is given has to hold.
+/// A filter on sessions. All given conditions must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientFilter {
-    /// The client id. Found without looking at others.
+    /// The exact client ID, looked up without a scan.
     pub client: Option<Box<str>>,
-    /// A part of the client id.
+    /// A substring of the client ID.
     pub client_part: Option<Box<str>>,
-    /// The user name. A session whose client is away has none.
+    /// The exact username. Offline sessions have none.
     pub username: Option<Box<str>>,
-    /// A part of the user name.
+    /// A substring of the username.
     pub username_part: Option<Box<str>>,
-    /// Where the client is.
+    /// The client's IP address.
     pub address: Option<IpAddr>,
-    /// The listener it came through: `tcp:default`; or all listeners of a gateway: `stomp:`.
+    /// A listener, such as `tcp:default`, or all listeners of a gateway, such as `stomp:`.
     pub listener: Option<Box<str>>,
-    /// What it speaks.
+    /// The protocol version.
     pub version: Option<Version>,
     /// The Clean Start flag of its CONNECT.
     pub clean_start: Option<bool>,
-    /// Whether it is there.
+    /// Whether the client is connected.
     pub connected: Option<bool>,
-    /// It is there, and came at this time or later.
+    /// Matches clients whose current connection began at or after this time.
     pub since: Option<UnixMillis>,
-    /// It is there, and came at this time or earlier.
+    /// Matches clients whose current connection began at or before this time.
     pub until: Option<UnixMillis>,
     /// The earliest and the latest time at which the session was created.
     pub created: (Option<UnixMillis>, Option<UnixMillis>),
@@ -43,12 +43,12 @@ pub struct ClientFilter {
 }
 
 impl ClientFilter {
-    /// Whether sessions alone say if they fit.
+    /// Whether the filter can be evaluated on the session alone.
     pub(crate) const fn is_about_sessions(&self) -> bool {
         self.username.is_none() && self.username_part.is_none() && !self.is_about_connections()
     }
 
-    /// Whether connections have to be looked at.
+    /// Whether the filter has conditions on the connection.
     pub(crate) const fn is_about_connections(&self) -> bool {
         let is_where = self.address.is_some() || self.listener.is_some() || self.version.is_some();
         is_where || self.clean_start.is_some() || self.since.is_some() || self.until.is_some()
@@ -60,46 +60,46 @@ impl ClientFilter {
 pub struct ClientView {
     /// The client id.
     pub client: ClientId,
-    /// The user name, if the client is there and has one.
+    /// The username of a connected client, if any.
     pub username: Option<Box<str>>,
-    /// What else is known of the client, while it is there.
+    /// The attributes of a connected client.
     pub attributes: ClientAttributes,
-    /// What stands before its topics in the broker; empty: nothing.
+    /// The mount point, or empty.
     pub mountpoint: Box<str>,
-    /// The client's connection, or since when there is none.
+    /// The connection, or the time of the disconnect.
     pub connection: Result<ConnectionView, UnixMillis>,
     /// When the session began, or was loaded after a restart or a migration.
     pub created_at: UnixMillis,
-    /// For how long the session outlives the connection, seconds; [`u32::MAX`]: for ever.
+    /// The Session Expiry Interval in seconds. [`u32::MAX`] means never.
     pub expiry_s: u32,
-    /// Whether the session outlives the process.
+    /// Whether the session is persisted.
     pub is_stored: bool,
-    /// Subscriptions.
+    /// The number of subscriptions.
     pub subscriptions: usize,
-    /// Bound on them.
+    /// The subscription limit.
     pub subscriptions_max: u32,
     /// Messages sent to the client that it has not acknowledged.
     pub inflight: usize,
-    /// Bound on them, unless the client allows fewer.
+    /// The in-flight limit. The client's Receive Maximum may be lower.
     pub inflight_max: u16,
-    /// Messages that wait for the client.
+    /// The number of queued messages.
     pub queued: u64,
-    /// Bound on them.
+    /// The queue length limit.
     pub queued_max: u32,
     /// QoS 2 messages from the client whose PUBREL is awaited.
     pub awaiting_release: usize,
-    /// Bound on them.
+    /// The limit on `awaiting_release`.
     pub awaiting_release_max: u32,
 }
 
 /// A client's connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionView {
-    /// The far end.
+    /// The peer address.
     pub peer: SocketAddr,
-    /// The listener it came through.
+    /// The listener's name, such as `tcp:default`.
     pub listener: Box<str>,
-    /// What the client speaks.
+    /// The protocol version.
     pub version: Version,
     /// The Clean Start flag of its CONNECT.
     pub clean_start: bool,
@@ -111,16 +111,16 @@ pub struct ConnectionView {
     pub inflight_limit: u16,
     /// When the connection was accepted.
     pub since: UnixMillis,
-    /// What the client has sent.
+    /// Traffic from the client.
     pub received: Traffic,
-    /// What it was sent.
+    /// Traffic to the client.
     pub sent: Traffic,
 }
 
-/// Which subscriptions are wanted: everything that is given has to hold.
+/// A filter on subscriptions. All given conditions must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscriptionFilter {
-    /// The client id. Found without looking at others.
+    /// The exact client ID, looked up without a scan.
     pub client: Option<Box<str>>,
     /// The filter as [`SubscriptionView::filter`] shows it.
     pub filter: Option<Box<str>>,
@@ -133,11 +133,11 @@ pub struct SubscriptionFilter {
 /// A subscription of a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscriptionView {
-    /// Whose.
+    /// The client ID.
     pub client: ClientId,
-    /// To what, in the broker's names: with mount point, `$share/<group>/` and the like.
+    /// The full filter, with the mount point and prefixes such as `$share/<group>/`.
     pub filter: Box<str>,
-    /// How.
+    /// The subscription options.
     pub subscription: Subscription,
 }
 
@@ -146,34 +146,34 @@ pub struct SubscriptionView {
 pub struct AdminSubscription {
     /// The client id.
     pub client: Box<str>,
-    /// The filter as the client would name it.
+    /// The filter as the client would send it.
     pub filter: Box<str>,
-    /// How.
+    /// The subscription options.
     pub subscription: Subscription,
 }
 
-/// A client, and the message for which it takes longest, or took.
+/// A slow subscriber and its message with the highest latency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlowView {
     /// The client id.
     pub client: ClientId,
-    /// The message's topic, in the broker's names; empty if it was forgotten meanwhile.
+    /// The topic with its mount point, or empty if it is no longer known.
     pub topic: Box<str>,
-    /// How long it took: what counts of that, see [`crate::SlowKind`].
+    /// The latency, as defined by [`crate::SlowKind`].
     pub waits: Duration,
-    /// What has become of the message.
+    /// The delivery state.
     pub state: SlowState,
-    /// When that was so.
+    /// The time of the measurement.
     pub at: UnixMillis,
 }
 
-/// How far a message for a slow client has come.
+/// The delivery state of a slow subscriber's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlowState {
-    /// The client was sent it and has not acknowledged it.
+    /// Sent and not yet acknowledged.
     Sent,
-    /// The client has it.
+    /// Delivered.
     Taken,
-    /// It waits for those before it.
+    /// Queued.
     Waiting,
 }

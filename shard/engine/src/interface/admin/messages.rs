@@ -6,35 +6,35 @@ use shard_topics::RetainedCursor;
 use store_model::{EntryKey, Number, UnixMillis, WallClock};
 use wire_message::{Instant, Message, Qos};
 
-/// A delayed message of a shard: when it is due, and its number. The default stands before all of them.
+/// Identifies a delayed message on a shard. The default sorts before all others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DelayedId {
     /// When it is due.
     pub due: Instant,
-    /// Its number among those of the shard.
+    /// A sequence number, unique on the shard.
     pub number: u64,
 }
 
-/// A message that is published later.
+/// A delayed message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DelayedView {
-    /// Which it is.
+    /// The ID.
     pub id: DelayedId,
     /// The message itself.
     pub message: Arc<Message>,
-    /// When it came.
+    /// When it was received.
     pub since: UnixMillis,
     /// When it is published.
     pub due: UnixMillis,
 }
 
-/// Which messages are wanted.
+/// A query for a client's in-flight or queued messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessagesOf {
     /// The client id.
     pub client: Box<str>,
-    /// Those that it was sent and has not acknowledged, or those that wait until it has. What waits on the disk for a
-    /// client that is away is not among them.
+    /// Whether to list in-flight instead of queued messages. Excludes an offline client's queue on
+    /// disk.
     pub are_sent: bool,
     /// Number of messages to skip.
     pub skip: usize,
@@ -57,18 +57,18 @@ pub struct MessagesPage {
     pub after: Option<EntryKey>,
 }
 
-/// A message on its way to a client.
+/// An in-flight or queued message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageView {
     /// Empty if the message is not kept and the topic has left the route cache.
     pub topic: String,
     /// The size of its payload.
     pub payload_bytes: usize,
-    /// The quality of service with which the client gets it.
+    /// The QoS of the delivery.
     pub qos: Qos,
     /// When it was published.
     pub since: UnixMillis,
-    /// When it ends; `None`: never.
+    /// When it expires, if ever.
     pub until: Option<UnixMillis>,
     /// The message, if it is kept.
     pub message: Option<Arc<Message>>,
@@ -96,15 +96,15 @@ pub struct RetainedView {
     pub message: Arc<Message>,
     /// When it was published.
     pub since: UnixMillis,
-    /// When it ends; `None`: never.
+    /// When it expires, if ever.
     pub until: Option<UnixMillis>,
 }
 
-/// A part of a shard's retained messages.
+/// A page of a shard's retained messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetainedPage {
-    /// Those that match, in the order of their topics. May be empty though more follows.
+    /// The matching messages, in topic order. May be empty even if more pages follow.
     pub rows: Vec<RetainedView>,
-    /// Where to go on; `None`: there are no more.
+    /// The cursor for the next page, or `None` at the end.
     pub next: Option<RetainedCursor>,
 }

@@ -1,4 +1,4 @@
-//! What becomes of operations: batches, their marks, their bounds.
+//! Tests of batching, urgency and the journal's limits.
 
 use super::*;
 
@@ -49,7 +49,7 @@ fn numbers_are_never_zero() {
 }
 
 #[test]
-fn what_belongs_together_is_not_cut() {
+fn a_transaction_is_not_split_across_batches() {
     let mut journal = journal();
     for _ in 0..BATCH_OPERATIONS_MAX - 1 {
         write(&mut journal);
@@ -81,22 +81,22 @@ fn the_store_never_gets_more_batches_than_its_ring_has_room_for() {
 }
 
 #[test]
-fn who_waits_for_a_batch_that_is_gone_already_has_it_synced() {
+fn a_submitted_batch_can_be_synced_on_request() {
     let mut journal = journal();
     write(&mut journal);
     assert!(!submitted(&mut journal)[0].urgent);
-    journal.hurry();
+    journal.request_sync();
     let batches = submitted(&mut journal);
     assert!(batches[0].urgent && batches[0].operations.is_empty());
-    journal.hurry();
+    journal.request_sync();
     assert!(submitted(&mut journal).is_empty(), "once is enough");
     journal.durable(Sequence(2));
-    journal.hurry();
+    journal.request_sync();
     assert!(submitted(&mut journal).is_empty(), "nothing is waited for");
 }
 
 #[test]
-fn a_store_that_syncs_rarely_is_told_to_before_nothing_more_can_be_written_down() {
+fn a_sync_is_requested_before_the_journal_fills() {
     let mut journal = journal();
     let mut urgent = 0;
     for _ in 0..SUBMITTED_MAX - 1 {

@@ -10,23 +10,22 @@ use crate::limits::PACKETS_BYTES_MAX;
 /// The batch of one client's consecutive publishes that is being collected.
 #[derive(Debug, Default)]
 pub(super) struct OpenBatch {
-    /// Whose packets are being collected.
+    /// The origin of the open batch.
     sender: Option<BatchOrigin>,
-    /// The shards that something is collected for.
+    /// The shards with an open batch.
     targets: ShardSet,
-    /// Where those on this topic go, and nowhere else; `None`: that is not known.
+    /// The only destination of `topic`, if known.
     to: Option<ShardId>,
-    /// The first byte of each.
+    /// The first byte that all packets of the run share.
     first: u8,
     topic: Vec<u8>,
-    /// On what the client's right to each rests.
+    /// Why the publishes of the run are authorized.
     basis: DecisionReason,
 }
 
 impl Rings {
-    /// Puts a simple publish with others that go to the same shards, to each of which
-    /// [`Self::has_room`] has promised a slot; their number. [`Self::send_packets`] must follow before
-    /// anything else is pushed.
+    /// Adds a simple publish to the batch of each shard, and returns the number of shards.
+    /// [`Self::has_room`] must hold for each. Call [`Self::send_packets`] before any other push.
     #[inline]
     pub(crate) fn collect(
         &mut self,
@@ -39,24 +38,24 @@ impl Rings {
         let mut count = 0;
         for to in shards {
             count += 1;
-            let link = &mut self.peers[to.index()];
-            let bytes = link.packets.len() + packet.len();
-            if bytes > PACKETS_BYTES_MAX && !link.packets.is_empty() {
-                link.send_packets(to, sender, out);
+            let ring = &mut self.peers[to.index()];
+            let bytes = ring.packets.len() + packet.len();
+            if bytes > PACKETS_BYTES_MAX && !ring.packets.is_empty() {
+                ring.send_packets(to, sender, out);
             }
-            if link.packets.is_empty() {
+            if ring.packets.is_empty() {
                 self.take_slot(to);
                 self.run.targets.insert(to);
             }
-            let link = &mut self.peers[to.index()];
-            link.packets.push(packet);
-            link.firsts |= packet.first().copied().unwrap_or(0);
+            let ring = &mut self.peers[to.index()];
+            ring.packets.push(packet);
+            ring.first_bytes |= packet.first().copied().unwrap_or(0);
         }
         count
     }
 
-    /// The same for all of `shards` but `here`. If there is one, what follows on the topic of the `run` goes there too, with
-    /// a right that rests on the same.
+    /// Like [`Self::collect`] for all `shards` except `here`. With a single destination, starts a
+    /// run: following packets on that topic reuse the route and the ACL decision.
     #[inline(never)]
     pub(crate) fn collect_all(
         &mut self,
@@ -76,7 +75,7 @@ impl Rings {
         count
     }
 
-    /// What was just collected went to `to` only, and so does what follows on the same topic until [`Self::send_packets`].
+    /// Starts a run: packets on `topic` go only to `to` until [`Self::send_packets`].
     fn begin_run(&mut self, to: ShardId, packet: &[u8], topic: &[u8], basis: DecisionReason) {
         let Some(first) = packet.first() else { return };
         (self.run.to, self.run.first, self.run.basis) = (Some(to), *first, basis);
@@ -90,7 +89,7 @@ impl Rings {
         self.run.to.is_some()
     }
 
-    /// Who publishes what begins so, and where it goes, if there is a run that it may belong to.
+    /// The origin and destination of the run, if the first byte of `input` matches it.
     pub(crate) fn run(&self, input: &[u8]) -> Option<(BatchOrigin, ShardId)> {
         let to = self.run.to?;
         let sender = self
@@ -100,13 +99,13 @@ impl Rings {
         Some((sender, to))
     }
 
-    /// On what the client's right to each of the run rests.
+    /// Why the publishes of the run are authorized.
     #[inline]
     pub(crate) const fn basis(&self) -> DecisionReason {
         self.run.basis
     }
 
-    /// How many bytes of packets on the topic belong to the run and go in the same entry.
+    /// The bytes left in the run's entry, or 0 if `topic` is not the run's topic.
     #[inline]
     pub(crate) fn room_in_run(&self, to: ShardId, topic: &[u8]) -> usize {
         let packets = &self.peers[to.index()].packets;
@@ -116,27 +115,27 @@ impl Rings {
         PACKETS_BYTES_MAX.saturating_sub(packets.len())
     }
 
-    /// Puts packets to the others of the run, in which there is [room](Self::room_in_run) for them.
+    /// Appends packets to the run, which must have [room](Self::room_in_run) for them.
     #[inline]
     pub(crate) fn prolong(&mut self, to: ShardId, packets: &[u8]) {
-        let link = &mut self.peers[to.index()];
-        link.packets.push(packets);
-        // The entry may be another than that of the first.
-        link.firsts |= self.run.first;
+        let ring = &mut self.peers[to.index()];
+        ring.packets.push(packets);
+        // The run may have begun in an earlier entry.
+        ring.first_bytes |= self.run.first;
     }
 
-    /// What was just collected for these shards may have no subscriber.
+    /// Marks the open batches of these shards as possibly having no subscriber.
     pub(crate) fn mark_guess(&mut self, shards: &ShardSet) {
         for to in shards.iter() {
             self.peers[to.index()].has_guess = true;
         }
     }
 
-    /// Somebody waits for the publishes that were collected for a shard or node; the number of the entry in which they go.
+    /// Marks the open batch for a shard or node as awaited. Returns its entry's sequence number.
     pub(crate) fn await_collected(&mut self, to: ShardId) -> u64 {
-        let link = &mut self.peers[to.index()];
-        link.is_awaited = true;
-        link.pushed + 1
+        let ring = &mut self.peers[to.index()];
+        ring.is_awaited = true;
+        ring.pushed + 1
     }
 
     /// Pushes the simple publishes that were collected.
@@ -161,11 +160,11 @@ impl Rings {
 
 impl Ring {
     fn send_packets(&mut self, to: ShardId, sender: BatchOrigin, out: &mut Outputs) {
-        let bits = (core::mem::take(&mut self.firsts) & QOS_BITS) >> 1;
+        let bits = (core::mem::take(&mut self.first_bytes) & QOS_BITS) >> 1;
         let packets = Box::new(PublishBatch {
             publisher: sender.publisher,
             received_at: sender.now,
-            is_far: sender.is_far,
+            is_remote: sender.is_remote,
             version: sender.version,
             qos_max: Qos::from_bits(bits).unwrap_or(Qos::ExactlyOnce),
             is_awaited: core::mem::take(&mut self.is_awaited),

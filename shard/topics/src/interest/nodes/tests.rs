@@ -1,4 +1,4 @@
-//! Nodes that tell each other what they want, and the routes that follow.
+//! Tests of the interest exchange and the resulting routes.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl Node {
         }
     }
 
-    /// Those who own or hold a filter.
+    /// The shards that hold a filter.
     fn owners(&mut self, filter: &str) -> impl Iterator<Item = &mut Interest> {
         let filter = FilterRef::new(filter).expect("valid");
         let owner = filter_key(filter, SEED).owner(self.shards.len());
@@ -60,8 +60,8 @@ impl Node {
     }
 }
 
-/// Tells every shard of `to` all that the shards of `from` want.
-fn tell_all(from: &Node, to: &mut Node) {
+/// Sends all interest of `from` to every shard of `to`.
+fn announce_all(from: &Node, to: &mut Node) {
     let receivers = to.shards.len();
     for receiver in &mut to.shards {
         receiver.open_peer(PEER, from.shards.len());
@@ -71,7 +71,7 @@ fn tell_all(from: &Node, to: &mut Node) {
                 owner.is_none_or(|owner| owner == receiver.shard())
             };
             let (mut announcer, mut filters) = (Announcer::default(), Gathering::new(u64::MAX));
-            let mut next = Some(Place::FIRST);
+            let mut next = Some(ScanPosition::FIRST);
             while let Some(place) = next {
                 next = sender.walk(place, |key, wish| {
                     if is_theirs(key) {
@@ -84,7 +84,7 @@ fn tell_all(from: &Node, to: &mut Node) {
                 parts: filters.parts(u64::MAX),
                 ..announcer.summary()
             };
-            assert!(!receiver.hear_repair(PEER, sender.shard(), &repair));
+            assert!(!receiver.apply_repair(PEER, sender.shard(), &repair));
         }
     }
 }
@@ -98,7 +98,7 @@ fn a_node_is_in_the_route_of_what_its_sessions_want() {
         }
         from.subscribe("gone");
         from.unsubscribe("gone");
-        tell_all(&from, &mut to);
+        announce_all(&from, &mut to);
         let node = node_shard(PEER, here.into());
         for topic in ["a/b", "c/x/d", "e/f", "e/f/1/2", "x/g"] {
             let route = to.route(topic);
@@ -122,7 +122,7 @@ fn a_node_is_named_for_the_very_filters_that_it_wants() {
     for owner in from.owners("s/t") {
         owner.join(group, shared, ShardId(0), Presence::Online);
     }
-    tell_all(&from, &mut to);
+    announce_all(&from, &mut to);
     for (text, is_wanted) in [
         ("a/b", true),
         ("c/+/d", true),
@@ -135,15 +135,15 @@ fn a_node_is_named_for_the_very_filters_that_it_wants() {
         ("a", false),
     ] {
         let target = FilterTarget::parse(text).expect("valid");
-        let shards = to.shards.iter().map(|shard| shard.far_wanting(target));
+        let shards = to.shards.iter().map(|shard| shard.interested_peers(target));
         let peers: Vec<_> = shards.flat_map(PeerSet::iter).collect();
         assert_eq!(peers.contains(&PEER), is_wanted, "{text}: {peers:?}");
-        assert!(from.shards[0].far_wanting(target).is_empty());
+        assert!(from.shards[0].interested_peers(target).is_empty());
     }
 }
 
 #[test]
-fn what_changes_is_noted_once_for_each_filter() {
+fn a_change_is_announced_once_per_filter() {
     let mut node = Node::new(1);
     node.subscribe("before");
     node.shards[0].open_peer(PEER, 1);
@@ -172,7 +172,7 @@ fn a_shared_subscription_has_members_on_several_nodes() {
             }
         }
     }
-    tell_all(&from, &mut to);
+    announce_all(&from, &mut to);
     let route = to.route("s/1");
     assert_eq!(route.groups.len(), 2, "each group once: {route:?}");
     for group in route.groups.iter() {
@@ -186,21 +186,21 @@ fn a_change_on_another_node_makes_routes_stale() {
     let mut node = Node::new(2);
     for shard in &mut node.shards {
         shard.open_peer(PEER, 1);
-        shard.hear_repair(PEER, ShardId(0), &Announcer::default().summary());
+        shard.apply_repair(PEER, ShardId(0), &Announcer::default().summary());
     }
     let topic = TopicKey::new(TopicRef::new("a/b").expect("valid"), SEED);
     let owner = topic.owner(2).index();
     let before = node.epochs.load(topic.bucket());
     let mut announcer = Announcer::default();
-    announcer.change(true, Wish::Exact(kept(topic.hash())));
+    announcer.change(true, Wish::Exact(truncate_hash(topic.hash())));
     let delta = announcer.flush().expect("something changed");
-    assert!(!node.shards[owner].hear_delta(PEER, ShardId(0), &delta));
+    assert!(!node.shards[owner].apply_delta(PEER, ShardId(0), &delta));
     assert_ne!(node.epochs.load(topic.bucket()), before);
     assert!(node.route("a/b").shards.contains(node_shard(PEER, 2)));
 }
 
 #[test]
-fn a_node_tells_how_many_members_it_has_and_what_changes() {
+fn a_node_announces_its_member_counts() {
     let group = ShareGroup::new("g").expect("valid");
     for filter in ["s/t", "+/t"] {
         let (mut from, mut to) = (Node::new(1), Node::new(1));
@@ -208,7 +208,7 @@ fn a_node_tells_how_many_members_it_has_and_what_changes() {
         for _ in 0..3 {
             from.shards[0].join(group, parsed, ShardId(0), Presence::Online);
         }
-        tell_all(&from, &mut to);
+        announce_all(&from, &mut to);
         let members = |to: &Node| {
             let route = to.route("s/t");
             let shards = route.groups.iter().flat_map(|group| &group.shards);
@@ -227,7 +227,7 @@ fn a_node_tells_how_many_members_it_has_and_what_changes() {
                 version: version.unwrap_or_default() + 1,
                 changes: changes.collect(),
             };
-            assert!(!to.shards[0].hear_delta(PEER, ShardId(0), &delta));
+            assert!(!to.shards[0].apply_delta(PEER, ShardId(0), &delta));
             assert_eq!(members(&to), [expected], "{filter}");
         }
     }

@@ -1,43 +1,42 @@
-//! What the sessions of other nodes want, of the topics that this shard owns.
+//! The interest of other nodes in the topics that this shard owns.
 
 use cluster_link::interest::{Group, RemoteInterest, Scope, Wanted};
 use cluster_link::{Peer, PeerSet};
 use wire_message::{Seed, ShardId};
 
-use super::nodes::WishChange;
+use super::nodes::InterestChange;
 use crate::index::group_hash;
 use crate::{DepthSet, GroupRoute, GroupShard, Route, TopicKey};
 
-/// Bits that tell filters and nodes apart. With 100 million filters on 20 nodes, one of 1,700 other topics is sent to each
-/// of them in vain.
+/// Fingerprint bits for filters and nodes. With 100 million filters on 20 nodes, the false positive
+/// rate per node is 1 in 1,700.
 const PRECISION: u32 = 38;
 
-/// The number under which routes name another node: behind the `shards` of this process. To those who publish,
-/// a node is one more shard.
+/// The pseudo shard ID of another node in routes, numbered after the local `shards`.
 ///
 /// # Panics
 ///
-/// If shards and nodes together are more than there are numbers.
+/// If shards and nodes together exceed the ID range.
 #[must_use]
 pub fn node_shard(peer: Peer, shards: usize) -> ShardId {
     let number = u8::try_from(shards + usize::from(peer.0));
     ShardId(number.expect("nodes are numbered as far as there is room behind the shards"))
 }
 
-/// The interest of other nodes, and what they are still to be told of this one's.
+/// The interest of other nodes, and local changes not yet announced to them.
 #[derive(Debug)]
-pub(super) struct Far {
-    pub(super) remote: RemoteInterest,
+pub(super) struct RemoteNodes {
+    pub(super) filters: RemoteInterest,
     shards: usize,
     seed: Seed,
-    /// Depths at which filters of other nodes have their keys; some of those filters may have gone.
+    /// The key depths of remote filters, possibly including removed ones.
     pub(super) depths: DepthSet,
-    /// Whether anybody is to be told.
-    pub(super) is_watched: bool,
-    pub(super) changes: Vec<WishChange>,
+    /// Whether changes must be announced to other nodes.
+    pub(super) is_announcing: bool,
+    pub(super) changes: Vec<InterestChange>,
 }
 
-impl Far {
+impl RemoteNodes {
     pub(super) fn new(shard: ShardId, seed: Seed, shards: usize) -> Self {
         let scope = Scope {
             shard,
@@ -45,11 +44,11 @@ impl Far {
             precision: PRECISION,
         };
         Self {
-            remote: RemoteInterest::new(scope),
+            filters: RemoteInterest::new(scope),
             shards,
             seed,
             depths: DepthSet::default(),
-            is_watched: false,
+            is_announcing: false,
             changes: Vec::new(),
         }
     }
@@ -59,7 +58,7 @@ impl Far {
         let wanted = self.wanted(key);
         for shard in self.shards_of(wanted.peers) {
             route.shards.insert(shard);
-            // Whether their sessions outlive their connections is known to them only.
+            // Only the node knows whether its sessions are persistent, so assume that they are.
             route.persistent.insert(shard);
         }
         for group in wanted.groups.iter().filter(|group| !is_everywhere(group)) {
@@ -69,7 +68,7 @@ impl Far {
 
     /// Adds the shared subscriptions of other nodes that every shard holds.
     pub(super) fn everywhere(&self, key: TopicKey<'_>, route: &mut Route) {
-        if !self.remote.has_everywhere() {
+        if !self.filters.has_everywhere() {
             return;
         }
         let wanted = self.wanted(key);
@@ -80,9 +79,9 @@ impl Far {
 
     fn wanted(&self, key: TopicKey<'_>) -> Wanted {
         let mut wanted = Wanted::default();
-        // What a broker tells about itself stays with those who are connected to it.
+        // `$SYS` topics are local to each node.
         if !key.topic().as_str().starts_with("$SYS/") {
-            self.remote.lookup(key.topic(), key.hash(), &mut wanted);
+            self.filters.lookup(key.topic(), key.hash(), &mut wanted);
         }
         wanted
     }
@@ -91,9 +90,9 @@ impl Far {
         peers.iter().map(|peer| node_shard(peer, self.shards))
     }
 
-    /// A node of an earlier version counts as one member that is there.
+    /// A node that runs an earlier version counts as one online member.
     fn add_group(&self, group: &Group, route: &mut Route) {
-        let members = self.remote.members(group);
+        let members = self.filters.members(group);
         let members = members.map(|(peer, members)| GroupShard {
             shard: node_shard(peer, self.shards),
             online: members.online,
