@@ -64,7 +64,7 @@ impl Clients {
     }
 
     /// The principal of a connecting client.
-    pub(crate) fn new_owned_principal(
+    pub(crate) fn new_principal(
         &self,
         key: ConnectionKey,
         connect: &Connect<'_>,
