@@ -27,7 +27,7 @@ impl Engine {
             ControlInput::Authenticated {
                 connection,
                 verdict,
-            } => self.authenticated_as(connection, verdict, out),
+            } => self.handle_authentication_reply(connection, verdict, out),
             ControlInput::Challenge {
                 connection,
                 data,
@@ -50,7 +50,9 @@ impl Engine {
                 occasion,
                 verdicts,
                 lasts,
-            } => self.authorized((connection, occasion), verdicts, now + lasts, out),
+            } => {
+                self.handle_authorization_reply((connection, occasion), verdicts, now + lasts, out);
+            }
             ControlInput::Hooked {
                 connection,
                 verdict,
@@ -69,7 +71,7 @@ impl Engine {
             }
             ControlInput::MemoryPressure(pressure) => self.clients.set_pressure(pressure),
             ControlInput::Publish(message) => {
-                // Whoever made it has another clock.
+                // The control plane's timestamp is from a different clock.
                 let message = MessageRef {
                     received_at: now,
                     ..Message::as_ref(&message)
@@ -97,7 +99,7 @@ impl Engine {
         });
     }
 
-    fn authenticated_as(
+    fn handle_authentication_reply(
         &mut self,
         key: ConnectionKey,
         verdict: Result<Grant, ReasonCode>,
@@ -118,8 +120,9 @@ impl Engine {
         self.resume(key, Wait::Authenticated, out);
     }
 
-    /// Hears what a client may do, or keep of the session that it comes back to.
-    fn authorized(
+    /// Stores the external authorizer's reply for a packet or a session resume, and resumes the
+    /// connection.
+    fn handle_authorization_reply(
         &mut self,
         (key, occasion): (ConnectionKey, AclTrigger),
         verdicts: Vec<Permission>,
@@ -149,7 +152,7 @@ impl Engine {
         congestion.count(patience, self.clients.now)
     }
 
-    /// What there is on this shard now.
+    /// The current values of this shard's gauges.
     #[must_use]
     pub fn gauges(&self) -> Gauges {
         Gauges {

@@ -22,10 +22,10 @@ type Notice = (&'static str, String);
 impl Engine {
     /// Whether rules want an event, and whether it goes below `$SYS`; `None` if neither is so.
     #[inline]
-    fn audience(&self, kind: EventKind, is_enabled: bool) -> Option<(bool, bool)> {
+    fn event_targets(&self, kind: EventKind, is_enabled: bool) -> Option<(bool, bool)> {
         let audience = (
             self.clients.rules.wants(kind),
-            is_enabled && self.has_listeners(),
+            is_enabled && self.has_system_subscribers(),
         );
         (audience.0 || audience.1).then_some(audience)
     }
@@ -37,7 +37,8 @@ impl Engine {
         terms: &Negotiated<'_>,
     ) {
         let is_enabled = self.clients.settings.events.connected;
-        let Some((to_rules, to_system)) = self.audience(EventKind::Connected, is_enabled) else {
+        let Some((to_rules, to_system)) = self.event_targets(EventKind::Connected, is_enabled)
+        else {
             return;
         };
         let (now_s, clients) = (self.unix_s(), &mut self.clients);
@@ -73,7 +74,8 @@ impl Engine {
     ) {
         self.clients.rules.take_subscribe_properties(key);
         let is_enabled = self.clients.settings.events.disconnected;
-        let Some((to_rules, to_system)) = self.audience(EventKind::Disconnected, is_enabled) else {
+        let Some((to_rules, to_system)) = self.event_targets(EventKind::Disconnected, is_enabled)
+        else {
             return;
         };
         let (now_s, clients) = (self.unix_s(), &mut self.clients);
@@ -96,14 +98,14 @@ impl Engine {
         self.notify(key, notice);
     }
 
-    /// Tells where a client is now, and where it was.
+    /// Publishes the `$SYS` event for a change of a client's address.
     pub(super) fn notify_moved(
         &mut self,
         key: SessionKey,
         connection: ConnectionKey,
         before: SocketAddr,
     ) {
-        if !self.clients.settings.events.moved || !self.has_listeners() {
+        if !self.clients.settings.events.moved || !self.has_system_subscribers() {
             return;
         }
         let clients = &self.clients;
@@ -126,7 +128,7 @@ impl Engine {
         properties: &[(&str, &str)],
     ) {
         let is_enabled = self.clients.settings.events.subscribed;
-        if let Some(audience) = self.audience(EventKind::Subscribed, is_enabled) {
+        if let Some(audience) = self.event_targets(EventKind::Subscribed, is_enabled) {
             let properties = SubscribeProperties {
                 subscription_id: subscription.identifier.map(Into::into),
                 user_properties: UserProperties::new(properties),
@@ -148,7 +150,7 @@ impl Engine {
         (topic, properties): (FilterTarget<'_>, UserProperties<'_>),
     ) {
         let is_enabled = self.clients.settings.events.unsubscribed;
-        if let Some(audience) = self.audience(EventKind::Unsubscribed, is_enabled) {
+        if let Some(audience) = self.event_targets(EventKind::Unsubscribed, is_enabled) {
             let qos = self.router.subscription(id, key).unwrap_or_default().qos;
             let event = Event::Unsubscribed {
                 client: &Client::default(),
@@ -182,19 +184,19 @@ impl Engine {
         self.notify(key, to_system.then(|| notice(&event, now_s)).flatten());
     }
 
-    /// Whether anybody wants to know. Most brokers have no such client, and most of these messages a
-    /// topic of their own, whose route is found for nothing.
-    fn has_listeners(&self) -> bool {
+    /// Whether `$SYS` has subscribers. Usually it has none, and each event would cost a route
+    /// lookup for a unique topic.
+    fn has_system_subscribers(&self) -> bool {
         self.info.epochs.has_system()
     }
 
-    /// Tells the other shards whether sessions of this one want to know.
+    /// Shares this shard's number of `$SYS` subscriptions with the other shards.
     pub(super) fn notify_system(&self) {
         let count = self.router.counts().system;
         self.info.epochs.set_system(self.info.shard, count);
     }
 
-    /// Publishes an event, if the client's id can stand in a topic.
+    /// Publishes a `$SYS` event, unless the client ID is invalid in a topic.
     fn notify(&mut self, key: SessionKey, notice: Option<Notice>) {
         let (Some((event, fields)), Some(session)) = (notice, self.clients.sessions.get(key))
         else {
@@ -218,7 +220,7 @@ impl Engine {
     }
 }
 
-/// What `$SYS` says about an event.
+/// Formats an event for `$SYS`.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others are for rules only"
@@ -276,13 +278,12 @@ fn who(connection: &shard_rules::Connection<'_>) -> String {
     fields
 }
 
-/// Whether what the broker tells about itself can match the filter: wildcards in the first level pass
-/// it by, \[v5 4.7.2-1\].
+/// Whether a filter can match `$SYS` topics. A leading wildcard does not, \[v5 4.7.2-1\].
 pub(crate) fn is_system(filter: FilterRef<'_>) -> bool {
     filter.as_str().starts_with("$SYS/")
 }
 
-/// A message of the broker's own: quality of service 0, not retained.
+/// Builds a non-retained QoS 0 message from the broker.
 fn broker_message(topic: TopicRef<'_>, payload: &[u8], now: wire_message::Instant) -> Message {
     let message = MessageRef {
         topic,

@@ -1,4 +1,4 @@
-//! Bytes from a connection: packets are found, decoded and given to the code for their type.
+//! Framing, decoding and dispatching the packets of a connection.
 
 use wire_message::Instant;
 use wire_mqtt::{
@@ -14,7 +14,7 @@ use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_PER_TURN_MAX, SHORT_PACKET_BYTES_MAX};
 use crate::routing::index;
 
-/// What became of a packet.
+/// The outcome of handling a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// It is applied.
@@ -28,8 +28,8 @@ pub(crate) enum Step {
 }
 
 impl Engine {
-    /// Takes packets from the front of `bytes`: what the driver has of the connection, from the
-    /// first byte that was not consumed before.
+    /// Handles packets from the front of `bytes`, which must start at the connection's first
+    /// unconsumed byte.
     pub fn received(
         &mut self,
         key: ConnectionKey,
@@ -39,7 +39,8 @@ impl Engine {
     ) -> Received {
         self.clients.now = now;
         if self.stopping != Stopping::No && self.is_connected(key) {
-            // It would be cut off from its answer, and come again.
+            // The shutdown could cut off the acknowledgement, and the client would send a
+            // duplicate.
             let next = Next::Paused;
             return Received { consumed: 0, next };
         }
@@ -68,7 +69,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Received {
         let mut consumed = 0;
-        // Several may be taken together, and all that are taken are counted.
+        // Use the packet counter, because a fast path may consume several packets at once.
         let enough = self.clients.counters.packets_received + PACKETS_PER_TURN_MAX as u64;
         while self.clients.counters.packets_received < enough {
             let rest = &bytes[consumed..];
@@ -93,7 +94,7 @@ impl Engine {
             if rest.is_empty() {
                 return stop(Next::More { wanted: 2 });
             }
-            match self.first_of(key, rest, connected, now, out) {
+            match self.receive_packet(key, rest, connected, now, out) {
                 Ok(size) => consumed += size,
                 Err(next) => return stop(next),
             }
@@ -107,7 +108,7 @@ impl Engine {
     }
 
     /// Applies the packet at the start of `rest` and gives its size, or what the driver does next.
-    fn first_of(
+    fn receive_packet(
         &mut self,
         key: ConnectionKey,
         rest: &[u8],
@@ -115,7 +116,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<usize, Next> {
-        // Whoever speaks something else is not waited for.
+        // Close on the first byte of another protocol, without waiting for a whole packet.
         let is_expected = |first: &u8| self.is_expected(key, *first);
         if !connected && !rest.first().is_none_or(is_expected) {
             self.close(key, now, out);
@@ -147,7 +148,7 @@ impl Engine {
                 return Err(Next::More { wanted });
             }
             Err(error) => {
-                self.malformed(key, rest, error, now, out);
+                self.handle_malformed(key, rest, error, now, out);
                 return Err(Next::Gone);
             }
         };
@@ -159,7 +160,7 @@ impl Engine {
         {
             return Err(Next::Paused);
         }
-        let step = self.packet(key, &rest[..size], now, out);
+        let step = self.handle_packet(key, &rest[..size], now, out);
         if step == Step::Parked && !following.is_empty() {
             self.prefetch_routes(key, following, out);
         }
@@ -182,8 +183,8 @@ impl Engine {
         }
     }
 
-    /// One whole packet.
-    fn packet(
+    /// Decodes and handles one complete packet.
+    fn handle_packet(
         &mut self,
         key: ConnectionKey,
         bytes: &[u8],
@@ -194,7 +195,7 @@ impl Engine {
             return Step::Gone;
         };
         let (version, connected) = (connection.version, connection.session.is_some());
-        if connected && (!self.may_answer(key) || !self.pay(key, bytes, now)) {
+        if connected && (!self.has_reply_room(key) || !self.charge_rate_limits(key, bytes, now)) {
             return Step::Parked;
         }
         if connected && let Some(step) = self.waits_for_store(key, now, out) {
@@ -204,23 +205,23 @@ impl Engine {
         let step = if is_publish && connected {
             match Publish::decode(bytes, version, Side::Server) {
                 Ok(publish) => self.handle_publish(key, &publish, now, out),
-                Err(error) => self.malformed(key, bytes, error, now, out),
+                Err(error) => self.handle_malformed(key, bytes, error, now, out),
             }
         } else {
             match Packet::decode(bytes, version, Side::Server) {
                 Ok(packet) if connected => self.connected_packet(key, &packet, now, out),
                 Ok(packet) => self.first_packet(key, &packet, bytes, now, out),
-                Err(error) => self.malformed(key, bytes, error, now, out),
+                Err(error) => self.handle_malformed(key, bytes, error, now, out),
             }
         };
         if matches!(step, Step::Done | Step::Last) {
-            self.consumed(key, index(bytes.len()), is_publish, now);
+            self.mark_consumed(key, index(bytes.len()), is_publish, now);
         }
         step
     }
 
-    /// Counts an applied packet; what it had been granted is used up.
-    fn consumed(&mut self, key: ConnectionKey, bytes: u32, is_publish: bool, now: Instant) {
+    /// Counts an applied packet and clears its pending state.
+    fn mark_consumed(&mut self, key: ConnectionKey, bytes: u32, is_publish: bool, now: Instant) {
         self.clients.counters.bytes_received += u64::from(bytes);
         self.clients.counters.packets_received += 1;
         if let Some(connection) = self.clients.connections.get_mut(key) {
@@ -247,7 +248,7 @@ impl Engine {
             return self.close(key, now, out);
         };
         let method = connect.properties.authentication_method;
-        if method.is_some() && self.asks_for_more(key, method, bytes, out) {
+        if method.is_some() && self.challenge_connect(key, method, bytes, out) {
             return Step::Done;
         }
         self.handle_connect(key, connect, now, out)
@@ -293,7 +294,7 @@ impl Engine {
     /// # Specification
     ///
     /// MQTT 5.0 section 4.13.1, \[v5 4.13.1-1\]; \[v311 4.8.0-1\], \[v311 3.1.4-1\].
-    fn malformed(
+    fn handle_malformed(
         &mut self,
         key: ConnectionKey,
         bytes: &[u8],
@@ -307,7 +308,7 @@ impl Engine {
         };
         if connection.session.is_some() {
             let (why, reason) = (error.to_string(), error.reason_code());
-            // What may be wrong with a CONNECT, which must not come again, can't all be told in DISCONNECT.
+            // A malformed second CONNECT can yield a reason code that is invalid in DISCONNECT.
             let reason = if reason.fits(PacketType::Disconnect, Side::Client) {
                 reason
             } else {
@@ -318,7 +319,7 @@ impl Engine {
         self.refuse_malformed_connect(key, connect_version(bytes), error, now, out)
     }
 
-    /// Whether the client speaks 5.0, and so can be told reasons.
+    /// Whether the client uses MQTT 5.0, and so receives reason codes.
     pub(super) fn is_v5(&self, key: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(key);
         connection.is_some_and(|c| c.version == Version::V5)

@@ -8,15 +8,17 @@ use crate::interface::{Outputs, Publish, PublishBatch, RingMessage, RingReply};
 use crate::routing::{EntryRest, Written};
 
 impl Engine {
-    /// Whether the ring from a shard has had its share of this turn. Its next entry should wait until [`Self::handle_timeout`] has
-    /// changed that; otherwise it costs the rest of the one before it too.
+    /// Whether the ring from a shard has spent its budget for this turn.
+    ///
+    /// The driver should hold its next entry until [`Self::handle_timeout`] clears this. Otherwise
+    /// that call also has to finish the deferred entry.
     #[must_use]
     #[inline]
     pub fn defers_entries(&self, from: ShardId) -> bool {
         self.budget.has_entry_of(from)
     }
 
-    /// Gives each ring that has yielded one more share.
+    /// Continues each deferred entry for one more budget.
     pub(super) fn continue_entries(&mut self, now: Instant, out: &mut Outputs) {
         for _ in 0..self.budget.deferred_entries() {
             match self.budget.take_entry() {
@@ -38,9 +40,9 @@ impl Engine {
         }
     }
 
-    // It is large, and would cost all inputs a frame as large as its own.
+    // Inlining would impose this large stack frame on all inputs.
     #[inline(never)]
-    pub(super) fn handle_entry(
+    pub(super) fn handle_ring_message(
         &mut self,
         from: ShardId,
         entry: RingMessage,
@@ -68,9 +70,9 @@ impl Engine {
                 Self::answer(from, RingReply::Known(id), out);
             }
             RingMessage::InterestRemove(interested) => self.remove_interest(&interested, from),
-            RingMessage::Kept(_) => unreachable!("it goes to another node"),
+            RingMessage::Kept(_) => unreachable!("spooled frames go only to other nodes"),
             RingMessage::Letter(post) => self.handle_rpc(post.address, post.letter, now, out),
-            RingMessage::NodeBack(peer) => self.compare_replicas_anew(peer),
+            RingMessage::NodeBack(peer) => self.restart_replica_repair(peer),
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => self.change_presence(&interested, from),
             RingMessage::Packets(packets) => self.batch_forwarded(from, packets, 0, now, out),
@@ -117,7 +119,7 @@ impl Engine {
             self.clients.counters.messages_dropped_no_subscribers += unwanted;
         }
         if !packets.is_far {
-            self.crossed(packets.received_at, sent, now);
+            self.record_ring_latency(packets.received_at, sent, now);
         }
         if self.budget.is_spent() {
             self.budget
@@ -145,18 +147,18 @@ impl Engine {
                 let rest = publishes.collect::<Vec<_>>().into_iter();
                 self.budget
                     .defer_entry(from, EntryRest::Publishes(rest, written));
-                return self.crossed(received_at, sent, now);
+                return self.record_ring_latency(received_at, sent, now);
             }
         }
-        // Only now: the entry is durable when all that it had written is.
+        // Recorded last: the entry is durable only once all its writes are.
         if written.is_stored {
             self.clients.store.note_written(from, written.is_urgent);
         }
-        self.crossed(received_at, sent, now);
+        self.record_ring_latency(received_at, sent, now);
     }
 
-    /// Counts how long messages took from another shard to here; `sent` is how many had been sent to clients before.
-    fn crossed(&mut self, received_at: Instant, sent: u64, now: Instant) {
+    /// Records the cross-shard latency. `sent` is the counter of sent messages before the delivery.
+    fn record_ring_latency(&mut self, received_at: Instant, sent: u64, now: Instant) {
         let receivers = self.clients.counters.messages_sent - sent;
         let took = now.since(received_at);
         self.clients.latencies.crossed(took, receivers);

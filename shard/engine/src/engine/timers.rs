@@ -29,9 +29,9 @@ impl Engine {
                 TimerId::Connection(key) => self.connection_timer(key, now, out),
                 TimerId::Denials => self.clients.report_omitted(out),
                 TimerId::Delayed => self.publish_delayed(now),
-                TimerId::Dismiss => self.dismiss_more(now, out),
+                TimerId::Dismiss => self.continue_listener_drain(now, out),
                 TimerId::GroupBacklog => self.group_backlog_timer(now, out),
-                TimerId::Item(key) => self.ask_receipts(key),
+                TimerId::Item(key) => self.read_dedup_records(key),
                 TimerId::ItemRetry(key) => self.internal.make_ready(key),
                 TimerId::Memory => self.shed_large_sessions(now, out),
                 TimerId::Retained => self.sweep_retained(now),
@@ -39,7 +39,7 @@ impl Engine {
                 TimerId::Session(key) => self.session_timer(key, now, out),
                 TimerId::Stop => self.stop_timer(now, out),
                 TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
-                TimerId::ExternalRecheck => self.ask_again(now, out),
+                TimerId::ExternalRecheck => self.external_recheck_timer(now, out),
             }
         }
         self.settle(now, out);
@@ -75,7 +75,7 @@ impl Engine {
             return;
         };
         if now < connection.armed {
-            // An entry that an earlier one has replaced.
+            // Stale timer entry.
             return;
         }
         connection.armed = UNARMED;
@@ -117,15 +117,15 @@ impl Engine {
             Some((_, Overdue::Grant)) => {
                 self.clients.counters.client_grant_expired += 1;
                 let session = self.clients.session_of(key).map(|(session, _)| session);
-                let asker = |clients: &Clients| clients.asker(session?);
+                let principal = |clients: &Clients| clients.asker(session?);
                 let why = (DenyReason::Expiry, ReasonCode::MaximumConnectTime);
                 self.clients
-                    .report_denial(asker, DeniedAction::Stay, why, out);
+                    .report_denial(principal, DeniedAction::Stay, why, out);
                 self.disconnect(key, ReasonCode::MaximumConnectTime, now, out);
             }
             Some((_, Overdue::Rate)) => self.clients.arm_connection(key, now),
             Some((_, Overdue::Disk)) if self.clients.refuse_ack_queue(key, out) => {
-                self.read_on(key, out);
+                self.resume_after_acks(key, out);
                 self.clients.arm_connection(key, now);
             }
             Some((_, Overdue::Disk)) => {
@@ -150,14 +150,14 @@ impl Engine {
                 return Some((until, Overdue::Load));
             }
             let due = connection.accepted_at + settings.zone(connection.zone).connect_timeout;
-            // Who has sent a CONNECT and waits for what the broker says to it is not late.
+            // The connect timeout does not apply while CONNECT is parked.
             return Some(if connection.is_waiting() {
-                (due.max(now + HELD_CHECK), Overdue::Rate)
+                (due.max(now + PARKED_CHECK_INTERVAL), Overdue::Rate)
             } else {
                 (due, Overdue::Connect)
             });
         }
-        // Silence is not the client's while it is not read.
+        // Keep-alive is suspended while the connection is parked.
         let silent = connection.keep_alive.due(now);
         let silent = silent.filter(|_| !connection.is_waiting());
         let waiting = connection.keep_alive.due(now);
@@ -165,7 +165,7 @@ impl Engine {
         let stall_max = settings.zone(connection.zone).connect_timeout;
         let packet = connection.keep_alive.stalled_at(stall_max, now);
         let packet = packet.filter(|_| !connection.is_waiting());
-        let again = waiting.map(|due| due.max(now + HELD_CHECK));
+        let again = waiting.map(|due| due.max(now + PARKED_CHECK_INTERVAL));
         let rate = match connection.waiting() {
             Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
             _ => None,
@@ -221,7 +221,7 @@ impl Engine {
                 self.publish_will(key, now);
             }
         } else {
-            self.give_up_awaited(key, now);
+            self.expire_awaited_pubrels(key, now);
             self.retry(key, now, out);
             self.pump(key, now, out);
         }
@@ -231,7 +231,7 @@ impl Engine {
     }
 
     /// Forgets messages of a connected client whose PUBREL has not come in time.
-    fn give_up_awaited(&mut self, key: SessionKey, now: Instant) {
+    fn expire_awaited_pubrels(&mut self, key: SessionKey, now: Instant) {
         let limits = self.clients.inbound_limits(key);
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
@@ -239,7 +239,7 @@ impl Engine {
         let given_up = session.inbound.expire(&limits, now) as u64;
         self.clients.counters.messages_dropped_await_pubrel_timeout += given_up;
         if given_up > 0 {
-            self.close_given_up(key);
+            self.close_expired_exchanges(key);
         }
     }
 
@@ -249,7 +249,7 @@ impl Engine {
         if session.connection.is_some() {
             let released = self.clients.next_release_timeout(key, now);
             let retry = self.retry_interval(key);
-            // Also if nothing is under way now: nobody arms a timer for each delivery.
+            // Armed even with nothing in flight, so that deliveries need not arm a timer.
             let retry = retry.map(|interval| {
                 let next = session.outbound.next_retry(interval, now);
                 next.filter(|due| *due > now).unwrap_or(now + interval)
@@ -281,7 +281,7 @@ impl Engine {
         let Some(connection) = session.connection else {
             return;
         };
-        // What is still on its way to the client, or waits for the disk, can't have been acknowledged.
+        // Do not retry packets that are still buffered or waiting for the store.
         let is_behind = |connection: &Connection| {
             connection.congested || connection.acks.as_ref().is_some_and(|acks| acks.delivers())
         };
@@ -313,27 +313,27 @@ impl Engine {
 enum Overdue {
     /// No CONNECT.
     Connect,
-    /// What was promised does not get to the disk.
+    /// The ack queue has waited too long for durability.
     Disk,
-    /// What its authentication brought holds no longer.
+    /// The credentials have expired.
     Grant,
-    /// Silence.
+    /// The keep-alive interval has passed.
     KeepAlive,
     /// Its session can't be read, because the store is full or behind.
     Load,
     /// An incomplete packet makes no progress.
     Packet,
-    /// A rate that may allow more by now, or a look whether a held connection is still held.
+    /// A rate limit may have refilled, or a parked connection needs checking.
     Rate,
-    /// The client takes nothing.
+    /// The client is not reading.
     Send,
 }
 
-/// How often an overdue connection is looked at after a pause of the process.
+/// Check interval for an overdue connection after a pause of the process.
 const GRACE_CHECK: Duration = Duration::from_millis(250);
 
-/// How often to look whether a held connection is still held.
-const HELD_CHECK: Duration = Duration::from_secs(1);
+/// Check interval for a parked connection.
+const PARKED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Clients {
     /// The limits for what the session's client sends.
@@ -354,12 +354,11 @@ impl Clients {
         }
     }
 
-    /// Has the session's timer look after a PUBREL that is awaited from now on.
+    /// Arms the session's timer for a newly awaited PUBREL.
     pub(super) fn arm_release(&mut self, key: SessionKey) {
         let latest = Inbound::latest_expiry(&self.mqtt_of(key).inbound, self.now);
         let armed = self.sessions.get(key).map(|session| session.armed);
-        // A timer that fires by then looks after all that are awaited. To find the earliest takes a
-        // look at each.
+        // An earlier timer covers this one too, which avoids a linear search for the first expiry.
         if armed.is_some_and(|armed| armed > latest)
             && let Some(at) = self.next_release_timeout(key, self.now)
         {
@@ -367,7 +366,7 @@ impl Clients {
         }
     }
 
-    /// When a PUBREL has been awaited for too long. None can come from a client that is away.
+    /// The next PUBREL timeout. There is none while the client is offline.
     fn next_release_timeout(&self, key: SessionKey, now: Instant) -> Option<Instant> {
         let limits = self.inbound_limits(key);
         let session = self.sessions.get(key)?;

@@ -13,8 +13,8 @@ use crate::engine::Engine;
 use crate::key::SessionKey;
 
 impl Engine {
-    /// Drops what waits in memory for a client and matches none of its subscriptions. Nobody has to get what he has
-    /// unsubscribed from before it was sent: MQTT 5.0 section 3.10.4.
+    /// Drops the messages queued in memory that match none of the session's subscriptions. MQTT 5.0
+    /// section 3.10.4 allows this for messages that have not been sent.
     pub(crate) fn purge(&mut self, key: SessionKey) {
         let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
         let clients = &mut self.clients;
@@ -25,7 +25,7 @@ impl Engine {
         let limits = &clients.settings.zone(session.zone).queue;
         let dropped = session.queue.take_all(limits, |delivery| {
             let topic = TopicKey::new(delivery.message().topic(), seed);
-            !is_among(index, topic, matches, |id| {
+            !matches_subscription(index, topic, matches, |id| {
                 subscriptions.contains(id.to_bits())
             })
         });
@@ -36,42 +36,42 @@ impl Engine {
         }
     }
 
-    /// Takes back what was on its way to a client that has come back and may not have it: what matches no subscription,
-    /// unless it could subscribe to that. So whoever has unsubscribed gets what was sent before, \[v5 3.10.4-3\], and
-    /// nobody else does.
-    pub(crate) fn withdraw_foreign(&mut self, key: SessionKey) {
+    /// Withdraws a resumed session's in-flight messages that match no subscription and whose topic
+    /// the client may not subscribe to. A client that merely unsubscribed still gets them,
+    /// \[v5 3.10.4-3\].
+    pub(crate) fn withdraw_unauthorized(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
         let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
         let (clients, subscriptions) = (&self.clients, &session.subscriptions);
-        let foreign = session.outbound.in_flight().filter(|(_, delivery)| {
+        let unauthorized = session.outbound.in_flight().filter(|(_, delivery)| {
             let Some(delivery) = delivery else {
                 return false;
             };
             let topic = delivery.message().topic();
             let place = TopicKey::new(topic, seed);
-            !is_among(index, place, matches, |id| {
+            !matches_subscription(index, place, matches, |id| {
                 subscriptions.contains(id.to_bits())
             }) && !clients.may_receive(key, session, topic, delivery.qos())
         });
-        let foreign: Vec<PacketId> = foreign.map(|(id, _)| id).collect();
-        self.clients.counters.count_revoked(foreign.len());
-        for id in foreign {
+        let unauthorized: Vec<PacketId> = unauthorized.map(|(id, _)| id).collect();
+        self.clients.counters.count_revoked(unauthorized.len());
+        for id in unauthorized {
             self.clients.withdraw(key, id);
         }
     }
 }
 
 impl Clients {
-    /// Whether there are topics that a client could not have.
-    pub(crate) fn is_guarded(&self, key: SessionKey) -> bool {
+    /// Whether an ACL or a mount point restricts the client's topics.
+    pub(crate) fn has_topic_restrictions(&self, key: SessionKey) -> bool {
         let session = self.sessions.get(key);
         self.authorizer.is_restricted()
             || session.is_some_and(|session| !session.mount().is_empty())
     }
 
-    /// Whether a client could subscribe to a topic, as far as that is known here.
+    /// Whether the local policy allows a client to subscribe to a topic.
     fn may_receive(
         &self,
         key: SessionKey,
@@ -82,8 +82,8 @@ impl Clients {
         let Some(filter) = self.settings.as_ruled(topic.as_str(), session.mount()) else {
             return false;
         };
-        let intent = AclAction::Subscribe { filter, qos };
-        !self.authorizer.is_restricted() || self.permission(key, &intent) == Permission::Allow
+        let action = AclAction::Subscribe { filter, qos };
+        !self.authorizer.is_restricted() || self.permission(key, &action) == Permission::Allow
     }
 
     fn withdraw(&mut self, key: SessionKey, id: PacketId) {
@@ -102,8 +102,8 @@ impl Clients {
     }
 }
 
-/// Whether a topic matches one of the subscriptions that `has` knows.
-fn is_among(
+/// Whether a topic matches a subscription for which `has` returns true.
+fn matches_subscription(
     index: &Index,
     topic: TopicKey<'_>,
     matches: &mut Vec<FilterId>,

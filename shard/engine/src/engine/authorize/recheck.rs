@@ -33,20 +33,21 @@ pub(crate) struct Recheck {
 /// One pass over all sessions.
 #[derive(Clone, Copy, Debug)]
 struct Round {
-    /// Where it goes on.
+    /// Index of the next session to check.
     next: u32,
-    /// Where it began, and ends when it has begun at the first again.
+    /// Index at which the pass began, and at which it ends after wrapping around.
     start: u32,
-    has_turned: bool,
-    /// Under which rights the sessions from here on were judged last, or earlier ones.
+    has_wrapped: bool,
+    /// Lower bound on the policy version that the sessions from `next` on were last checked
+    /// against.
     since: u64,
-    /// Which held when it was at the first session.
+    /// The policy version when the scan was last at index 0.
     from_first: u64,
 }
 
 /// A subscription or will that needs authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Held {
+enum Entitlement {
     Subscription(SubscriptionId),
     Will,
 }
@@ -54,12 +55,12 @@ enum Held {
 /// What a recheck has denied, and what it defers to the control plane.
 #[derive(Debug, Default)]
 struct RecheckVerdict {
-    lost: Vec<(Held, AclRequest)>,
-    open: Vec<(Held, AclRequest)>,
+    denied: Vec<(Entitlement, AclRequest)>,
+    undecided: Vec<(Entitlement, AclRequest)>,
 }
 
 impl Engine {
-    /// Has `access` decide from now on.
+    /// Installs a new access policy and starts a recheck.
     pub(crate) fn change_access(
         &mut self,
         access: Arc<dyn Access>,
@@ -71,48 +72,48 @@ impl Engine {
         out.control(ControlOutput::Replaced(former));
     }
 
-    /// Has all sessions looked at, which were judged last under the rights of that edition.
+    /// Schedules a recheck of all sessions, last checked against policy version `since`.
     pub(crate) fn recheck_all(&mut self, since: u64, now: Instant) {
         let Some(round) = &mut self.recheck.round else {
             self.recheck.round = Some(Round {
                 next: 0,
                 start: 0,
-                has_turned: false,
+                has_wrapped: false,
                 since,
                 from_first: self.clients.authorizer.policy().edition(),
             });
             self.clients.schedule(now, TimerId::Review);
             return;
         };
-        // It has another round before it, from where it is: if rules change all the time, the last sessions are looked at as
-        // often as the first.
+        // Start the new pass at the current position, so that frequent policy changes do not starve
+        // the sessions with high indices.
         *round = Round {
             next: round.next,
             start: round.next,
-            has_turned: false,
+            has_wrapped: false,
             since: round.since.min(since),
             from_first: round.from_first.min(since),
         };
     }
 
-    /// Looks at the next sessions.
+    /// Rechecks the next batch of sessions.
     pub(crate) fn continue_recheck(&mut self, now: Instant, out: &mut Outputs) {
-        let mut looked_at = 0;
-        while looked_at < REVIEWS_PER_TURN_MAX {
+        let mut visited = 0;
+        while visited < REVIEWS_PER_TURN_MAX {
             let Some(round) = self.recheck.round else {
                 return;
             };
             let key = self.clients.sessions.key_from(round.next);
-            let key = key.filter(|key| !round.has_turned || key.index() < round.start);
+            let key = key.filter(|key| !round.has_wrapped || key.index() < round.start);
             let Some(key) = key else {
-                let turned = Round {
+                let wrapped = Round {
                     next: 0,
-                    has_turned: true,
+                    has_wrapped: true,
                     since: round.from_first,
                     from_first: self.clients.authorizer.policy().edition(),
                     ..round
                 };
-                self.recheck.round = (!round.has_turned && round.start > 0).then_some(turned);
+                self.recheck.round = (!round.has_wrapped && round.start > 0).then_some(wrapped);
                 continue;
             };
             self.recheck.round = Some(Round {
@@ -120,41 +121,46 @@ impl Engine {
                 ..round
             });
             let session = self.clients.sessions.get(key);
-            looked_at += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
+            visited += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
             self.recheck_session(key, round.since, now, out);
         }
         self.clients.schedule(now, TimerId::Review);
     }
 
-    /// Judges a client that is connected as if nobody had done so before: it is another one to rules.
+    /// Rechecks a connected client, ignoring earlier decisions, as when its identity has changed.
     pub(crate) fn recheck_anew(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         self.recheck.external.discard_answer(key);
         self.recheck_session(key, NEVER_JUDGED, now, out);
     }
 
-    /// Takes from a client what it may not have: if it is gone, its will. `since`: under which rights it was judged last.
+    /// Rechecks a session that was last checked against policy version `since`. For an offline
+    /// session, only the will is checked.
     fn recheck_session(&mut self, key: SessionKey, since: u64, now: Instant, out: &mut Outputs) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
         let Some(connection_key) = session.connection else {
-            self.recheck_left_will(key, out);
+            self.recheck_offline_will(key, out);
             return;
         };
         let Some(connection) = self.clients.connections.get(connection_key) else {
             return;
         };
-        let who = session.who(connection, &self.clients.listeners);
+        let principal = session.who(connection, &self.clients.listeners);
         let time = self.info.clock.at(now);
         let authorizer = &self.clients.authorizer;
-        let by_session = || authorizer.expels_session(&who, &session.client, time);
-        if let Some(reason) = authorizer.policy().expels(&who, time).or_else(by_session) {
+        let by_session = || authorizer.expels_session(&principal, &session.client, time);
+        if let Some(reason) = authorizer
+            .policy()
+            .expels(&principal, time)
+            .or_else(by_session)
+        {
             self.clients.deny(key, DeniedAction::Stay, reason, out);
-            // It would be published when the connection ends.
-            let mut lost = self.check_held(key, since, now).lost;
-            lost.retain(|(thing, _)| *thing == Held::Will);
-            self.take_away(key, &lost, out);
-            // MQTT 5.0 section 3.14.2.1: a ban can be told in CONNACK only.
+            // Revoke a denied will first, or the disconnect would publish it.
+            let mut denied = self.recheck_entitlements(key, since, now).denied;
+            denied.retain(|(entitlement, _)| *entitlement == Entitlement::Will);
+            self.revoke_entitlements(key, &denied, out);
+            // MQTT 5.0 section 3.14.2.1: Banned is not a DISCONNECT reason code.
             let reason = if reason == ReasonCode::Banned {
                 ReasonCode::AdministrativeAction
             } else {
@@ -166,16 +172,21 @@ impl Engine {
         if !self.clients.authorizer.is_restricted() {
             return;
         }
-        let RecheckVerdict { lost, open } = self.check_held(key, since, now);
-        self.take_away(key, &lost, out);
-        if !open.is_empty() {
-            self.leave_to_others(key, since, now, out);
+        let RecheckVerdict { denied, undecided } = self.recheck_entitlements(key, since, now);
+        self.revoke_entitlements(key, &denied, out);
+        if !undecided.is_empty() {
+            self.queue_external_recheck(key, since, now, out);
         }
     }
 
-    /// Keeps with the will of a client that is gone what rules may ask about it, if it is to be published later.
-    pub(crate) fn note_author(&mut self, key: SessionKey, connection: &Connection, now: Instant) {
-        let Some(request) = self.request_for(key, Held::Will, now) else {
+    /// Saves a disconnecting client's identity with its delayed will, for later rechecks.
+    pub(crate) fn save_will_principal(
+        &mut self,
+        key: SessionKey,
+        connection: &Connection,
+        now: Instant,
+    ) {
+        let Some(request) = self.request_for(key, Entitlement::Will, now) else {
             return;
         };
         let Some(session) = self.clients.sessions.get_mut(key) else {
@@ -183,35 +194,35 @@ impl Engine {
         };
         let who = session.who(connection, &self.clients.listeners);
         let (peer, grant) = (connection.peer.into(), session.shared_grant());
-        let mut asker = OwnedPrincipal::new(&session.client, &who, peer, grant);
-        // It is none of its tenant's clients any more.
-        if let Some(grant) = asker.grant.as_mut().filter(|it| it.tenant.is_some()) {
+        let mut principal = OwnedPrincipal::new(&session.client, &who, peer, grant);
+        // Do not hold on to the tenant's connection slot.
+        if let Some(grant) = principal.grant.as_mut().filter(|it| it.tenant.is_some()) {
             Arc::make_mut(grant).tenant = None;
         }
-        session.set_author(asker, request);
+        session.set_author(principal, request);
     }
 
-    /// Takes back the will of a client that is gone, if it may not have it published any more. What others have said about it
-    /// holds.
-    fn recheck_left_will(&mut self, key: SessionKey, out: &mut Outputs) {
+    /// Discards an offline client's will if the local policy denies it. External decisions stand.
+    fn recheck_offline_will(&mut self, key: SessionKey, out: &mut Outputs) {
         let session = self.clients.sessions.get(key);
-        let Some((asker, request)) = session.and_then(|session| session.author()) else {
+        let Some((principal, request)) = session.and_then(|session| session.author()) else {
             return;
         };
         let policy = self.clients.authorizer.policy();
-        match policy.permit(&asker.who(), &request.intent()) {
+        match policy.permit(&principal.who(), &request.intent()) {
             Permission::Allow | Permission::Undecided => return,
             Permission::Deny | Permission::Disconnect => {}
         }
-        let (asker, act) = (asker.clone(), DeniedAction::Keep(request.clone()));
+        let (principal, act) = (principal.clone(), DeniedAction::Keep(request.clone()));
         let why = (DenyReason::Access, ReasonCode::NotAuthorized);
-        self.clients.report_denial(|_| Some(asker), act, why, out);
+        self.clients
+            .report_denial(|_| Some(principal), act, why, out);
         self.clients.discard_will(key);
     }
 
-    /// Looks at what a client has: its subscriptions and its will. What others have said about it holds if no change of rules
-    /// since then is about it.
-    fn check_held(&self, key: SessionKey, since: u64, now: Instant) -> RecheckVerdict {
+    /// Checks a client's subscriptions and will. External decisions stand unless a rule change
+    /// after version `since` affects them.
+    fn recheck_entitlements(&self, key: SessionKey, since: u64, now: Instant) -> RecheckVerdict {
         let mut checked = RecheckVerdict::default();
         let clients = &self.clients;
         let Some(session) = clients.sessions.get(key) else {
@@ -227,7 +238,7 @@ impl Engine {
             peer: connection.peer.into(),
             grant: session.grant(),
         };
-        let who = session.who(connection, &clients.listeners);
+        let principal = session.who(connection, &clients.listeners);
         let automatic = self.automatic_filters(&holder, session.mount());
         let is_automatic = |id| {
             let subscription = self.subscription(key, id);
@@ -236,36 +247,49 @@ impl Engine {
         let ids = session.subscriptions.as_slice().iter();
         let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
         let ids = ids.filter(|id| automatic.is_empty() || !is_automatic(*id));
-        for thing in iter::once(Held::Will).chain(ids.map(Held::Subscription)) {
-            let Some(request) = self.request_for(key, thing, now) else {
+        for entitlement in iter::once(Entitlement::Will).chain(ids.map(Entitlement::Subscription)) {
+            let Some(request) = self.request_for(key, entitlement, now) else {
                 continue;
             };
-            let intent = request.intent();
-            match clients.authorizer.policy().permit(&who, &intent) {
+            let action = request.intent();
+            match clients.authorizer.policy().permit(&principal, &action) {
                 Permission::Allow => {}
-                // It has what it may not ask for, because an operator has subscribed for it. That holds until a rule changes
-                // that is about it.
+                // An operator made this subscription, bypassing the ACL. It stays until a rule
+                // change affects it.
                 Permission::Deny | Permission::Disconnect
-                    if thing != Held::Will
-                        && clients.authorizer.policy().keeps(since, &who, &intent) => {}
-                Permission::Deny | Permission::Disconnect => checked.lost.push((thing, request)),
+                    if entitlement != Entitlement::Will
+                        && clients
+                            .authorizer
+                            .policy()
+                            .keeps(since, &principal, &action) => {}
+                Permission::Deny | Permission::Disconnect => {
+                    checked.denied.push((entitlement, request));
+                }
                 Permission::Undecided
-                    if clients.authorizer.policy().keeps(since, &who, &intent) => {}
-                Permission::Undecided => checked.open.push((thing, request)),
+                    if clients
+                        .authorizer
+                        .policy()
+                        .keeps(since, &principal, &action) => {}
+                Permission::Undecided => checked.undecided.push((entitlement, request)),
             }
         }
         checked
     }
 
-    /// What a client would have to want to get what it has, if it has it.
-    fn request_for(&self, key: SessionKey, thing: Held, now: Instant) -> Option<AclRequest> {
-        match thing {
-            Held::Subscription(id) => {
+    /// The ACL request that corresponds to a subscription or will, if that still exists.
+    fn request_for(
+        &self,
+        key: SessionKey,
+        entitlement: Entitlement,
+        now: Instant,
+    ) -> Option<AclRequest> {
+        match entitlement {
+            Entitlement::Subscription(id) => {
                 let (text, qos) = self.subscription(key, id)?;
                 let filter = self.clients.visible(key, &text).into();
                 Some(AclRequest::Subscribe { filter, qos })
             }
-            Held::Will => {
+            Entitlement::Will => {
                 let message = self.clients.sessions.get(key)?.will()?.message_at(now);
                 Some(AclRequest::Publish {
                     topic: self.clients.visible(key, message.topic.as_str()).into(),
@@ -276,21 +300,26 @@ impl Engine {
         }
     }
 
-    /// A client's subscription as the broker calls it, if it has it.
+    /// The effective filter and QoS of a session's subscription.
     fn subscription(&self, key: SessionKey, id: SubscriptionId) -> Option<(String, Qos)> {
         let subscription = self.router.subscription(id, key)?;
         let text = text_as_indexed(self.router.index().target(id), &subscription);
         Some((text, subscription.qos))
     }
 
-    /// Ends what is no longer allowed. No client has to go for it: it was allowed when it was made, and would be there again
-    /// after each return.
-    fn take_away(&mut self, key: SessionKey, lost: &[(Held, AclRequest)], out: &mut Outputs) {
+    /// Revokes denied subscriptions and wills. The client stays connected: they were allowed when
+    /// it made them, and a disconnect would repeat after every reconnect.
+    fn revoke_entitlements(
+        &mut self,
+        key: SessionKey,
+        denied: &[(Entitlement, AclRequest)],
+        out: &mut Outputs,
+    ) {
         let mut ids = Vec::new();
-        for (thing, request) in lost {
-            match thing {
-                Held::Subscription(id) => ids.push(*id),
-                Held::Will => {
+        for (entitlement, request) in denied {
+            match entitlement {
+                Entitlement::Subscription(id) => ids.push(*id),
+                Entitlement::Will => {
                     let reason = ReasonCode::NotAuthorized;
                     self.clients
                         .deny(key, DeniedAction::Keep(request.clone()), reason, out);
@@ -304,28 +333,28 @@ impl Engine {
         self.revoke(key, &ids, out);
     }
 
-    /// Ends subscriptions that a client may not have, and drops what waits in memory through them.
-    pub(crate) fn revoke(&mut self, key: SessionKey, lost: &[SubscriptionId], out: &mut Outputs) {
-        for id in lost {
+    /// Removes denied subscriptions and purges their messages from the in-memory queue.
+    pub(crate) fn revoke(&mut self, key: SessionKey, denied: &[SubscriptionId], out: &mut Outputs) {
+        for id in denied {
             let Some((text, qos)) = self.subscription(key, *id) else {
                 continue;
             };
             let filter = self.clients.visible(key, &text).into();
-            let lost = DeniedAction::Keep(AclRequest::Subscribe { filter, qos });
+            let denied = DeniedAction::Keep(AclRequest::Subscribe { filter, qos });
             let reason = ReasonCode::NotAuthorized;
-            self.clients.deny(key, lost, reason, out);
-            let target = FilterTarget::parse(&text).expect("it was subscribed to");
+            self.clients.deny(key, denied, reason, out);
+            let target = FilterTarget::parse(&text).expect("an indexed filter is valid");
             self.unsubscribe(key, target, UserProperties::default(), out);
             self.clients.counters.client_revoked += 1;
             self.clients
                 .note(key, Cause::SubscriptionRevoked, Some(&text));
         }
-        if !lost.is_empty() {
+        if !denied.is_empty() {
             self.purge(key);
         }
     }
 
-    /// The broker's names for what it subscribes a client to by itself, whatever the rules say.
+    /// The effective filters of a client's auto-subscriptions, which are exempt from the ACL.
     pub(crate) fn automatic_filters(&self, holder: &Placeholders<'_>, mount: &str) -> Vec<String> {
         let settings = &self.clients.settings;
         let names = (holder.client, holder.username);

@@ -69,21 +69,15 @@ impl Engine {
 
     /// Sends an RPC, behind everything that went the same way before. It may be lost if the node is out of reach.
     /// One to this shard itself is handled before the call returns.
-    pub(super) fn send_rpc(
-        &mut self,
-        to: Address,
-        letter: Letter,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
+    pub(super) fn send_rpc(&mut self, to: Address, rpc: Letter, now: Instant, out: &mut Outputs) {
         if to == self.own_address() {
-            self.handle_rpc(to, letter, now, out);
+            self.handle_rpc(to, rpc, now, out);
         } else {
-            Outbox::new(&self.cluster.members, &mut self.rings).send(to, letter, out);
+            Outbox::new(&self.cluster.members, &mut self.rings).send(to, rpc, out);
         }
     }
 
-    /// An RPC has come from another node, for this shard or another one.
+    /// Handles an RPC from another node, or forwards it to the local shard that it addresses.
     pub(super) fn route_rpc(
         &mut self,
         from: InboundLinkKey,
@@ -104,15 +98,15 @@ impl Engine {
         }
     }
 
-    /// Does what an RPC asks for.
+    /// Dispatches an RPC to its handler.
     pub(crate) fn handle_rpc(
         &mut self,
         from: Address,
-        letter: Letter,
+        rpc: Letter,
         now: Instant,
         out: &mut Outputs,
     ) {
-        match letter {
+        match rpc {
             Letter::Claim(claim) => self.handle_claim(from, &claim, now, out),
             Letter::Count(count) => self.handle_count(from, &count, now, out),
             Letter::Counted(counted) => self.handle_counted(from, &counted),

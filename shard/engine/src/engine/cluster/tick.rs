@@ -33,17 +33,17 @@ impl Cluster {
 }
 
 impl Engine {
-    /// This process is about to become a node: nobody is served before [`Self::set_members`] was called. What is published
-    /// without a word of other nodes would not reach them.
+    /// Holds back clients until [`Self::set_members`] is called, because their publishes would not
+    /// reach the other nodes.
     pub fn await_members(&mut self) {
         self.cluster.members.begin_joining();
     }
 
-    /// Nodes came or went. From the first call on this shard belongs to a cluster.
+    /// Applies a membership change. The first call joins this shard to the cluster.
     pub fn set_members(&mut self, members: Arc<MemberSet>, now: Instant, out: &mut Outputs) {
         self.clients.cluster.residencies_mut().own = self.hash_of_node(members.own);
         if !self.cluster.members.up().without(members.up).is_empty() {
-            // Of what was retained last on a node that is down, only some may have heard.
+            // The failed node's last retained writes may have reached only some peers.
             for peer in members.up.iter() {
                 self.compare_replicas(Some(peer));
             }
@@ -52,7 +52,7 @@ impl Engine {
             self.resume(key, Wait::Claimed, out);
         }
         self.resume_relays(now);
-        self.report_anew(now);
+        self.restart_session_report(now);
         let context = BarrierContext::new(&self.cluster.members, &self.info.epochs, now);
         if self.cluster.barriers.skip_absent(context) {
             self.end_barrier(now, out);
@@ -64,7 +64,7 @@ impl Engine {
         self.info.seed.hash(&node.0)
     }
 
-    /// Has [`Self::tick_cluster`] called, again and again while something is under way.
+    /// Schedules [`Self::tick_cluster`], which repeats while work is in progress.
     pub(super) fn tick_soon(&mut self, now: Instant) {
         let cluster = &mut self.cluster;
         if cluster.members.is_joined() && !core::mem::replace(&mut cluster.is_ticking, true) {
@@ -73,13 +73,13 @@ impl Engine {
         }
     }
 
-    /// Goes on with what is done piece by piece, and asks again where no answer came.
+    /// Advances incremental work and retries unanswered requests.
     pub(crate) fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
         self.cluster.is_ticking = false;
         self.cluster.ownership.sweep(&self.cluster.members);
-        self.release_progress();
+        self.release_lazy_acks();
         self.replicate(now, |it| it.tick(out));
-        self.report_more(now, out);
+        self.continue_session_report(now, out);
         self.tick_barriers(now, out);
         self.tick_dedup_lookups(now, out);
         self.tick_migrations(now, out);
@@ -91,19 +91,19 @@ impl Engine {
         self.tick_evacuation(now, out);
         self.export_delayed(now, out);
         self.acknowledge_delayed(now, out);
-        let is_settling_in = self.is_settling_in(now);
-        if !is_settling_in && self.cluster.members.resume() {
+        let is_warming_up = self.is_warming_up(now);
+        if !is_warming_up && self.cluster.members.resume() {
             self.unblock_internal();
         }
-        if is_settling_in || self.cluster.is_busy() {
+        if is_warming_up || self.cluster.is_busy() {
             self.tick_soon(now);
         }
     }
 
-    /// Whether this node has just started, and does not know yet what others want that are there. Neither clients nor it
-    /// itself publish anything then: it would not reach them.
-    pub(crate) fn is_settling_in(&self, now: Instant) -> bool {
+    /// Whether this node has just started and lacks the interest of live nodes. Client and internal
+    /// publishes wait meanwhile, because they would not be routed there.
+    pub(crate) fn is_warming_up(&self, now: Instant) -> bool {
         let has_interest = self.cluster.asked.is_empty();
-        self.cluster.members.is_settling_in(has_interest, now)
+        self.cluster.members.is_warming_up(has_interest, now)
     }
 }

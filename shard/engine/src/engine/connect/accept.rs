@@ -20,11 +20,11 @@ use crate::settings::{Durability, Zone};
 /// A client that may connect.
 pub(super) struct Accepted<'a> {
     pub(super) client: &'a ClientId,
-    /// What its authentication brought.
+    /// The authentication result.
     pub(super) granted: Granted,
-    /// The session to resume, if there is one, and what of it the client may not have.
+    /// The session to resume, if any, and its denied subscriptions.
     pub(super) old: Option<(SessionKey, Vec<SubscriptionId>)>,
-    /// How much was written before the client came.
+    /// The journal's operation count before this CONNECT.
     pub(super) before: u64,
 }
 
@@ -47,7 +47,7 @@ impl Engine {
         self.clients.admission.note_client(now);
         self.clients.counters.packets_connect_received += 1;
         self.clients.counters.client_connack += 1;
-        self.count_let_in(key, connect, (client, &granted));
+        self.count_authenticated(key, connect, (client, &granted));
         let session_present = old.is_some();
         let identity = self.identity(key, connect, (client, &granted));
         let (session, lost) = match old {
@@ -61,7 +61,7 @@ impl Engine {
             let may_be_older = !session_present && !terms.clean_start;
             self.take_claim(key, (session, may_be_older), now, out);
         }
-        self.set_terms(key, session, terms, now);
+        self.apply_negotiated(key, session, terms, now);
         self.attach(key, session, terms, identity, now);
         self.clients.arm_release(session);
         self.clients.write_head(session);
@@ -77,8 +77,8 @@ impl Engine {
         }
         if session_present {
             self.clients.counters.session_resumed += 1;
-            self.disinherit(session, &lost, out);
-            self.change_members(session, true, out);
+            self.revoke_on_resume(session, &lost, out);
+            self.set_group_presence(session, true, out);
             self.clients.signal(session, Signal::Resumed);
         } else {
             self.clients.signal(session, Signal::Created);
@@ -86,19 +86,19 @@ impl Engine {
         self.notify_connected((key, session), connect, terms);
         self.clients
             .raise_connack(key, (connect, client.as_str()), ReasonCode::Success);
-        self.subscribe_for(key, session, now, out);
+        self.add_auto_subscriptions(key, session, now, out);
         if let Some(interval) = self.retry_interval(session) {
             self.clients.arm_session(session, now + interval);
         }
         self.pump(session, now, out);
     }
 
-    /// Ends what the client had before, as far as it ends; the session to resume, if there is one.
+    /// Closes the client's previous connection and returns the session to resume, if any.
     ///
     /// # Specification
     ///
-    /// \[v5 3.1.4-3\], \[v311 3.1.4-2\]: the older connection goes, told 0x8E; \[v5 3.1.2-4\]:
-    /// clean start throws the session away. A session that ends with its connection has ended.
+    /// \[v5 3.1.4-3\], \[v311 3.1.4-2\]: the older connection is closed with 0x8E. \[v5 3.1.2-4\]:
+    /// Clean Start discards the session. A session with expiry 0 ends with that connection.
     pub(crate) fn take_over(
         &mut self,
         client: &str,
@@ -174,7 +174,7 @@ impl Engine {
         self.clients.counters.session_created += 1;
         let publisher = PublisherId(self.clients.hash_of(client.as_str()) | 1);
         let persistent = terms.session_expiry.outlives_connection();
-        let is_stored = persistent && self.stores(connection);
+        let is_stored = persistent && self.is_durable_listener(connection);
         let (number, outbound) = self.begin_outbound(connection, is_stored, terms.window);
         self.clients.insert(Session {
             client,
@@ -202,7 +202,7 @@ impl Engine {
     }
 
     /// Whether sessions of a connection's listener are stored.
-    pub(crate) fn stores(&self, key: ConnectionKey) -> bool {
+    pub(crate) fn is_durable_listener(&self, key: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(key);
         self.clients.store.journal().is_on()
             && connection.is_some_and(|connection| {
@@ -211,7 +211,7 @@ impl Engine {
             })
     }
 
-    fn set_terms(
+    fn apply_negotiated(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -247,7 +247,8 @@ impl Engine {
         self.clients.live += 1;
         self.clients.counters.client_connected += 1;
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            // The connection that this one replaces has ended by now, and not when the socket was accepted.
+            // Date the connection from now, so that it begins after the one that it replaces has
+            // ended.
             let took = now.since(core::mem::replace(&mut connection.accepted_at, now));
             self.clients.latencies.connect.count(took, 1);
         }
@@ -262,7 +263,7 @@ impl Engine {
             let expires_at = self.info.clock.instant(expires_at);
             self.clients.arm_connection(key, expires_at);
         }
-        // What may be sent again on this connection must be there.
+        // Retries need the in-flight messages to be kept.
         let repeats = self.clients.settings.mqtt.retry_interval.is_some();
         let Some(session) = self.clients.sessions.get_mut(session) else {
             return;
@@ -299,11 +300,11 @@ impl Engine {
         let limits = &settings.zone(self.clients.zone_at(key)).connect;
         // [v5 4.12.0-5], [v5 4.12.0-6].
         let method = connect.properties.authentication_method;
-        let answer = method.and_then(|_| self.end_exchange(key));
+        let answer = method.and_then(|_| self.finish_enhanced_auth(key));
         let connack = Connack {
             session_present,
             reason: ReasonCode::Success,
-            properties: terms_told(connect, terms, own_id, answer.as_deref(), limits),
+            properties: success_properties(connect, terms, own_id, answer.as_deref(), limits),
         };
         self.clients.counters.packets_connack_sent += 1;
         let start = out.bytes.len();
@@ -320,7 +321,7 @@ impl Engine {
         }
     }
 
-    fn subscribe_for(
+    fn add_auto_subscriptions(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -359,9 +360,9 @@ impl Engine {
     }
 }
 
-/// What CONNACK tells a client that is taken in; `answer`: the last word of its authentication.
+/// The properties of a successful CONNACK. `answer` is the final enhanced authentication data.
 #[inline]
-pub(super) fn terms_told<'a>(
+pub(super) fn success_properties<'a>(
     connect: &Connect<'a>,
     terms: &Negotiated<'_>,
     client: &'a str,

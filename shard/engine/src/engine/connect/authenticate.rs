@@ -13,9 +13,11 @@ use crate::key::ConnectionKey;
 use crate::limits::USER_PROPERTY_BYTES_MAX;
 
 impl Engine {
-    /// What comes with a client that may connect and have its will published, or why it may not; `None`
-    /// if that is being asked. `id` becomes that of its session, which differs in an isolated tenant.
-    pub(super) fn let_in(
+    /// Runs the admission checks, authenticates the client and authorizes its will.
+    ///
+    /// Returns `None` while waiting for the control plane. In an isolated tenant, `id` is replaced
+    /// by the session's tenant-qualified ID.
+    pub(super) fn admit_client(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -24,53 +26,54 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<Result<Granted, ReasonCode>> {
         let client = &*id;
-        let nobody = (client, &Granted::default());
+        let anonymous = (client, &Granted::default());
         if self.clients.rules.hooks.signals {
             self.clients.signal_connect(key, connect, client.as_str());
         }
-        if self.puts_off(key) {
+        if self.refuses_for_overload(key) {
             let why = (DenyReason::Load, ReasonCode::ServerBusy);
-            return Some(Err(self.turn_away(key, connect, nobody, why, out)));
+            return Some(Err(self.deny_connect(key, connect, anonymous, why, out)));
         }
-        let is_called = !connect.client_id.is_empty()
+        let has_client_id = !connect.client_id.is_empty()
             || transport_info.is_some_and(|transport_info| transport_info.client_id.is_some());
-        let called = is_called.then_some(client.as_str());
-        if self.clients.comes_too_often(key, called) {
+        let client_id = has_client_id.then_some(client.as_str());
+        if self.clients.comes_too_often(key, client_id) {
             let why = (DenyReason::Pace, ReasonCode::ConnectionRateExceeded);
-            return Some(Err(self.turn_away(key, connect, nobody, why, out)));
+            return Some(Err(self.deny_connect(key, connect, anonymous, why, out)));
         }
-        // Whoever calls himself so can spare us the look at his password.
+        // Check the claimed username first, to avoid verifying a flapping client's password.
         let name = connect.username;
         if name.is_some() && self.clients.is_flapping(key, client.as_str(), name) {
             let why = (DenyReason::Flapping, ReasonCode::Banned);
-            return Some(Err(self.turn_away(key, connect, nobody, why, out)));
+            return Some(Err(self.deny_connect(key, connect, anonymous, why, out)));
         }
-        let mut granted = match self.authenticated(key, connect, client, transport_info, out)? {
-            Ok(granted) => granted,
-            Err(reason) => {
-                self.clients.counters.authentication_failure += 1;
-                self.clients
-                    .raise_authentication(key, (client.as_str(), name), Err(reason));
-                return Some(Err(reason));
-            }
-        };
+        let mut granted =
+            match self.authenticate_client(key, connect, client, transport_info, out)? {
+                Ok(granted) => granted,
+                Err(reason) => {
+                    self.clients.counters.authentication_failure += 1;
+                    self.clients
+                        .raise_authentication(key, (client.as_str(), name), Err(reason));
+                    return Some(Err(reason));
+                }
+            };
         let in_tenant = match self.id_in_tenant(key, connect, (client, &granted), out) {
             Ok(in_tenant) => in_tenant,
             Err(reason) => return Some(Err(reason)),
         };
         let connect = &granted.apply(connect);
         let user = connect.username.filter(|_| granted.is_user);
-        let newcomer = (client, &granted);
+        let connecting = (client, &granted);
         let session = in_tenant.as_ref().unwrap_or(client);
         if self.clients.is_flapping(key, session.as_str(), user) {
             let why = (DenyReason::Flapping, ReasonCode::Banned);
-            return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+            return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
         }
-        if !self.clients.can_be_placed(key, connect, newcomer) {
+        if !self.clients.can_be_placed(key, connect, connecting) {
             let why = (DenyReason::Place, ReasonCode::NotAuthorized);
-            return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+            return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
         }
-        match self.right_to_will(key, connect, client, &granted, out) {
+        match self.authorize_will(key, connect, client, &granted, out) {
             Authorization::Asked => None,
             Authorization::Known(verdicts) if verdicts.iter().all(Result::is_ok) => {
                 if let Some(in_tenant) = in_tenant {
@@ -89,7 +92,7 @@ impl Engine {
     ///
     /// # Errors
     ///
-    /// What it is told if it needs a tenant and has none, or if that ID is banned.
+    /// The CONNACK reason code if a required tenant is missing or that ID is banned.
     fn id_in_tenant(
         &mut self,
         key: ConnectionKey,
@@ -103,42 +106,43 @@ impl Engine {
             Tenancy::Global => return Ok(None),
             Tenancy::Refused => {
                 let why = (DenyReason::Tenant, ReasonCode::NotAuthorized);
-                return Err(self.turn_away(key, connect, (client, granted), why, out));
+                return Err(self.deny_connect(key, connect, (client, granted), why, out));
             }
             Tenancy::Tenant(id) => id,
         };
         let (clients, time) = (&self.clients, self.info.clock.at(self.clients.now));
-        let who = clients.newcomer(key, connect, client, granted);
-        match who.and_then(|who| clients.authorizer.expels_session(&who, &id, time)) {
+        let principal = clients.newcomer(key, connect, client, granted);
+        match principal
+            .and_then(|principal| clients.authorizer.expels_session(&principal, &id, time))
+        {
             None => Ok(Some(id)),
             Some(reason) => {
                 let why = (DenyReason::Access, reason);
-                Err(self.turn_away(key, connect, (&id, granted), why, out))
+                Err(self.deny_connect(key, connect, (&id, granted), why, out))
             }
         }
     }
 
-    /// Refuses a client, and tells operators of it. What the client is told.
-    pub(super) fn turn_away(
+    /// Reports a denied CONNECT and returns its reason code.
+    pub(super) fn deny_connect(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        newcomer: (&ClientId, &Granted),
+        connecting: (&ClientId, &Granted),
         why: (DenyReason, ReasonCode),
         out: &mut Outputs,
     ) -> ReasonCode {
-        let asker = |clients: &Clients| clients.new_asker(key, connect, newcomer);
+        let principal = |clients: &Clients| clients.new_asker(key, connect, connecting);
         let clients = &mut self.clients;
-        clients.report_denial(asker, DeniedAction::Connect, why, out);
+        clients.report_denial(principal, DeniedAction::Connect, why, out);
         if let Some(limit) = limit::of_deny_reason(why) {
             clients.set_limit(key, limit);
         }
         why.1
     }
 
-    /// What comes with the client's authentication, or why it may not connect; `None` if that is being
-    /// asked.
-    fn authenticated(
+    /// Authenticates a client. Returns `None` while waiting for the control plane.
+    fn authenticate_client(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -153,37 +157,51 @@ impl Engine {
             None => {}
             Some(Err(reason)) => return Some(Err(reason)),
             Some(Ok(mut granted)) => {
-                // Its transport may have proved another name only.
+                // The transport vouches for the user only if it supplied the username, not just a
+                // client ID.
                 granted.is_user |= is_named;
-                // It may have been banned while it waited, or be somebody whom nobody had expected.
+                // Check bans again: one may have been added, or authentication may have changed the
+                // identity.
                 let connect = &granted.apply(connect);
-                let who = self.clients.newcomer(key, connect, client, &granted)?;
+                let principal = self.clients.newcomer(key, connect, client, &granted)?;
                 let access = self.clients.authorizer.policy();
-                // The id that it was given does not hide the one that it came with.
+                // An overridden client ID does not escape a ban on the original one.
                 let given = granted.client_id().map(|_| connect.client_id);
-                let banned =
-                    given.and_then(|client| access.expels(&Principal { client, ..who }, time));
-                let Some(reason) = banned.or_else(|| access.expels(&who, time)) else {
+                let banned = given.and_then(|client| {
+                    access.expels(
+                        &Principal {
+                            client,
+                            ..principal
+                        },
+                        time,
+                    )
+                });
+                let Some(reason) = banned.or_else(|| access.expels(&principal, time)) else {
                     return Some(Ok(granted));
                 };
-                let (newcomer, why) = ((client, &granted), (DenyReason::Access, reason));
-                return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+                let (connecting, why) = ((client, &granted), (DenyReason::Access, reason));
+                return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
             }
         }
-        let unproved = Granted {
+        let unverified = Granted {
             is_user: is_named,
             ..Granted::default()
         };
         let method = connect.properties.authentication_method;
         let has_password = connect.password.is_some() || method.is_some();
         let proof = CredentialKind::new(has_password, transport_info.is_some());
-        let who = self.clients.newcomer(key, connect, client, &unproved)?;
-        match self.clients.authorizer.policy().welcome(&who, proof, time) {
-            // [v5 4.12.0-1]: nobody is asked who could know the method.
+        let principal = self.clients.newcomer(key, connect, client, &unverified)?;
+        match self
+            .clients
+            .authorizer
+            .policy()
+            .welcome(&principal, proof, time)
+        {
+            // [v5 4.12.0-1]: no authenticator is consulted, so the method is unsupported.
             AuthDecision::Accept if method.is_some() => {
                 let why = (DenyReason::Method, ReasonCode::BadAuthenticationMethod);
-                let newcomer = (client, &unproved);
-                return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+                let connecting = (client, &unverified);
+                return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
             }
             AuthDecision::Accept => {
                 let certificate = self.clients.certificate_of(key);
@@ -193,29 +211,29 @@ impl Engine {
                 }));
             }
             AuthDecision::Refuse(reason) => {
-                let (newcomer, why) = ((client, &unproved), (DenyReason::Access, reason));
-                return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+                let (connecting, why) = ((client, &unverified), (DenyReason::Access, reason));
+                return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
             }
             AuthDecision::Ask => {}
         }
-        self.ask_who(key, connect, client, (proof, is_named), out);
+        self.request_authentication(key, connect, client, (proof, is_named), out);
         None
     }
 
-    /// Counts a client that is let in.
-    pub(super) fn count_let_in(
+    /// Counts a successful authentication and raises its event.
+    pub(super) fn count_authenticated(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
         (client, granted): (&ClientId, &Granted),
     ) {
         let pending = self.clients.pending(key);
-        let is_introduced = pending.is_some_and(|it| it.transport_info.is_some());
-        // Listeners may take clients whatever password they have.
-        let is_judged = pending.is_some_and(|it| it.authenticated.is_some());
+        let has_transport_identity = pending.is_some_and(|it| it.transport_info.is_some());
+        // A listener may accept a client without verifying its password.
+        let is_verified = pending.is_some_and(|it| it.authenticated.is_some());
         let has_proof =
             connect.password.is_some() || connect.properties.authentication_method.is_some();
-        let is_known = granted.is_user || is_introduced || is_judged && has_proof;
+        let is_known = granted.is_user || has_transport_identity || is_verified && has_proof;
         let counters = &mut self.clients.counters;
         counters.authentication_success += 1;
         counters.authentication_success_anonymous += u64::from(!is_known);
@@ -224,8 +242,8 @@ impl Engine {
         self.clients.raise_authentication(key, names, Ok(verdict));
     }
 
-    /// Has the control side find out who a client is.
-    fn ask_who(
+    /// Sends an authentication request to the control plane.
+    fn request_authentication(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -238,9 +256,9 @@ impl Engine {
         let data = properties.authentication_data;
         let step = properties
             .authentication_method
-            .map(|method| self.step_of(key, method, data));
+            .map(|method| self.next_auth_step(key, method, data));
         let certificate = self.clients.certificate_of(key);
-        let user_properties = first_of(properties.user_properties);
+        let user_properties = bounded_user_properties(properties.user_properties);
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
@@ -270,8 +288,9 @@ impl Engine {
     }
 }
 
-/// As many of a client's properties as attributes can be made from.
-fn first_of(properties: UserProperties<'_>) -> Box<[(Box<str>, Box<str>)]> {
+/// The leading user properties that fit [`USER_PROPERTY_BYTES_MAX`], as input for client
+/// attributes.
+fn bounded_user_properties(properties: UserProperties<'_>) -> Box<[(Box<str>, Box<str>)]> {
     let mut left = USER_PROPERTY_BYTES_MAX;
     let fits = |(name, text): &(&str, &str)| {
         let rest = left.checked_sub(name.len() + text.len());
@@ -284,14 +303,14 @@ fn first_of(properties: UserProperties<'_>) -> Box<[(Box<str>, Box<str>)]> {
 }
 
 impl Clients {
-    /// What the authentication of a client brought that wants to connect, as soon as that is known.
+    /// The result of a connecting client's successful authentication, once available.
     pub(super) fn granted_at(&self, key: ConnectionKey) -> Option<&Granted> {
         let pending = self.connections.get(key)?.pending.as_ref()?;
         pending.authenticated.as_ref()?.as_ref().ok()
     }
 
-    /// What the certificate of a connection's client says, until it is connected; longer if the client may prove itself
-    /// anew.
+    /// The client certificate. After CONNACK it is available only if the session's grant keeps it,
+    /// as for re-authentication.
     pub(crate) fn certificate_of(&self, key: ConnectionKey) -> Option<Arc<Certificate>> {
         let connection = self.connections.get(key)?;
         let pending = connection.pending.as_ref();
@@ -300,7 +319,7 @@ impl Clients {
         shown.or_else(|| session?.grant()?.certificate.clone())
     }
 
-    /// A client that wants to connect as rules see it; `None` if its connection is gone.
+    /// The ACL principal of a connecting client, or `None` if the connection is closed.
     pub(crate) fn newcomer<'a>(
         &'a self,
         key: ConnectionKey,

@@ -1,4 +1,4 @@
-//! The end of connections, and of sessions.
+//! Closing connections and ending sessions.
 
 use shard_rules::Signal;
 use shard_topics::SubscriptionId;
@@ -12,25 +12,25 @@ use crate::engine::shutdown::Stopping;
 use crate::interface::{Cause, Output, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 
-/// Why a connection has ended whose client id somebody else came with.
+/// The disconnect reason in events for a session takeover.
 pub(crate) const TAKEN_OVER: &str = "takenover";
 
 /// How a session loses its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detach {
-    /// Nobody is there any more.
+    /// The client is offline.
     Lost,
-    /// The same client is there on a new connection at once.
+    /// A new connection takes the session over.
     TakenOver,
 }
 
 impl Engine {
-    /// DISCONNECT from a client.
+    /// Handles DISCONNECT from a client.
     ///
     /// # Specification
     ///
-    /// \[v5 3.14.4-3\], \[v311 3.14.4-3\]: the will goes, unless the client wants it published;
-    /// \[v5 3.14.2-2\]: an expiry of zero stays zero.
+    /// \[v5 3.14.4-3\], \[v311 3.14.4-3\]: a normal disconnect discards the will. \[v5 3.14.2-2\]:
+    /// a session expiry of zero cannot be raised.
     pub(crate) fn handle_disconnect(
         &mut self,
         key: ConnectionKey,
@@ -60,7 +60,7 @@ impl Engine {
         Step::Last
     }
 
-    /// Tells the client to go, and why, then closes.
+    /// Sends DISCONNECT and closes the connection.
     pub(crate) fn disconnect(
         &mut self,
         key: ConnectionKey,
@@ -74,7 +74,7 @@ impl Engine {
         self.disconnect_because(key, reason, None, now, out)
     }
 
-    /// The same because of `limit`, which `skein why` names.
+    /// Like [`Self::disconnect`], recording `limit` for `skein why`.
     pub(crate) fn disconnect_over_limit(
         &mut self,
         key: ConnectionKey,
@@ -92,7 +92,7 @@ impl Engine {
         self.clients.set_limit(key, limit);
     }
 
-    /// Tells the client to go, and why, for people in words too, then closes.
+    /// Sends DISCONNECT with an optional Reason String and closes the connection.
     pub(crate) fn disconnect_because(
         &mut self,
         key: ConnectionKey,
@@ -107,8 +107,8 @@ impl Engine {
         Step::Gone
     }
 
-    /// An invariant of one client is broken: tests stop, a release lets that client go, so that one
-    /// bad session does not take its neighbours with it.
+    /// Handles a broken per-client invariant. Debug builds panic; release builds disconnect only
+    /// that client.
     pub(crate) fn bug(&mut self, key: ConnectionKey, what: &str, now: Instant, out: &mut Outputs) {
         debug_assert!(false, "{key:?}: {what}");
         self.clients.counters.bugs += 1;
@@ -116,14 +116,14 @@ impl Engine {
         self.disconnect_because(key, reason, Some(what), now, out);
     }
 
-    /// Closes without a word.
+    /// Closes the connection without sending DISCONNECT.
     pub(crate) fn close(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) -> Step {
         out.close(key);
         self.forget_connection(key, Detach::Lost, "protocol_error", now, out);
         Step::Gone
     }
 
-    /// The transport is gone.
+    /// Handles the loss of the transport.
     pub(crate) fn connection_lost(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
         self.forget_connection(key, Detach::Lost, "tcp_closed", now, out);
         if let Some(tracer) = &mut self.tracer {
@@ -131,7 +131,7 @@ impl Engine {
         }
     }
 
-    /// Takes a connection out of the table and away from its session.
+    /// Removes a connection and detaches its session.
     pub(crate) fn forget_connection(
         &mut self,
         key: ConnectionKey,
@@ -160,7 +160,7 @@ impl Engine {
         self.clients.diagnostics.congestion_mut().end(key);
         let Some(session_key) = connection.session else {
             if let Some(session) = connection.pending.and_then(|it| it.returns_to) {
-                self.stayed_away(session, out);
+                self.abort_resume(session, out);
             }
             return;
         };
@@ -188,40 +188,41 @@ impl Engine {
             self.publish_will(session_key, now);
         }
         if how == Detach::Lost {
-            self.stand_aside(session_key, out);
+            self.go_offline_in_groups(session_key, out);
         }
         if self.stopping != Stopping::Over {
-            // Who is sent away by the end of the process has the whole time from the next start on to come back.
+            // Not stored during shutdown, so that the expiry interval runs from the next start.
             self.clients.write_head(session_key);
         }
-        self.note_author(session_key, &connection, now);
+        self.save_will_principal(session_key, &connection, now);
         if let Some(session) = self.clients.sessions.get_mut(session_key) {
             session.set_identity(Identity::default());
         }
-        self.clients.forget_waiting(session_key);
+        self.clients.evict_queue(session_key);
         if let Some(due) = self.session_due(session_key, now) {
             self.clients.arm_session(session_key, due);
         }
     }
 
-    /// Ends a session: its will is published, its subscriptions end, what waits for it is lost.
+    /// Ends a session: publishes its will, removes its subscriptions and drops its pending
+    /// messages.
     pub(crate) fn end_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         self.clients.signal(key, Signal::Terminated);
         self.publish_will(key, now);
-        self.change_members(key, false, out);
+        self.set_group_presence(key, false, out);
         self.redispatch_all(key);
         let session = self.clients.sessions.get(key);
         if session.is_some_and(|session| !session.is_drained() || !session.outbound.is_empty()) {
             self.clients.note(key, Cause::SessionEnded, None);
         }
-        let lost = self.take_session_out(key, now, out);
+        let lost = self.remove_session(key, now, out);
         self.clients.counters.delivery_dropped += lost;
         self.clients.counters.delivery_dropped_session_ended += lost;
         self.clients.counters.session_terminated += 1;
     }
 
-    /// Forgets a session, and its subscriptions. How many messages waited for it.
-    pub(crate) fn take_session_out(
+    /// Removes a session and its subscriptions. Returns the number of undelivered messages.
+    pub(crate) fn remove_session(
         &mut self,
         key: SessionKey,
         now: Instant,
@@ -252,7 +253,7 @@ impl Engine {
     }
 }
 
-/// The word for a reason in `$SYS` events.
+/// The name of a disconnect reason in `$SYS` events.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "all other reasons are the peer's fault"

@@ -32,13 +32,14 @@ impl Engine {
         }
     }
 
-    fn exchange_mut(&mut self, key: ConnectionKey) -> Option<&mut EnhancedAuth> {
+    fn enhanced_auth_mut(&mut self, key: ConnectionKey) -> Option<&mut EnhancedAuth> {
         let connection = self.clients.connections.get_mut(key)?;
         connection.pending.as_mut()?.exchange.as_deref_mut()
     }
 
-    /// Asks the client for more, if the control side wants that of its CONNECT. Then that is consumed.
-    pub(crate) fn asks_for_more(
+    /// Sends a pending challenge in reply to CONNECT and saves the packet. Returns whether there
+    /// was one.
+    pub(crate) fn challenge_connect(
         &mut self,
         key: ConnectionKey,
         method: Option<&str>,
@@ -46,19 +47,20 @@ impl Engine {
         out: &mut Outputs,
     ) -> bool {
         let is_asked = self.challenge(key, method, out);
-        if is_asked && let Some(exchange) = self.exchange_mut(key) {
+        if is_asked && let Some(exchange) = self.enhanced_auth_mut(key) {
             exchange.connect = Some(bytes.into());
         }
         is_asked
     }
 
-    /// Passes on what the control side wants the client to answer, \[v5 4.12.0-2\]; false if there is nothing.
+    /// Sends the authenticator's pending challenge, \[v5 4.12.0-2\]. Returns false if there is
+    /// none.
     fn challenge(&mut self, key: ConnectionKey, method: Option<&str>, out: &mut Outputs) -> bool {
         let pending = self.clients.connections.get_mut(key);
         let Some(pending) = pending.and_then(|connection| connection.pending.as_mut()) else {
             return false;
         };
-        // What comes with the end of it goes into another packet.
+        // The final data goes in the packet that reports success.
         if pending.authenticated.is_some() {
             return false;
         }
@@ -89,7 +91,7 @@ impl Engine {
         self.clients.send(key, &Packet::Auth(auth), out);
     }
 
-    /// A further step of a client that wants to connect.
+    /// Handles AUTH before CONNACK.
     ///
     /// # Specification
     ///
@@ -101,12 +103,12 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        let bytes = self.exchange_mut(key).and_then(|it| it.connect.take());
+        let bytes = self.enhanced_auth_mut(key).and_then(|it| it.connect.take());
         let Some(bytes) = bytes else {
             return self.close(key, now, out);
         };
         let Ok(Packet::Connect(connect)) = Packet::decode(&bytes, Version::V5, Side::Server) else {
-            unreachable!("it was decoded before");
+            unreachable!("the saved CONNECT is valid");
         };
         let method = connect.properties.authentication_method;
         if auth.properties.authentication_method != method
@@ -118,30 +120,30 @@ impl Engine {
         let step = if self.challenge(key, method, out) {
             Step::Done
         } else {
-            if let Some(exchange) = self.exchange_mut(key) {
-                let said = auth.properties.authentication_data;
-                exchange.said = Some(said.unwrap_or_default().into());
+            if let Some(exchange) = self.enhanced_auth_mut(key) {
+                let client_data = auth.properties.authentication_data;
+                exchange.said = Some(client_data.unwrap_or_default().into());
             }
             self.handle_connect(key, &connect, now, out)
         };
         if matches!(step, Step::Done | Step::Last) {
             self.clients.counters.packets_auth_received += 1;
         }
-        // It is gone when the client is connected.
-        if let Some(exchange) = self.exchange_mut(key) {
+        // If the exchange is still open, keep CONNECT for the next step.
+        if let Some(exchange) = self.enhanced_auth_mut(key) {
             exchange.connect = Some(bytes);
         }
         step
     }
 
-    /// What the control side is to judge: what the client has said last, in CONNECT at first.
-    pub(super) fn step_of(
+    /// Builds the next authentication step from the latest AUTH data, or initially that of CONNECT.
+    pub(super) fn next_auth_step(
         &mut self,
         key: ConnectionKey,
         method: &str,
         first: Option<&[u8]>,
     ) -> AuthenticationStep {
-        let exchange = self.exchange_mut(key);
+        let exchange = self.enhanced_auth_mut(key);
         let later = exchange.and_then(|it| Some((it.said.take()?, it.memory.take())));
         let (data, memory) = later.unwrap_or_else(|| (first.unwrap_or_default().into(), None));
         AuthenticationStep {
@@ -151,13 +153,13 @@ impl Engine {
         }
     }
 
-    /// What goes into CONNACK with the method; the exchange is over.
-    pub(super) fn end_exchange(&mut self, key: ConnectionKey) -> Option<Box<[u8]>> {
+    /// Ends the exchange and returns the server's final authentication data.
+    pub(super) fn finish_enhanced_auth(&mut self, key: ConnectionKey) -> Option<Box<[u8]>> {
         let connection = self.clients.connections.get_mut(key)?;
         connection.pending.as_mut()?.exchange.take()?.answer
     }
 
-    /// A client that is connected proves itself anew.
+    /// Handles AUTH from a connected client: re-authentication.
     ///
     /// # Specification
     ///
@@ -182,10 +184,12 @@ impl Engine {
         let verdict = connection.and_then(|c| c.pending.as_mut()?.authenticated.take());
         let is_over = verdict.is_some();
         let step = match verdict {
-            Some(Ok(granted)) => self.renew(key, method, &credentials, granted, now, out),
-            Some(Err(reason)) => self.expel(key, reason, now, out),
+            Some(Ok(granted)) => {
+                self.finish_reauthentication(key, method, &credentials, granted, now, out)
+            }
+            Some(Err(reason)) => self.fail_reauthentication(key, reason, now, out),
             None if self.challenge(key, method, out) => Step::Done,
-            None => self.reauthorize(key, auth, credentials, now, out),
+            None => self.request_reauthentication(key, auth, credentials, now, out),
         };
         if !is_over && step != Step::Done {
             return step;
@@ -194,7 +198,7 @@ impl Engine {
         if step == Step::Gone { Step::Last } else { step }
     }
 
-    /// Who a client that is connected has proved to be, with the method by which it has; `None`: by none.
+    /// A connected client's identity and method. `None` if it did not use enhanced authentication.
     fn credentials_of(&self, key: ConnectionKey) -> Option<Credentials> {
         let connection = self.clients.connections.get(key)?;
         let session = self.clients.sessions.get(connection.session?)?;
@@ -221,7 +225,7 @@ impl Engine {
         })
     }
 
-    fn reauthorize(
+    fn request_reauthentication(
         &mut self,
         key: ConnectionKey,
         auth: &Auth<'_>,
@@ -234,7 +238,7 @@ impl Engine {
         };
         let pending = connection.pending_mut();
         let memory = pending.exchange.take().and_then(|exchange| exchange.memory);
-        // Whoever begins anew leaves what was under way.
+        // Starting over abandons the exchange in progress.
         let is_first = auth.reason == ReasonCode::ReAuthenticate;
         if !is_first && memory.is_none() {
             self.clients.counters.packets_auth_received += 1;
@@ -243,8 +247,8 @@ impl Engine {
         }
         pending.waiting = Some(Wait::Authenticated);
         if let Some(step) = &mut credentials.step {
-            let said = auth.properties.authentication_data;
-            step.data = said.unwrap_or_default().into();
+            let client_data = auth.properties.authentication_data;
+            step.data = client_data.unwrap_or_default().into();
             step.memory = memory.filter(|_| !is_first);
         }
         self.clients.counters.client_authenticate += 1;
@@ -255,8 +259,8 @@ impl Engine {
         Step::Parked
     }
 
-    /// The client has proved itself anew: what comes with that holds from now on.
-    fn renew(
+    /// Completes a re-authentication and installs the new grant.
+    fn finish_reauthentication(
         &mut self,
         key: ConnectionKey,
         method: Option<&str>,
@@ -274,21 +278,21 @@ impl Engine {
         };
         let named = |grant: &Grant| grant.username.clone();
         let grant = granted.more.as_deref();
-        // Its session, its will and its place in the topics are those of who it was. Whoever proved a name does not go on
-        // under it by proving something else.
+        // The authenticated username must not change: the session, will and mount point belong to
+        // it.
         let is_same = match grant.and_then(named) {
             Some(name) => Some(name) == before.username,
             None => session.grant().and_then(named).is_none(),
         };
         if !is_same {
-            let asker = |clients: &Clients| clients.asker(key_of_session);
+            let principal = |clients: &Clients| clients.asker(key_of_session);
             let why = (DenyReason::Name, ReasonCode::NotAuthorized);
             self.clients
-                .report_denial(asker, DeniedAction::Stay, why, out);
-            return self.expel(key, ReasonCode::NotAuthorized, now, out);
+                .report_denial(principal, DeniedAction::Stay, why, out);
+            return self.fail_reauthentication(key, ReasonCode::NotAuthorized, now, out);
         }
         let expires_at = grant.and_then(|grant| grant.expires_at);
-        // Its transport may have proved the name, and still does.
+        // A username verified by the transport stays verified.
         granted.is_user |= session.is_user();
         if let Some(before) = session.grant() {
             granted.keep(before);
@@ -301,14 +305,15 @@ impl Engine {
             let at = self.info.clock.instant(at);
             self.clients.arm_connection(key, at);
         }
-        let data = self.end_exchange(key).unwrap_or_default();
+        let data = self.finish_enhanced_auth(key).unwrap_or_default();
         self.send_auth(key, ReasonCode::Success, method, &data, out);
         self.recheck_anew(key_of_session, now, out);
         Step::Done
     }
 
-    /// \[v5 4.12.1-2\]: with a reason that DISCONNECT can have.
-    fn expel(
+    /// Disconnects after a failed re-authentication, with a code valid in DISCONNECT,
+    /// \[v5 4.12.1-2\].
+    fn fail_reauthentication(
         &mut self,
         key: ConnectionKey,
         reason: ReasonCode,

@@ -17,8 +17,7 @@ use crate::persistence::Watermarks;
 use crate::routing::Receivers;
 
 impl Engine {
-    /// Takes the PUBLISH at the start of `input` if it is such a one, and gives its size; `None` if it
-    /// is not, and nothing was done.
+    /// Forwards a simple PUBLISH to other nodes. Returns its size, or `None` if it was not applied.
     #[inline(never)]
     pub(super) fn forward_fast(
         &mut self,
@@ -44,7 +43,7 @@ impl Engine {
         {
             return None;
         }
-        // What must not be stored twice has a receipt.
+        // This needs a dedup record, which only the general path writes.
         if plain.qos == Qos::ExactlyOnce && check.session.is_stored() {
             return None;
         }
@@ -55,11 +54,11 @@ impl Engine {
         };
         let receivers = Receivers::of(local, index, &mut self.receivers)?;
         let is_strict = check.is_strict();
-        let (session_key, sender, basis) = check.admit(&plain, &current)?;
-        clients.counters.count_right(basis, 1);
+        let (session_key, sender, acl_reason) = check.admit(&plain, &current)?;
+        clients.counters.count_right(acl_reason, 1);
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
         let goes_on = input.len() > packet.len() && plain.qos == Qos::AtLeastOnce;
-        let run = goes_on.then_some((plain.topic, basis));
+        let run = goes_on.then_some((plain.topic, acl_reason));
         let to = (&route.shards, here);
         clients.counters.messages_forward += rings.collect_all(to, sender, packet, run, out);
         let mut waits = Watermarks::NONE;
@@ -70,12 +69,12 @@ impl Engine {
         }
         clients.count_fast_publish(&fast);
         clients.count_fast_deliveries(&fast);
-        self.answer_forwarded(key, session_key, &plain, waits, out);
+        self.acknowledge_forwarded(key, session_key, &plain, waits, out);
         Some(crate::routing::index(packet.len()))
     }
 
-    /// Acknowledges a publish when those have it whom `waits` names.
-    fn answer_forwarded(
+    /// Acknowledges a forwarded publish once `waits` is durable.
+    fn acknowledge_forwarded(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -95,10 +94,10 @@ impl Engine {
         let connection = clients.connections.get(key);
         if let Some(connection) = connection.filter(|it| waits.is_empty() && it.acks.is_none()) {
             let version = connection.version;
-            return clients.answer_fast_publish(session, plain, version);
+            return clients.acknowledge_fast_publish(session, plain, version);
         }
         if !clients.answers.is_empty() {
-            // They are to what came before.
+            // Earlier acknowledgements go first.
             clients.send_answers(key, out);
         }
         let kind = if is_puback {
@@ -110,8 +109,8 @@ impl Engine {
         clients.send_ack_after(key, (kind, id, ReasonCode::Success), waits, out);
     }
 
-    /// Takes the QoS 1 PUBLISH at the start of `input` if it is like the one before it, which went to one other node only, and
-    /// gives its size; `None` if it is not, and nothing was done.
+    /// Appends a QoS 1 PUBLISH to the open batch for a single node, if it has the same topic.
+    /// Returns its size, or `None` if it was not applied.
     #[inline(never)]
     pub(super) fn extend_batch_fast(&mut self, key: ConnectionKey, input: &[u8]) -> Option<u32> {
         let (sender, to) = self.rings.run(input)?;
@@ -132,7 +131,7 @@ impl Engine {
             return None;
         }
         if acks.is_none() {
-            clients.answer_fast_publish(session_key, &plain, sender.version);
+            clients.acknowledge_fast_publish(session_key, &plain, sender.version);
         } else {
             let waits = Watermarks::on(to, rings.await_collected(to));
             if !clients.join_ack_queue(key, &waits, id) {
@@ -148,7 +147,7 @@ impl Engine {
     }
 }
 
-/// Whether a topic is wanted by other nodes, and stored by no session here.
+/// Whether a route includes another node, and no groups or local persistent sessions.
 fn is_for_nodes(route: &Route, shards: usize) -> bool {
     let is_node = |shard: ShardId| shard.index() >= shards;
     route.groups.is_empty()

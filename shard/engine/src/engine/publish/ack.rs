@@ -13,8 +13,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
 impl Engine {
-    /// Tells the publisher that a message is not taken. A client that can't be told loses it
-    /// silently, \[v311 3.3.5-2\].
+    /// Rejects a PUBLISH. An MQTT 3.x client gets a normal acknowledgement, \[v311 3.3.5-2\].
     pub(super) fn refuse_publish(
         &mut self,
         key: ConnectionKey,
@@ -27,23 +26,23 @@ impl Engine {
         Step::Done
     }
 
-    /// What follows if the publisher may not publish, or if that is being asked.
-    pub(super) fn without_right(
+    /// Handles a denied or pending authorization. Returns `None` if the publish is allowed.
+    pub(super) fn reject_unauthorized(
         &mut self,
         key: ConnectionKey,
         publish: &Publish<'_>,
-        rights: &Authorization,
+        authorization: &Authorization,
         now: Instant,
         out: &mut Outputs,
     ) -> Option<Step> {
-        let reason = match rights {
+        let reason = match authorization {
             Authorization::Asked => return Some(Step::Parked),
             Authorization::Forfeited => ReasonCode::NotAuthorized,
             Authorization::Known(verdicts) => verdicts.first()?.err()?,
         };
         self.clients.counters.packets_publish_auth_error += 1;
         self.note_publish(key, publish, Cause::PublishDenied);
-        if *rights == Authorization::Forfeited {
+        if *authorization == Authorization::Forfeited {
             return Some(self.disconnect(key, reason, now, out));
         }
         if self.has_authorization_failed(key) {
@@ -67,8 +66,8 @@ impl Engine {
         }
     }
 
-    /// Tells the publisher that its message could not be stored in time. A client that can't be
-    /// told would take the acknowledgement for a promise, so it has to go.
+    /// Rejects a PUBLISH that timed out waiting for the store. An MQTT 3.x client would read an
+    /// acknowledgement as success, so it is disconnected instead.
     pub(super) fn refuse_unstored(
         &mut self,
         key: ConnectionKey,
@@ -103,13 +102,13 @@ impl Engine {
         if !is_short && block.is_none() {
             return None;
         }
-        // One that has been retained already is not taken back.
+        // A message that is retained already must be routed too.
         let pending = self.clients.connections.get(key)?.pending.as_ref();
         if pending.is_some_and(|it| matches!(it.retained.front(), Some(Ok(_)))) {
             return None;
         }
         let lasts =
-            publish.retain && !publish.payload.is_empty() || self.is_for_later(message.topic);
+            publish.retain && !publish.payload.is_empty() || self.is_delayed_topic(message.topic);
         let from = if lasts {
             MemoryPressure::High
         } else {
@@ -173,7 +172,7 @@ impl Engine {
             packet_id,
             reason,
         };
-        if self.clients.rules.is_active() && !self.is_for_later(message.topic) {
+        if self.clients.rules.is_active() && !self.is_delayed_topic(message.topic) {
             let message = (message, publish.dup);
             self.tap_publish((key, session), message, (ack, waits), now, out);
         } else {
@@ -204,7 +203,7 @@ impl Engine {
         self.send_acknowledgement(key, ack, waits, out);
     }
 
-    /// The same when the packet is gone.
+    /// Like [`Self::acknowledge`], without needing the packet.
     pub(super) fn send_acknowledgement(
         &mut self,
         key: ConnectionKey,

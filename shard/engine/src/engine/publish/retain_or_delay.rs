@@ -17,8 +17,8 @@ use crate::persistence::Watermarks;
 use crate::routing::{Envelope, Request};
 
 impl Engine {
-    /// Takes a PUBLISH for later, if its topic says so, and refuses one that is too large to retain.
-    pub(super) fn publish_later(
+    /// Rejects a PUBLISH that is too large to retain, and schedules one with a `$delayed` topic.
+    pub(super) fn delay_publish(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -51,23 +51,23 @@ impl Engine {
                 return Some(self.refuse_publish(key, publish, reason, out));
             }
         }
-        let taking = self.taking(session, publish, now);
-        if let Some(taking) = &taking {
-            self.write_receipt(taking, 0);
+        let dedup_tag = self.dedup_tag_for(session, publish, now);
+        if let Some(dedup_tag) = &dedup_tag {
+            self.write_dedup_record(dedup_tag, 0);
         }
         let waits = self.clients.waits_since(before);
-        if let Some(taking) = &taking {
-            self.note_exchange(session, taking, &waits);
+        if let Some(dedup_tag) = &dedup_tag {
+            self.note_exchange(session, dedup_tag, &waits);
         }
         self.acknowledge(key, publish, ReasonCode::Success, waits, out);
         Some(Step::Done)
     }
 
-    /// Has the topic's owner retain the message, and returns what must be durable for that.
+    /// Retains the message on its topic's owner and returns the watermarks of the write.
     ///
     /// # Errors
     ///
-    /// What became of the packet if it is held or refused.
+    /// The packet's outcome if it is parked or rejected.
     pub(super) fn retain(
         &mut self,
         key: ConnectionKey,
@@ -95,7 +95,7 @@ impl Engine {
         self.clients.pending(key)?.retained.front()
     }
 
-    /// Has the owner retain the last message of a connection's next `run`, whose packets have the given QoS.
+    /// Asks the owner to retain the last message of `run`, whose packets have the given QoS.
     pub(super) fn begin_retaining(
         &mut self,
         key: ConnectionKey,

@@ -9,9 +9,8 @@ use crate::interface::Outputs;
 use crate::persistence::DurableWaiter;
 
 impl Engine {
-    /// Ends a turn: what was written down in it goes to the store, and other shards hear how far
-    /// what they sent is durable. To be called when everything else of the turn was given to the
-    /// engine.
+    /// Submits the turn's writes to the store and reports durability to the other shards. Call it
+    /// after all other inputs of the turn.
     pub fn end_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
         self.announce_interest(out);
@@ -32,7 +31,7 @@ impl Engine {
             || self.clients.store.journal().is_submitted() && self.clients.has_questions()
     }
 
-    /// The store says something.
+    /// Handles an event from the store.
     pub(crate) fn handle_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
         match event {
             Event::Answer(id, answer) => self.store_answered(id, answer, now, out),
@@ -40,9 +39,9 @@ impl Engine {
                 let was_congested = self.clients.store.journal().is_congested();
                 self.clients.store.durable(through);
                 let here = self.info.shard;
-                self.reached(here, through.0, now, out);
+                self.handle_durable(here, through.0, now, out);
                 if was_congested {
-                    self.let_writers_go_on(out);
+                    self.resume_store_waiters(out);
                 }
             }
             Event::State(state) => {
@@ -50,14 +49,14 @@ impl Engine {
                 match state {
                     StoreState::Failed => self.publish_undurable(),
                     StoreState::Full => {}
-                    StoreState::Healthy => self.let_writers_go_on(out),
+                    StoreState::Healthy => self.resume_store_waiters(out),
                 }
             }
         }
     }
 
-    /// What `shard` wrote, up to `through`, is durable.
-    pub(crate) fn reached(
+    /// Resumes the waiters for the writes of `shard` up to `through`, which are durable.
+    pub(crate) fn handle_durable(
         &mut self,
         shard: ShardId,
         through: u64,
@@ -70,7 +69,7 @@ impl Engine {
                 DurableWaiter::Arrival(client) => self.import_durable(client, now, out),
                 DurableWaiter::Connection(key) => {
                     self.advance_ack_queue(key, now, out);
-                    self.read_on(key, out);
+                    self.resume_after_acks(key, out);
                 }
                 DurableWaiter::Deferred(key) => self.write_deferred(key, out),
                 DurableWaiter::InboundLink(key) => self.settle_frames(key),
@@ -80,16 +79,16 @@ impl Engine {
         }
     }
 
-    /// Another shard has as much to write as it may, or no longer.
+    /// Handles a change in another shard's store congestion.
     pub(crate) fn handle_store_lag(&mut self, from: ShardId, is_behind: bool, out: &mut Outputs) {
         self.rings.set_behind(from, is_behind);
         if !is_behind {
-            self.let_writers_go_on(out);
+            self.resume_store_waiters(out);
         }
     }
 
-    /// Publishes that were held because the store was behind go on.
-    fn let_writers_go_on(&mut self, out: &mut Outputs) {
+    /// Resumes the publishes parked for the store, unless it is still congested.
+    fn resume_store_waiters(&mut self, out: &mut Outputs) {
         if self.clients.store.journal().is_congested() {
             return;
         }

@@ -12,7 +12,7 @@ use crate::persistence::{
 };
 
 impl Engine {
-    /// Brings an answer to what it is for; the session may have ended meanwhile.
+    /// Dispatches the result of a store read. Its session may have ended meanwhile.
     pub(super) fn store_answered(
         &mut self,
         id: RequestId,
@@ -29,7 +29,7 @@ impl Engine {
             Some(Reader::Export(key)) => return self.export_read(key, answer, now, out),
             Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
             Some(Reader::InboundLink(key)) => return self.dedup_keys_read(key, answer, now, out),
-            Some(Reader::Item(key)) => return self.receipts_told(key, answer, now),
+            Some(Reader::Item(key)) => return self.handle_dedup_records(key, answer, now),
             Some(Reader::Node(node)) => return self.spool_read(node, answer, now, out),
             None => return,
         };
@@ -38,7 +38,7 @@ impl Engine {
         }
         match (asked, answer) {
             (ReadKind::Flights(turn), Answer::Flights(flights)) => {
-                self.loaded_flights(key, turn, flights, now, out);
+                self.inflight_loaded(key, turn, flights, now, out);
             }
             (
                 ReadKind::Measure,
@@ -53,7 +53,7 @@ impl Engine {
                 self.clients.measured(key, waiting, flying);
             }
             (ReadKind::Apart(turn), Answer::Queue(chunk)) => {
-                self.loaded_apart(key, turn, chunk, now, out);
+                self.entries_loaded(key, turn, chunk, now, out);
             }
             (ReadKind::Oldest { only_qos0 }, Answer::Oldest(oldest)) => {
                 self.clients.oldest_answered(key, only_qos0, oldest);
@@ -62,19 +62,19 @@ impl Engine {
                 self.page_answered(key, turn, chunk, now, out);
             }
             (ReadKind::Receipts(turn), Answer::Receipts(receipts)) => {
-                self.loaded_receipts(key, turn, receipts, now, out);
+                self.dedup_records_loaded(key, turn, receipts, now, out);
             }
-            (asked, Answer::Unreadable) => self.unreadable(key, asked, now, out),
+            (asked, Answer::Unreadable) => self.handle_read_failure(key, asked, now, out),
             (asked, answer) => unreachable!("{answer:?} is no answer to {asked:?}"),
         }
     }
 
-    /// Writes `operations` down once what `waits` says is durable.
+    /// Writes `operations` once `waits` is durable.
     pub(crate) fn write_after(&mut self, waits: Watermarks, operations: Vec<Operation>) {
         if operations.is_empty() {
             return;
         }
-        // What this shard writes gets to the disk in the order in which it is written.
+        // This shard's own writes reach the disk in order anyway.
         let waits = waits.without(self.info.shard);
         let store = &mut self.clients.store;
         let Some(unmet) = store.unmet(&waits) else {
@@ -84,7 +84,7 @@ impl Engine {
         store.register(unmet, DurableWaiter::Deferred(key));
     }
 
-    /// Answers the control side once what `waits` says is durable.
+    /// Replies to the control plane once `waits` is durable.
     pub(crate) fn answer_when_durable(
         &mut self,
         question: QuestionId,
@@ -99,7 +99,7 @@ impl Engine {
         self.write_deferred(key, out);
     }
 
-    /// Some of what the operations wait for is durable.
+    /// Runs a deferred continuation if all its watermarks are durable.
     pub(super) fn write_deferred(&mut self, key: DeferredKey, out: &mut Outputs) {
         match self.clients.store.poll_deferred(key) {
             Some(Continuation::Answer(question)) => {
@@ -121,7 +121,7 @@ impl Engine {
         }
     }
 
-    /// Some of what a connection's ack queue waits for is durable: whoever may go, goes.
+    /// Sends the packets at the front of the ack queue whose watermarks are durable.
     pub(super) fn advance_ack_queue(
         &mut self,
         key: ConnectionKey,
@@ -151,7 +151,7 @@ impl Engine {
             let Some(packet) = acks.pop(&mut out.bytes) else {
                 return;
             };
-            // Others are counted as sent when they come to stand here.
+            // Other packets were counted as sent when they were queued.
             let received_at = match packet {
                 QueuedPacket::Publish(id) => clients.received_at(key, id),
                 QueuedPacket::Bytes(_)
@@ -167,7 +167,7 @@ impl Engine {
             });
             match packet {
                 QueuedPacket::Connack(_) => {
-                    self.speak(key, now, out);
+                    self.start_deliveries(key, now, out);
                     return self.advance_ack_queue(key, now, out);
                 }
                 QueuedPacket::Promise(_) => {
@@ -184,8 +184,8 @@ impl Engine {
         }
     }
 
-    /// Reads a client on that was not read because its ack queue was full.
-    pub(crate) fn read_on(&mut self, key: ConnectionKey, out: &mut Outputs) {
+    /// Resumes reading a connection once its ack queue has room.
+    pub(crate) fn resume_after_acks(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let connection = self.clients.connections.get(key);
         let acks = connection.and_then(|connection| connection.acks.as_ref());
         if !acks.is_some_and(|acks| acks.is_full()) {
@@ -193,8 +193,8 @@ impl Engine {
         }
     }
 
-    /// CONNACK is out: deliveries may follow.
-    fn speak(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+    /// Starts deliveries after CONNACK has been sent.
+    fn start_deliveries(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };

@@ -46,7 +46,7 @@ impl Engine {
             session: session.number,
         };
         let disk = session.disk_mut();
-        // As for any page: nothing is dropped meanwhile, and what is given away is remembered.
+        // As for any page read: this suspends drops, and tracks entries redispatched meanwhile.
         disk.asked = true;
         let read = BacklogRead {
             request,
@@ -104,7 +104,7 @@ impl Engine {
             if let Some(disk) = self.clients.disk_of(key) {
                 disk.stop_asking();
             }
-            self.clients.tidy_disk(key);
+            self.clients.free_empty_stored_state(key);
         }
         match read.request {
             Some(id) => Self::answer(from, RingReply::GroupBacklog(id, Box::new(page)), out),

@@ -14,8 +14,8 @@ use crate::persistence::{InboundQos2, Watermarks};
 use crate::routing::DeliveryOptions;
 
 impl Engine {
-    /// Whether a session that was kept in memory only is worth more by the listener that its client comes back through.
-    pub(crate) fn is_to_be_stored(
+    /// Whether an in-memory session must be promoted because it resumes on a durable listener.
+    pub(crate) fn needs_promotion(
         &self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -23,12 +23,12 @@ impl Engine {
     ) -> bool {
         let expiry_s = connect.properties.session_expiry_interval_s;
         let lasts = connect.version != Version::V5 || expiry_s.is_some_and(|expiry| expiry > 0);
-        lasts && self.clients.stored(session).is_none() && self.stores(key)
+        lasts && self.clients.stored(session).is_none() && self.is_durable_listener(key)
     }
 
-    /// Writes a whole session down that was not stored, and has it stored from here on. True if the client's CONNECT
-    /// waits until those know who tell publishers what to wait for.
-    pub(crate) fn begin_storing(
+    /// Writes an in-memory session to the store. Returns true if CONNECT is parked until the
+    /// filters' owners have marked it as persistent.
+    pub(crate) fn promote_session(
         &mut self,
         connection: ConnectionKey,
         key: SessionKey,
@@ -41,21 +41,22 @@ impl Engine {
         let lane = session.outbound.lane();
         let number = self.clients.store.journal_mut().take_number_in(lane);
         session.number = number;
-        // All that waits is in memory too, as if it had been read for the client.
+        // The whole queue is in memory already.
         session.disk_mut().is_loaded = true;
-        // A start drops what it finds half written: the client is told that it has no session, and subscribes again.
+        // Mark it as incomplete, so that recovery drops a partial write. The client then gets no
+        // session and subscribes again.
         self.clients.write_head_as(key, true);
         self.clients.write_will(key, now);
-        self.write_sent(key, number, now);
-        self.write_waiting(key, number);
-        self.write_taken_over(key, number, now);
+        self.write_inflight(key, number, now);
+        self.write_queued(key, number);
+        self.write_inbound_qos2(key, number, now);
         let waits = self.store_subscriptions(connection, key, now, out);
         self.clients.write_head(key);
         waits
     }
 
-    /// What is in flight.
-    fn write_sent(&mut self, key: SessionKey, number: Number, now: Instant) {
+    /// Writes the in-flight messages.
+    fn write_inflight(&mut self, key: SessionKey, number: Number, now: Instant) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
@@ -80,8 +81,8 @@ impl Engine {
         }
     }
 
-    /// What waits, but for what is not kept for a client that is away.
-    fn write_waiting(&mut self, key: SessionKey, number: Number) {
+    /// Writes the queued messages, including QoS 0 only if configured.
+    fn write_queued(&mut self, key: SessionKey, number: Number) {
         let limits = self.clients.mqtt_of(key).queue.clone();
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
@@ -100,7 +101,8 @@ impl Engine {
         }
     }
 
-    /// Writes an entry down, under `id` if it is in flight; the delivery, which knows of it.
+    /// Writes a queue entry, with `id` if it is in flight. Returns the delivery with its record
+    /// attached.
     fn write_delivery(
         &mut self,
         session: Number,
@@ -125,8 +127,8 @@ impl Engine {
         delivery.with_record(record)
     }
 
-    /// QoS 2 messages of the client that were taken over.
-    fn write_taken_over(&mut self, key: SessionKey, number: Number, now: Instant) {
+    /// Writes dedup records for the inbound QoS 2 messages that await PUBREL.
+    fn write_inbound_qos2(&mut self, key: SessionKey, number: Number, now: Instant) {
         let part = self.home_of(self.info.shard);
         let taken_at = self.clients.store.clock().at(now);
         let Some(session) = self.clients.sessions.get_mut(key) else {

@@ -1,9 +1,12 @@
-//! QoS 2 messages from stored sessions: every shard that stores one leaves a receipt, so that its
-//! repetition is known as such after a crash.
+//! Deduplication of QoS 2 publishes from stored sessions.
 //!
-//! Other nodes leave no receipt here. They get a ticket with the message, and a repetition says from which number on an earlier
-//! ticket was for the same one: above that of the client's last exchange that is over. Exchanges end in the order in which they begin.
-//! A session that has come from another node knows the same of its tickets there, until its client publishes something new.
+//! Each shard that stores the message writes a dedup record (a receipt), which identifies a
+//! retransmission after a crash.
+//!
+//! Other nodes write no record here. They get a dedup key (a ticket) with the message. A
+//! retransmission carries a lower bound for the keys of its earlier attempts: the key of the
+//! client's last completed exchange, since exchanges complete in order. A migrated session keeps
+//! that bound for its previous nodes until its client publishes a new message.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +25,8 @@ use crate::persistence::{InboundQos2, Watermarks};
 use crate::routing::Envelope;
 
 impl Engine {
-    /// What goes with a publish, if it must not be stored twice.
-    pub(crate) fn taking(
+    /// The dedup tag for a QoS 2 publish from a stored session.
+    pub(crate) fn dedup_tag_for(
         &self,
         key: SessionKey,
         publish: &Publish<'_>,
@@ -54,11 +57,12 @@ impl Engine {
         }))
     }
 
-    /// Whether a publish waits for the word of all shards on who has its message. If not, `taking` has what they have said.
-    pub(crate) fn awaits_witnesses(
+    /// Starts a cluster-wide lookup of earlier deliveries if needed, and returns true if the
+    /// publish must wait. On the retry, adds the result to the tag.
+    pub(crate) fn awaits_delivery_evidence(
         &mut self,
         (connection, session): (ConnectionKey, SessionKey),
-        taking: &mut DedupTag,
+        dedup_tag: &mut DedupTag,
         message: &MessageRef<'_>,
         now: Instant,
         out: &mut Outputs,
@@ -66,18 +70,18 @@ impl Engine {
         if !self.cluster.is_joined() {
             return false;
         }
-        let Some(since) = taking.since else {
-            // Clients repeat first, [v5 4.4.0-1], [v311 4.4.0-1].
+        let Some(since) = dedup_tag.since else {
+            // Clients retransmit before they send new messages, [v5 4.4.0-1], [v311 4.4.0-1].
             self.clients.cluster.residencies_mut().end_doubt(session);
             return false;
         };
         let pending = self.clients.connections.get(connection);
         if let Some(found) = pending.and_then(|it| it.pending.as_ref()?.witnesses.as_ref()) {
-            taking.witnesses.extend(found);
+            dedup_tag.witnesses.extend(found);
             return false;
         }
-        let origin = taking.origin;
-        // What this run has begun, it has finished.
+        let origin = dedup_tag.origin;
+        // Only an exchange from before the restart can be incomplete.
         if self.info.store.is_some_and(|first| since < first) {
             let residencies = self.clients.cluster.residencies_mut();
             residencies.begin_doubt(session, origin.number, since);
@@ -103,7 +107,7 @@ impl Engine {
         is_in_doubt
     }
 
-    /// What all attempts have in common to publish a message on `node`.
+    /// A hash that is equal for all attempts to publish a message on `node`.
     fn digest(&self, node: u64, origin: Origin, message: &MessageRef<'_>) -> u64 {
         let id = origin.packet_id.map_or(0, PacketId::value);
         let parts = [
@@ -116,72 +120,80 @@ impl Engine {
         hash_of_parts(self.info.seed, &parts)
     }
 
-    /// Has a message that must not be stored twice say how many store it. If other nodes are among them, or its client may
-    /// repeat it on one, it gets a ticket, and this shard is one more: its receipt keeps the ticket. Whether that is so.
+    /// Records in the dedup tag how many destinations store the message.
+    ///
+    /// Assigns a dedup key, and returns true, if another node stores it or may get its
+    /// retransmission. This shard then joins `storing`, because its record holds the key.
     pub(crate) fn count_parts(
         &mut self,
         envelope: &mut Envelope<'_>,
         storing: &mut ShardSet,
     ) -> bool {
         let message = *envelope.message();
-        let Some(taking) = envelope.taking.as_mut() else {
+        let Some(dedup_tag) = envelope.taking.as_mut() else {
             return false;
         };
-        let is_of_client = taking.origin.packet_id.is_some() && taking.receipt.ticket.is_none();
+        let is_of_client =
+            dedup_tag.origin.packet_id.is_some() && dedup_tag.receipt.ticket.is_none();
         let may_be_partial = is_of_client && storing.iter().nth(1).is_some();
-        let gets_ticket = taking.wants_ticket
+        let gets_ticket = dedup_tag.wants_ticket
             || may_be_partial && self.cluster.is_joined()
             || storing.iter().any(|shard| self.is_node(shard));
         if gets_ticket {
             storing.insert(self.info.shard);
             let node = self.clients.cluster.residencies().own;
-            let digest = self.digest(node, taking.origin, &message);
+            let digest = self.digest(node, dedup_tag.origin, &message);
             let number = self.clients.store.journal_mut().take_number();
-            taking.receipt.ticket = Some(Ticket::new(digest, number));
+            dedup_tag.receipt.ticket = Some(Ticket::new(digest, number));
         }
-        // Nodes count, so the message is not whole until a receipt says that they have it.
-        taking.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
+        // Nodes are included, so the message is incomplete until a record confirms their copies.
+        dedup_tag.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
         gets_ticket
     }
 
-    /// Leaves this shard's receipt: members of `groups` have got the message here.
-    pub(crate) fn write_receipt(&mut self, taking: &DedupTag, groups: u64) {
+    /// Writes this shard's dedup record, with the `groups` served here.
+    pub(crate) fn write_dedup_record(&mut self, dedup_tag: &DedupTag, groups: u64) {
         let here = self.home_of(self.info.shard);
         self.clients.store.push(Operation::PutReceipt {
-            origin: taking.origin,
+            origin: dedup_tag.origin,
             part: here,
             receipt: Receipt {
                 groups,
-                ..taking.receipt
+                ..dedup_tag.receipt
             },
         });
     }
 
     pub(super) fn home_of(&self, shard: ShardId) -> Home {
-        Home::new(shard, self.info.shards).expect("the shard is one of the shards")
+        Home::new(shard, self.info.shards).expect("the shard index is in range")
     }
 
-    /// The shards of this process that write something. Other nodes leave no receipts here.
+    /// The local shards in `waits`. Other nodes write no dedup records here.
     pub(crate) fn homes_of(&self, waits: &Watermarks) -> Vec<Home> {
         let shards = waits.shards().filter(|shard| !self.is_node(*shard));
         shards.map(|shard| self.home_of(shard)).collect()
     }
 
-    /// A QoS 2 message of a stored session is on its way to those who store it, if `waits` names any.
-    pub(crate) fn note_exchange(&mut self, key: SessionKey, taking: &DedupTag, waits: &Watermarks) {
-        let Some(id) = taking.origin.packet_id.filter(|_| !waits.is_empty()) else {
+    /// Records a routed QoS 2 publish of a stored session, if any destination stores it.
+    pub(crate) fn note_exchange(
+        &mut self,
+        key: SessionKey,
+        dedup_tag: &DedupTag,
+        waits: &Watermarks,
+    ) {
+        let Some(id) = dedup_tag.origin.packet_id.filter(|_| !waits.is_empty()) else {
             return;
         };
         let mut parts = self.homes_of(waits);
-        let ticket = taking.receipt.ticket;
+        let ticket = dedup_tag.receipt.ticket;
         if waits.shards().any(|shard| self.is_node(shard)) {
-            // Other nodes forget tickets soon, and the client may repeat the message much later.
+            // Other nodes expire dedup keys quickly, but the client may retransmit much later.
             let whole = Operation::PutReceipt {
-                origin: taking.origin,
+                origin: dedup_tag.origin,
                 part: Home::ALL,
                 receipt: Receipt {
                     parts: 1,
-                    ..taking.receipt
+                    ..dedup_tag.receipt
                 },
             };
             self.write_after(waits.clone(), vec![whole]);
@@ -203,7 +215,7 @@ impl Engine {
     }
 
     /// What the PUBREC of a repeated message waits for.
-    pub(crate) fn waits_of(&self, key: SessionKey, id: PacketId) -> Watermarks {
+    pub(crate) fn exchange_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
         let session = self.clients.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
         let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
@@ -211,20 +223,20 @@ impl Engine {
     }
 
     /// Whether an exchange was taken over from an earlier run or another node, which may not have run the rules.
-    pub(crate) fn is_inherited(&self, key: SessionKey, id: PacketId) -> bool {
+    pub(crate) fn is_recovered_exchange(&self, key: SessionKey, id: PacketId) -> bool {
         let session = self.clients.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
         let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
         exchange.is_some_and(|exchange| exchange.waits.is_empty())
     }
 
-    /// Whether the client can't know yet that its message was taken over.
+    /// Whether the message is not durable yet, so that its PUBREC cannot have been sent.
     pub(crate) fn is_premature(&self, key: SessionKey, id: PacketId) -> bool {
-        let waits = self.waits_of(key, id);
+        let waits = self.exchange_watermarks(key, id);
         self.clients.store.unmet(&waits).is_some()
     }
 
-    /// Whether some of a client's QoS 2 messages are not yet where they belong.
+    /// Whether any of a client's QoS 2 messages is not durable yet.
     pub(crate) fn has_open_exchanges(&self, key: SessionKey) -> bool {
         let session = self.clients.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
@@ -234,12 +246,14 @@ impl Engine {
         })
     }
 
-    /// The exchange under a packet id is over: its receipts go. Whether anything is written down for that.
+    /// Completes a QoS 2 exchange and removes its dedup records. Returns whether that causes a
+    /// write.
     pub(crate) fn close_exchange(&mut self, key: SessionKey, id: PacketId) -> bool {
         let Some(number) = self.clients.stored(key) else {
             return false;
         };
-        // A start that finds an exchange to be over takes nothing for a repetition from elsewhere.
+        // No write is needed once a completed exchange is stored: recovery then expects no
+        // retransmissions from previous nodes.
         let cluster = &mut self.clients.cluster;
         let is_news = cluster.residencies_mut().release(key, id) && cluster.closed(key).is_none();
         if is_news {
@@ -257,14 +271,15 @@ impl Engine {
         let operations = parts.map(|part| Operation::DropReceipt { origin, part });
         let last = exchange
             .ticket
-            .and_then(|it| self.close_ticket(key, number, it));
+            .and_then(|it| self.close_dedup_key(key, number, it));
         self.write_after(exchange.waits, operations.chain(last).collect());
-        self.clients.tidy_disk(key);
+        self.clients.free_empty_stored_state(key);
         true
     }
 
-    /// The exchange with this ticket is over; what writes that down, if it is the latest. It stands under no packet id.
-    fn close_ticket(
+    /// Records the dedup key of a completed exchange. If it is the latest, returns the write that
+    /// stores it, without a packet ID.
+    fn close_dedup_key(
         &mut self,
         key: SessionKey,
         number: Number,
@@ -287,8 +302,8 @@ impl Engine {
         })
     }
 
-    /// Exchanges whose PUBREL is not awaited any more are over.
-    pub(crate) fn close_given_up(&mut self, key: SessionKey) {
+    /// Completes the exchanges whose PUBREL has timed out.
+    pub(crate) fn close_expired_exchanges(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
@@ -304,12 +319,13 @@ impl Engine {
         }
     }
 
-    /// What a client's receipts say about its messages: taken over, or to come again for some.
-    pub(super) fn restore_receipts(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
+    /// Restores inbound QoS 2 state from dedup records. A partly stored message is completed by its
+    /// retransmission.
+    pub(super) fn restore_dedup_records(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
         let (by_id, closed) = by_exchange(receipts);
         if let Some(closed) = closed {
             self.clients.cluster.close(key, closed);
-            // Which packet ids were released since has not been written down.
+            // The packet IDs released since then were not stored.
             self.clients.cluster.residencies_mut().end_doubt(key);
         }
         let now = self.clients.now;
@@ -333,7 +349,7 @@ impl Engine {
     }
 }
 
-/// The receipts of a session by their packet ids; and the highest ticket of its exchanges that are over.
+/// Groups dedup records by packet ID. Also returns the highest key of a completed exchange.
 pub(crate) fn by_exchange(
     receipts: &[StoredReceipt],
 ) -> (BTreeMap<PacketId, Vec<StoredReceipt>>, Option<Number>) {

@@ -1,4 +1,4 @@
-//! Entering checked subscriptions, and SUBACK when their owners know them.
+//! Registering validated subscriptions, and sending SUBACK once their owners confirm.
 
 use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos, TopicFilter};
@@ -15,7 +15,7 @@ use crate::key::{SessionKey, SubscribeKey};
 use crate::routing::Request;
 
 impl Engine {
-    /// Whether an exclusive right was given.
+    /// Handles the result of an exclusive claim.
     pub(crate) fn claim_answered(
         &mut self,
         key: SubscribeKey,
@@ -24,13 +24,13 @@ impl Engine {
         out: &mut Outputs,
     ) {
         if claimed {
-            self.enter(key, place, out);
+            self.register_subscription(key, place, out);
         } else if let Some(progress) = self.subscribing.get_mut(key) {
             progress.items[place].code = ReasonCode::QuotaExceeded;
         }
     }
 
-    /// Tells operators of a client that has as many subscriptions as it may, or as there is memory for.
+    /// Reports a subscription refused by a limit or by memory pressure.
     fn report_full(&mut self, session: SessionKey, text: &str, qos: Qos, out: &mut Outputs) {
         let clients = &mut self.clients;
         let own = clients.reached_subscription_limit(session, target(text));
@@ -46,9 +46,14 @@ impl Engine {
         clients.report_denial(|clients| clients.asker(session), act, why, out);
     }
 
-    /// Enters a subscription into the local index and tells its owners. From here on messages that
-    /// come are delivered; SUBACK waits until none can be missed.
-    pub(super) fn enter(&mut self, key: SubscribeKey, place: usize, out: &mut Outputs) {
+    /// Adds a subscription to the local index and announces it. Delivery starts at once; SUBACK
+    /// waits until no message can be missed.
+    pub(super) fn register_subscription(
+        &mut self,
+        key: SubscribeKey,
+        place: usize,
+        out: &mut Outputs,
+    ) {
         let Some(progress) = self.subscribing.get(key) else {
             return;
         };
@@ -61,7 +66,7 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
             // The session ended while its claim was under way.
             if subscription.exclusive {
-                self.give_back(target.filter().to_owned(), index, out);
+                self.release_exclusive(target.filter().to_owned(), index, out);
             }
             return;
         };
@@ -75,7 +80,7 @@ impl Engine {
             self.report_full(session_key, &text, subscription.qos, out);
             self.set_code(key, place, ReasonCode::QuotaExceeded);
             if subscription.exclusive {
-                self.give_back(target.filter().to_owned(), index, out);
+                self.release_exclusive(target.filter().to_owned(), index, out);
             }
             return;
         }
@@ -116,8 +121,8 @@ impl Engine {
         }
     }
 
-    /// A subscription took the place of one to the same topic that was exclusive, or became so: that one was stored
-    /// under another name, and its right is given back.
+    /// Handles a change between plain and exclusive: removes the old record, which has a different
+    /// key, and releases any claim.
     fn change_kind(
         &mut self,
         key: SessionKey,
@@ -132,7 +137,7 @@ impl Engine {
         let text = text_as_indexed(FilterTarget::Plain(filter), former);
         self.clients.write_unsubscription(key, text.into());
         if former.exclusive {
-            self.give_back(filter.to_owned(), SessionIndex(key.index()), out);
+            self.release_exclusive(filter.to_owned(), SessionIndex(key.index()), out);
         }
     }
 
@@ -145,7 +150,7 @@ impl Engine {
         self.count_restored(target);
     }
 
-    /// Counts a subscription that is there.
+    /// Updates the gauges for a new or restored subscription.
     pub(crate) fn count_restored(&mut self, target: FilterTarget<'_>) {
         let is_shared = matches!(target, FilterTarget::Shared(..));
         let is_system = is_system(target.filter());
@@ -167,7 +172,7 @@ impl Engine {
         }
     }
 
-    /// One answer has come; the last sends SUBACK and starts the retained messages.
+    /// Counts one reply. The last one triggers SUBACK and the retained replay.
     pub(crate) fn subscribe_answered(
         &mut self,
         key: SubscribeKey,
@@ -177,7 +182,7 @@ impl Engine {
         let Some(progress) = self.subscribing.get_mut(key) else {
             return;
         };
-        assert!(progress.awaited > 0, "an answer was awaited");
+        assert!(progress.awaited > 0, "a reply is outstanding");
         progress.awaited -= 1;
         if progress.awaited > 0 || self.await_nodes(key, now, out) {
             return;
@@ -216,7 +221,7 @@ impl Engine {
             codes,
         };
         self.clients.counters.packets_suback_sent += 1;
-        self.promise(progress.connection, &Packet::Suback(suback), out);
+        self.send_when_durable(progress.connection, &Packet::Suback(suback), out);
     }
 
     fn after_subscribing(&mut self, session: SessionKey, item: &Item, properties: &[(&str, &str)]) {
@@ -234,7 +239,7 @@ impl Engine {
 }
 
 impl Clients {
-    /// The limit of its own that keeps a session from having one more subscription, if any does.
+    /// The per-session limit that prevents another subscription, if any.
     fn reached_subscription_limit(
         &self,
         key: SessionKey,

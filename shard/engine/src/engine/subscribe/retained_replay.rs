@@ -57,7 +57,7 @@ impl Engine {
         });
     }
 
-    /// The front replay is over: nothing more is owed for its subscription.
+    /// Finishes the first replay and clears its pending flag in the store.
     fn end_replay(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
@@ -76,7 +76,7 @@ impl Engine {
         }
     }
 
-    /// Sends a session's retained messages as far as its client takes them now.
+    /// Sends retained messages until the client's window or the turn's budget is exhausted.
     pub(crate) fn replay(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         for _ in 0..PUMP_MESSAGES_MAX {
             let Some(session) = self.clients.sessions.get_mut(key) else {
@@ -97,7 +97,7 @@ impl Engine {
                 self.clients.arm_session(key, until);
                 return;
             } else if replay.chunk.is_empty() {
-                self.ask_chunk(key, now, out);
+                self.request_replay_chunk(key, now, out);
             } else if !self.replay_one(key, now, out) {
                 return;
             }
@@ -107,7 +107,7 @@ impl Engine {
     }
 
     /// Asks the next owner for the next chunk.
-    fn ask_chunk(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+    fn request_replay_chunk(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         let here = self.info.shard;
         let Some(replay) = self.front_replay(key) else {
             return;
@@ -121,7 +121,7 @@ impl Engine {
         };
         if owner == here {
             let chunk = self.chunk_for_replay(query, now, out);
-            self.chunk_came(key, owner, chunk, now);
+            self.handle_replay_chunk(key, owner, chunk, now);
             return;
         }
         replay.asked = true;
@@ -130,7 +130,7 @@ impl Engine {
             .push(owner, RingMessage::RetainedQuery(id, Box::new(query)), out);
     }
 
-    /// Another shard has answered a replay's question.
+    /// Handles another shard's reply to a chunk request.
     pub(crate) fn retained_answered(
         &mut self,
         key: SessionKey,
@@ -139,8 +139,8 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.chunk_came(key, from, chunk, now);
-        // If there is nothing, it is over though the client may have gone.
+        self.handle_replay_chunk(key, from, chunk, now);
+        // Finish an empty replay even if the client has disconnected.
         let front = self.front_replay(key);
         if front.is_some_and(|replay| replay.is_over()) {
             self.end_replay(key);
@@ -148,7 +148,7 @@ impl Engine {
         self.pump(key, now, out);
     }
 
-    fn chunk_came(
+    fn handle_replay_chunk(
         &mut self,
         key: SessionKey,
         from: ShardId,

@@ -17,15 +17,15 @@ pub(crate) struct LocalScope<'a> {
     pub(crate) plain: bool,
     /// For one member of each of these shared subscriptions, by their hashes.
     pub(crate) groups: &'a [u64],
-    /// And for these, which have left without its sender knowing.
+    /// Sessions that have migrated without the sender's knowledge, and need a relay.
     pub(crate) leavers: Option<Leavers>,
 }
 
 impl Engine {
-    /// Sends a message to all shards and sessions of this node that are to have it, or does nothing.
+    /// Routes a message to all its destinations on this node or to none.
     ///
-    /// `held` is a route that was asked for this very message.
-    pub(crate) fn route_near(
+    /// `held` is the result of a route query for this message.
+    pub(crate) fn route_locally(
         &mut self,
         envelope: &mut Envelope<'_>,
         held: Option<&Pending>,
@@ -60,11 +60,11 @@ impl Engine {
             }
         };
         let routed = route.map_or(Routed::Unknown, |(route, served, onward)| {
-            let mut routed = self.send_along(envelope, &route, &matches, Scope::All, now, out);
+            let mut routed = self.send_on_route(envelope, &route, &matches, Scope::All, now, out);
             if let Routed::Sent(_, waits) = &mut routed {
                 let before = self.clients.store.journal().operations();
                 let wanted = near.groups.iter().filter(|group| !served.contains(group));
-                self.give_to_other_members(envelope, wanted.copied(), &route.groups);
+                self.redispatch_to_other_nodes(envelope, wanted.copied(), &route.groups);
                 if let Some(onward) = onward {
                     self.relay_to_targets(envelope, onward, now, out);
                 }
@@ -76,8 +76,8 @@ impl Engine {
         routed
     }
 
-    /// Has other nodes take the message for shared subscriptions that have no member here any more.
-    fn give_to_other_members(
+    /// Redispatches the message for groups that have no member left on this node.
+    fn redispatch_to_other_nodes(
         &mut self,
         envelope: &mut Envelope<'_>,
         wanted: impl Iterator<Item = u64>,
@@ -93,7 +93,7 @@ impl Engine {
 }
 
 impl LocalScope<'_> {
-    /// The part of a route that leads to shards of this process, of which there are so many, without groups that were `served` before.
+    /// Restricts a route to this scope and the local shards, without the groups already `served`.
     fn part(&self, route: &Route, served: &[u64], shards: usize) -> Route {
         let near = |set: &ShardSet| {
             let set = set.iter().filter(|shard| shard.index() < shards);
