@@ -1,7 +1,7 @@
 //! Module paths of earlier releases, which log filters may still name.
 
 /// Modules that log and have moved: the crate's folder, the released path, and the present one.
-const MOVED: [(&str, &str, &str); 20] = [
+const MOVED: [(&str, &str, &str); 22] = [
     ("broker/api", "guard", "middleware"),
     ("broker/api", "publish", "routes::messages::publish"),
     (
@@ -42,6 +42,8 @@ const MOVED: [(&str, &str, &str); 20] = [
     ("broker/control", "warnings", "tasks::warnings"),
     ("shard/runtime", "shard::lanes", "shard::multi_stream"),
     ("shard/runtime", "whereabouts", "cpu_placement"),
+    ("store/rocks", "mend", "rebuild"),
+    ("store/rocks", "writer::keep_up", "writer::collect_garbage"),
 ];
 
 /// The present paths of the modules that `parts` select only by a released path, with their levels. As in any filter, the longest
