@@ -13,7 +13,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use loadgen_report::Stage;
 use loadgen_report::units::{Unit, float};
-use shard_uring::{available_cores, raise_open_files, stay_at};
+use shard_uring::{available_cores, raise_open_files, set_affinity};
 use tempfile::TempDir;
 
 use crate::adapter::{Folder, Found, Transport};
@@ -148,7 +148,7 @@ pub(crate) fn on_last_processor<T: Send>(start: impl FnOnce() -> Result<T> + Sen
     let last = available_cores().pop().context("there is a processor")?;
     thread::scope(|scope| {
         let started = scope.spawn(move || {
-            stay_at(&[last]).context("choose a processor")?;
+            set_affinity(&[last]).context("choose a processor")?;
             start()
         });
         started.join().map_err(|_panic| anyhow!("it panicked"))?

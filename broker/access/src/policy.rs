@@ -288,10 +288,10 @@ impl Policy {
 
 impl AclRules for Policy {
     fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
-        self.judge(principal, action).0
+        self.evaluate(principal, action).0
     }
 
-    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+    fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
         let client_rules = match principal.grant {
             Some(grant) if grant.superuser => return (Permission::Allow, true),
             Some(grant) => grant.rules.as_ref(),
@@ -315,21 +315,23 @@ impl AclRules for Policy {
 }
 
 impl Access for Policy {
-    fn welcome(
+    fn authenticate(
         &self,
         principal: &Principal<'_>,
         credentials: CredentialKind,
         now: UnixMillis,
     ) -> AuthDecision {
         match self.admission(principal, credentials, now) {
-            AuthDecision::Accept if self.always_needs_control_plane(principal) => AuthDecision::Ask,
-            decision @ (AuthDecision::Accept | AuthDecision::Ask | AuthDecision::Refuse(_)) => {
+            AuthDecision::Accept if self.always_needs_control_plane(principal) => {
+                AuthDecision::Defer
+            }
+            decision @ (AuthDecision::Accept | AuthDecision::Defer | AuthDecision::Refuse(_)) => {
                 decision
             }
         }
     }
 
-    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
         self.settings
             .bans
             .is_banned(principal, now)
@@ -340,7 +342,7 @@ impl Access for Policy {
         self.settings.sources.is_empty() && !self.has_client_rules
     }
 
-    fn proves_names(&self) -> bool {
+    fn authenticates_usernames(&self) -> bool {
         self.settings.authenticated
     }
 
@@ -349,7 +351,7 @@ impl Access for Policy {
         own_chains.any(|name| **name == *listener)
     }
 
-    fn edition(&self) -> u64 {
+    fn acl_version(&self) -> u64 {
         self.combined_version()
     }
 
@@ -358,11 +360,16 @@ impl Access for Policy {
         max.unwrap_or(DECISIONS_PER_CLIENT_MAX)
     }
 
-    fn keeps(&self, version: u64, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+    fn is_still_valid(
+        &self,
+        version: u64,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> bool {
         self.is_unchanged_since(version, principal, action)
     }
 
-    fn rests_on(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+    fn is_decided_by(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
         self.is_subject_to_rules(principal)
             && self.reason(principal, action).has_name(rule, principal)
     }

@@ -68,9 +68,9 @@ impl Config {
                 })
                 .collect(),
             retained: retained(&self.retainer, shards),
-            rules_see_mounts: self.authorization.include_mountpoint,
+            acl_sees_mountpoint: self.authorization.include_mountpoint,
             tenant_attribute: self.tenants.isolated_by().map(Into::into),
-            congestion_patience: self.alarms.client_congestion.0,
+            congestion_threshold: self.alarms.client_congestion.0,
             overload: self.overload_protection.enable.then_some(OverloadSettings {
                 delay_max: self.overload_protection.max_delay.0,
                 patience: self.overload_protection.patience.0,
@@ -166,7 +166,7 @@ impl Config {
 impl FlappingDetectConfig {
     fn settings(&self) -> Option<FlappingSettings> {
         self.enable.then_some(FlappingSettings {
-            departures_max: self.max_count,
+            disconnects_max: self.max_count,
             window: self.window_time.0,
             ban: self.ban_time.0,
         })

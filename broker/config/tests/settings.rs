@@ -129,7 +129,7 @@ fn a_zone_has_a_patience_of_its_own() {
     .settings(1);
     let patience = [0, 1, 2, 3].map(|zone| {
         let flapping = settings.zone(Zone(zone)).flapping;
-        flapping.map(|it| it.departures_max)
+        flapping.map(|it| it.disconnects_max)
     });
     assert_eq!(patience, [Some(7), Some(9), None, Some(7)]);
 }

@@ -224,7 +224,7 @@ impl Control {
     pub async fn track_slow_subscribers(&self, settings: Option<SlowSettings>) {
         let broker = self.broker();
         for shard in broker.shards() {
-            let query = AdminQuery::KeepSlow(settings.clone());
+            let query = AdminQuery::TrackSlow(settings.clone());
             // The reply carries no information.
             _ = broker.query_shard(shard, query).await;
         }

@@ -70,5 +70,5 @@ async fn a_ban_takes_effect_even_if_the_request_is_cancelled() {
         zone: "",
         grant: None,
     };
-    assert!(access.expels(&who, UnixMillis(0)).is_some());
+    assert!(access.disconnect_reason(&who, UnixMillis(0)).is_some());
 }

@@ -104,10 +104,10 @@ fn shards(silent: &'static [u8]) -> (Mailboxes, mpsc::UnboundedReceiver<Arc<Mess
                         ..Gauges::default()
                     };
                     let report = ControlOutput::Report {
-                        question,
+                        id: question,
                         counters,
                         gauges,
-                        delays: Box::default(),
+                        latencies: Box::default(),
                     };
                     answer.send((shard, report)).unwrap();
                 }

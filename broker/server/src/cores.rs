@@ -95,7 +95,7 @@ impl Assignment {
 /// Has the calling thread run at these processors, if any are named, and the threads that it starts from here on.
 pub(crate) fn keep_to(processors: &[usize]) {
     if !processors.is_empty()
-        && let Err(error) = shard_runtime::stay_at(processors)
+        && let Err(error) = shard_runtime::set_affinity(processors)
     {
         warn!(code = "control_wanders", %error, "Could not set the CPU affinity of the control thread; it may take CPU time from shards");
     }

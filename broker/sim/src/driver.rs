@@ -117,7 +117,8 @@ impl Driver {
     /// Turns take so long, from now on, that the shard can't keep up.
     pub(crate) fn overload(&mut self) {
         while !self.engine.is_overloaded() {
-            self.engine.turned(Duration::from_secs(1), Duration::ZERO);
+            self.engine
+                .record_turn(Duration::from_secs(1), Duration::ZERO);
         }
     }
 
@@ -125,7 +126,7 @@ impl Driver {
     pub(crate) fn turn(&mut self, outside: &mut Outside) -> Checked {
         let idle = outside.now.since(self.turned);
         self.turned = outside.now;
-        self.engine.turned(Duration::ZERO, idle);
+        self.engine.record_turn(Duration::ZERO, idle);
         let stages: [fn(&mut Self, &mut Outside) -> Checked; 9] = [
             Self::accept,
             Self::feed_all,
@@ -234,7 +235,7 @@ impl Driver {
         outside: &mut Outside,
     ) -> Checked {
         match (entry, cargo) {
-            (RingMessage::Adopt(adoption), Some(cargo)) => {
+            (RingMessage::Handover(adoption), Some(cargo)) => {
                 let key = self.engine.accept_handover(&adoption, outside.time());
                 let mut connection = Connection::new(cargo.link);
                 connection.rest = cargo.rest;

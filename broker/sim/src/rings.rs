@@ -9,7 +9,7 @@ use wire_message::{Instant, ShardId};
 
 use crate::links::LinkId;
 
-/// What travels with [`RingMessage::Adopt`] and only drivers know.
+/// What travels with [`RingMessage::Handover`] and only drivers know.
 #[derive(Debug)]
 pub(crate) struct Cargo {
     /// The transport.

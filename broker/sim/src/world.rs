@@ -7,7 +7,7 @@ mod restore;
 
 use core::time::Duration;
 
-use shard_engine::{ControlInput, ControlOutput, Counters, Gauges, Input, QuestionId};
+use shard_engine::{ControlInput, ControlOutput, ControlRequestId, Counters, Gauges, Input};
 use store_memory::Disk;
 use store_model::limits::CHUNK_ENTRIES_MAX;
 use wire_message::ClientId;
@@ -245,7 +245,7 @@ impl World {
     fn reports(&mut self) -> Result<Vec<(Counters, Gauges)>, Violation> {
         let mut reports = Vec::new();
         for driver in &mut self.drivers {
-            let question = ControlInput::Report(QuestionId(1));
+            let question = ControlInput::Report(ControlRequestId(1));
             driver.input(Input::Control(Box::new(question)), &mut self.outside)?;
             for output in driver.take_reports() {
                 if let ControlOutput::Report {

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use loadgen_plan::{Audience, Worker as Place};
 use loadgen_work::Crew;
-use shard_uring::{Driver, DriverSettings, IoBackend, stay_at};
+use shard_uring::{Driver, DriverSettings, IoBackend, set_affinity};
 
 use crate::clock;
 use crate::limits::{GLOMMIO_IO_BYTES, GLOMMIO_PREEMPT, GLOMMIO_RING_DEPTH};
@@ -117,7 +117,8 @@ fn executor(seed: &Seed) -> Result<Option<LocalExecutor>, RunError> {
     let worker = |error: String| RunError::Worker(error);
     let cpu = seed.setup.cpus.iter().cycle().nth(seed.index.into());
     if let Some(&cpu) = cpu {
-        stay_at(&[cpu]).map_err(|error| worker(format!("pin a thread to CPU {cpu}: {error}")))?;
+        set_affinity(&[cpu])
+            .map_err(|error| worker(format!("pin a thread to CPU {cpu}: {error}")))?;
     }
     if seed.backend == IoBackend::Epoll {
         return Ok(None);

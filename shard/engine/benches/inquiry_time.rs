@@ -22,8 +22,8 @@ use std::time::{Duration, Instant};
 use lane::{Lane, LaneSettings};
 use nix::time::{ClockId, clock_gettime};
 use shard_engine::{
-    AdminQuery, AdminReply, ClientFilter, ControlInput, ControlOutput, Input, ListCursor, Output,
-    Outputs, PageRequest, QuestionId,
+    AdminQuery, AdminReply, ClientFilter, ControlInput, ControlOutput, ControlRequestId, Input,
+    ListCursor, Output, Outputs, PageRequest,
 };
 use wire_message::Qos;
 use wire_mqtt::Version;
@@ -102,8 +102,11 @@ fn ask_all(lane: &mut Lane, filter: &ClientFilter) -> Vec<Cost> {
             filter: filter.clone(),
         };
         let inquiry = AdminQuery::Clients(wanted);
-        let question = QuestionId(1);
-        let input = ControlInput::Inquire { question, inquiry };
+        let question = ControlRequestId(1);
+        let input = ControlInput::Query {
+            id: question,
+            query: inquiry,
+        };
         let mut out = Outputs::default();
         let (start, cpu_start) = (Instant::now(), cpu());
         let (engine, now) = lane.engine();
@@ -128,7 +131,7 @@ fn next(output: Output) -> Option<ListCursor> {
     let Output::Control(output) = output else {
         return None;
     };
-    let ControlOutput::Found { finding, .. } = *output else {
+    let ControlOutput::Reply { reply: finding, .. } = *output else {
         return None;
     };
     let AdminReply::Clients(part) = finding else {

@@ -22,8 +22,8 @@ use std::time::{Duration, Instant};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::time::{ClockId, clock_gettime};
 use shard_engine::{
-    AdminQuery, AdminReply, ClientFilter, ControlInput, ControlOutput, ListCursor, PageRequest,
-    QuestionId,
+    AdminQuery, AdminReply, ClientFilter, ControlInput, ControlOutput, ControlRequestId,
+    ListCursor, PageRequest,
 };
 use shard_runtime::{Shards, ShardsSettings, StoreSettings, TransportSettings, available_cores};
 use shard_uring::{DriverSettings, ListenerSettings};
@@ -100,7 +100,7 @@ fn search(shards: &mut Shards) {
                 parts += 1;
                 from = loop {
                     let output = mailbox.receive().map(|output| *output);
-                    if let Some(ControlOutput::Found { finding, .. }) = output {
+                    if let Some(ControlOutput::Reply { reply: finding, .. }) = output {
                         let AdminReply::Clients(page) = finding else {
                             unreachable!("clients were asked for")
                         };
@@ -125,9 +125,9 @@ fn search_request(from: ListCursor) -> ControlInput {
         client_part: Some("nobody has this".into()),
         ..ClientFilter::default()
     };
-    ControlInput::Inquire {
-        question: QuestionId(1),
-        inquiry: AdminQuery::Clients(PageRequest {
+    ControlInput::Query {
+        id: ControlRequestId(1),
+        query: AdminQuery::Clients(PageRequest {
             from,
             skip: 0,
             rows_max: 100,

@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use shard_uring::stay_at;
+use shard_uring::set_affinity;
 use tracing::debug;
 use wire_message::Instant;
 
@@ -111,7 +111,7 @@ impl CpuPlacement {
         }
         if self.policy.decide_move(&span, now) {
             let processor = self.processors[usize::from(self.policy.is_away)];
-            let moved = stay_at(&[processor]);
+            let moved = set_affinity(&[processor]);
             debug!(
                 code = "shard_moved",
                 processor,

@@ -58,7 +58,7 @@ pub use listeners::{BoundListener, ChangeError, ListenerPlan, Listeners};
 pub use listening::{ListenAddress, SocketSettings};
 pub use mailbox::{Mailbox, Notifier};
 pub use quic::{QuicListenerSettings, ResetSecret};
-pub use shard_uring::{IoBackend, available_cores, stay_at};
+pub use shard_uring::{IoBackend, available_cores, set_affinity};
 pub use shards::{Shards, ShardsSettings};
 pub use start_error::StartError;
 pub use stop::{EndError, StopSignal};

@@ -280,10 +280,10 @@ impl Shard {
             let Some(input) = self.mailbox.receive() else {
                 return;
             };
-            let is_query = matches!(*input, ControlInput::Inquire { .. });
-            if let ControlInput::Inquire {
-                question,
-                inquiry: AdminQuery::Gateway { clients, command },
+            let is_query = matches!(*input, ControlInput::Query { .. });
+            if let ControlInput::Query {
+                id: question,
+                query: AdminQuery::Gateway { clients, command },
             } = &*input
             {
                 return self.query_translators(*question, clients, command.as_ref());

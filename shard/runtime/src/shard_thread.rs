@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use shard_engine::Engine;
-use shard_uring::{Driver, DriverSettings, IoBackend, Waker, stay_at, take_short_slices};
+use shard_uring::{Driver, DriverSettings, IoBackend, Waker, set_affinity, take_short_slices};
 use tracing::warn;
 use wire_message::ShardId;
 
@@ -119,7 +119,7 @@ fn set_up(
 /// Pins the calling thread, and returns whether that worked. Glommio would panic if it does not.
 fn pin(core: usize) -> bool {
     static WARNING: Once = Once::new();
-    let pinned = stay_at(&[core]);
+    let pinned = set_affinity(&[core]);
     if let Err(error) = &pinned {
         WARNING.call_once(|| {
             warn!(code = "shards_not_pinned", %error, "Could not set the CPU affinity of the shards; allow sched_setaffinity to pin them");

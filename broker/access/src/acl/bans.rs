@@ -234,13 +234,13 @@ impl AclRules for BanFilter {
         self.rest.permit(principal, action)
     }
 
-    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
-        self.rest.judge(principal, action)
+    fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+        self.rest.evaluate(principal, action)
     }
 }
 
 impl Access for BanFilter {
-    fn welcome(
+    fn authenticate(
         &self,
         principal: &Principal<'_>,
         proof: CredentialKind,
@@ -249,41 +249,46 @@ impl Access for BanFilter {
         if self.bans.is_banned(principal, now) {
             return AuthDecision::Refuse(ReasonCode::Banned);
         }
-        self.rest.welcome(principal, proof, now)
+        self.rest.authenticate(principal, proof, now)
     }
 
-    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
         let is_banned = self.bans.is_banned(principal, now);
         let banned = is_banned.then_some(ReasonCode::Banned);
-        banned.or_else(|| self.rest.expels(principal, now))
+        banned.or_else(|| self.rest.disconnect_reason(principal, now))
     }
 
     fn permits_all(&self) -> bool {
         self.rest.permits_all()
     }
 
-    fn proves_names(&self) -> bool {
-        self.rest.proves_names()
+    fn authenticates_usernames(&self) -> bool {
+        self.rest.authenticates_usernames()
     }
 
     fn has_own_chain(&self, listener: &str) -> bool {
         self.rest.has_own_chain(listener)
     }
 
-    fn rests_on(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
-        self.rest.rests_on(rule, principal, action)
+    fn is_decided_by(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.rest.is_decided_by(rule, principal, action)
     }
 
-    fn edition(&self) -> u64 {
-        self.rest.edition()
+    fn acl_version(&self) -> u64 {
+        self.rest.acl_version()
     }
 
     fn decisions_max(&self) -> u32 {
         self.rest.decisions_max()
     }
 
-    fn keeps(&self, edition: u64, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
-        self.rest.keeps(edition, principal, action)
+    fn is_still_valid(
+        &self,
+        edition: u64,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> bool {
+        self.rest.is_still_valid(edition, principal, action)
     }
 }
 

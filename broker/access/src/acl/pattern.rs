@@ -45,7 +45,7 @@ impl Placeholder {
             _ => {
                 let name = word.strip_prefix("client_attrs.")?;
                 // An invalid attribute name could never match, so it must be a typo.
-                ClientAttributes::can_have(name).then(|| Self::Attribute(name.into()))?
+                ClientAttributes::is_valid_name(name).then(|| Self::Attribute(name.into()))?
             }
         })
     }

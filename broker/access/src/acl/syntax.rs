@@ -158,7 +158,7 @@ fn conditions(words: &mut Words) -> Result<Vec<Condition>, String> {
         } else if words.take("attribute") {
             let name = words
                 .next_keyword()
-                .filter(|name| ClientAttributes::can_have(name));
+                .filter(|name| ClientAttributes::is_valid_name(name));
             let name = name.ok_or("`attribute` must be followed by a name and its values")?;
             let name = Box::from(name);
             Condition::Attribute(name, names(words, "attribute")?)

@@ -24,7 +24,7 @@ impl AttributeRules {
     ///
     /// If the name or the expression is invalid. Nothing is added then.
     pub fn add(&mut self, name: &str, expression: &str) -> Result<(), FormulaError> {
-        if !ClientAttributes::can_have(name) {
+        if !ClientAttributes::is_valid_name(name) {
             return Err(FormulaError::name(name));
         }
         self.0.push((name.into(), Formula::parse(expression)?));

@@ -105,7 +105,7 @@ impl Variable {
             "topic" if is_authorization => Self::Topic,
             _ => {
                 let name = name.strip_prefix("client_attrs.")?;
-                ClientAttributes::can_have(name).then(|| Self::Attribute(name.into()))?
+                ClientAttributes::is_valid_name(name).then(|| Self::Attribute(name.into()))?
             }
         })
     }

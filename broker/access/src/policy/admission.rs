@@ -54,7 +54,7 @@ impl Policy {
     ) -> AuthDecision {
         let decision = self.admission_ignoring_bans(principal, credentials);
         let bans = &self.settings.bans;
-        let is_banned = if decision == AuthDecision::Ask {
+        let is_banned = if decision == AuthDecision::Defer {
             // Only authentication shows whether the client is anonymous. Bans are checked again
             // after it.
             bans.is_banned_before_authentication(principal, now)
@@ -81,7 +81,7 @@ impl Policy {
             return match credentials {
                 CredentialKind::Transport => AuthDecision::Accept,
                 CredentialKind::Both | CredentialKind::Nothing | CredentialKind::Password => {
-                    AuthDecision::Ask
+                    AuthDecision::Defer
                 }
             };
         }
@@ -97,11 +97,11 @@ impl Policy {
             CredentialKind::Both | CredentialKind::Transport
         );
         if self.settings.authenticated && has_unverified_credentials {
-            AuthDecision::Ask
+            AuthDecision::Defer
         } else if is_verified_by_transport || self.allows_anonymous(principal) {
             AuthDecision::Accept
         } else if self.settings.authenticated && self.settings.has_client_checks {
-            AuthDecision::Ask
+            AuthDecision::Defer
         } else {
             AuthDecision::Refuse(ReasonCode::NotAuthorized)
         }

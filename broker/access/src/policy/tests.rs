@@ -81,7 +81,7 @@ fn admission_depends_on_settings_address_and_credentials() {
             ..PolicySettings::default()
         });
         let principal = test_client(address, (username != "-").then_some(username));
-        let decision = policy.welcome(&principal, credentials.expect("a credential kind"), T0);
+        let decision = policy.authenticate(&principal, credentials.expect("a credential kind"), T0);
         assert_eq!(format!("{decision:?}"), expected, "{line}");
     }
 }
@@ -97,10 +97,13 @@ fn bans_come_first() {
     let principal = test_client("127.0.0.1", Some("u"));
     let banned = AuthDecision::Refuse(ReasonCode::Banned);
     assert_eq!(
-        policy.welcome(&principal, CredentialKind::Transport, T0),
+        policy.authenticate(&principal, CredentialKind::Transport, T0),
         banned
     );
-    assert_eq!(policy.expels(&principal, T0), Some(ReasonCode::Banned));
+    assert_eq!(
+        policy.disconnect_reason(&principal, T0),
+        Some(ReasonCode::Banned)
+    );
 }
 
 #[test]
@@ -113,8 +116,8 @@ fn a_ban_on_anonymous_clients_applies_after_authentication() {
     });
     let banned = AuthDecision::Refuse(ReasonCode::Banned);
     for (username, credentials, decision) in [
-        (Some("u"), CredentialKind::Password, AuthDecision::Ask),
-        (None, CredentialKind::Password, AuthDecision::Ask),
+        (Some("u"), CredentialKind::Password, AuthDecision::Defer),
+        (None, CredentialKind::Password, AuthDecision::Defer),
         (None, CredentialKind::Nothing, banned),
     ] {
         for (is_user, is_banned) in [(false, true), (true, username.is_none())] {
@@ -123,11 +126,11 @@ fn a_ban_on_anonymous_clients_applies_after_authentication() {
                 ..test_client("192.0.2.1", username)
             };
             assert_eq!(
-                policy.welcome(&principal, credentials, T0),
+                policy.authenticate(&principal, credentials, T0),
                 decision,
                 "{principal:?}"
             );
-            let reason = policy.expels(&principal, T0);
+            let reason = policy.disconnect_reason(&principal, T0);
             assert_eq!(
                 reason == Some(ReasonCode::Banned),
                 is_banned,
@@ -167,14 +170,17 @@ fn a_transition_admits_only_clients_that_both_policies_admit() {
     let refused = AuthDecision::Refuse(ReasonCode::NotAuthorized);
     for (username, credentials, expected) in [
         (None, CredentialKind::Nothing, refused),
-        (Some("u"), CredentialKind::Password, AuthDecision::Ask),
+        (Some("u"), CredentialKind::Password, AuthDecision::Defer),
         (None, CredentialKind::Transport, AuthDecision::Accept),
     ] {
         let principal = test_client("192.0.2.1", username);
         for (before, after) in [(&open, &closed), (&closed, &open)] {
             let (before, after) = (Arc::clone(before), Arc::clone(after));
             let transition = PolicyTransition { before, after };
-            assert_eq!(transition.welcome(&principal, credentials, T0), expected);
+            assert_eq!(
+                transition.authenticate(&principal, credentials, T0),
+                expected
+            );
         }
     }
 }
@@ -237,15 +243,15 @@ fn a_rule_is_identified_by_its_text_or_location() {
     let text = "# Rules.\nallow user ada   publish a/#\ndeny all publish a/#\n";
     let rules = rules_of_file("acl", text).expect("valid");
     let policy = with_rules(rules);
-    let rests_on = |name: &str, username: &str, topic: &str| {
-        policy.rests_on(name, &test_client("::1", Some(username)), &publish(topic))
+    let is_decided_by = |name: &str, username: &str, topic: &str| {
+        policy.is_decided_by(name, &test_client("::1", Some(username)), &publish(topic))
     };
     for name in ["acl:2", "allow user ada publish a/#"] {
-        assert!(rests_on(name, "ada", "a/b"), "{name}");
-        assert!(!rests_on(name, "bob", "a/b") && !rests_on(name, "ada", "b"));
+        assert!(is_decided_by(name, "ada", "a/b"), "{name}");
+        assert!(!is_decided_by(name, "bob", "a/b") && !is_decided_by(name, "ada", "b"));
     }
-    assert!(rests_on("acl:3", "bob", "a/b") && rests_on("no_match", "bob", "b"));
-    assert!(!rests_on("acl", "bob", "a/b") && !rests_on("other:3", "bob", "a/b"));
+    assert!(is_decided_by("acl:3", "bob", "a/b") && is_decided_by("no_match", "bob", "b"));
+    assert!(!is_decided_by("acl", "bob", "a/b") && !is_decided_by("other:3", "bob", "a/b"));
     // Rules do not apply to a superuser.
     let grant = Grant {
         superuser: true,
@@ -259,7 +265,7 @@ fn a_rule_is_identified_by_its_text_or_location() {
         filter: "b",
         qos: Qos::AtMostOnce,
     };
-    assert!(!policy.rests_on("no_match", &superuser, &action));
+    assert!(!policy.is_decided_by("no_match", &superuser, &action));
 }
 
 #[test]
@@ -281,7 +287,7 @@ fn a_denial_can_disconnect() {
 fn a_decision_reports_whether_a_rule_matched() {
     let rules = parse_rules("allow all publish a\n").expect("valid");
     let policy = with_rules(rules);
-    let judge = |topic| policy.judge(&test_client("::1", None), &publish(topic));
+    let judge = |topic| policy.evaluate(&test_client("::1", None), &publish(topic));
     assert_eq!(judge("a"), (Permission::Allow, true));
     assert_eq!(judge("b"), (Permission::Deny, false));
 }
@@ -341,7 +347,7 @@ fn attributes_send_every_admitted_client_to_the_control_plane() {
         ..PolicySettings::default()
     });
     let (ask, refused) = (
-        AuthDecision::Ask,
+        AuthDecision::Defer,
         AuthDecision::Refuse(ReasonCode::NotAuthorized),
     );
     for (address, credentials, decision, is_exempt) in [
@@ -352,7 +358,7 @@ fn attributes_send_every_admitted_client_to_the_control_plane() {
     ] {
         let principal = test_client(address, None);
         assert_eq!(
-            policy.welcome(&principal, credentials, T0),
+            policy.authenticate(&principal, credentials, T0),
             decision,
             "{address} {credentials:?}"
         );
@@ -386,8 +392,9 @@ fn cached_decisions_survive_unrelated_rule_changes() {
         })
     };
     let principal = test_client("::1", Some("alice"));
-    let keeps =
-        |policy: &Policy, version, topic| policy.keeps(version, &principal, &publish(topic));
+    let keeps = |policy: &Policy, version, topic| {
+        policy.is_still_valid(version, &principal, &publish(topic))
+    };
     let first = policy("deny all publish a\nallow all publish b", Effect::Deny);
     // The first rule is narrowed to another user, and a third is added.
     let second = policy(
@@ -396,10 +403,14 @@ fn cached_decisions_survive_unrelated_rule_changes() {
     );
     let second = second.after(&first);
     for (topic, expected) in [("a", false), ("b", true), ("c/1", false), ("d", true)] {
-        assert_eq!(keeps(&second, first.edition(), topic), expected, "{topic}");
+        assert_eq!(
+            keeps(&second, first.acl_version(), topic),
+            expected,
+            "{topic}"
+        );
     }
     assert!(
-        keeps(&second, second.edition(), "a"),
+        keeps(&second, second.acl_version(), "a"),
         "nothing has changed since"
     );
     let third = policy(
@@ -408,14 +419,14 @@ fn cached_decisions_survive_unrelated_rule_changes() {
     );
     let third = third.after(&second);
     assert!(
-        !keeps(&third, second.edition(), "d")
-            && keeps(&third, second.edition(), "a")
-            && !keeps(&third, first.edition(), "a")
-            && keeps(&third, first.edition(), "e")
+        !keeps(&third, second.acl_version(), "d")
+            && keeps(&third, second.acl_version(), "a")
+            && !keeps(&third, first.acl_version(), "a")
+            && keeps(&third, first.acl_version(), "e")
     );
     let fourth = policy("deny all", Effect::Allow).after(&third);
     assert!(
-        !keeps(&fourth, third.edition(), "e"),
+        !keeps(&fourth, third.acl_version(), "e"),
         "changing `no_match` invalidates everything"
     );
 }
@@ -437,7 +448,11 @@ fn changing_the_listeners_of_a_zone_invalidates_cached_decisions() {
     for (later, keeps) in [(same, true), (other, false)] {
         let later = later.after(&first);
         assert_eq!(
-            later.keeps(first.edition(), &test_client("::1", None), &publish("a")),
+            later.is_still_valid(
+                first.acl_version(),
+                &test_client("::1", None),
+                &publish("a")
+            ),
             keeps
         );
     }

@@ -27,58 +27,63 @@ impl AclRules for PolicyTransition {
         self.after.permit(principal, action)
     }
 
-    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
-        self.after.judge(principal, action)
+    fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+        self.after.evaluate(principal, action)
     }
 }
 
 impl Access for PolicyTransition {
-    fn welcome(
+    fn authenticate(
         &self,
         principal: &Principal<'_>,
         credentials: CredentialKind,
         now: UnixMillis,
     ) -> AuthDecision {
         let [before, after] =
-            [&self.before, &self.after].map(|p| p.welcome(principal, credentials, now));
+            [&self.before, &self.after].map(|p| p.authenticate(principal, credentials, now));
         match (before, after) {
             (refused @ AuthDecision::Refuse(_), _) | (_, refused @ AuthDecision::Refuse(_)) => {
                 refused
             }
-            (AuthDecision::Ask, _) | (_, AuthDecision::Ask) => AuthDecision::Ask,
+            (AuthDecision::Defer, _) | (_, AuthDecision::Defer) => AuthDecision::Defer,
             (AuthDecision::Accept, AuthDecision::Accept) => AuthDecision::Accept,
         }
     }
 
-    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
-        self.after.expels(principal, now)
+    fn disconnect_reason(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        self.after.disconnect_reason(principal, now)
     }
 
     fn permits_all(&self) -> bool {
         self.after.permits_all()
     }
 
-    fn proves_names(&self) -> bool {
-        self.before.proves_names() || self.after.proves_names()
+    fn authenticates_usernames(&self) -> bool {
+        self.before.authenticates_usernames() || self.after.authenticates_usernames()
     }
 
     fn has_own_chain(&self, listener: &str) -> bool {
         self.before.has_own_chain(listener) || self.after.has_own_chain(listener)
     }
 
-    fn edition(&self) -> u64 {
-        self.after.edition()
+    fn acl_version(&self) -> u64 {
+        self.after.acl_version()
     }
 
     fn decisions_max(&self) -> u32 {
         self.after.decisions_max()
     }
 
-    fn keeps(&self, version: u64, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
-        self.after.keeps(version, principal, action)
+    fn is_still_valid(
+        &self,
+        version: u64,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> bool {
+        self.after.is_still_valid(version, principal, action)
     }
 
-    fn rests_on(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
-        self.after.rests_on(rule, principal, action)
+    fn is_decided_by(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.after.is_decided_by(rule, principal, action)
     }
 }

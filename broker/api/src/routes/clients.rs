@@ -363,7 +363,7 @@ pub(crate) async fn clear_client_acl_cache(
 ) -> Result<StatusCode, Problem> {
     // The backends' caches are not indexed by client, so they are cleared entirely.
     broker.clear_backend_caches();
-    let command = || AdminQuery::ForgetRights(Some(client.as_str().into()));
+    let command = || AdminQuery::ClearAclCache(Some(client.as_str().into()));
     let is_found = apply_on_owner(&broker, command).await?;
     is_found
         .then_some(StatusCode::NO_CONTENT)

@@ -120,7 +120,7 @@ impl Shards {
                     Output::Answer { to, answer } => (to, Input::Answer { from, answer }),
                     Output::Push { to, entry } => {
                         assert!(
-                            !matches!(entry, RingMessage::Adopt(_)),
+                            !matches!(entry, RingMessage::Handover(_)),
                             "no handover occurs"
                         );
                         (to, Input::Entry { from, entry })

@@ -86,16 +86,16 @@ impl ExternalAuthorizer {
                 let is_undecided = !is_certain
                     && match trigger {
                         AclTrigger::Packet => false,
-                        AclTrigger::Return => verdict != Permission::Allow,
+                        AclTrigger::Resume => verdict != Permission::Allow,
                         // Even an uncertain "allow" stays undecided, or it would never be checked again.
-                        AclTrigger::Review => true,
+                        AclTrigger::Recheck => true,
                     };
                 verdicts.push(if is_undecided {
                     Permission::Undecided
                 } else {
                     verdict
                 });
-                if trigger == AclTrigger::Review {
+                if trigger == AclTrigger::Recheck {
                     // A recheck blocks no client and may be long, so each request gets the full timeout. After a backend
                     // failure, the rest is retried later.
                     if is_undecided {
@@ -108,9 +108,9 @@ impl ExternalAuthorizer {
             }
             let answer = ControlInput::Authorized {
                 connection,
-                occasion: trigger,
+                trigger,
                 verdicts,
-                lasts: cache_ttl,
+                ttl: cache_ttl,
             };
             // Fails only during shutdown.
             _ = replies.send((shard, answer)).await;
@@ -179,7 +179,7 @@ async fn call_hooks(
     let mut principal = principal.clone();
     // If authentication is enabled, an unverified user name must not get that user's permissions.
     let has_chain =
-        access.policy.proves_names() || access.policy.has_own_chain(&principal.listener);
+        access.policy.authenticates_usernames() || access.policy.has_own_chain(&principal.listener);
     if !principal.is_user && (hooks.authenticates() || has_chain) {
         principal.username = None;
     }
@@ -279,7 +279,7 @@ mod tests {
         let ControlInput::Authorized {
             connection,
             verdicts,
-            lasts,
+            ttl: lasts,
             ..
         } = input
         else {
@@ -323,10 +323,10 @@ mod tests {
         let (undecided, denied) = (Permission::Undecided, Permission::Disconnect);
         let (zero, minute) = (Duration::ZERO, Duration::from_mins(1));
         for (trigger, expected, expected_ttl) in [
-            (AclTrigger::Return, vec![undecided; 2], zero),
+            (AclTrigger::Resume, vec![undecided; 2], zero),
             (AclTrigger::Packet, vec![denied; 2], zero),
             // The recheck stops at the first failure, and earlier verdicts stay cacheable.
-            (AclTrigger::Review, vec![undecided], minute),
+            (AclTrigger::Recheck, vec![undecided], minute),
         ] {
             let scope = (ShardId(0), ConnectionKey::from_bits(1));
             authorizer.authorize(access.clone(), scope, job(trigger));

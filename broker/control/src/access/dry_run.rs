@@ -68,7 +68,7 @@ impl AccessChain {
         let access = self.dynamic.wrap(Arc::<Policy>::clone(&self.policy));
         let anonymous = || LoginOutcome::new(Some(true), "anonymous", "it needs no authentication");
         let principal = unauthenticated(credentials);
-        let outcome = match access.welcome(&principal, credentials.proof, wall_time()) {
+        let outcome = match access.authenticate(&principal, credentials.proof, wall_time()) {
             AuthDecision::Accept => anonymous(),
             AuthDecision::Refuse(ReasonCode::Banned) => {
                 LoginOutcome::denied("banned", "it is banned")
@@ -80,7 +80,7 @@ impl AccessChain {
             AuthDecision::Refuse(_) => {
                 LoginOutcome::denied("unavailable", "this node accepts no clients yet")
             }
-            AuthDecision::Ask => match self.early_verdict(credentials) {
+            AuthDecision::Defer => match self.early_verdict(credentials) {
                 Some(Ok(())) => anonymous(),
                 Some(Err(_)) => LoginOutcome::denied("refused", "a `cinfo` check refuses it"),
                 None => self.test_authenticators(credentials, is_isolated),

@@ -105,64 +105,69 @@ struct Hooked {
 
 impl AclRules for Hooked {
     fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
-        self.judge(principal, action).0
+        self.evaluate(principal, action).0
     }
 
-    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+    fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
         if self.authorizes && is_unmatched(&self.policy, principal, action) {
             return (Permission::Undecided, true);
         }
-        self.rest.judge(principal, action)
+        self.rest.evaluate(principal, action)
     }
 }
 
 impl Access for Hooked {
-    fn welcome(
+    fn authenticate(
         &self,
         principal: &Principal<'_>,
         proof: CredentialKind,
         now: UnixMillis,
     ) -> AuthDecision {
-        let decision = self.rest.welcome(principal, proof, now);
+        let decision = self.rest.authenticate(principal, proof, now);
         let is_final = decision == AuthDecision::Refuse(ReasonCode::Banned)
             || !self.authenticates
             || self.policy.is_open(principal.listener);
         if is_final {
             decision
         } else {
-            AuthDecision::Ask
+            AuthDecision::Defer
         }
     }
 
-    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
-        self.rest.expels(principal, now)
+    fn disconnect_reason(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        self.rest.disconnect_reason(principal, now)
     }
 
     fn permits_all(&self) -> bool {
         !self.authorizes && self.rest.permits_all()
     }
 
-    fn proves_names(&self) -> bool {
-        self.authenticates || self.rest.proves_names()
+    fn authenticates_usernames(&self) -> bool {
+        self.authenticates || self.rest.authenticates_usernames()
     }
 
     fn has_own_chain(&self, listener: &str) -> bool {
         self.rest.has_own_chain(listener)
     }
 
-    fn edition(&self) -> u64 {
-        self.rest.edition()
+    fn acl_version(&self) -> u64 {
+        self.rest.acl_version()
     }
 
     fn decisions_max(&self) -> u32 {
         self.rest.decisions_max()
     }
 
-    fn keeps(&self, edition: u64, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
-        self.rest.keeps(edition, principal, action)
+    fn is_still_valid(
+        &self,
+        edition: u64,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> bool {
+        self.rest.is_still_valid(edition, principal, action)
     }
 
-    fn rests_on(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
-        self.rest.rests_on(rule, principal, action)
+    fn is_decided_by(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.rest.is_decided_by(rule, principal, action)
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use shard_engine::{
-    Access, AdminQuery, AdminReply, ControlInput, ControlOutput, MemoryPressure, QuestionId,
+    Access, AdminQuery, AdminReply, ControlInput, ControlOutput, ControlRequestId, MemoryPressure,
     RuleEffects, RuleReport, RuleSet, TraceTarget,
 };
 use store_model::Release;
@@ -151,10 +151,10 @@ pub(crate) fn start(
             auth,
             authorizer,
             denials,
-            report_id: QuestionId(0),
+            report_id: ControlRequestId(0),
             pending: None,
             last: Arc::default(),
-            last_query: QuestionId(0),
+            last_query: ControlRequestId(0),
             queries: BTreeMap::new(),
             subscribers: TraceSubscribers::default(),
             rule_reports,
@@ -172,14 +172,14 @@ struct Dispatcher {
     auth: AuthWorkers,
     authorizer: ExternalAuthorizer,
     denials: Denials,
-    report_id: QuestionId,
+    report_id: ControlRequestId,
     pending: Option<PendingReport>,
     /// The result of the last request for metrics.
     last: Arc<Reports>,
     /// The ID of the last admin query. Requests for metrics are numbered separately.
-    last_query: QuestionId,
+    last_query: ControlRequestId,
     /// The reply channels of pending queries, one per API request in progress. Each new query removes the cancelled ones.
-    queries: BTreeMap<QuestionId, oneshot::Sender<AdminReply>>,
+    queries: BTreeMap<ControlRequestId, oneshot::Sender<AdminReply>>,
     subscribers: TraceSubscribers,
     rule_reports: mpsc::UnboundedSender<RuleReport>,
 }
@@ -214,13 +214,13 @@ impl Dispatcher {
                         self.subscribers.count(topics);
                         self.update_traces().await;
                     }
-                    Some(Request::Query(shard, inquiry, caller)) => {
-                        let question = self.register_query(caller);
-                        self.send(shard, ControlInput::Inquire { question, inquiry }).await;
+                    Some(Request::Query(shard, query, caller)) => {
+                        let id = self.register_query(caller);
+                        self.send(shard, ControlInput::Query { id, query }).await;
                     }
                     Some(Request::Effects(shard, effects, caller)) => {
-                        let question = self.register_query(caller);
-                        self.send(shard, ControlInput::RuleEffects(question, effects)).await;
+                        let id = self.register_query(caller);
+                        self.send(shard, ControlInput::RuleEffects(id, effects)).await;
                     }
                     Some(Request::Release(release)) => {
                         self.send(ShardId(0), ControlInput::Release(release)).await;
@@ -264,8 +264,8 @@ impl Dispatcher {
             reports,
             callers: vec![caller],
         });
-        let question = self.report_id;
-        self.broadcast(|| ControlInput::Report(question)).await;
+        let id = self.report_id;
+        self.broadcast(|| ControlInput::Report(id)).await;
     }
 
     async fn broadcast(&mut self, input: impl Fn() -> ControlInput) {
@@ -274,7 +274,7 @@ impl Dispatcher {
         }
     }
 
-    fn register_query(&mut self, caller: oneshot::Sender<AdminReply>) -> QuestionId {
+    fn register_query(&mut self, caller: oneshot::Sender<AdminReply>) -> ControlRequestId {
         self.queries.retain(|_, caller| !caller.is_closed());
         self.last_query.0 += 1;
         self.queries.insert(self.last_query, caller);
@@ -284,7 +284,7 @@ impl Dispatcher {
     /// Sends the trace targets to the shards if they have changed.
     async fn update_traces(&mut self) {
         if let Some(targets) = self.subscribers.changed() {
-            self.broadcast(|| ControlInput::Watch(Arc::clone(&targets)))
+            self.broadcast(|| ControlInput::Trace(Arc::clone(&targets)))
                 .await;
         }
     }
@@ -296,18 +296,18 @@ impl Dispatcher {
                     .report_from_shard(self.auth.access_chain(), &denial);
             }
             ControlOutput::DeniedMore(count) => self.denials.report_count(count),
-            ControlOutput::Found { question, finding } => {
-                if let Some(caller) = self.queries.remove(&question) {
+            ControlOutput::Reply { id, reply } => {
+                if let Some(caller) = self.queries.remove(&id) {
                     // The caller may be gone.
-                    let _ = caller.send(finding);
+                    let _ = caller.send(reply);
                 }
             }
             ControlOutput::Report {
-                question,
+                id,
                 counters,
                 gauges,
-                delays,
-            } if question == self.report_id => {
+                latencies: delays,
+            } if id == self.report_id => {
                 let Some(pending) = &mut self.pending else {
                     return;
                 };
@@ -324,7 +324,7 @@ impl Dispatcher {
             }
             // Fails only during shutdown.
             ControlOutput::Rule(report) => _ = self.rule_reports.send(report),
-            ControlOutput::Seen(event) => {
+            ControlOutput::Traced(event) => {
                 self.subscribers.publish(&Arc::from(event));
                 self.update_traces().await;
             }
@@ -347,15 +347,15 @@ impl Dispatcher {
             } => self.authorizer.await_verdict((shard, connection), verdict),
             ControlOutput::Authorize {
                 connection,
-                asker,
-                wishes,
-                occasion,
+                principal,
+                requests,
+                trigger,
             } => {
                 let access_chain = self.auth.access_chain().clone();
                 let job = AuthzJob {
-                    principal: asker,
-                    requests: wishes,
-                    trigger: occasion,
+                    principal,
+                    requests,
+                    trigger,
                 };
                 self.authorizer
                     .authorize(access_chain, (shard, connection), job);

@@ -167,7 +167,7 @@ impl LiveAccess {
         for shard in (0..=u8::MAX).take(self.shards).map(ShardId) {
             let answer = self
                 .dispatcher
-                .query_shard(shard, AdminQuery::ForgetRights(None))
+                .query_shard(shard, AdminQuery::ClearAclCache(None))
                 .await;
             have_answered &= answer.is_some();
         }

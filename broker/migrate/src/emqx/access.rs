@@ -35,7 +35,7 @@ const UNAUTHENTICATED_DENY: &str = "denies a user name, but some listener does n
 
 /// Translates `authentication` everywhere, and `authorization`.
 pub(super) fn translate(root: &mut Section, all: Entrances, paths: &Paths<'_>, draft: &mut Draft) {
-    let proves_names = authentication(root, all, paths, draft);
+    let authenticates_usernames = authentication(root, all, paths, draft);
     let mut section = root.take_section("authorization");
     section.set_default("no_match", "allow");
     let mut sources = Vec::new();
@@ -52,7 +52,7 @@ pub(super) fn translate(root: &mut Section, all: Entrances, paths: &Paths<'_>, d
     for source in enabled(section.take_list("sources"), draft) {
         let kind = text(source.get("type"));
         sources.extend(if kind == "file" {
-            acl_file(source, proves_names, paths, draft)
+            acl_file(source, authenticates_usernames, paths, draft)
         } else {
             backend::translate(&kind, source, paths, draft)
         });
@@ -100,14 +100,15 @@ fn authentication(
     for (name, entries) in all.gateways {
         gateways.push((name, chain(entries, paths, draft)));
     }
-    let (mut own_entries, mut anonymous, mut proves_names) = (Vec::new(), Vec::new(), true);
+    let (mut own_entries, mut anonymous, mut authenticates_usernames) =
+        (Vec::new(), Vec::new(), true);
     for mut listener in all.listeners {
         let own = chain(core::mem::take(&mut listener.chain), paths, draft);
         let mut of_gateway = gateways.iter();
         let of_gateway = of_gateway.find(|(name, _)| Some(*name) == listener.gateway);
         let inherited = of_gateway.map_or(&general, |(_, chain)| chain);
         let applied = if own.is_empty() { inherited } else { &own };
-        proves_names &= check(&listener, applied, draft);
+        authenticates_usernames &= check(&listener, applied, draft);
         if applied.is_empty() && flag(&listener.enable_authn) != Some(false) {
             anonymous.push(listener.key);
         }
@@ -126,7 +127,7 @@ fn authentication(
         draft.set("authentication", mqtt, "authentication");
     }
     admit_anonymous(is_open, &anonymous, draft);
-    proves_names
+    authenticates_usernames
 }
 
 /// EMQX admits everybody where no authenticator applies.
@@ -175,7 +176,7 @@ fn check(listener: &Opened, chain: &[Value], draft: &mut Draft) -> bool {
 
 fn acl_file(
     mut source: Section,
-    proves_names: bool,
+    authenticates_usernames: bool,
     paths: &Paths<'_>,
     draft: &mut Draft,
 ) -> Option<Value> {
@@ -200,7 +201,7 @@ fn acl_file(
     for warning in &translation.warnings {
         draft.differs(&name, &warning.to_string());
     }
-    if !proves_names && denies_user(&translation.rules) {
+    if !authenticates_usernames && denies_user(&translation.rules) {
         draft.error(&name, UNAUTHENTICATED_DENY);
     }
     let rules = Some(translation.rules).filter(|rules| !rules.is_empty());

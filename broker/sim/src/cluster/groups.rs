@@ -118,7 +118,7 @@ impl World {
             };
             let peer = node.number(place, now);
             node.machine.call(*shard, now, |engine, now, _| {
-                engine.give_up_node(&mut link.outlet, now);
+                engine.mark_node_away(&mut link.outlet, now);
                 engine.forget(peer);
                 engine.clear_outbound_link(&mut link.outlet, now);
             });

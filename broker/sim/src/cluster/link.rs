@@ -138,7 +138,7 @@ impl World {
         stream.there.pieces.push_back((now, greeting));
         link.stream = Some(stream);
         node.machine.call(shard, now, |engine, _, out| {
-            engine.meet(partner, out);
+            engine.register_node(partner, out);
             engine.reconnected(peer, out);
         });
     }

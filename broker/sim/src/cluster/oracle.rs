@@ -44,7 +44,9 @@ impl Node {
     /// Whether everybody has left who is to.
     pub(super) fn is_empty(&self) -> bool {
         let mut engines = self.machine.engines.iter();
-        engines.all(|engine| engine.departing() == Some(0) && engine.spooled_for_nodes() == 0)
+        engines.all(|engine| {
+            engine.evacuation_remaining() == Some(0) && engine.spooled_for_nodes() == 0
+        })
     }
 }
 

@@ -267,7 +267,7 @@ impl World {
                 link.close(now);
                 if let Some(node) = &mut self.nodes[here] {
                     node.machine.call(*shard, now, |engine, now, _| {
-                        engine.give_up_node(&mut link.outlet, now);
+                        engine.mark_node_away(&mut link.outlet, now);
                     });
                 }
             } else if (*from, *to) == (other, here) && news == News::Down(other) {
@@ -332,6 +332,6 @@ impl World {
         let placed = node.machine.call(shard, now, |engine, now, _| {
             engine.push_to_node(&mut link.outlet, entry, now, &mut Vec::new())
         });
-        self.stats.kept += u64::from(placed == Placed::Kept);
+        self.stats.kept += u64::from(placed == Placed::Spooled);
     }
 }

@@ -25,16 +25,16 @@ impl Driver {
             },
             ControlOutput::Authorize {
                 connection,
-                wishes,
-                occasion,
+                requests: wishes,
+                trigger: occasion,
                 ..
             } => {
                 let verdicts = wishes.iter().map(|_| Permission::Allow).collect();
                 ControlInput::Authorized {
                     connection,
-                    occasion,
+                    trigger: occasion,
                     verdicts,
-                    lasts: outside.plan.control_delay,
+                    ttl: outside.plan.control_delay,
                 }
             }
             ControlOutput::Rule(RuleReport::Append(append)) => {
@@ -46,12 +46,12 @@ impl Driver {
             | ControlOutput::Hook { .. }
             | ControlOutput::Replaced(_)
             | ControlOutput::Rule(_)
-            | ControlOutput::Seen(_) => return,
+            | ControlOutput::Traced(_) => return,
             ControlOutput::Stopped => {
                 self.has_stopped = true;
                 return;
             }
-            told @ (ControlOutput::Found { .. } | ControlOutput::Report { .. }) => {
+            told @ (ControlOutput::Reply { .. } | ControlOutput::Report { .. }) => {
                 return self.reports.push(told);
             }
         };

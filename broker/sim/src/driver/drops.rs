@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use shard_engine::{AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Input, QuestionId};
+use shard_engine::{
+    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, ControlRequestId, Input,
+};
 
 use super::Driver;
 use crate::history::ClientNumber;
@@ -11,7 +13,7 @@ use crate::property::dropped_full;
 use crate::violation::{Checked, Violation};
 
 /// The number of the question after a client's troubles.
-const QUESTION: QuestionId = QuestionId(2);
+const QUESTION: ControlRequestId = ControlRequestId(2);
 
 impl Driver {
     /// Notes for each client what was dropped since the last call.
@@ -38,15 +40,15 @@ impl Driver {
 
     /// How many the engine remembers.
     fn drops_of(&mut self, client: ClientNumber, outside: &mut Outside) -> Result<u64, Violation> {
-        let request = ControlInput::Inquire {
-            question: QUESTION,
-            inquiry: AdminQuery::Troubles(client.id().into()),
+        let request = ControlInput::Query {
+            id: QUESTION,
+            query: AdminQuery::Diagnostics(client.id().into()),
         };
         self.input(Input::Control(Box::new(request)), outside)?;
-        let is_answer = |report: &ControlOutput| matches!(report, ControlOutput::Found { question, .. } if *question == QUESTION);
+        let is_answer = |report: &ControlOutput| matches!(report, ControlOutput::Reply { id: question, .. } if *question == QUESTION);
         let answer = self.reports.iter().position(is_answer);
-        let Some(ControlOutput::Found {
-            finding: AdminReply::Troubles(troubles),
+        let Some(ControlOutput::Reply {
+            reply: AdminReply::Diagnostics(troubles),
             ..
         }) = answer.map(|place| self.reports.remove(place))
         else {

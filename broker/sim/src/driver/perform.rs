@@ -51,7 +51,7 @@ impl Driver {
                         link: gone.link,
                         rest: gone.rest,
                     };
-                    let entry = RingMessage::Adopt(handover);
+                    let entry = RingMessage::Handover(handover);
                     self.push(to, entry, Some(Box::new(cargo)), outside)?;
                 }
                 Output::Push { to, entry } => self.push_or_spoil(to, entry, outside)?,
@@ -152,15 +152,15 @@ impl Driver {
             RingMessage::RouteQuery(_, query) => {
                 outside.stats.prefetched += u64::from(query.is_batch());
             }
-            RingMessage::Adopt(_)
+            RingMessage::Handover(_)
             | RingMessage::ExclusiveClaim(..)
             | RingMessage::ExclusiveRelease(..)
             | RingMessage::InterestAdd(..)
-            | RingMessage::Fence(_)
+            | RingMessage::Barrier(_)
             | RingMessage::GroupBacklog(..)
             | RingMessage::InterestRemove(_)
-            | RingMessage::Kept(_)
-            | RingMessage::Letter(_)
+            | RingMessage::Spooled(_)
+            | RingMessage::Rpc(_)
             | RingMessage::NodeBack(_)
             | RingMessage::NodeInterest(_)
             | RingMessage::Presence(_)

@@ -62,14 +62,14 @@ impl Driver {
                     outside,
                 )
             }
-            other @ (RingMessage::Adopt(_)
+            other @ (RingMessage::Handover(_)
             | RingMessage::ExclusiveClaim(..)
             | RingMessage::ExclusiveRelease(..)
-            | RingMessage::Fence(_)
+            | RingMessage::Barrier(_)
             | RingMessage::GroupBacklog(..)
             | RingMessage::InterestRemove(_)
-            | RingMessage::Kept(_)
-            | RingMessage::Letter(_)
+            | RingMessage::Spooled(_)
+            | RingMessage::Rpc(_)
             | RingMessage::NodeBack(_)
             | RingMessage::NodeInterest(_)
             | RingMessage::Presence(_)

@@ -475,16 +475,18 @@ impl Lane {
     /// Answers as the control side that a client may do what it wants, for as long as this runs.
     fn allow(&mut self, shard: usize, said: ControlOutput) {
         let ControlOutput::Authorize {
-            connection, wishes, ..
+            connection,
+            requests: wishes,
+            ..
         } = said
         else {
             return;
         };
         let answer = ControlInput::Authorized {
             connection,
-            occasion: AclTrigger::Packet,
+            trigger: AclTrigger::Packet,
             verdicts: vec![Permission::Allow; wishes.len()],
-            lasts: Duration::from_hours(24),
+            ttl: Duration::from_hours(24),
         };
         let input = Input::Control(Box::new(answer));
         counted_input(&mut self.engines[shard], input, &mut self.outs[shard]);

@@ -14,7 +14,7 @@ use wire_mqtt::ReasonCode;
 use super::Engine;
 use crate::access::{Grant, Granted, Permission};
 use crate::clients::{Authorized, Wait};
-use crate::interface::{AclTrigger, ControlInput, ControlOutput, Outputs, QuestionId};
+use crate::interface::{AclTrigger, ControlInput, ControlOutput, ControlRequestId, Outputs};
 use crate::key::ConnectionKey;
 use crate::metrics::Gauges;
 
@@ -41,25 +41,25 @@ impl Engine {
             }
             ControlInput::Authorized {
                 connection,
-                occasion: AclTrigger::Review,
+                trigger: AclTrigger::Recheck,
                 verdicts,
-                lasts,
-            } => self.handle_recheck(connection, &verdicts, now + lasts, now, out),
+                ttl,
+            } => self.handle_recheck(connection, &verdicts, now + ttl, now, out),
             ControlInput::Authorized {
                 connection,
-                occasion,
+                trigger,
                 verdicts,
-                lasts,
+                ttl,
             } => {
-                self.handle_authorization_reply((connection, occasion), verdicts, now + lasts, out);
+                self.handle_authorization_reply((connection, trigger), verdicts, now + ttl, out);
             }
             ControlInput::Hooked {
                 connection,
                 verdict,
             } => self.handle_hook(connection, verdict, out),
-            ControlInput::Inquire { question, inquiry } => {
-                if let Some(finding) = self.admin_query(question, inquiry, now, out) {
-                    out.control(ControlOutput::Found { question, finding });
+            ControlInput::Query { id, query } => {
+                if let Some(reply) = self.admin_query(id, query, now, out) {
+                    out.control(ControlOutput::Reply { id, reply });
                 }
             }
             ControlInput::Kick { client, reason } => {
@@ -81,21 +81,21 @@ impl Engine {
             ControlInput::Release(release) => {
                 _ = self.clients.store.push(Operation::Release(release));
             }
-            ControlInput::RuleEffects(question, effects) => {
-                self.apply_effects(question, effects, now, out);
+            ControlInput::RuleEffects(id, effects) => {
+                self.apply_effects(id, effects, now, out);
             }
             ControlInput::Rules(set) => self.change_rules(set, out),
-            ControlInput::Watch(wanted) => self.set_trace_targets(wanted),
-            ControlInput::Report(question) => self.report(question, out),
+            ControlInput::Trace(wanted) => self.set_trace_targets(wanted),
+            ControlInput::Report(id) => self.report(id, out),
         }
     }
 
-    fn report(&self, question: QuestionId, out: &mut Outputs) {
+    fn report(&self, id: ControlRequestId, out: &mut Outputs) {
         out.control(ControlOutput::Report {
-            question,
+            id,
             counters: Box::new(self.clients.counters.clone()),
             gauges: self.gauges(),
-            delays: Box::new(self.clients.latencies.completed(&self.clients.counters)),
+            latencies: Box::new(self.clients.latencies.completed(&self.clients.counters)),
         });
     }
 
@@ -124,12 +124,12 @@ impl Engine {
     /// connection.
     fn handle_authorization_reply(
         &mut self,
-        (key, occasion): (ConnectionKey, AclTrigger),
+        (key, trigger): (ConnectionKey, AclTrigger),
         verdicts: Vec<Permission>,
         until: Instant,
         out: &mut Outputs,
     ) {
-        let is_packet = occasion == AclTrigger::Packet;
+        let is_packet = trigger == AclTrigger::Packet;
         if let Some(connection) = self.clients.connections.get_mut(key) {
             let pending = connection.pending_mut();
             if is_packet {
@@ -147,7 +147,7 @@ impl Engine {
     }
 
     fn congested(&self) -> u64 {
-        let patience = self.clients.settings.congestion_patience;
+        let patience = self.clients.settings.congestion_threshold;
         let congestion = self.clients.diagnostics.congestion();
         congestion.count(patience, self.clients.now)
     }
@@ -169,8 +169,8 @@ impl Engine {
             queued_messages: self.clients.queued,
             waiting_bytes: self.clients.store.quota().bytes(),
             memory_pressure: self.clients.memory.pressure() as u64,
-            nodes_filters: self.router.interest().far_filters() as u64,
-            nodes_unknown: self.router.interest().far_unknown() as u64,
+            nodes_filters: self.router.interest().remote_filter_count() as u64,
+            nodes_unknown: self.router.interest().unknown_peer_count() as u64,
         }
     }
 }

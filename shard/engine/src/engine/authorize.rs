@@ -28,7 +28,7 @@ impl Clients {
             return (Permission::Deny, true);
         };
         let principal = session.who(connection, &self.listeners);
-        self.authorizer.policy().judge(&principal, action)
+        self.authorizer.policy().evaluate(&principal, action)
     }
 
     /// Evaluates the policy for a connected client.
@@ -41,7 +41,7 @@ impl Clients {
         let (_, topic) = split_prefix(named);
         let session = self.sessions.get(key);
         let mount = session.map_or("", |session| session.mount());
-        self.settings.as_ruled(topic, mount).unwrap_or(topic)
+        self.settings.acl_topic(topic, mount).unwrap_or(topic)
     }
 }
 
@@ -133,7 +133,7 @@ impl Engine {
         let names = (client.as_str(), connect.username.unwrap_or(""));
         let (_, topic) = split_prefix(will.topic.as_str());
         let mut topic = rewritten(&settings.rewrite, topic, RewriteAction::Publish, names);
-        if settings.rules_see_mounts {
+        if settings.acl_sees_mountpoint {
             let identity = self.identity(key, connect, (client, granted));
             topic.to_mut().insert_str(0, &identity.mount);
         }
@@ -143,10 +143,10 @@ impl Engine {
             retain: will.retain,
         };
         let Some(who) = self.clients.newcomer(key, connect, client, granted) else {
-            return Authorization::Forfeited;
+            return Authorization::Disconnect;
         };
         let permission = self.clients.authorizer.policy().permit(&who, &action);
-        let principal = |clients: &Clients| clients.new_asker(key, connect, (client, granted));
+        let principal = |clients: &Clients| clients.new_principal(key, connect, (client, granted));
         if self.tracer.is_some() {
             self.note_acl_traces(key, principal, &[(action, permission)]);
         }
@@ -170,7 +170,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Authorization {
         let principal = |clients: &Clients| clients.asker(session);
-        self.resolve_authorization(key, principal, checked, DeniedAction::Wish, out)
+        self.resolve_authorization(key, principal, checked, DeniedAction::Request, out)
     }
 
     /// Combines the policy's decisions with fresh or cached ones from the external authorizer, and
@@ -192,7 +192,7 @@ impl Engine {
             Some(Err(requests)) => {
                 return self.request_authorization(key, principal, requests, out);
             }
-            None => return Authorization::Forfeited,
+            None => return Authorization::Disconnect,
         };
         for ((action, _), permission) in checked.iter().zip(&permissions) {
             if *permission != Permission::Allow {
@@ -221,7 +221,10 @@ impl Engine {
             if let Some(version) = clients.authorizer.cache_mut().earlier(cache_key, action)
                 && let Some(principal) = principal(clients)
                 && let who = principal.who()
-                && clients.authorizer.policy().keeps(version, &who, action)
+                && clients
+                    .authorizer
+                    .policy()
+                    .is_still_valid(version, &who, action)
             {
                 clients.authorizer.cache_mut().renew(cache_key, action);
             }
@@ -242,7 +245,7 @@ impl Engine {
         principal(&self.clients).is_some_and(|principal| {
             let actions = checked.iter().map(|(action, _)| *action);
             let authorizer = &self.clients.authorizer;
-            authorizer.is_current(pending.asked_by, &principal.who(), actions)
+            authorizer.is_current(pending.deferred_by, &principal.who(), actions)
         })
     }
 
@@ -297,21 +300,21 @@ impl Engine {
         out: &mut Outputs,
     ) -> Authorization {
         let Some(asker) = asker(&self.clients) else {
-            return Authorization::Forfeited;
+            return Authorization::Disconnect;
         };
         self.park(key, Wait::Authorized);
-        let asked_by = self.clients.authorizer.version();
+        let deferred_by = self.clients.authorizer.version();
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.pending_mut().asked_by = asked_by;
+            connection.pending_mut().deferred_by = deferred_by;
         }
         self.clients.counters.client_authorize += 1;
         out.control(ControlOutput::Authorize {
             connection: key,
-            asker,
-            wishes,
-            occasion: AclTrigger::Packet,
+            principal: asker,
+            requests: wishes,
+            trigger: AclTrigger::Packet,
         });
-        Authorization::Asked
+        Authorization::Deferred
     }
 
     /// Counts a packet's decisions by outcome and source. All are zero while a request is pending.
@@ -325,8 +328,8 @@ impl Engine {
     ) -> DecisionCounts {
         let all = checked.len() as u64;
         let (allowed, denied) = match authorization {
-            Authorization::Asked => return DecisionCounts::default(),
-            Authorization::Forfeited => (0, 1),
+            Authorization::Deferred => return DecisionCounts::default(),
+            Authorization::Disconnect => (0, 1),
             Authorization::Known(verdicts) => {
                 let denied = verdicts.iter().filter(|verdict| verdict.is_err());
                 let denied = denied.count() as u64;

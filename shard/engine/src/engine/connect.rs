@@ -29,7 +29,7 @@ use super::receive::Step;
 use super::shutdown::Stopping;
 use crate::access::{Granted, TransportInfo};
 use crate::admission::RETRY_AFTER;
-use crate::clients::{Clients, Wait, keeps_limits, limit, reference};
+use crate::clients::{Clients, Wait, is_within_limits, limit, reference};
 use crate::interface::{Cause, DenyReason, Handover, Output, Outputs};
 use crate::key::ConnectionKey;
 
@@ -69,7 +69,7 @@ impl Engine {
         }
         if let Err((will, reason)) = self.check_will(connect) {
             let anonymous = (&client, &Granted::default());
-            let principal = |clients: &Clients| clients.new_asker(key, connect, anonymous);
+            let principal = |clients: &Clients| clients.new_principal(key, connect, anonymous);
             self.clients.deny_will(principal, will, reason, out);
             return self.refuse_client(key, (connect, &client), reason, now, out);
         }
@@ -92,7 +92,8 @@ impl Engine {
         }
         let before = self.clients.store.journal().operations();
         let user = connect.username.filter(|_| granted.is_user);
-        self.clients.note_successor(key, client.as_str(), user, now);
+        self.clients
+            .record_takeover(key, client.as_str(), user, now);
         let old = match self.take_over(client.as_str(), terms.clean_start, now, out) {
             None => None,
             Some(old) => match self.reopen(key, connect, (&client, &granted), old, now, out) {
@@ -247,7 +248,7 @@ impl Engine {
         if topic.starts_with("$SYS/") {
             return Err((will, ReasonCode::NotAuthorized));
         }
-        if !keeps_limits(topic, mqtt) {
+        if !is_within_limits(topic, mqtt) {
             return Err((will, ReasonCode::TopicNameInvalid));
         }
         Ok(())

@@ -23,7 +23,7 @@ use wire_mqtt::{PacketId, RawPublish, Version};
 
 use super::Engine;
 use crate::clients::Clients;
-use crate::interface::{BatchOrigin, MemoryPressure, Outputs, usual_message};
+use crate::interface::{BatchOrigin, MemoryPressure, Outputs, simple_message};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Traffic;
 use crate::routing::{Envelope, Receivers, index};
@@ -117,7 +117,7 @@ impl Engine {
     pub(super) fn end_fast(&mut self, key: ConnectionKey, out: &mut Outputs) {
         self.rings.send_packets(out);
         if !self.clients.answers.is_empty() {
-            self.clients.send_answers(key, out);
+            self.clients.flush_acks(key, out);
         }
     }
 }
@@ -157,7 +157,7 @@ impl Clients {
             && !connection.congested
             && session.is_drained()
             && qos == fast.plain.qos
-            && !(fast.plain.retain && (subscription.retain_as_published || session.is_fed()))
+            && !(fast.plain.retain && (subscription.retain_as_published || session.has_replays()))
             && !(subscription.no_local && session.publisher == fast.sender.publisher)
             && have_same_encoding(connection.version, fast.sender.version)
             && (subscription.identifier.is_none() || fast.sender.version != Version::V5)
@@ -302,7 +302,7 @@ impl<'m, 'a> FastPublish<'m, 'a> {
 
     const fn message(&self) -> MessageRef<'a> {
         let BatchOrigin { publisher, now, .. } = *self.sender;
-        usual_message(self.plain, self.topic, publisher, now)
+        simple_message(self.plain, self.topic, publisher, now)
     }
 
     /// An owned message for a session that keeps it in flight.

@@ -23,7 +23,7 @@ use wire_mqtt::{PayloadFormat, Publish, ReasonCode};
 use self::route::Scope;
 use super::Engine;
 use super::receive::Step;
-use crate::clients::{EffectiveTopic, Wait, keeps_limits, limit};
+use crate::clients::{EffectiveTopic, Wait, is_within_limits, limit};
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
@@ -165,7 +165,7 @@ impl Engine {
             }
             Err(Fault::Refuse(reason)) => {
                 self.clients.counters.packets_publish_error += 1;
-                if !keeps_limits(topic.as_str(), &self.clients.settings.mqtt) {
+                if !is_within_limits(topic.as_str(), &self.clients.settings.mqtt) {
                     self.clients
                         .note_limit(session, limit::TOPIC, Some(topic.as_str()));
                 }
@@ -197,7 +197,7 @@ impl Engine {
                 .raise_authorization(session, check, (&authorization, decision_counts));
         }
         if let Some(step) = self.reject_unauthorized(key, publish, &authorization, now, out) {
-            self.clients.counters.count_rights(decision_counts);
+            self.clients.counters.count_decisions(decision_counts);
             return step;
         }
         let mut scratch = Vec::new();
@@ -205,7 +205,7 @@ impl Engine {
         let step = self.publish_allowed((key, session), publish, (message, is_repeated), now, out);
         // A parked packet is counted on its retry.
         if step == Step::Done {
-            self.clients.counters.count_rights(decision_counts);
+            self.clients.counters.count_decisions(decision_counts);
             self.clients
                 .raise_authorization(session, check, (&authorization, decision_counts));
         }
@@ -374,7 +374,7 @@ impl Engine {
         if text.starts_with("$SYS/") {
             return Err(Fault::Refuse(ReasonCode::NotAuthorized));
         }
-        if !keeps_limits(text, &self.clients.settings.mqtt) {
+        if !is_within_limits(text, &self.clients.settings.mqtt) {
             return Err(Fault::Refuse(ReasonCode::TopicNameInvalid));
         }
         let text_payload = publish.properties.payload_format == Some(PayloadFormat::Text);

@@ -54,7 +54,7 @@ impl Engine {
         }
         self.clients.store.count_received(from);
         match entry {
-            RingMessage::Adopt(_) => {
+            RingMessage::Handover(_) => {
                 unreachable!("the driver passes handovers to `accept_handover`")
             }
             RingMessage::Backpressure(notice) => self.apply_block(&notice, out),
@@ -63,15 +63,15 @@ impl Engine {
                 Self::answer(from, RingReply::Claimed(id, claimed), out);
             }
             RingMessage::ExclusiveRelease(filter, session) => self.release(&filter, from, session),
-            RingMessage::Fence(id) => self.barrier(AfterBarrier::Known(from, id), now, out),
+            RingMessage::Barrier(id) => self.barrier(AfterBarrier::Known(from, id), now, out),
             RingMessage::GroupBacklog(id, query) => self.answer_backlog(from, id, *query, out),
             RingMessage::InterestAdd(id, interested) => {
                 self.add_interest(&interested, from);
                 Self::answer(from, RingReply::Known(id), out);
             }
             RingMessage::InterestRemove(interested) => self.remove_interest(&interested, from),
-            RingMessage::Kept(_) => unreachable!("spooled frames go only to other nodes"),
-            RingMessage::Letter(post) => self.handle_rpc(post.address, post.letter, now, out),
+            RingMessage::Spooled(_) => unreachable!("spooled frames go only to other nodes"),
+            RingMessage::Rpc(post) => self.handle_rpc(post.address, post.letter, now, out),
             RingMessage::NodeBack(peer) => self.restart_replica_repair(peer),
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => self.change_presence(&interested, from),
@@ -118,7 +118,7 @@ impl Engine {
             self.clients.counters.messages_dropped += unwanted;
             self.clients.counters.messages_dropped_no_subscribers += unwanted;
         }
-        if !packets.is_far {
+        if !packets.is_remote {
             self.record_ring_latency(packets.received_at, sent, now);
         }
         if self.budget.is_spent() {

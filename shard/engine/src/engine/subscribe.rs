@@ -20,7 +20,7 @@ use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 
 use super::Engine;
 use super::receive::Step;
-use crate::clients::{Authorization, TimerId, Wait, keeps_limits, limit};
+use crate::clients::{Authorization, TimerId, Wait, is_within_limits, limit};
 use crate::interface::{Cause, Outputs, RingMessage};
 use crate::key::{ConnectionKey, OfSubscribe, SessionKey, SubscribeKey};
 use crate::limits::FILTERS_PER_TURN_MAX;
@@ -90,12 +90,12 @@ impl Engine {
         }
         let (authorization, decision_counts) =
             self.authorize_subscribe(key, session, subscribe, out);
-        self.clients.counters.count_rights(decision_counts);
+        self.clients.counters.count_decisions(decision_counts);
         self.clients
             .raise_subscribe(session, subscribe, (&authorization, decision_counts));
         let verdicts = match authorization {
-            Authorization::Asked => return Step::Parked,
-            Authorization::Forfeited => {
+            Authorization::Deferred => return Step::Parked,
+            Authorization::Disconnect => {
                 self.clients.counters.packets_subscribe_auth_error += 1;
                 return self.disconnect(key, ReasonCode::NotAuthorized, now, out);
             }
@@ -188,7 +188,7 @@ impl Engine {
         let mqtt = &self.clients.settings.mqtt;
         let is_too_long = item.code == ReasonCode::TopicFilterInvalid
             && FilterTarget::parse(&item.text)
-                .is_ok_and(|it| !keeps_limits(it.filter().as_str(), mqtt));
+                .is_ok_and(|it| !is_within_limits(it.filter().as_str(), mqtt));
         let limit = is_too_long.then_some(limit::TOPIC);
         if let Some(limit) = limit.or(limit::behind(item.code)) {
             self.clients.note_limit(session, limit, Some(&item.text));
@@ -244,7 +244,7 @@ impl Engine {
         // [v5 3.8.3-1], [v5 4.7.1-1], [v5 4.8.2-1]: malformed filters are rejected.
         let target = FilterTarget::parse(text).map_err(|_| ReasonCode::TopicFilterInvalid)?;
         let filter = target.filter();
-        if !keeps_limits(filter.as_str(), &self.clients.settings.mqtt) {
+        if !is_within_limits(filter.as_str(), &self.clients.settings.mqtt) {
             return Err(ReasonCode::TopicFilterInvalid);
         }
         if filter.is_wildcard() && !mqtt.connect.wildcard_available {

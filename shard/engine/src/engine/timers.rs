@@ -31,11 +31,11 @@ impl Engine {
                 TimerId::Delayed => self.publish_delayed(now),
                 TimerId::Dismiss => self.continue_listener_drain(now, out),
                 TimerId::GroupBacklog => self.group_backlog_timer(now, out),
-                TimerId::Item(key) => self.read_dedup_records(key),
-                TimerId::ItemRetry(key) => self.internal.make_ready(key),
+                TimerId::Internal(key) => self.read_dedup_records(key),
+                TimerId::InternalRetry(key) => self.internal.make_ready(key),
                 TimerId::Memory => self.shed_large_sessions(now, out),
                 TimerId::Retained => self.sweep_retained(now),
-                TimerId::Review => self.continue_recheck(now, out),
+                TimerId::Recheck => self.continue_recheck(now, out),
                 TimerId::Session(key) => self.session_timer(key, now, out),
                 TimerId::Stop => self.stop_timer(now, out),
                 TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
@@ -81,7 +81,9 @@ impl Engine {
         connection.armed = UNARMED;
         let in_grace = now < self.grace_until;
         let is_refused = !in_grace && connection.check_store_wait(now);
-        let paced = connection.session.filter(|_| connection.is_paced());
+        let paced = connection
+            .session
+            .filter(|_| connection.is_delivery_limited());
         let waiting = connection.waiting();
         if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
             && until <= now
@@ -174,7 +176,7 @@ impl Engine {
             Some(pending) if pending.waiting == Some(Wait::Store) => pending.until,
             Some(_) | None => None,
         };
-        let paced = connection.paced_until(now);
+        let paced = connection.throttled_until(now);
         let acks = connection.acks.as_ref();
         let acks = acks.map(|acks| acks.since() + settings.store_wait_max);
         let session = connection

@@ -35,17 +35,17 @@ impl AclRules for Fenced {
 }
 
 impl Access for Fenced {
-    fn welcome(
+    fn authenticate(
         &self,
         who: &Principal<'_>,
         _proof: CredentialKind,
         now: UnixMillis,
     ) -> AuthDecision {
-        let refused = self.expels(who, now);
+        let refused = self.disconnect_reason(who, now);
         refused.map_or(AuthDecision::Accept, AuthDecision::Refuse)
     }
 
-    fn expels(&self, who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(&self, who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         let is_banned = who.address == IpAddr::from([10, 0, 0, 66]);
         is_banned.then_some(ReasonCode::Banned)
     }
@@ -118,7 +118,9 @@ fn what_was_said_about_a_right_holds_for_the_address_that_it_was_said_about() {
     let publish = |broker: &mut Broker| {
         broker.publish(client, "t", "x", Qos::AtLeastOnce);
         let Some(ControlOutput::Authorize {
-            connection, asker, ..
+            connection,
+            principal: asker,
+            ..
         }) = broker.control.pop()
         else {
             return None;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shard_engine::limits::UNTOLD_BYTES_MAX;
+use shard_engine::limits::LAZY_ACK_BYTES_MAX;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, Version};
 
@@ -167,6 +167,6 @@ fn much_that_nobody_waits_for_is_spoken_of_as_it_comes() {
     for _ in 0..200 {
         nodes.brokers[0].publish(publisher, "t", &payload, Qos::AtMostOnce);
         nodes.settle();
-        assert!(nodes.unsettled_bytes(0, 1) < 2 * UNTOLD_BYTES_MAX);
+        assert!(nodes.unsettled_bytes(0, 1) < 2 * LAZY_ACK_BYTES_MAX);
     }
 }

@@ -70,9 +70,9 @@ pub(crate) const fn acl_answer(
 ) -> ControlInput {
     ControlInput::Authorized {
         connection,
-        occasion: AclTrigger::Packet,
+        trigger: AclTrigger::Packet,
         verdicts,
-        lasts,
+        ttl: lasts,
     }
 }
 

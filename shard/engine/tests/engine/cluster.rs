@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cluster_link::Peer;
 use cluster_link::interest::Delta;
 use cluster_link::link::{Content, Fence, Freight, Letter, Replica, Replicas, Sums};
-use shard_engine::limits::SURVEYED_FILTERS_MAX;
+use shard_engine::limits::SCANNED_FILTERS_MAX;
 use shard_engine::{
     Address, ConnectionKey, Engine, InboundLinkKey, Input, InterestUpdate, ListenerId, Next,
     Output, Outputs, PeerIncarnation, RingMessage, RpcEnvelope, Settings, ShardInfo,
@@ -256,7 +256,7 @@ fn subscribe(numbers: Range<usize>) -> Vec<u8> {
 fn a_node_that_joins_is_told_of_many_filters_a_few_in_each_turn() {
     const TURNS: usize = 6;
     let (mut one, mut other) = (Node::new(), Node::new());
-    let filters = TURNS * SURVEYED_FILTERS_MAX;
+    let filters = TURNS * SCANNED_FILTERS_MAX;
     for first in (0..filters).step_by(2048) {
         one.send(&subscribe(first..first + 2048));
     }
@@ -295,7 +295,7 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
     };
     let mut broker = Broker::with(settings, 2);
     // The other shard knows already, and tells of it by routes and letters.
-    broker.call(0, |engine, _, out| engine.meet(PARTNER, out));
+    broker.call(0, |engine, _, out| engine.register_node(PARTNER, out));
     let mut names = (0..100).map(|number| format!("c{number}"));
     let name = names.find(|name| broker.home(name) == 1);
     let client = broker.client(Version::V5, &name.expect("some live there"));
@@ -309,7 +309,7 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
         shard: ShardId(0),
     };
     let letter = Letter::Fence(Fence { number: 1 });
-    let entry = RingMessage::Letter(Box::new(RpcEnvelope { address, letter }));
+    let entry = RingMessage::Rpc(Box::new(RpcEnvelope { address, letter }));
     let from = ShardId(0);
     broker.input(1, Input::Entry { from, entry });
     broker.call(1, |engine, now, out| {
@@ -319,7 +319,7 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
     });
     broker.settle();
     let posted = broker.posted.iter();
-    let are_letters = posted.map(|(_, _, entry)| matches!(entry, RingMessage::Letter(_)));
+    let are_letters = posted.map(|(_, _, entry)| matches!(entry, RingMessage::Rpc(_)));
     assert_eq!(are_letters.collect::<Vec<_>>(), [true, false]);
 }
 
@@ -327,7 +327,7 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
 fn a_forgotten_node_does_not_come_back_by_what_another_shard_has_heard() {
     let mut node = Node::new();
     let unknown = |node: &Node| node.engine.gauges().nodes_unknown;
-    node.engine.meet(PARTNER, &mut node.out);
+    node.engine.register_node(PARTNER, &mut node.out);
     assert_eq!(unknown(&node), 1);
     node.engine.forget(OTHER);
     let tidings = Box::new(InterestUpdate {
@@ -339,7 +339,7 @@ fn a_forgotten_node_does_not_come_back_by_what_another_shard_has_heard() {
     let input = Input::Entry { from, entry };
     node.engine.handle_input(input, NOW, &mut node.out);
     assert_eq!(unknown(&node), 0);
-    node.engine.meet(PARTNER, &mut node.out);
+    node.engine.register_node(PARTNER, &mut node.out);
     assert_eq!(unknown(&node), 1, "it has connected again");
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shard_engine::{ControlInput, ControlOutput, Durations, QuestionId};
+use shard_engine::{ControlInput, ControlOutput, ControlRequestId, Durations};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Packet, ReasonCode, Version};
 
@@ -14,9 +14,12 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// How long messages waited until they were sent.
 fn deliveries(broker: &mut Broker) -> Durations {
-    let question = ControlInput::Report(QuestionId(1));
+    let question = ControlInput::Report(ControlRequestId(1));
     broker.control_input(0, question);
-    let Some(ControlOutput::Report { delays, .. }) = broker.control.pop() else {
+    let Some(ControlOutput::Report {
+        latencies: delays, ..
+    }) = broker.control.pop()
+    else {
         unreachable!("it was asked")
     };
     delays.delivery

@@ -25,7 +25,7 @@ fn told(broker: &mut Broker) -> Vec<String> {
             DeniedAction::Keep(wish) => ("keep", Some(wish)),
             DeniedAction::Stay => ("stay", None),
             DeniedAction::Will(wish) => ("will", Some(wish)),
-            DeniedAction::Wish(wish) => ("do", Some(wish)),
+            DeniedAction::Request(wish) => ("do", Some(wish)),
         };
         let Some(AclRequest::Publish { topic, .. } | AclRequest::Subscribe { filter: topic, .. }) =
             wish
@@ -105,7 +105,7 @@ fn a_client_without_a_place_is_told_of() {
     });
     assert_eq!(
         told(&mut broker),
-        [format!("c connect {:?}", DenyReason::Place)]
+        [format!("c connect {:?}", DenyReason::Placeholder)]
     );
 }
 
@@ -134,9 +134,9 @@ fn a_connection_that_its_listener_refuses_is_told_of() {
     let refused = broker.try_open().expect_err("there is one");
     let peer = "192.0.2.1:4000".parse().expect("valid");
     broker.call(0, |engine, now, out| {
-        engine.tell_refused(ListenerId(0), peer, refused, now, out);
+        engine.report_refused(ListenerId(0), peer, refused, now, out);
         engine.deny_address(ListenerId(0), peer, now, out);
-        engine.tell_refused(ListenerId(0), peer, Refused::Stopping, now, out);
+        engine.report_refused(ListenerId(0), peer, Refused::Stopping, now, out);
     });
     let denials = broker.denials.iter();
     let told = denials.map(|it| {
@@ -147,13 +147,13 @@ fn a_connection_that_its_listener_refuses_is_told_of() {
             &*it.asker.listener,
         )
     });
-    let because = |reason| (DenyReason::Door, reason, peer, "tcp:default");
+    let because = |reason| (DenyReason::Listener, reason, peer, "tcp:default");
     let expected = [ReasonCode::QuotaExceeded, ReasonCode::NotAuthorized].map(because);
     assert!(told.eq(expected), "{:?}", broker.denials);
     // A flood costs no more than a number.
     for _ in 0..10_000 {
         broker.call(0, |engine, now, out| {
-            engine.tell_refused(ListenerId(0), peer, Refused::Rate, now, out);
+            engine.report_refused(ListenerId(0), peer, Refused::Rate, now, out);
         });
     }
     assert_eq!(broker.denials.len() as u64, DENIALS_PER_S_MAX);

@@ -14,7 +14,7 @@ impl Broker {
     /// Has the client use several streams.
     pub(crate) fn divide(&mut self, client: Client) -> Option<StreamInfo> {
         let (shard, connection) = self.place_of(client);
-        self.engines[shard].divide(connection)
+        self.engines[shard].enable_multi_stream(connection)
     }
 
     /// Tells what became of deliveries on the client's streams.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shard_engine::{
     Access, AclAction, AclRules, AdminQuery, AuthDecision, ControlInput, ControlOutput,
-    CredentialKind, Permission, Principal, QuestionId,
+    ControlRequestId, CredentialKind, Permission, Principal,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
@@ -48,11 +48,11 @@ impl AclRules for Edition {
 }
 
 impl Access for Edition {
-    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         AuthDecision::Accept
     }
 
-    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         None
     }
 
@@ -60,11 +60,11 @@ impl Access for Edition {
         false
     }
 
-    fn edition(&self) -> u64 {
+    fn acl_version(&self) -> u64 {
         self.number
     }
 
-    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
+    fn is_still_valid(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         let (AclAction::Publish { topic, .. } | AclAction::Subscribe { filter: topic, .. }) =
             intent;
         edition + 1 == self.number && !format!("{}/{topic}", who.client).starts_with(self.changed)
@@ -107,12 +107,15 @@ fn a_change_of_rules_has_only_that_asked_again_that_it_is_about() {
         assert_eq!(asked(&mut broker), expected, "{what}");
         assert_eq!(asked(&mut broker), [""; 0], "{what}: it is remembered");
     }
-    let (question, inquiry) = (QuestionId(1), AdminQuery::ForgetRights(None));
-    let forget = ControlInput::Inquire { question, inquiry };
+    let (question, inquiry) = (ControlRequestId(1), AdminQuery::ClearAclCache(None));
+    let forget = ControlInput::Query {
+        id: question,
+        query: inquiry,
+    };
     broker.control_input(0, forget);
     assert!(matches!(
         broker.control.pop(),
-        Some(ControlOutput::Found { .. })
+        Some(ControlOutput::Reply { .. })
     ));
     assert_eq!(asked(&mut broker), everything);
 }

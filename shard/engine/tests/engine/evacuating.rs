@@ -31,13 +31,15 @@ impl Nodes {
 
     fn stay(&mut self, node: usize) {
         for shard in 0..self.brokers[node].engines.len() {
-            self.brokers[node].call(shard, |engine, _, _| engine.stay());
+            self.brokers[node].call(shard, |engine, _, _| engine.cancel_evacuation());
         }
     }
 
     fn departing(&self, node: usize) -> Option<u64> {
         let engines = self.brokers[node].engines.iter();
-        engines.map(shard_engine::Engine::departing).sum()
+        engines
+            .map(shard_engine::Engine::evacuation_remaining)
+            .sum()
     }
 
     /// Sessions without clients on a node, each with a message that waits.

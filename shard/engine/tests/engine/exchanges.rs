@@ -280,11 +280,11 @@ impl AclRules for NotUsers {
 }
 
 impl Access for NotUsers {
-    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
-        AuthDecision::Ask
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+        AuthDecision::Defer
     }
 
-    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         None
     }
 
@@ -366,7 +366,10 @@ fn what_the_transport_has_proved_outlasts_what_is_proved_anew() {
     let (connection, _) = asked(&mut broker);
     let_in(&mut broker, connection, Grant::default());
     broker.publish(client, "t", "x", Qos::AtMostOnce);
-    let Some(ControlOutput::Authorize { asker, .. }) = broker.control.pop() else {
+    let Some(ControlOutput::Authorize {
+        principal: asker, ..
+    }) = broker.control.pop()
+    else {
         panic!("the control side is asked");
     };
     assert!(asker.is_user);
@@ -500,7 +503,10 @@ fn rules_know_a_client_by_its_certificate_and_its_zone() {
         };
         broker.engines[0].listen(ListenerId(0), elsewhere);
         broker.publish(client, "t", "x", Qos::AtMostOnce);
-        let Some(ControlOutput::Authorize { asker, .. }) = broker.control.pop() else {
+        let Some(ControlOutput::Authorize {
+            principal: asker, ..
+        }) = broker.control.pop()
+        else {
             panic!("the control side is asked what it may do");
         };
         let who = asker.who();

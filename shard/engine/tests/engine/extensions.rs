@@ -216,8 +216,8 @@ fn events_that_nobody_watches_are_no_loss() {
 fn what_the_broker_publishes_beyond_its_backlog_is_dropped_and_counted() {
     let mut broker = Broker::with(Settings::default(), 2);
     let mut names = (0..).map(|number| format!("t{number}"));
-    let is_far = |name: &String| TopicKey::new(topic(name), SEED).owner(2).index() == 1;
-    let name = names.find(is_far).expect("half of them are");
+    let is_remote = |name: &String| TopicKey::new(topic(name), SEED).owner(2).index() == 1;
+    let name = names.find(is_remote).expect("half of them are");
     let subscriber = broker.client(Version::V5, "s");
     broker.subscribe(subscriber, &name, Qos::AtMostOnce);
     let message = MessageRef {

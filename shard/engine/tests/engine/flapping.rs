@@ -17,10 +17,10 @@ fn watchful() -> Broker {
     Broker::with(settings, 2)
 }
 
-fn watching(departures_max: u32) -> MqttSettings {
+fn watching(disconnects_max: u32) -> MqttSettings {
     MqttSettings {
         flapping: Some(FlappingSettings {
-            departures_max,
+            disconnects_max,
             window: Duration::from_mins(1),
             ban: Duration::from_mins(5),
         }),

@@ -20,10 +20,10 @@ struct Letters;
 
 impl AclRules for Letters {
     fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
-        self.judge(who, intent).0
+        self.evaluate(who, intent).0
     }
 
-    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
+    fn evaluate(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
         match intent.topic().as_bytes().first() {
             _ if who.grant.is_some_and(|grant| grant.superuser) => (Permission::Allow, true),
             Some(b'a') => (Permission::Allow, true),
@@ -35,20 +35,20 @@ impl AclRules for Letters {
 }
 
 impl Access for Letters {
-    fn welcome(
+    fn authenticate(
         &self,
         _who: &Principal<'_>,
         proof: CredentialKind,
         _now: UnixMillis,
     ) -> AuthDecision {
         if proof == CredentialKind::Password {
-            AuthDecision::Ask
+            AuthDecision::Defer
         } else {
             AuthDecision::Accept
         }
     }
 
-    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         None
     }
 

@@ -47,11 +47,11 @@ impl AclRules for Own {
 }
 
 impl Access for Own {
-    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         AuthDecision::Accept
     }
 
-    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         None
     }
 
@@ -165,9 +165,9 @@ fn question(broker: &mut Broker) -> Option<(shard_engine::ConnectionKey, String,
     match broker.control.pop()? {
         ControlOutput::Authorize {
             connection,
-            asker,
-            wishes,
-            occasion: AclTrigger::Return,
+            principal: asker,
+            requests: wishes,
+            trigger: AclTrigger::Resume,
         } => Some((connection, asker.username?.into(), wishes)),
         other => panic!("{other:?}"),
     }
@@ -176,9 +176,9 @@ fn question(broker: &mut Broker) -> Option<(shard_engine::ConnectionKey, String,
 fn answer(broker: &mut Broker, connection: shard_engine::ConnectionKey, verdicts: Vec<Permission>) {
     let answer = ControlInput::Authorized {
         connection,
-        occasion: AclTrigger::Return,
+        trigger: AclTrigger::Resume,
         verdicts,
-        lasts: Duration::ZERO,
+        ttl: Duration::ZERO,
     };
     broker.tell_first(answer);
 }
@@ -311,7 +311,7 @@ fn who_has_taken_a_connection_stays_however_often_that_was_done() {
     let settings = Settings {
         mqtt: MqttSettings {
             flapping: Some(FlappingSettings {
-                departures_max: 1,
+                disconnects_max: 1,
                 window: Duration::from_mins(1),
                 ban: Duration::from_mins(5),
             }),

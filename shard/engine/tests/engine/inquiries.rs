@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use shard_engine::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX};
+use shard_engine::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
 use shard_engine::{
     AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView, ControlInput,
-    ControlOutput, ListCursor, MqttSettings, PageRequest, PublishRequest, QuestionId,
+    ControlOutput, ControlRequestId, ListCursor, MqttSettings, PageRequest, PublishRequest,
     RetainedQuery, Settings, SubscriptionFilter, SubscriptionView,
 };
 use shard_topics::Subscription;
@@ -19,14 +19,17 @@ use super::clients::{plain_will, subscribe_packet};
 use super::harness::Broker;
 
 pub(crate) fn inquire(broker: &mut Broker, shard: usize, inquiry: AdminQuery) -> AdminReply {
-    let question = QuestionId(7);
-    let input = ControlInput::Inquire { question, inquiry };
+    let question = ControlRequestId(7);
+    let input = ControlInput::Query {
+        id: question,
+        query: inquiry,
+    };
     broker.control_input(shard, input);
     let found = broker.control.pop();
     broker.settle();
-    let Some(ControlOutput::Found {
-        question: QuestionId(7),
-        finding,
+    let Some(ControlOutput::Reply {
+        id: ControlRequestId(7),
+        reply: finding,
     }) = found
     else {
         unreachable!("an inquiry is answered at once: {found:?}")
@@ -47,7 +50,7 @@ pub(crate) fn clients(broker: &mut Broker, filter: &ClientFilter) -> (Vec<Client
         let AdminReply::Clients(part) = inquire(broker, 0, AdminQuery::Clients(wanted)) else {
             unreachable!("clients were asked for")
         };
-        assert!(part.rows.len() <= INQUIRY_ROWS_MAX);
+        assert!(part.rows.len() <= ADMIN_ROWS_MAX);
         all.extend(part.rows);
         parts += 1;
         let Some(next) = part.next else {
@@ -91,15 +94,12 @@ fn names(clients: &[ClientView]) -> Vec<&str> {
 #[test]
 fn a_long_list_comes_in_parts_and_names_everybody_once() {
     let mut broker = Broker::new();
-    let count = INQUIRY_WORK_MAX + INQUIRY_ROWS_MAX;
+    let count = ADMIN_WORK_MAX + ADMIN_ROWS_MAX;
     for number in 0..count {
         broker.client(Version::V311, &format!("c{number}"));
     }
     let (all, parts) = clients(&mut broker, &ClientFilter::default());
-    assert_eq!(
-        (all.len(), parts),
-        (count, count.div_ceil(INQUIRY_ROWS_MAX))
-    );
+    assert_eq!((all.len(), parts), (count, count.div_ceil(ADMIN_ROWS_MAX)));
     let mut distinct = names(&all);
     distinct.sort_unstable();
     distinct.dedup();
@@ -380,7 +380,7 @@ fn retained_messages_are_listed_and_forgotten_where_they_are() {
     assert_eq!(list(&mut broker, "+/1"), "a/1 b/1");
     let forget = |broker: &mut Broker| {
         let topic = TopicName::try_from("a/1").expect("valid");
-        [0, 1].map(|shard| inquire(broker, shard, AdminQuery::Forget(topic.clone())))
+        [0, 1].map(|shard| inquire(broker, shard, AdminQuery::DeleteRetained(topic.clone())))
     };
     let mut done = forget(&mut broker);
     done.sort_by_key(|finding| *finding == AdminReply::Done(true));
@@ -396,7 +396,7 @@ fn topics_are_listed_once_however_many_want_them() {
     let mut broker = Broker::new();
     let sessions = ["a", "b"].map(|id| broker.client(Version::V5, id));
     for client in sessions {
-        for number in 0..INQUIRY_ROWS_MAX {
+        for number in 0..ADMIN_ROWS_MAX {
             broker.subscribe(client, &format!("t/{number}"), Qos::AtMostOnce);
         }
         broker.subscribe(client, "$share/g/t/+", Qos::AtMostOnce);
@@ -416,17 +416,14 @@ fn topics_are_listed_once_however_many_want_them() {
         from = part.next;
     }
     all.sort();
-    assert_eq!(
-        (all.len(), &*all[0]),
-        (INQUIRY_ROWS_MAX + 1, "$share/g/t/+")
-    );
+    assert_eq!((all.len(), &*all[0]), (ADMIN_ROWS_MAX + 1, "$share/g/t/+"));
     all.dedup();
-    assert_eq!(all.len(), INQUIRY_ROWS_MAX + 1);
+    assert_eq!(all.len(), ADMIN_ROWS_MAX + 1);
     let asked = ["t/1", "t/+", "$share/g/t/+", "$share/h/t/+", "#/"].map(Into::into);
-    let wants = inquire(&mut broker, 0, AdminQuery::Wants(asked.to_vec()));
+    let wants = inquire(&mut broker, 0, AdminQuery::HasInterest(asked.to_vec()));
     assert_eq!(
         wants,
-        AdminReply::Wants(vec![true, false, true, false, false])
+        AdminReply::HasInterest(vec![true, false, true, false, false])
     );
 }
 
@@ -478,9 +475,15 @@ fn admin_reads_leave_half_of_the_read_slots_to_clients() {
     broker.store_rests = true;
     broker.control.clear();
     for _ in 0..PENDING_READS_MAX {
-        let question = QuestionId(7);
+        let question = ControlRequestId(7);
         let inquiry = AdminQuery::ReadStore(Read::Flights { session: Number(1) });
-        broker.control_input(0, ControlInput::Inquire { question, inquiry });
+        broker.control_input(
+            0,
+            ControlInput::Query {
+                id: question,
+                query: inquiry,
+            },
+        );
     }
     let refused = broker.control.len();
     assert!(refused >= PENDING_READS_MAX / 2, "{refused}");

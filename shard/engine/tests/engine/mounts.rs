@@ -11,16 +11,16 @@ use super::rights::{forbidding, with_will};
 #[test]
 fn rules_can_see_mount_points() {
     let mounted = mounted_at("of/c/");
-    for rules_see_mounts in [false, true] {
+    for acl_sees_mountpoint in [false, true] {
         let settings = Settings {
             listeners: vec![mounted.clone()],
-            rules_see_mounts,
+            acl_sees_mountpoint,
             ..forbidding(&["of/c/no", "yes"])
         };
         let mut broker = Broker::with(settings, 1);
         let client = broker.client(Version::V5, "c");
         for (topic, seen_whole) in [("no", false), ("yes", true)] {
-            let expected = seen_whole == rules_see_mounts;
+            let expected = seen_whole == acl_sees_mountpoint;
             broker.publish(client, topic, "x", Qos::AtLeastOnce);
             let answer = broker.take(client).remove(0);
             assert_eq!(!answer.contains("NotAuthorized"), expected, "{answer}");

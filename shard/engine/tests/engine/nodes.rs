@@ -98,7 +98,7 @@ impl Nodes {
                     self.brokers[here].call(shard, |engine, _, out| {
                         engine.expect_node(partner.peer);
                         if !is_cut {
-                            engine.meet(partner, out);
+                            engine.register_node(partner, out);
                         }
                     });
                 }
@@ -124,7 +124,7 @@ impl Nodes {
                 link.close(now);
                 // The gossip takes the node for dead.
                 self.brokers[*from].call(*shard, |engine, now, _| {
-                    engine.give_up_node(&mut link.outlet, now);
+                    engine.mark_node_away(&mut link.outlet, now);
                 });
             }
         }

@@ -25,7 +25,7 @@ pub(crate) fn settings(others: Settings) -> Settings {
 /// Turns of the shard's loop that take so long, until the shard makes something of it.
 pub(crate) fn turn(broker: &mut Broker, shard: usize, busy: Duration) {
     let engine = &mut broker.engines[shard];
-    let changed = (0..1000).find(|_| engine.turned(busy, Duration::ZERO));
+    let changed = (0..1000).find(|_| engine.record_turn(busy, Duration::ZERO));
     assert!(changed.is_some_and(|turns| turns > 1), "{changed:?}");
 }
 

@@ -173,7 +173,7 @@ fn a_client_that_connects_again_and_again_has_to_wait_and_is_not_banned() {
     broker.pass(Duration::from_secs(2));
     assert_eq!(come_in(&mut broker, "c", HERE), 2);
     assert_eq!(broker.count(|it| it.client_rate_refused), 29);
-    let is_pace = |denial: &shard_engine::Denial| denial.deny_reason == DenyReason::Pace;
+    let is_pace = |denial: &shard_engine::Denial| denial.deny_reason == DenyReason::ConnectRate;
     assert!(broker.denials.len() == 29 && broker.denials.iter().all(is_pace));
     let (client, reason) = come(&mut broker, Version::V5, "c", HERE);
     assert_eq!(reason, ReasonCode::ConnectionRateExceeded);

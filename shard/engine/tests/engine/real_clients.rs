@@ -4,7 +4,8 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use shard_engine::{
-    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Diagnostic, QuestionId, Settings,
+    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, ControlRequestId, Diagnostic,
+    Settings,
 };
 use wire_message::Qos;
 use wire_mqtt::{
@@ -17,13 +18,16 @@ use super::harness::{Broker, Client};
 
 pub(crate) fn troubles(broker: &mut Broker, client: &str) -> Vec<Diagnostic> {
     let home = broker.home(client);
-    let question = QuestionId(1);
-    let inquiry = AdminQuery::Troubles(client.into());
-    let input = ControlInput::Inquire { question, inquiry };
+    let question = ControlRequestId(1);
+    let inquiry = AdminQuery::Diagnostics(client.into());
+    let input = ControlInput::Query {
+        id: question,
+        query: inquiry,
+    };
     broker.control_input(home, input);
     let found = broker.control.pop();
-    let Some(ControlOutput::Found {
-        finding: AdminReply::Troubles(troubles),
+    let Some(ControlOutput::Reply {
+        reply: AdminReply::Diagnostics(troubles),
         ..
     }) = found
     else {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use shard_engine::{
     AclRequest, AclTrigger, AdminQuery, AdminReply, ConnectionKey, ControlInput, ControlOutput,
-    Permission, QuestionId,
+    ControlRequestId, Permission,
 };
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, Version};
@@ -34,9 +34,9 @@ fn question(broker: &mut Broker) -> Option<(ConnectionKey, AclTrigger, String)> 
     assert!(broker.control.is_empty(), "{:?}", broker.control);
     let ControlOutput::Authorize {
         connection,
-        asker,
-        wishes,
-        occasion,
+        principal: asker,
+        requests: wishes,
+        trigger: occasion,
     } = asked
     else {
         panic!("{asked:?}");
@@ -57,16 +57,16 @@ fn answer(
 ) {
     broker.tell_first(ControlInput::Authorized {
         connection,
-        occasion,
+        trigger: occasion,
         verdicts: verdicts.to_vec(),
-        lasts: Duration::ZERO,
+        ttl: Duration::ZERO,
     });
 }
 
 /// Answers what is asked for a review, and says what that was.
 fn review(broker: &mut Broker, verdicts: &[Permission]) -> String {
     let (connection, occasion, text) = question(broker).expect("it asks");
-    assert_eq!(occasion, AclTrigger::Review);
+    assert_eq!(occasion, AclTrigger::Recheck);
     answer(broker, (connection, occasion), verdicts);
     text
 }
@@ -213,8 +213,11 @@ fn an_operator_can_have_everything_judged_again() {
     let mut broker = broker();
     let client = broker.client(Version::V5, "c");
     subscribe(&mut broker, client, &["a", "b"]);
-    let (question, inquiry) = (QuestionId(1), AdminQuery::ForgetRights(None));
-    let forget = ControlInput::Inquire { question, inquiry };
+    let (question, inquiry) = (ControlRequestId(1), AdminQuery::ClearAclCache(None));
+    let forget = ControlInput::Query {
+        id: question,
+        query: inquiry,
+    };
     broker.control_input(0, forget);
     broker.control.clear();
     broker.pass(LATER);
@@ -230,15 +233,15 @@ fn an_operator_can_have_one_client_judged_again() {
         let client = broker.client(Version::V5, name);
         subscribe(&mut broker, client, &["a"]);
     }
-    let forget = |client: &str| ControlInput::Inquire {
-        question: QuestionId(1),
-        inquiry: AdminQuery::ForgetRights(Some(client.into())),
+    let forget = |client: &str| ControlInput::Query {
+        id: ControlRequestId(1),
+        query: AdminQuery::ClearAclCache(Some(client.into())),
     };
     for (client, is_here) in [("x", false), ("d", true)] {
         broker.control_input(0, forget(client));
         let is_found = |output: &ControlOutput| {
             let expected = AdminReply::Done(is_here);
-            matches!(output, ControlOutput::Found { finding, .. } if *finding == expected)
+            matches!(output, ControlOutput::Reply { reply: finding, .. } if *finding == expected)
         };
         assert!(broker.control.iter().any(is_found), "{client}");
         broker.control.retain(|output| !is_found(output));

@@ -41,17 +41,22 @@ impl AclRules for Forbidden {
 }
 
 impl Access for Forbidden {
-    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
-        match self.expels(who, now) {
+    fn authenticate(
+        &self,
+        who: &Principal<'_>,
+        proof: CredentialKind,
+        now: UnixMillis,
+    ) -> AuthDecision {
+        match self.disconnect_reason(who, now) {
             Some(reason) => AuthDecision::Refuse(reason),
             None if matches!(proof, CredentialKind::Password | CredentialKind::Both) => {
-                AuthDecision::Ask
+                AuthDecision::Defer
             }
             None => AuthDecision::Accept,
         }
     }
 
-    fn expels(&self, who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(&self, who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         let is_banned = [Some(who.client), who.username].contains(&Some("mallory"));
         let is_banned = is_banned && !self.0.is_empty();
         is_banned.then_some(ReasonCode::Banned)
@@ -62,7 +67,7 @@ impl Access for Forbidden {
     }
 
     /// A rule is called like its word.
-    fn rests_on(&self, rule: &str, _who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
+    fn is_decided_by(&self, rule: &str, _who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         intent.topic().starts_with(rule)
     }
 }
@@ -325,7 +330,9 @@ fn an_answer_about_a_right_lasts_as_long_as_it_says() {
     let publish = |broker: &mut Broker, client, topic: &str, qos| {
         broker.publish(client, topic, "x", qos);
         let Some(ControlOutput::Authorize {
-            connection, asker, ..
+            connection,
+            principal: asker,
+            ..
         }) = broker.control.pop()
         else {
             return false;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use shard_engine::limits::{RULE_DEPTH_MAX, RULE_JOB_MESSAGES_MAX};
 use shard_engine::{
-    AdminQuery, AdminReply, BufferTarget, ControlInput, ControlOutput, Lineage, PublishRequest,
-    QuestionId, RuleAction, RuleCount, RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleReport,
-    RuleRunner, RuleSet, Settings,
+    AdminQuery, AdminReply, BufferTarget, ControlInput, ControlOutput, ControlRequestId, Lineage,
+    PublishRequest, RuleAction, RuleCount, RuleEffects, RuleEntry, RuleMode, RuleOptions,
+    RuleReport, RuleRunner, RuleSet, Settings,
 };
 use shard_rules::Event;
 use store_memory::Disk;
@@ -175,7 +175,7 @@ fn deferred_rules_share_the_budget_of_their_root() {
             let (number, mut effects) = (u32::from(&*entry.rule == "b"), RuleEffects::default());
             let event = Event::Recorded { columns };
             worker.run(&set, &[number], (&event, ""), lineage, &mut effects);
-            broker.control_input(0, ControlInput::RuleEffects(QuestionId(1), effects));
+            broker.control_input(0, ControlInput::RuleEffects(ControlRequestId(1), effects));
             broker.settle();
             assert!(republished(&rules) <= RULE_JOB_MESSAGES_MAX);
         }

@@ -1,6 +1,6 @@
 //! What waits for the disk, and what does not.
 
-use shard_engine::limits::LINE_PACKETS_MAX;
+use shard_engine::limits::ACK_QUEUE_PACKETS_MAX;
 use shard_engine::{Durability, Input, ListenerId, Settings};
 use store_memory::Disk;
 use store_model::{Event, StoreState};
@@ -102,7 +102,7 @@ fn a_client_without_a_receive_maximum_is_not_read_while_too_many_of_its_answers_
     broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V311, "p");
     let mut bytes = Vec::new();
-    for number in 0..=LINE_PACKETS_MAX {
+    for number in 0..=ACK_QUEUE_PACKETS_MAX {
         let publish = Packet::Publish(publish_packet(
             if number == 0 { "t" } else { "free" },
             b"x",
@@ -117,7 +117,7 @@ fn a_client_without_a_receive_maximum_is_not_read_while_too_many_of_its_answers_
     assert!(broker.is_paused(publisher));
     broker.resume_store();
     let acknowledged = acknowledged(&mut broker, publisher).len();
-    assert_eq!(acknowledged, LINE_PACKETS_MAX + 1);
+    assert_eq!(acknowledged, ACK_QUEUE_PACKETS_MAX + 1);
     assert!(!broker.is_paused(publisher));
 }
 

@@ -4,8 +4,8 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use shard_engine::{
-    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Diagnostic, PageRequest,
-    QuestionId, Settings, SlowKind, SlowSettings,
+    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, ControlRequestId, Diagnostic,
+    PageRequest, Settings, SlowKind, SlowSettings,
 };
 use wire_message::Qos;
 use wire_mqtt::{Connect, ReasonCode, Version};
@@ -126,11 +126,14 @@ fn slow_clients(broker: &mut Broker, longer_than: Duration) -> Vec<String> {
         rows_max: 10,
         ..PageRequest::default()
     };
-    let (question, inquiry) = (QuestionId(1), AdminQuery::Slow(wanted));
-    let input = ControlInput::Inquire { question, inquiry };
+    let (question, inquiry) = (ControlRequestId(1), AdminQuery::Slow(wanted));
+    let input = ControlInput::Query {
+        id: question,
+        query: inquiry,
+    };
     broker.control_input(0, input);
-    let Some(ControlOutput::Found {
-        finding: AdminReply::Slow(part),
+    let Some(ControlOutput::Reply {
+        reply: AdminReply::Slow(part),
         ..
     }) = broker.control.pop()
     else {
@@ -172,11 +175,14 @@ fn who_was_slow_is_known_for_a_while() {
     ] {
         let mut broker = Broker::with(Settings::default(), 1);
         let ask = |broker: &mut Broker, inquiry| {
-            let question = QuestionId(1);
-            let input = ControlInput::Inquire { question, inquiry };
+            let question = ControlRequestId(1);
+            let input = ControlInput::Query {
+                id: question,
+                query: inquiry,
+            };
             broker.control_input(0, input);
             match broker.control.pop() {
-                Some(ControlOutput::Found { finding, .. }) => finding,
+                Some(ControlOutput::Reply { reply: finding, .. }) => finding,
                 other => unreachable!("an inquiry is answered at once: {other:?}"),
             }
         };
@@ -186,7 +192,7 @@ fn who_was_slow_is_known_for_a_while() {
             keep: Duration::from_mins(1),
             rows_max: 10,
         };
-        ask(&mut broker, AdminQuery::KeepSlow(Some(settings)));
+        ask(&mut broker, AdminQuery::TrackSlow(Some(settings)));
         let slow = patient(&mut broker, is_lasting);
         let quick = broker.client(Version::V5, "quick");
         let publisher = broker.client(Version::V5, "p");
@@ -203,7 +209,7 @@ fn who_was_slow_is_known_for_a_while() {
             broker.puback(slow, packet_id);
         }
         let kept = |broker: &mut Broker| {
-            let AdminReply::KeptSlow(rows) = ask(broker, AdminQuery::KeptSlow) else {
+            let AdminReply::SlowRecords(rows) = ask(broker, AdminQuery::SlowRecords) else {
                 unreachable!("that was asked for")
             };
             rows

@@ -229,7 +229,9 @@ fn the_control_side_decides_who_may_publish_and_subscribe() {
     let client = broker.client(Version::V5, "c");
     broker.publish(client, "t", "x", Qos::AtLeastOnce);
     let Some(ControlOutput::Authorize {
-        connection, wishes, ..
+        connection,
+        requests: wishes,
+        ..
     }) = broker.control.pop()
     else {
         panic!("the control side is asked");

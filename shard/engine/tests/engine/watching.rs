@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use shard_engine::limits::SIGHT_BYTES_PER_S_MAX;
+use shard_engine::limits::TRACE_BYTES_PER_S_MAX;
 use shard_engine::{
-    AdminQuery, AdminReply, ControlInput, ControlOutput, QuestionId, Settings, TraceEvent,
+    AdminQuery, AdminReply, ControlInput, ControlOutput, ControlRequestId, Settings, TraceEvent,
     TraceTarget,
 };
 use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
@@ -15,14 +15,14 @@ use super::rights::forbidding;
 
 fn watch(broker: &mut Broker, watched: &[TraceTarget]) {
     for shard in 0..broker.engines.len() {
-        let input = ControlInput::Watch(Arc::from(watched));
+        let input = ControlInput::Trace(Arc::from(watched));
         broker.control_input(shard, input);
     }
 }
 
 fn sights(broker: &mut Broker) -> Vec<TraceEvent> {
     let seen = broker.control.drain(..).filter_map(|output| {
-        if let ControlOutput::Seen(sight) = output {
+        if let ControlOutput::Traced(sight) = output {
             Some(*sight)
         } else {
             None
@@ -100,7 +100,7 @@ fn an_address_is_watched_and_too_much_is_left_out_and_counted() {
         &mut broker,
         &[TraceTarget::Address("127.0.0.1".parse().expect("valid"))],
     );
-    let half = "x".repeat(SIGHT_BYTES_PER_S_MAX / 2);
+    let half = "x".repeat(TRACE_BYTES_PER_S_MAX / 2);
     for _ in 0..5 {
         broker.publish(client, "a", &half, Qos::AtMostOnce);
     }
@@ -146,11 +146,14 @@ fn messages_of_a_topic_are_counted_whoever_else_is_watched() {
     let client = broker.subscriber("c", "#", Qos::AtLeastOnce);
     let counted = TraceTarget::Counted(TopicFilter::try_from("a/+").expect("valid"));
     let counts = |broker: &mut Broker| {
-        let (question, inquiry) = (QuestionId(1), AdminQuery::TopicCounts);
-        let input = ControlInput::Inquire { question, inquiry };
+        let (question, inquiry) = (ControlRequestId(1), AdminQuery::TopicCounts);
+        let input = ControlInput::Query {
+            id: question,
+            query: inquiry,
+        };
         broker.control_input(0, input);
-        let Some(ControlOutput::Found {
-            finding: AdminReply::TopicCounts(counts),
+        let Some(ControlOutput::Reply {
+            reply: AdminReply::TopicCounts(counts),
             ..
         }) = broker.control.pop()
         else {

@@ -1,6 +1,6 @@
 //! One QUIC client on its shard.
 
-use shard_quic::{Endpoint, QuicKey, ReadError, StreamId, Taken};
+use shard_quic::{Endpoint, QuicKey, ReadError, StreamId, StreamRead};
 use wire_message::Instant;
 use wire_mqtt::PacketId;
 
@@ -67,9 +67,9 @@ impl QuicClient {
         &mut self,
         endpoint: &mut Endpoint,
         buffer: &mut [u8],
-    ) -> Result<Taken, ReadError> {
+    ) -> Result<StreamRead, ReadError> {
         let (Some(quic), Some(stream), None) = (self.quic, self.stream, self.end_reason) else {
-            return Ok(Taken {
+            return Ok(StreamRead {
                 bytes: 0,
                 finished: false,
             });

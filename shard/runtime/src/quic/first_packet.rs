@@ -1,6 +1,6 @@
 //! Restricts 0-RTT data to the first MQTT packet.
 
-use shard_quic::{Endpoint, QuicKey, ReadError, StreamId, Taken};
+use shard_quic::{Endpoint, QuicKey, ReadError, StreamId, StreamRead};
 use wire_mqtt::{Frame, frame};
 
 /// Maximum size of an MQTT fixed header.
@@ -31,8 +31,8 @@ impl FirstPacket {
         endpoint: &mut Endpoint,
         (quic, stream): (QuicKey, StreamId),
         buffer: &mut [u8],
-    ) -> Result<Taken, ReadError> {
-        let mut read = Taken {
+    ) -> Result<StreamRead, ReadError> {
+        let mut read = StreamRead {
             bytes: 0,
             finished: false,
         };

@@ -86,6 +86,6 @@ pub(crate) fn quic_tls(
     address: SocketAddr,
 ) -> Result<Arc<TlsAcceptor>, StartError> {
     let tls = transport.tls.as_ref().map(SharedTls::current);
-    let suits = |tls: &Arc<TlsAcceptor>| tls.config().is_some_and(Endpoint::suits);
+    let suits = |tls: &Arc<TlsAcceptor>| tls.config().is_some_and(Endpoint::supports_tls);
     tls.filter(suits).ok_or(StartError::QuicTls(address))
 }

@@ -136,7 +136,7 @@ impl QuicListener {
         };
         if let Some(config) = tls.config() {
             let endpoint = settings.endpoint.clone();
-            let result = self.endpoint.retune(endpoint, config);
+            let result = self.endpoint.reconfigure(endpoint, config);
             self.warn(result.is_err());
         }
         self.transport = Arc::clone(transport);
@@ -146,7 +146,7 @@ impl QuicListener {
     /// Verifies the certificate chain of a resumed session again, because TLS last did so when it issued the ticket.
     /// Other clients always pass.
     pub(crate) fn trusts(&self, peer: &QuicPeer) -> bool {
-        let (Some(leaf), Some(others)) = (&peer.certificate, &peer.issuers_before) else {
+        let (Some(leaf), Some(others)) = (&peer.certificate, &peer.resumed_issuers) else {
             return true;
         };
         let others = others.iter().map(|other| &**other);
@@ -193,7 +193,7 @@ impl QuicListener {
         let is_denied = datagrams.iter().any(is_long) && {
             let is_denied = self.transport.denies(datagrams.header.peer.ip());
             let is_allowed = self.accepts && has_room && !is_denied;
-            self.endpoint.take_clients(is_allowed);
+            self.endpoint.set_accepting(is_allowed);
             is_denied
         };
         let before = self.endpoint.counts().refused;

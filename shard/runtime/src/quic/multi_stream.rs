@@ -2,7 +2,7 @@
 
 use shard_engine::StreamInfo;
 use shard_quic::{Endpoint, QuicKey, StreamId};
-use shard_streams::{Aside, Refused, Stream, Streams, Wish};
+use shard_streams::{Aside, Refused, Stream, StreamRequest, Streams};
 use wire_message::Instant;
 use wire_mqtt::{Frame, PacketId, frame};
 
@@ -197,20 +197,20 @@ impl MultiStream {
             return;
         };
         let mut packets = outgoing.as_mut_slice();
-        while let Some(routed) = streams.deal(packets) {
-            if routed.goes {
+        while let Some(routed) = streams.route(packets) {
+            if routed.write_now {
                 let mut all = states.iter_mut();
                 match all.find(|state| state.id.number() == routed.stream.0) {
                     Some(state) => _ = state.outgoing.push(routed.packet, spare),
                     None => streams.written(routed.stream, 0, now),
                 }
             }
-            if let Some(request) = routed.wish {
+            if let Some(request) = routed.stream_request {
                 apply_request(&request, states, streams, (&mut *endpoint, quic));
             }
             packets = routed.rest;
         }
-        while let Some(unused) = streams.take_spent() {
+        while let Some(unused) = streams.take_unused() {
             let state = states
                 .iter_mut()
                 .find(|state| state.id.number() == unused.0);
@@ -263,7 +263,11 @@ impl MultiStream {
     /// Finishes and removes data streams that are out of use and have no pending output.
     fn finish_idle_streams(&mut self, endpoint: &mut Endpoint, quic: QuicKey) {
         let streams = &self.streams;
-        let owes = |stream| streams.as_ref().is_some_and(|streams| streams.owes(stream));
+        let owes = |stream| {
+            streams
+                .as_ref()
+                .is_some_and(|streams| streams.has_pending_responses(stream))
+        };
         self.all.retain(|state| {
             let stream = Stream(state.id.number());
             let is_over = stream != Stream::CONTROL && state.phase != Phase::Open;
@@ -280,18 +284,18 @@ impl MultiStream {
 
     /// Changes to the blocked deliveries, which the engine must receive before the count of sent bytes.
     pub(crate) fn take_blocked(&mut self) -> Option<Aside> {
-        self.streams.as_mut().and_then(Streams::take_news)
+        self.streams.as_mut().and_then(Streams::take_report)
     }
 
     /// Whether packets are queued that an acknowledgement may release.
     pub(crate) fn has_queued(&self) -> bool {
-        self.streams.as_ref().is_some_and(Streams::has_lines)
+        self.streams.as_ref().is_some_and(Streams::has_queued)
     }
 
-    /// Returns whether to schedule another write after [`shard_streams::PATIENCE`]. It returns `true` only once until
+    /// Returns whether to schedule another write after [`shard_streams::STALL_TIMEOUT`]. It returns `true` only once until
     /// [`Self::clear_stall_timer`] is called.
     pub(crate) fn arm_stall_timer(&mut self) -> bool {
-        let is_wanted = self.streams.as_ref().is_some_and(Streams::has_suspects);
+        let is_wanted = self.streams.as_ref().is_some_and(Streams::has_stalled);
         is_wanted && !core::mem::replace(&mut self.is_timer_armed, true)
     }
 
@@ -337,7 +341,7 @@ impl MultiStream {
 /// Applies a subscription's request for a dedicated stream or a priority. If the client's or the broker's stream limit
 /// is reached, messages use the stream that carried the SUBSCRIBE.
 fn apply_request(
-    request: &Wish,
+    request: &StreamRequest,
     states: &mut Vec<StreamState>,
     streams: &mut Streams,
     (endpoint, quic): (&mut Endpoint, QuicKey),

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::Handover;
-use shard_quic::{Departed, EndpointMessage};
+use shard_quic::{DetachedConnection, EndpointMessage};
 
 use super::QuicClient;
 use crate::gateway::PeerMessage;
@@ -27,7 +27,7 @@ pub(crate) struct QuicTransfer {
     pub(crate) handover: Handover,
     pub(crate) client: QuicClient,
     /// Its connection, unless that has ended.
-    pub(crate) departed: Option<Departed>,
+    pub(crate) departed: Option<DetachedConnection>,
     pub(crate) unread: Vec<u8>,
 }
 

@@ -41,7 +41,7 @@ impl Shard {
         cluster
             .mailbox
             .metrics
-            .set_departing(self.engine.departing());
+            .set_departing(self.engine.evacuation_remaining());
         for inbound in &mut cluster.inbound_links {
             inbound.send_acks(&self.engine, &mut self.driver);
         }
@@ -108,7 +108,7 @@ impl Shard {
                     self.engine.set_members(members, now, out);
                     self.perform();
                 }
-                ClusterCommand::CancelEvacuation => self.engine.stay(),
+                ClusterCommand::CancelEvacuation => self.engine.cancel_evacuation(),
             }
         }
     }
@@ -164,7 +164,7 @@ impl Shard {
             ?now,
             "Link to a node is open"
         );
-        self.engine.meet(partner, &mut self.state.out);
+        self.engine.register_node(partner, &mut self.state.out);
         self.engine.reconnected(peer, &mut self.state.out);
         self.perform();
     }
@@ -215,7 +215,7 @@ impl Shard {
             return;
         };
         self.engine
-            .give_up_node(&mut cluster.outbound(peer, now).0.link, now);
+            .mark_node_away(&mut cluster.outbound(peer, now).0.link, now);
         if was_open {
             cluster.mailbox.report_lost(peer);
         }

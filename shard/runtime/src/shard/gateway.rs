@@ -12,7 +12,7 @@ mod sink;
 mod streams;
 
 use serde_json::{Map, Value};
-use shard_engine::{AdminReply, ConnectionKey, ControlOutput, QuestionId};
+use shard_engine::{AdminReply, ConnectionKey, ControlOutput, ControlRequestId};
 use shard_gateway::{Context, Counter, Effects, Translator};
 
 use super::Shard;
@@ -35,7 +35,7 @@ impl Shard {
     #[inline(never)]
     pub(super) fn query_translators(
         &mut self,
-        question: QuestionId,
+        question: ControlRequestId,
         clients: &[Box<str>],
         command: Option<&(Box<str>, Box<str>)>,
     ) {
@@ -63,7 +63,10 @@ impl Shard {
             answers.extend(answer.map(|answer| (client.clone(), answer)));
         }
         let finding = AdminReply::Gateway(answers);
-        let found = ControlOutput::Found { question, finding };
+        let found = ControlOutput::Reply {
+            id: question,
+            reply: finding,
+        };
         self.mailbox.send(Box::new(found));
     }
 

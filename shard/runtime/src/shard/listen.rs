@@ -168,7 +168,7 @@ impl Shard {
     ) {
         let state = &mut self.state;
         self.engine
-            .tell_refused(listener, peer, reason, state.now, &mut state.out);
+            .report_refused(listener, peer, reason, state.now, &mut state.out);
         self.perform();
     }
 

@@ -19,7 +19,7 @@ impl Shard {
         self.state.unfinished = false;
         let turns = self.mailbox.turns();
         turns.count_turn(busy);
-        if !self.engine.turned(busy, idle) {
+        if !self.engine.record_turn(busy, idle) {
             return;
         }
         let (shard, is_overloaded) = (self.id.0, self.engine.is_overloaded());

@@ -52,7 +52,8 @@ impl Shard {
         if multi_stream.is_active() {
             return true;
         }
-        let (Some(quic), Some(info)) = (client.quic, self.engine.divide(connection)) else {
+        let (Some(quic), Some(info)) = (client.quic, self.engine.enable_multi_stream(connection))
+        else {
             return false;
         };
         // Unconsumed input is an incomplete packet, because the engine consumes complete ones before the next read.

@@ -61,12 +61,12 @@ impl Shard {
             let Some(listener) = self.quic.get_mut(index) else {
                 continue;
             };
-            if !listener.endpoint.has_hellos() {
+            if !listener.endpoint.has_incoming() {
                 continue;
             }
             for _ in 0..HELLOS_PER_TURN_MAX {
                 let outputs = &mut self.state.quic_outputs;
-                listener.endpoint.answer_hello(self.state.now, outputs);
+                listener.endpoint.accept_next(self.state.now, outputs);
             }
             self.state.unfinished = true;
             self.handle_quic_outputs(index);

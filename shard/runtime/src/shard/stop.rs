@@ -33,7 +33,7 @@ impl Shard {
             });
             self.driver.close_listeners();
             for listener in self.quic.iter_mut() {
-                listener.endpoint.take_leave();
+                listener.endpoint.begin_shutdown();
             }
             self.handle_input(Input::Stop);
             self.state.lingering.shorten_deadlines(self.state.now);

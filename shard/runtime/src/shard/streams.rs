@@ -2,7 +2,7 @@
 
 use shard_engine::{ConnectionKey, Handover, Input};
 use shard_quic::{ReadError, StreamId};
-use shard_streams::PATIENCE;
+use shard_streams::STALL_TIMEOUT;
 use shard_uring::SocketKey;
 use wire_message::ShardId;
 
@@ -123,7 +123,7 @@ impl Shard {
         let is_multi_stream = client.multi_stream.is_some();
         if let Some(multi_stream) = client.active_streams() {
             if multi_stream.arm_stall_timer() {
-                state.stalled.push_back((now + PATIENCE, connection));
+                state.stalled.push_back((now + STALL_TIMEOUT, connection));
             }
             if let Some(aside) = multi_stream.take_blocked().map(Box::new) {
                 self.handle_input(Input::Aside { connection, aside });
@@ -207,7 +207,7 @@ impl Shard {
         let endpoint = &mut self.quic[client.listener].endpoint;
         let departed = client.quic.take().and_then(|quic| {
             endpoint.retag(quic, 0);
-            endpoint.depart(quic, to)
+            endpoint.detach(quic, to)
         });
         let transfer = Box::new(QuicTransfer {
             handover,
@@ -233,7 +233,7 @@ impl Shard {
         let (listener, mut moved) = (client.listener, None);
         let endpoint = &mut self.quic[listener].endpoint;
         if let Some(departed) = departed {
-            let quic = endpoint.arrive(departed, self.state.now, &mut self.state.quic_outputs);
+            let quic = endpoint.attach(departed, self.state.now, &mut self.state.quic_outputs);
             endpoint.retag(quic, client_tag(connection));
             client.quic = Some(quic);
             let address = endpoint.peer_address(quic);

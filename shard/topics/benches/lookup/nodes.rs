@@ -20,7 +20,7 @@ pub(crate) fn join(interest: &mut Interest, nodes: u8, each: usize) {
         let (peer, shard) = (Peer(node), ShardId(0));
         let mut announcer = Announcer::default();
         interest.open_peer(peer, 1);
-        assert!(!interest.hear_repair(peer, shard, &announcer.summary()));
+        assert!(!interest.apply_repair(peer, shard, &announcer.summary()));
         let first = usize::from(node) * each;
         for number in first..first + each {
             let hash = SEED.hash(topic(number).as_bytes());
@@ -32,6 +32,6 @@ pub(crate) fn join(interest: &mut Interest, nodes: u8, each: usize) {
         };
         announcer.change(true, Wish::Pattern(pattern));
         let delta = announcer.flush().expect("much has changed");
-        assert!(!interest.hear_delta(peer, shard, &delta));
+        assert!(!interest.apply_delta(peer, shard, &delta));
     }
 }

@@ -174,8 +174,8 @@ fn an_update_invalidates_only_affected_decisions() {
     let second = changed(&first, "deny client c publish b");
     let third = changed(&second, "allow client c publish a\nallow all publish d");
     let policies = [first, second, third].map(|acl| policy.with_dynamic_acl(acl));
-    let versions = policies.each_ref().map(Access::edition);
-    assert!(policy.edition() < versions[0] && versions.is_sorted());
+    let versions = policies.each_ref().map(Access::acl_version);
+    assert!(policy.acl_version() < versions[0] && versions.is_sorted());
     let [c, other] = ["c", "x"].map(|client| test_client(client, None, false));
     for (at, since, principal, topic, expected) in [
         (1, 0, c, "a", false),
@@ -188,7 +188,7 @@ fn an_update_invalidates_only_affected_decisions() {
         (2, 1, other, "d", false),
         (2, 2, other, "d", true),
     ] {
-        let is_valid = policies[at].keeps(versions[since], &principal, &publish(topic));
+        let is_valid = policies[at].is_still_valid(versions[since], &principal, &publish(topic));
         assert_eq!(
             is_valid, expected,
             "{since} to {at}: {} {topic}",
@@ -196,7 +196,7 @@ fn an_update_invalidates_only_affected_decisions() {
         );
     }
     assert!(
-        !policies[0].keeps(versions[1], &c, &publish("x")),
+        !policies[0].is_still_valid(versions[1], &c, &publish("x")),
         "a future version is not valid"
     );
     let allowed = |policy: &Policy, topic| policy.permit(&c, &publish(topic)) == Permission::Allow;

@@ -234,7 +234,7 @@ fn single(mut terms: Vec<Term>) -> Result<Term, Vec<Term>> {
 
 fn operand(word: &str) -> Result<Operand, ExpressionError> {
     let attribute = word.strip_prefix("client_attrs.");
-    let attribute = attribute.filter(|name| ClientAttributes::can_have(name));
+    let attribute = attribute.filter(|name| ClientAttributes::is_valid_name(name));
     let attribute = attribute.map(|name| Operand::Attribute(name.into()));
     let known = attribute.or_else(|| Property::named(word).map(Operand::Property));
     known.ok_or_else(|| {

@@ -122,17 +122,17 @@ impl Comparison {
             (false, false) => CredentialKind::Nothing,
         };
         let now = time::now();
-        let before = self.before.welcome(client, proof, now);
-        match self.after.welcome(client, proof, now) {
+        let before = self.before.authenticate(client, proof, now);
+        match self.after.authenticate(client, proof, now) {
             AuthDecision::Accept => {}
             after @ AuthDecision::Refuse(_) if after != before => self.impact.refused_clients += 1,
-            AuthDecision::Ask | AuthDecision::Refuse(_) => self.impact.unverified_clients += 1,
+            AuthDecision::Defer | AuthDecision::Refuse(_) => self.impact.unverified_clients += 1,
         }
     }
 
     /// Decides as a shard does after a change, and returns whether any subscription would be revoked.
     fn count_subscriptions(&mut self, row: &AccessView) -> bool {
-        let (client, version) = (row.principal.who(), self.before.edition());
+        let (client, version) = (row.principal.who(), self.before.acl_version());
         let revoked_before = self.impact.revoked_subscriptions;
         for request in &row.subscriptions {
             self.impact.subscriptions += 1;
@@ -142,7 +142,7 @@ impl Comparison {
                 Permission::Deny | Permission::Disconnect => &mut self.impact.revoked_subscriptions,
                 Permission::Undecided => &mut self.impact.undecided_subscriptions,
             };
-            *counter += u64::from(!self.after.keeps(version, &client, &action));
+            *counter += u64::from(!self.after.is_still_valid(version, &client, &action));
         }
         self.impact.revoked_subscriptions > revoked_before
     }

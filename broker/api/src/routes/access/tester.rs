@@ -114,7 +114,7 @@ impl AclQuery {
             self.listener,
         )?;
         let access = broker.access_chain().await;
-        client.is_user = client.username.is_some() && access.policy.proves_names();
+        client.is_user = client.username.is_some() && access.policy.authenticates_usernames();
         Ok(client)
     }
 

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::limits::INQUIRY_ROWS_MAX;
+use shard_engine::limits::ADMIN_ROWS_MAX;
 use shard_engine::{MessageView, MessagesOf};
 use store_model::{EntryKey, Number};
 use utoipa::{IntoParams, ToSchema};
@@ -115,7 +115,7 @@ async fn read(
     query: &MessagesQuery,
     are_sent: bool,
 ) -> Result<Json<ClientMessages>, Problem> {
-    let limit = query.limit.unwrap_or(usize::MAX).min(INQUIRY_ROWS_MAX);
+    let limit = query.limit.unwrap_or(usize::MAX).min(ADMIN_ROWS_MAX);
     let paging = PageSpec::<Cursor>::new(query.cursor.as_deref(), None, Some(limit))?;
     let Cursor { skip, after } = paging.from;
     let wanted = MessagesOf {

@@ -80,8 +80,8 @@ async fn slowest(
     let mut slow: Vec<SlowView> = Vec::new();
     let live_threshold = threshold.unwrap_or(Duration::from_millis(THRESHOLD_MS));
     for shard in broker.shards() {
-        let Some(AdminReply::KeptSlow(recorded)) =
-            broker.query_shard(shard, AdminQuery::KeptSlow).await
+        let Some(AdminReply::SlowRecords(recorded)) =
+            broker.query_shard(shard, AdminQuery::SlowRecords).await
         else {
             return Err(Problem::shard_timeout());
         };
@@ -147,7 +147,7 @@ pub(crate) async fn list_slow(
 #[utoipa::path(delete, path = "/slow_subscriptions", operation_id = "forget_slow", tag = "Clients", responses((status = 204, description = "Cleared")))]
 pub(crate) async fn clear_slow(broker: BrokerHandle) -> Result<StatusCode, Problem> {
     for shard in broker.shards() {
-        let cleared = broker.query_shard(shard, AdminQuery::ForgetSlow).await;
+        let cleared = broker.query_shard(shard, AdminQuery::ClearSlow).await;
         cleared.ok_or_else(Problem::shard_timeout)?;
     }
     Ok(StatusCode::NO_CONTENT)

@@ -122,8 +122,8 @@ async fn diagnostics(
 ) -> Result<Vec<Diagnostic>, Problem> {
     let mut all = Vec::new();
     for shard in broker.shards() {
-        let request = AdminQuery::Troubles(client.into());
-        let Some(AdminReply::Troubles(found)) = broker.query_shard(shard, request).await else {
+        let request = AdminQuery::Diagnostics(client.into());
+        let Some(AdminReply::Diagnostics(found)) = broker.query_shard(shard, request).await else {
             return Err(Problem::shard_timeout());
         };
         all.extend(found);

@@ -12,7 +12,7 @@ use broker_config::GatewayKind;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use shard_engine::limits::INQUIRY_ROWS_MAX;
+use shard_engine::limits::ADMIN_ROWS_MAX;
 use shard_engine::{AdminQuery, AdminReply, ClientFilter, ClientView};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -103,7 +103,7 @@ impl Gateway {
     ) -> Result<BTreeMap<Box<str>, Result<String, String>>, Problem> {
         let mut answers = BTreeMap::new();
         for shard in self.context.broker.shards() {
-            for clients in clients.chunks(INQUIRY_ROWS_MAX) {
+            for clients in clients.chunks(ADMIN_ROWS_MAX) {
                 let (clients, command) = (clients.to_vec(), command.clone());
                 let query = AdminQuery::Gateway { clients, command };
                 let found = self.context.broker.query_shard(shard, query).await;

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::limits::INQUIRY_ROWS_MAX;
+use shard_engine::limits::ADMIN_ROWS_MAX;
 use shard_engine::{AdminQuery, AdminReply, DelayedId, DelayedView};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{Instant, ShardId};
@@ -160,7 +160,7 @@ pub(crate) async fn list_delayed(
                     data.push(DelayedMessage::new(&node, shard, view));
                 }
             }
-            if views.len() < INQUIRY_ROWS_MAX {
+            if views.len() < ADMIN_ROWS_MAX {
                 break;
             }
         }

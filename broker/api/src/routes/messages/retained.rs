@@ -213,7 +213,7 @@ pub(crate) async fn delete_retained(
     PathParams(topic): PathParams,
 ) -> Result<StatusCode, Problem> {
     let topic = name(&topic)?;
-    let is_deleted = apply_on_owner(&broker, || AdminQuery::Forget(topic.clone())).await?;
+    let is_deleted = apply_on_owner(&broker, || AdminQuery::DeleteRetained(topic.clone())).await?;
     is_deleted
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(no_message)
@@ -250,7 +250,10 @@ pub(crate) async fn delete_matching(
             let batch = read_batch(&broker, shard, filter.clone(), after).await?;
             for view in batch.rows {
                 let topic = name(view.message.topic().as_str())?;
-                match broker.query_shard(shard, AdminQuery::Forget(topic)).await {
+                match broker
+                    .query_shard(shard, AdminQuery::DeleteRetained(topic))
+                    .await
+                {
                     Some(AdminReply::Done(is_deleted)) => count += u64::from(is_deleted),
                     Some(_) | None => return Err(Problem::shard_timeout()),
                 }

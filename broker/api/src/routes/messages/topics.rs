@@ -92,9 +92,9 @@ async fn find(broker: &BrokerHandle, topic: &str) -> Result<Vec<Topic>, Problem>
         is_local |= flags.contains(&true);
         if cluster.is_some() {
             let found = broker
-                .query_shard(shard, AdminQuery::WantedFar(topic.into()))
+                .query_shard(shard, AdminQuery::RemoteInterest(topic.into()))
                 .await;
-            let Some(AdminReply::WantedFar(nodes)) = found else {
+            let Some(AdminReply::RemoteInterest(nodes)) = found else {
                 return Err(Problem::shard_timeout());
             };
             remote.extend(nodes.iter().map(|node| usize::from(node.0)));
@@ -119,8 +119,10 @@ async fn has_subscribers(
     shard: ShardId,
     topics: Vec<Box<str>>,
 ) -> Result<Vec<bool>, Problem> {
-    let found = broker.query_shard(shard, AdminQuery::Wants(topics)).await;
-    let Some(AdminReply::Wants(flags)) = found else {
+    let found = broker
+        .query_shard(shard, AdminQuery::HasInterest(topics))
+        .await;
+    let Some(AdminReply::HasInterest(flags)) = found else {
         return Err(Problem::shard_timeout());
     };
     Ok(flags)

@@ -29,7 +29,7 @@ impl HookProgress {
             let principal = unauthenticated(credentials);
             access
                 .policy
-                .welcome(&principal, credentials.proof, wall_time())
+                .authenticate(&principal, credentials.proof, wall_time())
         };
         // Without hooks, every other job that a shard submits needs the chain.
         let is_hooked = access.hooks.is_some() && credentials.known.is_none();
@@ -41,7 +41,7 @@ impl HookProgress {
             }
             Some(AuthDecision::Accept) => Some(Ok(())),
             Some(AuthDecision::Refuse(reason)) => Some(Err(reason)),
-            Some(AuthDecision::Ask) | None => None,
+            Some(AuthDecision::Defer) | None => None,
         };
         Self {
             without_chain,

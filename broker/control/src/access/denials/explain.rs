@@ -35,8 +35,10 @@ pub(super) fn shard_event(access: &AccessChain, denial: &Denial) -> DenialEvent 
         DeniedAction::Keep(request) => ("keep", Some(request)),
         DeniedAction::Stay => ("stay", None),
         DeniedAction::Will(request) => ("will", Some(request)),
-        DeniedAction::Wish(request @ AclRequest::Publish { .. }) => ("publish", Some(request)),
-        DeniedAction::Wish(request @ AclRequest::Subscribe { .. }) => ("subscribe", Some(request)),
+        DeniedAction::Request(request @ AclRequest::Publish { .. }) => ("publish", Some(request)),
+        DeniedAction::Request(request @ AclRequest::Subscribe { .. }) => {
+            ("subscribe", Some(request))
+        }
     };
     let why = explain(access, denial, request);
     let topic = match request {
@@ -68,7 +70,7 @@ fn explain(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) 
     let why = match (denial.deny_reason, request) {
         (DenyReason::Access, None) => return admission_reason(access, asker, reason),
         (DenyReason::Access, Some(request)) => return deciding_rule(access, asker, request),
-        (DenyReason::Door, _) => listener_reason(reason),
+        (DenyReason::Listener, _) => listener_reason(reason),
         (DenyReason::Expiry, _) => {
             "its credentials have expired: the token's `exp`, or the backend's `expire_at`"
         }
@@ -79,11 +81,11 @@ fn explain(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) 
             "it requested an authentication method, but its listener has no authentication"
         }
         (DenyReason::Name, _) => "it re-authenticated as a different user",
-        (DenyReason::Pace, _) => {
+        (DenyReason::ConnectRate, _) => {
             "the connection rate limit for the client or its address is exceeded (`max_conn_rate_per_client`, `max_conn_rate_per_address` \
              of its listener)"
         }
-        (DenyReason::Place, _) => {
+        (DenyReason::Placeholder, _) => {
             "its name is not valid in a topic or is not authenticated, or it lacks an attribute (`mountpoint`, `auto_subscribe`, `rewrite`)"
         }
         (DenyReason::Tenant, _) => {

@@ -70,26 +70,26 @@ impl AclRules for Unavailable {
         self.0.permit(principal, action)
     }
 
-    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
-        self.0.judge(principal, action)
+    fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+        self.0.evaluate(principal, action)
     }
 }
 
 impl Access for Unavailable {
-    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         AuthDecision::Refuse(ReasonCode::ServerUnavailable)
     }
 
-    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
-        self.0.expels(principal, now)
+    fn disconnect_reason(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        self.0.disconnect_reason(principal, now)
     }
 
     fn permits_all(&self) -> bool {
         self.0.permits_all()
     }
 
-    fn proves_names(&self) -> bool {
-        self.0.proves_names()
+    fn authenticates_usernames(&self) -> bool {
+        self.0.authenticates_usernames()
     }
 
     fn has_own_chain(&self, listener: &str) -> bool {

@@ -25,7 +25,7 @@ impl BrokerHandle {
             let reason = "no rule matches, so plugins and ExHook servers are asked";
             return (Permission::Undecided, reason.to_owned());
         }
-        let (permission, is_matched) = policy.judge(&client.who(), &request.intent());
+        let (permission, is_matched) = policy.evaluate(&client.who(), &request.intent());
         let reason = match policy.reason(&client.who(), &request.intent()) {
             DecisionReason::NoMatch if is_matched => "no ACL source is enabled".to_owned(),
             DecisionReason::NoMatch => "no rule matches (`authorization.no_match`)".to_owned(),

@@ -16,20 +16,20 @@ mod topics;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId};
 use wire_mqtt::ReasonCode;
 
-use crate::access::NEVER_JUDGED;
+use crate::access::NEVER_AUTHORIZED;
 use crate::engine::Engine;
 use crate::engine::subscribe::Requested;
 use crate::interface::{
-    AdminQuery, AdminReply, ListPage, Outputs, PageRequest, PublishRequest, QuestionId,
+    AdminQuery, AdminReply, ControlRequestId, ListPage, Outputs, PageRequest, PublishRequest,
 };
-use crate::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX};
+use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
 
 /// A page of a list that is being collected.
 struct Search<T> {
     part: ListPage<T>,
     skip: u32,
     rows_max: usize,
-    /// Work units spent, bounded by [`INQUIRY_WORK_MAX`].
+    /// Work units spent, bounded by [`ADMIN_WORK_MAX`].
     work: usize,
 }
 
@@ -48,14 +48,14 @@ impl<T> Search<T> {
                 next: None,
             },
             skip: wanted.skip,
-            rows_max: wanted.rows_max.min(INQUIRY_ROWS_MAX),
+            rows_max: wanted.rows_max.min(ADMIN_ROWS_MAX),
             work: 0,
         }
     }
 
     /// Whether the page is full or the work budget is spent.
     fn is_over(&self) -> bool {
-        self.part.rows.len() >= self.rows_max || self.work >= INQUIRY_WORK_MAX
+        self.part.rows.len() >= self.rows_max || self.work >= ADMIN_WORK_MAX
     }
 
     /// Adds a matching row, unless it is still within the offset to skip.
@@ -72,7 +72,7 @@ impl Engine {
     /// Executes an admin query. Returns `None` if the reply follows later.
     pub(super) fn admin_query(
         &mut self,
-        question: QuestionId,
+        question: ControlRequestId,
         inquiry: AdminQuery,
         now: Instant,
         out: &mut Outputs,
@@ -84,22 +84,24 @@ impl Engine {
             AdminQuery::Delayed(behind) => AdminReply::Delayed(self.list_delayed(behind)),
             AdminQuery::Drops => AdminReply::Drops(self.clients.recent_drops(self.info.clock)),
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
-            AdminQuery::Forget(topic) => AdminReply::Done(self.forget_retained(&topic, now)),
-            AdminQuery::ForgetRights(None) => {
+            AdminQuery::DeleteRetained(topic) => {
+                AdminReply::Done(self.forget_retained(&topic, now))
+            }
+            AdminQuery::ClearAclCache(None) => {
                 self.clients.authorizer.invalidate(None);
-                self.recheck_all(NEVER_JUDGED, now);
+                self.recheck_all(NEVER_AUTHORIZED, now);
                 AdminReply::Done(true)
             }
-            AdminQuery::ForgetRights(Some(client)) => {
+            AdminQuery::ClearAclCache(Some(client)) => {
                 AdminReply::Done(self.forget_rights_of(&client, now, out))
             }
-            AdminQuery::ForgetSlow => AdminReply::Done(self.clients.diagnostics.forget_slow()),
+            AdminQuery::ClearSlow => AdminReply::Done(self.clients.diagnostics.clear_slow()),
             AdminQuery::Gateway { .. } => AdminReply::Gateway(Vec::new()),
-            AdminQuery::KeepSlow(settings) => {
-                self.clients.diagnostics.keep_slow(settings);
+            AdminQuery::TrackSlow(settings) => {
+                self.clients.diagnostics.track_slow(settings);
                 AdminReply::Done(true)
             }
-            AdminQuery::KeptSlow => AdminReply::KeptSlow(self.list_kept_slow(now)),
+            AdminQuery::SlowRecords => AdminReply::SlowRecords(self.list_kept_slow(now)),
             AdminQuery::Messages(wanted) => AdminReply::Messages(self.list_messages(&wanted)),
             AdminQuery::Publish(postings) => self.post(&postings, now),
             AdminQuery::ReadStore(read) => return self.start_admin_read(question, read),
@@ -120,11 +122,11 @@ impl Engine {
             AdminQuery::Unsubscribe(client, filter) => {
                 AdminReply::Subscribed(self.unsubscribe_client(&client, &filter, out))
             }
-            AdminQuery::WantedFar(text) => AdminReply::WantedFar(self.wanted_far(&text)),
-            AdminQuery::Wants(texts) => AdminReply::Wants(self.want_topics(&texts)),
-            AdminQuery::Troubles(client) => {
+            AdminQuery::RemoteInterest(text) => AdminReply::RemoteInterest(self.wanted_far(&text)),
+            AdminQuery::HasInterest(texts) => AdminReply::HasInterest(self.want_topics(&texts)),
+            AdminQuery::Diagnostics(client) => {
                 let clock = self.info.clock;
-                AdminReply::Troubles(self.clients.diagnostics.recent_mut().of(&client, clock))
+                AdminReply::Diagnostics(self.clients.diagnostics.recent_mut().of(&client, clock))
             }
         })
     }

@@ -21,7 +21,7 @@ use crate::interface::{
     AclTrace, ControlOutput, Next, Output, Outputs, Received, TopicCounts, TraceEvent, TraceTarget,
 };
 use crate::key::ConnectionKey;
-use crate::limits::SIGHT_BYTES_PER_S_MAX;
+use crate::limits::TRACE_BYTES_PER_S_MAX;
 
 /// The trace targets of a shard, and the connections that match them.
 #[derive(Debug, Default)]
@@ -220,13 +220,13 @@ impl Budget {
         if second != self.second {
             (self.second, self.sent_bytes) = (second, 0);
         }
-        if self.sent_bytes >= SIGHT_BYTES_PER_S_MAX {
+        if self.sent_bytes >= TRACE_BYTES_PER_S_MAX {
             self.missed += 1;
             return;
         }
         self.sent_bytes += event.packets.len();
         event.missed = core::mem::take(&mut self.missed);
-        let seen = ControlOutput::Seen(Box::new(event));
+        let seen = ControlOutput::Traced(Box::new(event));
         out.actions.push(Output::Control(Box::new(seen)));
     }
 }

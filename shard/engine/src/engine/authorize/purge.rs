@@ -79,7 +79,7 @@ impl Clients {
         topic: TopicRef<'_>,
         qos: Qos,
     ) -> bool {
-        let Some(filter) = self.settings.as_ruled(topic.as_str(), session.mount()) else {
+        let Some(filter) = self.settings.acl_topic(topic.as_str(), session.mount()) else {
             return false;
         };
         let action = AclAction::Subscribe { filter, qos };

@@ -11,13 +11,13 @@ use shard_topics::SubscriptionId;
 use wire_message::{FilterTarget, Instant, Qos};
 use wire_mqtt::{ReasonCode, UserProperties};
 
-use crate::access::{Access, AclRequest, NEVER_JUDGED, Permission};
+use crate::access::{Access, AclRequest, NEVER_AUTHORIZED, Permission};
 use crate::clients::{Connection, Placeholders, TimerId, named};
 use crate::engine::Engine;
 use crate::engine::events::text_as_indexed;
 use crate::interface::{Cause, ControlOutput, DeniedAction, DenyReason, Outputs, OwnedPrincipal};
 use crate::key::SessionKey;
-use crate::limits::REVIEWS_PER_TURN_MAX;
+use crate::limits::RECHECKS_PER_TURN_MAX;
 use crate::settings::RewriteAction;
 
 use self::external::ExternalRecheck;
@@ -68,7 +68,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let former = self.clients.authorizer.replace(access);
-        self.recheck_all(former.edition(), now);
+        self.recheck_all(former.acl_version(), now);
         out.control(ControlOutput::Replaced(former));
     }
 
@@ -80,9 +80,9 @@ impl Engine {
                 start: 0,
                 has_wrapped: false,
                 since,
-                from_first: self.clients.authorizer.policy().edition(),
+                from_first: self.clients.authorizer.policy().acl_version(),
             });
-            self.clients.schedule(now, TimerId::Review);
+            self.clients.schedule(now, TimerId::Recheck);
             return;
         };
         // Start the new pass at the current position, so that frequent policy changes do not starve
@@ -99,7 +99,7 @@ impl Engine {
     /// Rechecks the next batch of sessions.
     pub(crate) fn continue_recheck(&mut self, now: Instant, out: &mut Outputs) {
         let mut visited = 0;
-        while visited < REVIEWS_PER_TURN_MAX {
+        while visited < RECHECKS_PER_TURN_MAX {
             let Some(round) = self.recheck.round else {
                 return;
             };
@@ -110,7 +110,7 @@ impl Engine {
                     next: 0,
                     has_wrapped: true,
                     since: round.from_first,
-                    from_first: self.clients.authorizer.policy().edition(),
+                    from_first: self.clients.authorizer.policy().acl_version(),
                     ..round
                 };
                 self.recheck.round = (!round.has_wrapped && round.start > 0).then_some(wrapped);
@@ -124,13 +124,13 @@ impl Engine {
             visited += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
             self.recheck_session(key, round.since, now, out);
         }
-        self.clients.schedule(now, TimerId::Review);
+        self.clients.schedule(now, TimerId::Recheck);
     }
 
     /// Rechecks a connected client, ignoring earlier decisions, as when its identity has changed.
     pub(crate) fn recheck_anew(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         self.recheck.external.discard_answer(key);
-        self.recheck_session(key, NEVER_JUDGED, now, out);
+        self.recheck_session(key, NEVER_AUTHORIZED, now, out);
     }
 
     /// Rechecks a session that was last checked against policy version `since`. For an offline
@@ -149,10 +149,10 @@ impl Engine {
         let principal = session.who(connection, &self.clients.listeners);
         let time = self.info.clock.at(now);
         let authorizer = &self.clients.authorizer;
-        let by_session = || authorizer.expels_session(&principal, &session.client, time);
+        let by_session = || authorizer.session_disconnect_reason(&principal, &session.client, time);
         if let Some(reason) = authorizer
             .policy()
-            .expels(&principal, time)
+            .disconnect_reason(&principal, time)
             .or_else(by_session)
         {
             self.clients.deny(key, DeniedAction::Stay, reason, out);
@@ -261,7 +261,7 @@ impl Engine {
                         && clients
                             .authorizer
                             .policy()
-                            .keeps(since, &principal, &action) => {}
+                            .is_still_valid(since, &principal, &action) => {}
                 Permission::Deny | Permission::Disconnect => {
                     checked.denied.push((entitlement, request));
                 }
@@ -269,7 +269,7 @@ impl Engine {
                     if clients
                         .authorizer
                         .policy()
-                        .keeps(since, &principal, &action) => {}
+                        .is_still_valid(since, &principal, &action) => {}
                 Permission::Undecided => checked.undecided.push((entitlement, request)),
             }
         }

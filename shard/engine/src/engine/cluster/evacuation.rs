@@ -23,7 +23,7 @@ use self::session_count::SessionCount;
 use crate::engine::Engine;
 use crate::interface::{Evacuation, Outputs};
 use crate::key::SessionKey;
-use crate::limits::{DEPARTURE_LOOKS_MAX, DEPARTURES_PER_TICK_MAX, OFFERS_MAX};
+use crate::limits::{EVACUATION_SCAN_MAX, EVACUATIONS_PER_TICK_MAX, OFFERS_MAX};
 
 /// Delay before a just-disconnected session is offered. It migrates anyway if its client reconnects
 /// elsewhere.
@@ -173,7 +173,7 @@ impl Engine {
     ) -> Stage {
         let is_whole = left > u64::MAX / 2;
         let mut due = due.min(left);
-        for _ in 0..DEPARTURE_LOOKS_MAX {
+        for _ in 0..EVACUATION_SCAN_MAX {
             let has_room = self
                 .evacuation_progress()
                 .is_some_and(|it| it.offered.len() < OFFERS_MAX);
@@ -258,6 +258,6 @@ impl EvacuationProgress {
             1_000_000 * shards as u64,
         );
         let due = due / of + u64::from(random % of < due % of);
-        due.min(DEPARTURES_PER_TICK_MAX)
+        due.min(EVACUATIONS_PER_TICK_MAX)
     }
 }

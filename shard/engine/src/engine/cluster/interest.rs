@@ -115,14 +115,17 @@ impl Engine {
             return;
         }
         let asks = match content {
-            Content::Delta(delta) => self.router.interest_mut().hear_delta(peer, shard, &delta),
+            Content::Delta(delta) => self.router.interest_mut().apply_delta(peer, shard, &delta),
             Content::Inquiry(inquiry) => {
                 self.cluster.scans.request(peer, shard, inquiry);
                 false
             }
             Content::Repair(repair) => {
                 self.cluster.asked.remove(&(peer, shard));
-                let asks = self.router.interest_mut().hear_repair(peer, shard, &repair);
+                let asks = self
+                    .router
+                    .interest_mut()
+                    .apply_repair(peer, shard, &repair);
                 self.note_settled(self.clients.now);
                 asks
             }

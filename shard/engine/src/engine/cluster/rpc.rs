@@ -33,7 +33,7 @@ impl<'a> Outbox<'a> {
         let address = to.node.map_or(self.members.own_address(), |_| to);
         let envelope = Box::new(RpcEnvelope { address, letter });
         let ring = self.ring(to);
-        self.rings.push(ring, RingMessage::Letter(envelope), out);
+        self.rings.push(ring, RingMessage::Rpc(envelope), out);
     }
 
     /// Sends an interest update to a shard of another node, if there is a link with that.
@@ -94,7 +94,7 @@ impl Engine {
             self.handle_rpc(address, letter, now, out);
         } else {
             let envelope = Box::new(RpcEnvelope { address, letter });
-            self.rings.push(to, RingMessage::Letter(envelope), out);
+            self.rings.push(to, RingMessage::Rpc(envelope), out);
         }
     }
 

@@ -64,7 +64,7 @@ impl Engine {
         self.apply_negotiated(key, session, terms, now);
         self.attach(key, session, terms, identity, now);
         self.clients.arm_release(session);
-        self.clients.write_head(session);
+        self.clients.write_session(session);
         self.set_will(session, connect, now, out);
         let ids = (client, granted.own_id(client));
         self.send_connack(key, connect, terms, (ids, before), session_present, out);
@@ -257,7 +257,7 @@ impl Engine {
         if let Some(tenant) = grant.and_then(|grant| grant.tenant.as_ref())
             && let Some(connection) = self.clients.connections.get_mut(key)
         {
-            connection.limit_together(tenant);
+            connection.limit_shared(tenant);
         }
         if let Some(expires_at) = grant.and_then(|grant| grant.expires_at) {
             let expires_at = self.info.clock.instant(expires_at);
@@ -283,7 +283,7 @@ impl Engine {
             connection.plain = !connection.mounted
                 && connection.packet_bytes_max == u32::MAX
                 && connection.topic_alias_max == 0
-                && !connection.is_paced();
+                && !connection.is_delivery_limited();
         }
     }
 

@@ -37,8 +37,8 @@ impl Engine {
         let has_client_id = !connect.client_id.is_empty()
             || transport_info.is_some_and(|transport_info| transport_info.client_id.is_some());
         let client_id = has_client_id.then_some(client.as_str());
-        if self.clients.comes_too_often(key, client_id) {
-            let why = (DenyReason::Pace, ReasonCode::ConnectionRateExceeded);
+        if self.clients.exceeds_connect_rate(key, client_id) {
+            let why = (DenyReason::ConnectRate, ReasonCode::ConnectionRateExceeded);
             return Some(Err(self.deny_connect(key, connect, anonymous, why, out)));
         }
         // Check the claimed username first, to avoid verifying a flapping client's password.
@@ -69,12 +69,12 @@ impl Engine {
             let why = (DenyReason::Flapping, ReasonCode::Banned);
             return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
         }
-        if !self.clients.can_be_placed(key, connect, connecting) {
-            let why = (DenyReason::Place, ReasonCode::NotAuthorized);
+        if !self.clients.has_safe_placeholders(key, connect, connecting) {
+            let why = (DenyReason::Placeholder, ReasonCode::NotAuthorized);
             return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
         }
         match self.authorize_will(key, connect, client, &granted, out) {
-            Authorization::Asked => None,
+            Authorization::Deferred => None,
             Authorization::Known(verdicts) if verdicts.iter().all(Result::is_ok) => {
                 if let Some(in_tenant) = in_tenant {
                     granted.set_own_id(client);
@@ -82,7 +82,7 @@ impl Engine {
                 }
                 Some(Ok(granted))
             }
-            Authorization::Known(_) | Authorization::Forfeited => {
+            Authorization::Known(_) | Authorization::Disconnect => {
                 Some(Err(ReasonCode::NotAuthorized))
             }
         }
@@ -112,9 +112,11 @@ impl Engine {
         };
         let (clients, time) = (&self.clients, self.info.clock.at(self.clients.now));
         let principal = clients.newcomer(key, connect, client, granted);
-        match principal
-            .and_then(|principal| clients.authorizer.expels_session(&principal, &id, time))
-        {
+        match principal.and_then(|principal| {
+            clients
+                .authorizer
+                .session_disconnect_reason(&principal, &id, time)
+        }) {
             None => Ok(Some(id)),
             Some(reason) => {
                 let why = (DenyReason::Access, reason);
@@ -132,7 +134,7 @@ impl Engine {
         why: (DenyReason, ReasonCode),
         out: &mut Outputs,
     ) -> ReasonCode {
-        let principal = |clients: &Clients| clients.new_asker(key, connect, connecting);
+        let principal = |clients: &Clients| clients.new_principal(key, connect, connecting);
         let clients = &mut self.clients;
         clients.report_denial(principal, DeniedAction::Connect, why, out);
         if let Some(limit) = limit::of_deny_reason(why) {
@@ -168,7 +170,7 @@ impl Engine {
                 // An overridden client ID does not escape a ban on the original one.
                 let given = granted.client_id().map(|_| connect.client_id);
                 let banned = given.and_then(|client| {
-                    access.expels(
+                    access.disconnect_reason(
                         &Principal {
                             client,
                             ..principal
@@ -176,7 +178,8 @@ impl Engine {
                         time,
                     )
                 });
-                let Some(reason) = banned.or_else(|| access.expels(&principal, time)) else {
+                let Some(reason) = banned.or_else(|| access.disconnect_reason(&principal, time))
+                else {
                     return Some(Ok(granted));
                 };
                 let (connecting, why) = ((client, &granted), (DenyReason::Access, reason));
@@ -195,7 +198,7 @@ impl Engine {
             .clients
             .authorizer
             .policy()
-            .welcome(&principal, proof, time)
+            .authenticate(&principal, proof, time)
         {
             // [v5 4.12.0-1]: no authenticator is consulted, so the method is unsupported.
             AuthDecision::Accept if method.is_some() => {
@@ -214,7 +217,7 @@ impl Engine {
                 let (connecting, why) = ((client, &unverified), (DenyReason::Access, reason));
                 return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
             }
-            AuthDecision::Ask => {}
+            AuthDecision::Defer => {}
         }
         self.request_authentication(key, connect, client, (proof, is_named), out);
         None

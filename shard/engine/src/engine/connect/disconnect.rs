@@ -169,7 +169,7 @@ impl Engine {
         self.notify_disconnected(session_key, &connection, reason, properties);
         self.clients.note_end(session_key, &connection, reason);
         if reason != TAKEN_OVER {
-            self.clients.note_departure(session_key, now);
+            self.clients.record_disconnect(session_key, now);
         }
         let is_tentative = self.is_tentative(session_key);
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
@@ -192,7 +192,7 @@ impl Engine {
         }
         if self.stopping != Stopping::Over {
             // Not stored during shutdown, so that the expiry interval runs from the next start.
-            self.clients.write_head(session_key);
+            self.clients.write_session(session_key);
         }
         self.save_will_principal(session_key, &connection, now);
         if let Some(session) = self.clients.sessions.get_mut(session_key) {

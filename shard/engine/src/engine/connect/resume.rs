@@ -86,7 +86,7 @@ impl Engine {
                 && self
                     .clients
                     .authorizer
-                    .is_current(answer.asked_by, &principal, actions)
+                    .is_current(answer.deferred_by, &principal, actions)
         });
         let Some(verdicts) = answer.and_then(|answer| answer.verdicts.as_ref()) else {
             self.request_resume_check(key, connect, connecting, undecided, out)?;
@@ -134,7 +134,7 @@ impl Engine {
             };
             let target = self.router.index().target(id);
             let (settings, filter) = (&self.clients.settings, target.filter().as_str());
-            let Some(filter) = settings.as_ruled(filter, &mount) else {
+            let Some(filter) = settings.acl_topic(filter, &mount) else {
                 // Outside this client's mount point.
                 checked.denied.push(id);
                 continue;
@@ -167,25 +167,25 @@ impl Engine {
         undecided: Vec<(SubscriptionId, AclRequest)>,
         out: &mut Outputs,
     ) -> Option<()> {
-        let asker = self.clients.new_asker(key, connect, connecting)?;
+        let asker = self.clients.new_principal(key, connect, connecting)?;
         let wishes = undecided
             .iter()
             .map(|(_, request)| request.clone())
             .collect();
-        let asked_by = self.clients.authorizer.version();
+        let deferred_by = self.clients.authorizer.version();
         self.park(key, Wait::Inherited);
         let pending = self.clients.connections.get_mut(key)?.pending_mut();
         pending.inherited = Some(Box::new(ResumeCheck {
             asked: undecided,
-            asked_by,
+            deferred_by,
             verdicts: None,
         }));
         self.clients.counters.client_authorize += 1;
         out.control(ControlOutput::Authorize {
             connection: key,
-            asker,
-            wishes,
-            occasion: AclTrigger::Return,
+            principal: asker,
+            requests: wishes,
+            trigger: AclTrigger::Resume,
         });
         Some(())
     }

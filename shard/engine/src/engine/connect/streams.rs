@@ -9,7 +9,7 @@ use crate::engine::Engine;
 use crate::engine::publish::Shedding;
 use crate::interface::{Cause, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::STREAMS_ASIDE_MAX;
+use crate::limits::STREAM_BLOCKED_MAX;
 
 /// The parameters that a transport needs to multiplex a client's streams into one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Engine {
         let mut aside = AsideLimits {
             window: 1,
             unsent_bytes_max: 0,
-            messages_max: queue.messages_max.min(STREAMS_ASIDE_MAX),
+            messages_max: queue.messages_max.min(STREAM_BLOCKED_MAX),
             bytes_max: queue.bytes_max_of(false),
             drops_oldest: queue.overflow.evicts(),
         };

@@ -6,7 +6,7 @@ use wire_message::{Instant, Qos, TopicRef};
 use wire_mqtt::{RawPublish, Version};
 
 use crate::access::{AclAction, Authorizer, DecisionReason, Permission};
-use crate::clients::{Backpressure, Clients, Connection, Listeners, Session, keeps_limits};
+use crate::clients::{Backpressure, Clients, Connection, Listeners, Session, is_within_limits};
 use crate::interface::BatchOrigin;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::SHARED_PAYLOAD_MIN;
@@ -104,7 +104,7 @@ impl Clients {
 impl FastCheck<'_> {
     /// Whether a topic that is not in the route cache is within the limits on topics.
     pub(super) fn allows(&self, topic: TopicRef<'_>) -> bool {
-        keeps_limits(topic.as_str(), &self.settings.mqtt)
+        is_within_limits(topic.as_str(), &self.settings.mqtt)
     }
 
     /// Whether a subscriber to the topic blocks publishers.
@@ -146,7 +146,7 @@ impl FastCheck<'_> {
                 now,
             )?
         } else {
-            DecisionReason::Freedom
+            DecisionReason::Unrestricted
         };
         if !session.admits(plain, connection, self.mqtt, now) {
             return None;
@@ -196,17 +196,17 @@ impl Session {
         let known = acl.authorizer.cache_mut();
         let known = known.find_hashed(cache_key, &action, acl.hash, now);
         if let Some(known) = known.filter(|_| !connection.renewed) {
-            return (known == Permission::Allow).then_some(DecisionReason::Remembered);
+            return (known == Permission::Allow).then_some(DecisionReason::Cached);
         }
         let principal = self.who(connection, acl.listeners);
-        match acl.authorizer.policy().judge(&principal, &action) {
+        match acl.authorizer.policy().evaluate(&principal, &action) {
             (Permission::Allow, _) if principal.grant.is_some_and(|grant| grant.superuser) => {
                 Some(DecisionReason::Superuser)
             }
             (Permission::Allow, true) => Some(DecisionReason::Rule),
             (Permission::Allow, false) => Some(DecisionReason::NoMatch),
             (Permission::Undecided, _) if known == Some(Permission::Allow) => {
-                Some(DecisionReason::Remembered)
+                Some(DecisionReason::Cached)
             }
             (Permission::Deny | Permission::Disconnect | Permission::Undecided, _) => None,
         }

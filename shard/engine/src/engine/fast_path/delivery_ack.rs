@@ -94,6 +94,6 @@ impl Session {
     /// Whether something waits for room in the client's window.
     #[inline]
     fn has_more(&self) -> bool {
-        !self.queue.is_empty() || self.is_fed() || self.outbound.has_resends()
+        !self.queue.is_empty() || self.has_replays() || self.outbound.has_resends()
     }
 }

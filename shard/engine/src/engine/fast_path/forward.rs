@@ -55,7 +55,7 @@ impl Engine {
         let receivers = Receivers::of(local, index, &mut self.receivers)?;
         let is_strict = check.is_strict();
         let (session_key, sender, acl_reason) = check.admit(&plain, &current)?;
-        clients.counters.count_right(acl_reason, 1);
+        clients.counters.count_allowed(acl_reason, 1);
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
         let goes_on = input.len() > packet.len() && plain.qos == Qos::AtLeastOnce;
         let run = goes_on.then_some((plain.topic, acl_reason));
@@ -98,7 +98,7 @@ impl Engine {
         }
         if !clients.answers.is_empty() {
             // Earlier acknowledgements go first.
-            clients.send_answers(key, out);
+            clients.flush_acks(key, out);
         }
         let kind = if is_puback {
             AckKind::Puback
@@ -141,7 +141,7 @@ impl Engine {
         rings.prolong(to, &input[..bytes]);
         clients.count_batched(key, bytes, 1);
         clients.counters.messages_forward += 1;
-        clients.counters.count_right(rings.basis(), 1);
+        clients.counters.count_allowed(rings.basis(), 1);
         clients.count_fast_publishes(bytes, plain.qos, 1);
         Some(size)
     }

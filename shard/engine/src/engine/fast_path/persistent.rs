@@ -43,7 +43,7 @@ impl Engine {
             return None;
         }
         let (_, sender, acl_reason) = check.admit(&plain, &current)?;
-        clients.counters.count_right(acl_reason, 1);
+        clients.counters.count_allowed(acl_reason, 1);
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, current.hash));
         clients.deliver_and_store(key, &mut fast, receivers, &mut self.refused, out);
         clients.count_fast_publish(&fast);

@@ -52,7 +52,7 @@ impl Engine {
         let (session_key, sender, acl_reason) = check.admit(&plain, &current)?;
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
         fast.gather(input, size_max);
-        clients.counters.count_right(acl_reason, fast.count);
+        clients.counters.count_allowed(acl_reason, fast.count);
         if !alone {
             let others = rings.collect_all((&route.shards, here), sender, fast.packet, None, out);
             clients.counters.messages_forward += others * u64::from(fast.count);

@@ -4,7 +4,7 @@ use wire_message::{Instant, Qos, ShardId, TopicRef};
 use wire_mqtt::RawPublish;
 
 use super::FastPublish;
-use crate::clients::keeps_limits;
+use crate::clients::is_within_limits;
 use crate::engine::Engine;
 use crate::interface::{Outputs, PublishBatchRef};
 use crate::routing::{Envelope, Receivers};
@@ -88,7 +88,7 @@ impl Engine {
     ) -> Option<()> {
         let (clients, info, rings) = (&mut self.clients, &self.info, &mut self.rings);
         let refused = &mut self.refused;
-        let allows = |it: TopicRef<'_>| keeps_limits(it.as_str(), &clients.settings.mqtt);
+        let allows = |it: TopicRef<'_>| is_within_limits(it.as_str(), &clients.settings.mqtt);
         let (current, index) = self.router.current(topic, info, (qos, allows))?;
         let (here, route) = (info.shard, current.route);
         if !clients.fast {

@@ -36,13 +36,13 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<Step> {
         let reason = match authorization {
-            Authorization::Asked => return Some(Step::Parked),
-            Authorization::Forfeited => ReasonCode::NotAuthorized,
+            Authorization::Deferred => return Some(Step::Parked),
+            Authorization::Disconnect => ReasonCode::NotAuthorized,
             Authorization::Known(verdicts) => verdicts.first()?.err()?,
         };
         self.clients.counters.packets_publish_auth_error += 1;
         self.note_publish(key, publish, Cause::PublishDenied);
-        if *authorization == Authorization::Forfeited {
+        if *authorization == Authorization::Disconnect {
             return Some(self.disconnect(key, reason, now, out));
         }
         if self.has_authorization_failed(key) {

@@ -4,7 +4,7 @@ use shard_rules::{HookMessage, Verdict};
 use wire_message::{Instant, MessageRef, Qos, TopicName, TopicRef};
 use wire_mqtt::{Publish, ReasonCode};
 
-use crate::clients::{Hooked, Wait, keeps_limits, split_prefix};
+use crate::clients::{Hooked, Wait, is_within_limits, split_prefix};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::{ControlOutput, Outputs};
@@ -128,7 +128,7 @@ impl Engine {
             ""
         };
         let text = format!("{prefix}{}", change.topic.as_str());
-        let is_allowed = keeps_limits(&text, &self.clients.settings.mqtt)
+        let is_allowed = is_within_limits(&text, &self.clients.settings.mqtt)
             && (text == original.as_str() || !change.topic.as_ref().is_dollar());
         match TopicName::try_from(text.as_str()) {
             Ok(topic) if is_allowed => Ok(Some((change, topic))),

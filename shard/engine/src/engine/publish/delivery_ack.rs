@@ -111,7 +111,7 @@ impl Engine {
         let number = session.number;
         match acknowledge(&mut session.outbound, id) {
             Acknowledged::Done(delivery) => {
-                self.clients.write_over(number, delivery.as_ref(), id);
+                self.clients.write_completion(number, delivery.as_ref(), id);
                 self.complete_delivery(session_key, now, out);
             }
             Acknowledged::Unknown if session.outbound.contains(id) => {

@@ -4,7 +4,7 @@ use shard_topics::{Prefetch, RouteQuery, TopicKey};
 use wire_message::{Instant, Qos, ShardId, TopicRef};
 use wire_mqtt::{Frame, Publish, Side, Version, frame};
 
-use crate::clients::{Prefetching, Run, Wait, keeps_limits};
+use crate::clients::{Prefetching, Run, Wait, is_within_limits};
 use crate::engine::Engine;
 use crate::interface::{MemoryPressure, Outputs, RingMessage};
 use crate::key::ConnectionKey;
@@ -52,7 +52,7 @@ impl Engine {
         let mut queries: Vec<Option<Box<RouteQuery>>> = Vec::new();
         for topic in packets(following, version, packet_bytes_max).filter_map(|it| it?.0.topic) {
             // The fast path assumes that cached topics are valid.
-            if !keeps_limits(topic.as_str(), &self.clients.settings.mqtt) {
+            if !is_within_limits(topic.as_str(), &self.clients.settings.mqtt) {
                 continue;
             }
             let Ok(topic) = self

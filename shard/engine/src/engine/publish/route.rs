@@ -210,7 +210,7 @@ impl Engine {
     ) {
         let dedup_tag = envelope.taking.take();
         if let Some(dedup_tag) = &dedup_tag {
-            self.clients.begin_taking(&dedup_tag.witnesses);
+            self.clients.begin_skipping(&dedup_tag.witnesses);
         }
         if let Some(leavers) = envelope.leavers {
             self.deliver_relayed(envelope, matches, *leavers, now, out);

@@ -12,10 +12,10 @@ use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos};
 use wire_mqtt::{PacketId, Publish, ReasonCode};
 
 use super::route::{Routed, Scope};
-use crate::clients::{Clients, EventClient, Wait, describe, keeps_limits, limit};
+use crate::clients::{Clients, EventClient, Wait, describe, is_within_limits, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
-use crate::interface::{ControlOutput, Outputs, QuestionId};
+use crate::interface::{ControlOutput, ControlRequestId, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::PUMP_MESSAGES_MAX;
 use crate::persistence::Watermarks;
@@ -47,7 +47,7 @@ pub(crate) struct Job {
 #[derive(Debug)]
 enum Requester {
     Client(ConnectionKey, Ack),
-    Control(QuestionId),
+    Control(ControlRequestId),
     Events,
     /// A will or a delayed message, whose record these operations remove.
     Internal(Vec<Operation>),
@@ -268,7 +268,7 @@ impl Engine {
     /// Applies what rules have produced on another thread, and answers `question` when that is durable.
     pub(crate) fn apply_effects(
         &mut self,
-        question: QuestionId,
+        question: ControlRequestId,
         mut effects: RuleEffects,
         now: Instant,
         out: &mut Outputs,
@@ -348,7 +348,7 @@ impl Engine {
         now: Instant,
     ) -> bool {
         let before = self.clients.store.journal().operations();
-        let is_valid = keeps_limits(message.topic.as_str(), &self.clients.settings.mqtt);
+        let is_valid = is_within_limits(message.topic.as_str(), &self.clients.settings.mqtt);
         match is_valid.then(|| self.delay(message, Some(origin), now)) {
             Some(Ok(false)) => return false,
             Some(Ok(true)) => waits.join(&self.clients.waits_since(before)),

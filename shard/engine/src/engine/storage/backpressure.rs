@@ -135,7 +135,7 @@ impl Clients {
             return Watermarks::NONE;
         }
         if waits.shards().any(|shard| shard == self.here) {
-            self.store.journal_mut().hurry();
+            self.store.journal_mut().request_sync();
         }
         waits
     }

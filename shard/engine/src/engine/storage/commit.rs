@@ -21,14 +21,14 @@ impl Engine {
         let (batches, operations) = self.clients.store.journal_mut().end_turn(out);
         self.clients.counters.store_batches += batches;
         self.clients.counters.store_operations += operations;
-        self.clients.ask_store(out);
+        self.clients.issue_reads(out);
         self.clients.store.report_durable(out);
     }
 
     /// Whether [`Self::end_turn`] has something to do.
     pub(crate) fn has_turn_to_end(&self) -> bool {
         self.clients.store.journal().has_work()
-            || self.clients.store.journal().is_submitted() && self.clients.has_questions()
+            || self.clients.store.journal().is_submitted() && self.clients.has_reads()
     }
 
     /// Handles an event from the store.
@@ -73,7 +73,7 @@ impl Engine {
                 }
                 DurableWaiter::Deferred(key) => self.write_deferred(key, out),
                 DurableWaiter::InboundLink(key) => self.settle_frames(key),
-                DurableWaiter::Item(key) => self.internal.make_ready(key),
+                DurableWaiter::Internal(key) => self.internal.make_ready(key),
                 DurableWaiter::DedupLookups => self.answer_dedup_lookups(now, out),
             }
         }

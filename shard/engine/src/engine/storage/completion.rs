@@ -5,7 +5,7 @@ use wire_message::Instant;
 
 use crate::clients::Wait;
 use crate::engine::Engine;
-use crate::interface::{AdminReply, ControlOutput, Outputs, QuestionId};
+use crate::interface::{AdminReply, ControlOutput, ControlRequestId, Outputs};
 use crate::key::ConnectionKey;
 use crate::persistence::{
     Continuation, DeferredKey, DurableWaiter, QueuedPacket, ReadKind, Reader, Watermarks,
@@ -24,7 +24,10 @@ impl Engine {
             Some(Reader::Session(key, asked)) => (key, asked),
             Some(Reader::Admin(question)) => {
                 let finding = AdminReply::Stored(Box::new(answer), self.info.clock);
-                return out.control(ControlOutput::Found { question, finding });
+                return out.control(ControlOutput::Reply {
+                    id: question,
+                    reply: finding,
+                });
             }
             Some(Reader::Export(key)) => return self.export_read(key, answer, now, out),
             Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
@@ -87,12 +90,12 @@ impl Engine {
     /// Replies to the control plane once `waits` is durable.
     pub(crate) fn answer_when_durable(
         &mut self,
-        question: QuestionId,
+        question: ControlRequestId,
         waits: Watermarks,
         out: &mut Outputs,
     ) {
         if waits.shards().any(|shard| shard == self.info.shard) {
-            self.clients.store.journal_mut().hurry();
+            self.clients.store.journal_mut().request_sync();
         }
         let then = Continuation::Answer(question);
         let key = self.clients.store.defer(waits, then);
@@ -104,7 +107,10 @@ impl Engine {
         match self.clients.store.poll_deferred(key) {
             Some(Continuation::Answer(question)) => {
                 let finding = AdminReply::Done(true);
-                out.control(ControlOutput::Found { question, finding });
+                out.control(ControlOutput::Reply {
+                    id: question,
+                    reply: finding,
+                });
             }
             Some(Continuation::Write(operations)) => self.write_all(operations),
             None => {}
@@ -115,7 +121,7 @@ impl Engine {
         self.clients.store.journal_mut().begin();
         for operation in operations {
             if let Operation::Remove(place) = &operation {
-                self.clients.moved_away(place);
+                self.clients.finish_entry_move(place);
             }
             self.clients.store.push(operation);
         }
@@ -156,21 +162,21 @@ impl Engine {
                 QueuedPacket::Publish(id) => clients.received_at(key, id),
                 QueuedPacket::Bytes(_)
                 | QueuedPacket::Connack(_)
-                | QueuedPacket::Once(_)
-                | QueuedPacket::Promise(_)
+                | QueuedPacket::Qos0(_)
+                | QueuedPacket::SubscriptionAck(_)
                 | QueuedPacket::Puback(..)
                 | QueuedPacket::Pubacks(_) => None,
             };
             let received_at = received_at.unwrap_or(now);
             clients.send_waited(key, received_at, now, |clients| {
-                clients.let_out(key, packet, start, out);
+                clients.send_queued(key, packet, start, out);
             });
             match packet {
                 QueuedPacket::Connack(_) => {
                     self.start_deliveries(key, now, out);
                     return self.advance_ack_queue(key, now, out);
                 }
-                QueuedPacket::Promise(_) => {
+                QueuedPacket::SubscriptionAck(_) => {
                     if let Some(session) = self.clients.connections.get(key).and_then(|c| c.session)
                     {
                         self.pump(session, now, out);
@@ -179,7 +185,7 @@ impl Engine {
                 }
                 QueuedPacket::Puback(..) => clients.count_acknowledged(key, 1),
                 QueuedPacket::Pubacks(count) => clients.count_acknowledged(key, count),
-                QueuedPacket::Bytes(_) | QueuedPacket::Once(_) | QueuedPacket::Publish(_) => {}
+                QueuedPacket::Bytes(_) | QueuedPacket::Qos0(_) | QueuedPacket::Publish(_) => {}
             }
         }
     }

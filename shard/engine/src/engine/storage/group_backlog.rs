@@ -102,7 +102,7 @@ impl Engine {
                 page.pause = self.redispatch_entries(&read, session, chunk);
             }
             if let Some(disk) = self.clients.disk_of(key) {
-                disk.stop_asking();
+                disk.cancel_page_read();
             }
             self.clients.free_empty_stored_state(key);
         }
@@ -138,7 +138,9 @@ impl Engine {
                 };
                 count += 1;
                 bytes += entry.message.cost_bytes() as u64;
-                let removal = self.clients.move_away(key, session, Some(record), None);
+                let removal = self
+                    .clients
+                    .begin_entry_move(key, session, Some(record), None);
                 self.redispatch(entry.message, group, removal);
             }
         }
@@ -149,7 +151,7 @@ impl Engine {
             clients.queued = clients.queued.saturating_sub(disk.entries().min(count));
             disk.took(count, clients.store.quota_mut());
             disk.bytes = disk.bytes.saturating_sub(bytes);
-            disk.forget_dropped();
+            disk.reset_trimming();
         }
         count > 0
     }

@@ -115,7 +115,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         if let Some(loading) = self.clients.loading(key, turn) {
-            loading.take_apart(chunk);
+            loading.add_inflight_chunk(chunk);
             self.continue_load(key, now, out);
         }
     }
@@ -138,11 +138,11 @@ impl Engine {
             | ReadKind::Page(turn)
             | ReadKind::Receipts(turn) => turn,
             ReadKind::Measure => {
-                disk.asks_measure = false;
+                disk.is_measuring = false;
                 return;
             }
             ReadKind::Oldest { .. } => {
-                disk.asks_oldest = false;
+                disk.is_reading_oldest = false;
                 return;
             }
         };
@@ -152,7 +152,7 @@ impl Engine {
         disk.turn = disk.turn.wrapping_add(1);
         let (after, loading) = (disk.after(), disk.take_loading());
         if loading.is_some() || after.is_none() {
-            disk.stop_asking();
+            disk.cancel_page_read();
         }
         if let Some(loading) = loading {
             let reason = ReasonCode::ServerUnavailable;
@@ -208,7 +208,7 @@ impl Engine {
         // With a single priority, in-flight entries are at the front of the queue.
         if let Some(after) = loading.after
             && loading.behind.is_none()
-            && loading.flies_on(flights)
+            && loading.ends_in_flight(flights)
         {
             loading.awaits_page = true;
             self.clients
@@ -254,7 +254,7 @@ impl Engine {
         } = *loading;
         if self.clients.connections.get(connection).is_none() {
             // The client has disconnected. The next connection loads the session again.
-            disk.stop_asking();
+            disk.cancel_page_read();
             session.unread = unread;
             return;
         }
@@ -287,7 +287,7 @@ impl Engine {
             outbound.restore(id, delivery, now);
         }
         if unread && self.info.epochs.is_in_cluster() {
-            self.clients.store.journal_mut().mark_run();
+            self.clients.store.journal_mut().mark_incarnation();
             let lane = self.clients.lane_of(key);
             let last = (flying > 0).then_some(last);
             outbound.keep_to(lane, ahead_in(lane, last, random));
@@ -340,7 +340,7 @@ impl Clients {
     fn uncount_loaded_inflight(&mut self, key: SessionKey, count: u64) {
         let quota = self.store.quota_mut();
         if let Some(disk) = self.sessions.get_mut(key).and_then(|s| s.disk.as_mut()) {
-            disk.took_flying(count, quota);
+            disk.loaded_inflight(count, quota);
         }
     }
 }

@@ -52,7 +52,7 @@ impl Clients {
         }
         let disk = session.disk_mut();
         disk.add_entries(kept);
-        disk.set_flying(outbound.deliveries().count() as u64);
+        disk.set_inflight(outbound.deliveries().count() as u64);
         disk.bytes += bytes;
         disk.set_waiting(disk.waiting_bytes() + waiting_bytes, self.store.quota_mut());
         disk.more |= kept > 0 || !outbound.is_empty() || disk.asked;

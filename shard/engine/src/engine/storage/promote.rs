@@ -45,13 +45,13 @@ impl Engine {
         session.disk_mut().is_loaded = true;
         // Mark it as incomplete, so that recovery drops a partial write. The client then gets no
         // session and subscribes again.
-        self.clients.write_head_as(key, true);
+        self.clients.write_session_as(key, true);
         self.clients.write_will(key, now);
         self.write_inflight(key, number, now);
         self.write_queued(key, number);
         self.write_inbound_qos2(key, number, now);
         let waits = self.store_subscriptions(connection, key, now, out);
-        self.clients.write_head(key);
+        self.clients.write_session(key);
         waits
     }
 

@@ -59,8 +59,10 @@ impl Engine {
         let written = self.clients.waits_written();
         match self.clients.store.unmet(&written) {
             Some(unmet) if !self.clients.store.journal().has_failed() => {
-                self.clients.store.journal_mut().hurry();
-                self.clients.store.register(unmet, DurableWaiter::Item(key));
+                self.clients.store.journal_mut().request_sync();
+                self.clients
+                    .store
+                    .register(unmet, DurableWaiter::Internal(key));
             }
             Some(_) | None => self.internal.make_ready(key),
         }
@@ -86,7 +88,7 @@ impl Engine {
     pub(super) fn handle_dedup_records(&mut self, key: InternalKey, answer: Answer, now: Instant) {
         let Answer::Receipts(receipts) = answer else {
             // Retry the read. A recovered message is late already.
-            let again = TimerId::Item(key).to_bits();
+            let again = TimerId::Internal(key).to_bits();
             self.clients.wheel.schedule(now + READ_RETRY_DELAY, again);
             return;
         };

@@ -257,7 +257,7 @@ impl Engine {
         let cluster = &mut self.clients.cluster;
         let is_news = cluster.residencies_mut().release(key, id) && cluster.closed(key).is_none();
         if is_news {
-            self.clients.write_head(key);
+            self.clients.write_session(key);
         }
         let disk = self.clients.disk_of(key);
         let Some(exchange) = disk.and_then(|disk| disk.exchanges.remove(&id)) else {

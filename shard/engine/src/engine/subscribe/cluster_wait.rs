@@ -59,7 +59,7 @@ impl Engine {
             if owner == self.info.shard {
                 self.barrier(AfterBarrier::Known(owner, id), now, out);
             } else {
-                self.rings.push(owner, RingMessage::Fence(id), out);
+                self.rings.push(owner, RingMessage::Barrier(id), out);
             }
         }
         // Release the initial count, which prevented completion before all requests were sent.

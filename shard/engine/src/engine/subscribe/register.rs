@@ -41,7 +41,7 @@ impl Engine {
         };
         clients.note_limit(session, limit, Some(text));
         let filter = clients.visible(session, text).into();
-        let act = DeniedAction::Wish(AclRequest::Subscribe { filter, qos });
+        let act = DeniedAction::Request(AclRequest::Subscribe { filter, qos });
         let why = (DenyReason::Limit, ReasonCode::QuotaExceeded);
         clients.report_denial(|clients| clients.asker(session), act, why, out);
     }

@@ -224,7 +224,9 @@ impl Engine {
                 continue;
             };
             let hash = self.router.group_hash(bits);
-            let gone = self.clients.move_away(key, number, delivery.record(), id);
+            let gone = self
+                .clients
+                .begin_entry_move(key, number, delivery.record(), id);
             let message: Arc<Message> = delivery.into_message();
             self.redispatch(message, hash, gone);
         }

@@ -69,7 +69,7 @@ fn a_denial_names_the_rule_and_its_line() {
     let (access, no) = (DenyReason::Access, ReasonCode::NotAuthorized);
     for (act, expected) in [
         (
-            DeniedAction::Wish(publish("b/1")),
+            DeniedAction::Request(publish("b/1")),
             "publish b/1: acl line 3: `deny user eve publish b/#`",
         ),
         (
@@ -101,7 +101,7 @@ fn a_denial_names_the_rule_and_its_line() {
 
 #[test]
 fn a_denial_by_a_limit_names_its_setting() {
-    let subscribe = DeniedAction::Wish(AclRequest::Subscribe {
+    let subscribe = DeniedAction::Request(AclRequest::Subscribe {
         filter: "a".into(),
         qos: Qos::AtMostOnce,
     });
@@ -111,10 +111,10 @@ fn a_denial_by_a_limit_names_its_setting() {
     );
     let (no, busy) = (ReasonCode::NotAuthorized, ReasonCode::ServerBusy);
     for (deny_reason, reason, expected) in [
-        (DenyReason::Door, many, "`max_connections`"),
-        (DenyReason::Door, fast, "`max_conn_rate`"),
-        (DenyReason::Door, no, "`access_rules`"),
-        (DenyReason::Pace, fast, "max_conn_rate_per_client"),
+        (DenyReason::Listener, many, "`max_connections`"),
+        (DenyReason::Listener, fast, "`max_conn_rate`"),
+        (DenyReason::Listener, no, "`access_rules`"),
+        (DenyReason::ConnectRate, fast, "max_conn_rate_per_client"),
         (DenyReason::Limit, many, "max_connections"),
         (DenyReason::Limit, fast, "max_conn_rate"),
         (DenyReason::Load, busy, "overload_protection"),
@@ -141,7 +141,7 @@ fn denials_without_a_rule_are_explained() {
             "reserved for the broker",
         ),
         (
-            DeniedAction::Wish(publish),
+            DeniedAction::Request(publish),
             DenyReason::Topic,
             none,
             "max_topic_levels",
@@ -234,7 +234,7 @@ fn long_texts_are_truncated() {
             username: Some(long.as_str().into()),
             ..principal(&long)
         },
-        act: DeniedAction::Wish(publish(&long)),
+        act: DeniedAction::Request(publish(&long)),
         deny_reason: DenyReason::Access,
         reason: ReasonCode::NotAuthorized,
     };

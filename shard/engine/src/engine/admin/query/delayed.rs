@@ -7,10 +7,10 @@ use wire_message::{Instant, Message};
 
 use crate::engine::Engine;
 use crate::interface::{DelayedId, DelayedView};
-use crate::limits::INQUIRY_ROWS_MAX;
+use crate::limits::ADMIN_ROWS_MAX;
 
 impl Engine {
-    /// Lists delayed messages by due time. A page shorter than [`INQUIRY_ROWS_MAX`] is the last.
+    /// Lists delayed messages by due time. A page shorter than [`ADMIN_ROWS_MAX`] is the last.
     pub(super) fn list_delayed(&self, behind: DelayedId) -> Vec<DelayedView> {
         let clock = self.info.clock;
         let view = |((due, number), message): ((Instant, u64), &Arc<Message>)| DelayedView {
@@ -22,7 +22,7 @@ impl Engine {
         let place = (behind.due, behind.number);
         let later = self.delayed.due_from(behind.due);
         let later = later.filter(|(it, _)| *it > place);
-        later.take(INQUIRY_ROWS_MAX).map(view).collect()
+        later.take(ADMIN_ROWS_MAX).map(view).collect()
     }
 
     /// Cancels a delayed message. Returns false if it is not pending.

@@ -6,8 +6,8 @@ use store_model::{Answer, Read};
 
 use crate::clients::topic_of;
 use crate::engine::Engine;
-use crate::interface::{AdminReply, MessageView, MessagesOf, MessagesPage, QuestionId};
-use crate::limits::INQUIRY_ROWS_MAX;
+use crate::interface::{AdminReply, ControlRequestId, MessageView, MessagesOf, MessagesPage};
+use crate::limits::ADMIN_ROWS_MAX;
 use crate::persistence::Reader;
 
 impl Engine {
@@ -15,7 +15,7 @@ impl Engine {
     pub(super) fn list_messages(&self, wanted: &MessagesOf) -> Option<MessagesPage> {
         let key = self.clients.find(&wanted.client)?;
         let session = self.clients.sessions.get(key)?;
-        let rows_max = wanted.rows_max.min(INQUIRY_ROWS_MAX);
+        let rows_max = wanted.rows_max.min(ADMIN_ROWS_MAX);
         let view = |message| self.message_view(message);
         let mut rows: Vec<MessageView> = if wanted.are_sent {
             let sent = session.outbound.untaken().skip(wanted.skip);
@@ -46,7 +46,7 @@ impl Engine {
     /// Starts a store read for the control plane. Returns a reply only if it is refused: half of the read slots are reserved for clients.
     pub(super) fn start_admin_read(
         &mut self,
-        question: QuestionId,
+        question: ControlRequestId,
         read: Read,
     ) -> Option<AdminReply> {
         let store = &self.clients.store;

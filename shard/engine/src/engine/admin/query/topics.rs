@@ -44,7 +44,7 @@ impl Engine {
     pub(super) fn wanted_far(&self, text: &str) -> PeerSet {
         let target = FilterTarget::parse(text);
         target.map_or(PeerSet::EMPTY, |target| {
-            self.router.interest().far_wanting(target)
+            self.router.interest().interested_peers(target)
         })
     }
 }

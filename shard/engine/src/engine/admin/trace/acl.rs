@@ -35,7 +35,10 @@ impl Tracer {
                     // Undecided actions go to the external authorizer.
                     *permission != Permission::Undecided
                         && (*permission == Permission::Allow) == is_allowed
-                        && clients.authorizer.policy().rests_on(rule, &who, action)
+                        && clients
+                            .authorizer
+                            .policy()
+                            .is_decided_by(rule, &who, action)
                 });
                 let topics = actions.map(|(action, _)| action.topic().into());
                 topics.collect::<Vec<Box<str>>>()

@@ -15,14 +15,14 @@ use crate::clients::{TimerId, UNARMED};
 use crate::engine::Engine;
 use crate::interface::{AclTrigger, ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::{REVIEWS_PER_TURN_MAX, SILENCE};
+use crate::limits::{RECHECK_RETRY_INTERVAL, RECHECKS_PER_TURN_MAX};
 
 /// The sessions whose recheck waits for the control plane, each at most once.
 #[derive(Debug)]
 pub(super) struct ExternalRecheck {
     /// Queued sessions, with the policy version that each was last checked against.
     waiting: BTreeMap<SessionKey, u64>,
-    /// Sessions with an inconclusive reply. They are queued again after [`SILENCE`].
+    /// Sessions with an inconclusive reply. They are queued again after [`RECHECK_RETRY_INTERVAL`].
     inconclusive: Vec<(SessionKey, u64)>,
     /// The round-robin cursor.
     last: Option<SessionKey>,
@@ -110,7 +110,7 @@ impl Engine {
     fn send_next_recheck(&mut self, now: Instant, out: &mut Outputs) {
         let mut visited = 0;
         while self.recheck.external.asked.is_none() && now < self.recheck.external.armed {
-            if visited >= REVIEWS_PER_TURN_MAX {
+            if visited >= RECHECKS_PER_TURN_MAX {
                 return self.arm_external_recheck(now);
             }
             let Some((key, since)) = self.recheck.external.take_next() else {
@@ -143,12 +143,12 @@ impl Engine {
         }
         let question = ControlOutput::Authorize {
             connection,
-            asker: clients.asker(key)?,
-            wishes: entitlements
+            principal: clients.asker(key)?,
+            requests: entitlements
                 .iter()
                 .map(|(_, request)| request.clone())
                 .collect(),
-            occasion: AclTrigger::Review,
+            trigger: AclTrigger::Recheck,
         };
         clients.counters.client_authorize += 1;
         out.control(question);
@@ -217,7 +217,7 @@ impl Engine {
         self.revoke_entitlements(key, &denied, out);
         if is_open {
             self.recheck.external.inconclusive.push((key, asked.since));
-            self.arm_external_recheck(now + SILENCE);
+            self.arm_external_recheck(now + RECHECK_RETRY_INTERVAL);
         }
         Some(())
     }

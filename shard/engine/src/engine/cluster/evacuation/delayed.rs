@@ -16,7 +16,7 @@ use crate::engine::Engine;
 use crate::engine::publish::Place;
 use crate::engine::shutdown::Stopping;
 use crate::interface::{Address, Outputs};
-use crate::limits::{REPLICAS_BYTES_MAX, REPLICAS_PER_LETTER_MAX};
+use crate::limits::{REPLICAS_BYTES_MAX, REPLICAS_PER_RPC_MAX};
 use crate::persistence::Watermarks;
 
 /// Messages that are due sooner are published here.
@@ -103,7 +103,7 @@ impl Engine {
         let (mut bytes, mut places) = (0, Vec::new());
         for (place, message) in self.delayed.due_from(now + SOON) {
             bytes += message.cost_bytes();
-            let is_full = bytes > REPLICAS_BYTES_MAX || places.len() == REPLICAS_PER_LETTER_MAX;
+            let is_full = bytes > REPLICAS_BYTES_MAX || places.len() == REPLICAS_PER_RPC_MAX;
             if is_full && !places.is_empty() {
                 break;
             }
@@ -165,7 +165,7 @@ impl Engine {
                 for delay in delays.delays {
                     self.import_delayed(&delay, now);
                 }
-                self.clients.store.journal_mut().hurry();
+                self.clients.store.journal_mut().request_sync();
                 let receipt = Receipt {
                     number,
                     waits: self.clients.waits_written(),

@@ -11,12 +11,12 @@ use cluster_link::Peer;
 use cluster_link::interest::limits::GATHERED_FILTERS_MAX;
 use cluster_link::interest::{Announcer, Gathering, Inquiry, Repair};
 use cluster_link::link::Content;
-use shard_topics::{FilterKey, Interest, Place, WishChange};
+use shard_topics::{FilterKey, Interest, InterestChange, ScanPosition};
 use wire_message::{Instant, ShardId};
 
 use crate::engine::cluster::rpc::Outbox;
 use crate::interface::Outputs;
-use crate::limits::{SURVEYED_FILTERS_MAX, SURVEYS_MAX};
+use crate::limits::{INTEREST_SCANS_MAX, SCANNED_FILTERS_MAX};
 
 /// How long an unused scan result is protected from eviction.
 const IDLE_MAX: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ struct Announced {
     /// One for each of its shards.
     announcers: Vec<Announcer>,
     /// Cursor of the initial scan that adds existing filters to the announcers. `None` when done.
-    uncounted: Option<Place>,
+    uncounted: Option<ScanPosition>,
     /// Whether to send the digests once the initial scan is done.
     is_owed_digests: bool,
 }
@@ -49,7 +49,7 @@ struct Announced {
 struct Scan {
     filters: Gathering,
     /// The scan cursor. `None` when done.
-    next: Option<Place>,
+    next: Option<ScanPosition>,
     /// When the scan last advanced or was read.
     used_at: Instant,
 }
@@ -69,7 +69,7 @@ impl InterestScans {
     pub(super) fn add_node(&mut self, peer: Peer, shards: usize) {
         let node = Announced {
             announcers: vec![Announcer::default(); shards],
-            uncounted: Some(Place::FIRST),
+            uncounted: Some(ScanPosition::FIRST),
             is_owed_digests: false,
         };
         self.nodes.insert(peer, node);
@@ -104,7 +104,7 @@ impl InterestScans {
     /// Sends added and removed filters to the nodes as deltas.
     pub(super) fn announce(
         &mut self,
-        changes: &[WishChange],
+        changes: &[InterestChange],
         outbox: &mut Outbox<'_>,
         out: &mut Outputs,
     ) {
@@ -113,7 +113,7 @@ impl InterestScans {
             let uncounted = node.uncounted;
             // The initial scan will pick up changes ahead of its cursor.
             let is_counted =
-                |change: &&WishChange| uncounted.is_none_or(|next| change.place < next);
+                |change: &&InterestChange| uncounted.is_none_or(|next| change.place < next);
             for change in changes.iter().filter(is_counted) {
                 for receiver in receivers(change.key, node.announcers.len()) {
                     node.announcers[receiver].change(change.is_wanted, change.wish.clone());
@@ -128,11 +128,11 @@ impl InterestScans {
         }
     }
 
-    fn update_scans(&mut self, changes: &[WishChange]) {
+    fn update_scans(&mut self, changes: &[InterestChange]) {
         for ((peer, shard), scan) in &mut self.scans {
             let shards = self.nodes.get(peer).map_or(0, |node| node.announcers.len());
             let next = scan.next;
-            let is_passed = |change: &&WishChange| next.is_none_or(|next| change.place < next);
+            let is_passed = |change: &&InterestChange| next.is_none_or(|next| change.place < next);
             for change in changes.iter().filter(is_passed) {
                 if receivers(change.key, shards).contains(&shard.index()) {
                     scan.filters.change(change.is_wanted, &change.wish);
@@ -145,7 +145,7 @@ impl InterestScans {
     fn idlest(&self) -> Option<(Requester, Instant)> {
         let idlest = self.scans.iter().min_by_key(|(_, scan)| scan.used_at);
         let idlest = idlest.map(|(requester, scan)| (*requester, scan.used_at));
-        idlest.filter(|_| self.scans.len() >= SURVEYS_MAX)
+        idlest.filter(|_| self.scans.len() >= INTEREST_SCANS_MAX)
     }
 
     /// When the first request can be answered.
@@ -190,7 +190,7 @@ impl InterestScans {
         out: &mut Outputs,
     ) {
         let mut visited = 0;
-        while visited < SURVEYED_FILTERS_MAX
+        while visited < SCANNED_FILTERS_MAX
             && let Some((step, _)) = self.next_step().filter(|(_, due)| *due <= now)
         {
             visited += match step {
@@ -302,7 +302,7 @@ impl InterestScans {
                 let chosen = announcer.choose(due, GATHERED_FILTERS_MAX);
                 let scan = Scan {
                     filters: Gathering::new(chosen),
-                    next: Some(Place::FIRST),
+                    next: Some(ScanPosition::FIRST),
                     used_at: now,
                 };
                 self.scans.insert(requester, scan);

@@ -31,9 +31,9 @@ impl RingMessage {
         out: &mut Vec<u8>,
     ) {
         let freight = match self {
-            Self::Kept(frame) => return frame.write_to(now, out),
+            Self::Spooled(frame) => return frame.write_to(now, out),
             Self::NodeInterest(update) => Freight::Interest(update.shard, update.content.clone()),
-            Self::Letter(post) => Freight::Letter(post.address.shard, Cow::Borrowed(&post.letter)),
+            Self::Rpc(post) => Freight::Letter(post.address.shard, Cow::Borrowed(&post.letter)),
             Self::Packets(packets) => Freight::Packets(packets.freight(ticket, clock)),
             Self::Publish(publish) => {
                 let message = &publish.message;
@@ -61,11 +61,11 @@ impl RingMessage {
                     is_patient: !publish.stored && publish.picks.is_none(),
                 })
             }
-            Self::Adopt(_)
+            Self::Handover(_)
             | Self::Backpressure(_)
             | Self::ExclusiveClaim(..)
             | Self::ExclusiveRelease(..)
-            | Self::Fence(_)
+            | Self::Barrier(_)
             | Self::GroupBacklog(..)
             | Self::InterestAdd(..)
             | Self::InterestRemove(_)
@@ -87,7 +87,7 @@ impl RingMessage {
         } else if let Self::Publish(publish) = self {
             // This covers the frame overhead too.
             return publish.message.cost_bytes();
-        } else if let Self::Kept(frame) = self {
+        } else if let Self::Spooled(frame) = self {
             frame.message.payload().len()
         } else {
             0
@@ -99,7 +99,7 @@ impl RingMessage {
     /// messages, and for RPCs that refer to everything sent before them.
     #[must_use]
     pub fn is_relied_on(&self) -> bool {
-        if let Self::Letter(post) = self {
+        if let Self::Rpc(post) = self {
             return matches!(
                 post.letter,
                 Letter::Fenced(_) | Letter::Search(_) | Letter::Witnesses(_)
@@ -121,7 +121,7 @@ impl RingMessage {
 
     /// The expiry of the entry's message.
     pub(crate) fn expiry(&self) -> Expiry {
-        if let Self::Kept(frame) = self {
+        if let Self::Spooled(frame) = self {
             frame.message.expiry()
         } else if let Self::Publish(publish) = self {
             publish.message.expiry()
@@ -132,7 +132,7 @@ impl RingMessage {
 
     /// The entry's spool position, if it was read from the spool.
     pub(crate) fn copy(&self) -> Option<SpoolRef> {
-        if let Self::Kept(frame) = self {
+        if let Self::Spooled(frame) = self {
             Some(frame.copy)
         } else {
             None
@@ -287,12 +287,12 @@ impl DecodedPayload {
             publisher,
             version,
             now,
-            is_far,
+            is_remote,
         } = packets.sender;
         let packets = PublishBatch {
             publisher,
             received_at: now,
-            is_far,
+            is_remote,
             version,
             // Unused: the batch is never forwarded to another node.
             qos_max: Qos::AtMostOnce,
@@ -314,7 +314,7 @@ pub(super) fn packets<'a>(
         publisher: PublisherId(payload.publisher),
         version: version(payload),
         now: origin_received_at(payload.received_at, clock, now),
-        is_far: true,
+        is_remote: true,
     };
     let bytes = payload.bytes;
     PublishBatchRef { sender, bytes }

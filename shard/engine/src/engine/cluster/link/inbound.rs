@@ -173,7 +173,7 @@ impl Engine {
         waits: Watermarks,
     ) {
         if waits.shards().any(|shard| shard == self.info.shard) {
-            self.clients.store.journal_mut().hurry();
+            self.clients.store.journal_mut().request_sync();
         }
         let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
             return;

@@ -1,7 +1,7 @@
 //! The sending end of a node link, independent of the connection that carries it.
 //!
 //! A connected node exerts backpressure on publishers, like another shard. A node that is *away*
-//! (disconnected for longer than [`NODE_PATIENCE`], or considered dead) does not: its QoS 1 and 2
+//! (disconnected for longer than [`NODE_WAIT_MAX`], or considered dead) does not: its QoS 1 and 2
 //! messages are spooled in order (`spool.rs`) until it returns. A message counts as accepted only
 //! once it is on disk or acknowledged by the node.
 
@@ -18,7 +18,7 @@ use self::frame::{Frame, is_relied_on};
 use super::codec::void_qos0_publishes;
 use crate::engine::Engine;
 use crate::interface::{Input, Outputs, RingMessage};
-use crate::limits::{NODE_BYTES_MAX, NODE_PATIENCE, RING_ENTRIES, RING_RESERVE};
+use crate::limits::{NODE_BYTES_MAX, NODE_WAIT_MAX, RING_ENTRIES, RING_RESERVE};
 
 /// The identity of the sender.
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +64,7 @@ pub struct OutboundLink {
 /// Whether a node exerts backpressure or is away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PeerStatus {
-    /// Connected, or disconnected for less than [`NODE_PATIENCE`]. Exerts backpressure.
+    /// Connected, or disconnected for less than [`NODE_WAIT_MAX`]. Exerts backpressure.
     Awaited,
     /// Unreachable. Exerts no backpressure.
     Away,
@@ -314,7 +314,7 @@ impl Engine {
         }
         let peer = link.peer;
         let is_in_doubt = link.status == PeerStatus::InDoubt;
-        let is_lost = |at: Instant| is_in_doubt || now.since(at) >= NODE_PATIENCE;
+        let is_lost = |at: Instant| is_in_doubt || now.since(at) >= NODE_WAIT_MAX;
         if link.lost_at.is_some_and(is_lost) {
             self.mark_node_away(link, now);
         }

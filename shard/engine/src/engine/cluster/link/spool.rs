@@ -102,7 +102,7 @@ impl Engine {
         if let Some(copy) = copy.filter(|_| is_next) {
             self.pass_over(peer, Some(copy));
             let frame = Box::new(SpooledFrame { message, copy });
-            self.rings.push_now(to, RingMessage::Kept(frame), out);
+            self.rings.push_now(to, RingMessage::Spooled(frame), out);
         }
         copy.is_some()
     }
@@ -132,7 +132,7 @@ impl Engine {
         let session = self.growing(node, now);
         let bytes = message.cost_bytes() as u64;
         let (place, batch) = self.clients.put_in_queue(session, message, None);
-        self.clients.store.journal_mut().hurry();
+        self.clients.store.journal_mut().request_sync();
         let waiting = self.cluster.spool.nodes.get_mut(&node)?;
         waiting.unwritten.extend(entry.map(|entry| Unwritten {
             entry,
@@ -285,7 +285,7 @@ impl Engine {
                 self.remove_copy(node, copy);
             } else {
                 let frame = Box::new(SpooledFrame { message, copy });
-                self.rings.push(to, RingMessage::Kept(frame), out);
+                self.rings.push(to, RingMessage::Spooled(frame), out);
             }
         }
         self.tidy_spool(node);

@@ -224,11 +224,11 @@ impl Engine {
                     flight,
                 });
             }
-            self.clients.forget_dropped(key);
+            self.clients.reset_trimming(key);
             self.take_passed_on(key, now, out);
             self.clients.take_aside(key, now, out);
-            self.clients.write_head(key);
-            self.clients.store.journal_mut().hurry();
+            self.clients.write_session(key);
+            self.clients.store.journal_mut().request_sync();
             waits = self.clients.waits_written();
         } else {
             self.fill(key, import, now);

@@ -229,7 +229,7 @@ impl Engine {
             self.ask_late(client, now, out);
             return;
         }
-        self.clients.store.journal_mut().hurry();
+        self.clients.store.journal_mut().request_sync();
         let waits = self.clients.waits_written();
         self.end_when_durable(client, waits, now, out);
     }

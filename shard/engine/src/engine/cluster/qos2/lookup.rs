@@ -14,7 +14,7 @@ use crate::engine::Engine;
 use crate::engine::cluster::barrier::BarrierContext;
 use crate::interface::{Address, Outputs};
 use crate::key::ConnectionKey;
-use crate::limits::{NODE_PATIENCE, SOUGHT_MAX, WITNESSES_MAX};
+use crate::limits::{NODE_WAIT_MAX, SOUGHT_MAX, WITNESSES_MAX};
 use crate::persistence::{DurableWaiter, Watermarks};
 
 /// The dedup lookups that this shard makes, and those that it answers.
@@ -183,7 +183,7 @@ impl Engine {
         if let Some((found, _)) = question.found.take_if(is_durable) {
             let number = question.search.number;
             self.send_rpc(to, Letter::Witnesses(Witnesses { number, found }), now, out);
-        } else if now.since(question.since) < NODE_PATIENCE {
+        } else if now.since(question.since) < NODE_WAIT_MAX {
             self.cluster.dedup_lookups.asked.insert(to, question);
             self.tick_soon(now);
         }
@@ -198,7 +198,7 @@ impl Engine {
             let dedup_lookups = &mut self.cluster.dedup_lookups;
             let missing = &mut dedup_lookups.missing;
             missing.retain(|one| one.node.is_none() || there.contains(one));
-            if now.since(dedup_lookups.since) >= NODE_PATIENCE {
+            if now.since(dedup_lookups.since) >= NODE_WAIT_MAX {
                 for peer in core::mem::take(missing).iter().filter_map(|one| one.node) {
                     dedup_lookups.silent.insert(peer);
                 }

@@ -76,8 +76,8 @@ impl Engine {
         session.outbound.keep_to(lane, lane.id(random >> 32));
         if session.is_stored() {
             self.clients.cluster.set_lane(key, lane);
-            self.clients.write_head(key);
-            self.clients.store.journal_mut().hurry();
+            self.clients.write_session(key);
+            self.clients.store.journal_mut().request_sync();
         }
     }
 

@@ -16,7 +16,7 @@ use wire_message::Instant;
 use super::push::Page;
 use super::{Replicas, Replicator, Share, slice_of};
 use crate::interface::{Address, Outputs};
-use crate::limits::{KNOWN_PER_LETTER_MAX, REPLICA_LOOKS_MAX};
+use crate::limits::{KNOWN_PER_RPC_MAX, REPLICA_SCAN_MAX};
 
 /// Request timeout. The node is tried again in the next round; older versions never reply.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -94,7 +94,7 @@ impl Replicas {
         let repair = self.anti_entropy.current.as_ref()?;
         let (mut known, mut slices) = (Vec::new(), Vec::new());
         for slice in &repair.slices {
-            if known.len() >= KNOWN_PER_LETTER_MAX {
+            if known.len() >= KNOWN_PER_RPC_MAX {
                 break;
             }
             let replicas = self.slice(*slice, repair.after);
@@ -134,7 +134,7 @@ impl Replicas {
                     Err(_) => missing.takes_messages,
                 };
                 let is_included = is_wanted && !replica.is_refused && !replica.is_over(now);
-                if visited > REPLICA_LOOKS_MAX || is_included && !page.add(position, replica, now) {
+                if visited > REPLICA_SCAN_MAX || is_included && !page.add(position, replica, now) {
                     is_whole = false;
                     break 'slices;
                 }

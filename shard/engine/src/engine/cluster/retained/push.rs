@@ -8,7 +8,7 @@ use wire_message::Instant;
 
 use super::{Replica, Replicator, Share, slice_of};
 use crate::interface::Outputs;
-use crate::limits::{NEWS_PER_TICK_MAX, REPLICAS_BYTES_MAX, REPLICAS_PER_LETTER_MAX};
+use crate::limits::{PUSHES_PER_TICK_MAX, REPLICAS_BYTES_MAX, REPLICAS_PER_RPC_MAX};
 
 /// Replicas for one RPC.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ impl Page {
     /// Adds a replica. Returns false if the page is full.
     pub(super) fn add(&mut self, position: u64, replica: &Replica, now: Instant) -> bool {
         let bytes = self.bytes + replica.message.cost_bytes();
-        let is_full = bytes > REPLICAS_BYTES_MAX || self.replicas.len() == REPLICAS_PER_LETTER_MAX;
+        let is_full = bytes > REPLICAS_BYTES_MAX || self.replicas.len() == REPLICAS_PER_RPC_MAX;
         if is_full && !self.replicas.is_empty() {
             return false;
         }
@@ -64,7 +64,7 @@ impl Replica {
 impl Replicator<'_> {
     /// Pushes local writes, within a budget. A node without room gets them by anti-entropy.
     pub(crate) fn push(&mut self, out: &mut Outputs) {
-        for _ in 0..NEWS_PER_TICK_MAX / REPLICAS_PER_LETTER_MAX {
+        for _ in 0..PUSHES_PER_TICK_MAX / REPLICAS_PER_RPC_MAX {
             let page = self.next_page();
             if page.replicas.is_empty() {
                 return;

@@ -15,7 +15,7 @@ use super::anti_entropy::TIMEOUT;
 use super::push::Page;
 use super::{Replicas, Replicator, Share, slice_of};
 use crate::interface::{Address, Outputs};
-use crate::limits::{LOOKED_UP_MAX, LOOKUPS_MAX, REPLICAS_PER_LETTER_MAX};
+use crate::limits::{LOOKED_UP_MAX, LOOKUPS_MAX, REPLICAS_PER_RPC_MAX};
 
 /// Whether the retained messages that match a filter are on this shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -209,7 +209,7 @@ impl Replicator<'_> {
         };
         let (replicas, now) = (&*self.replicas, self.now);
         let (mut cursor, mut messages) = (RetainedCursor::at(&lookup.from), Vec::new());
-        let limit = REPLICAS_PER_LETTER_MAX;
+        let limit = REPLICAS_PER_RPC_MAX;
         let is_last = self
             .retained
             .scan(filter, &mut cursor, limit, now, &mut messages);

@@ -18,7 +18,7 @@ use wire_message::{Expiry, Instant, Message, Qos};
 use crate::engine::Engine;
 use crate::engine::cluster::link::{DecodedPayload, OutboundLink};
 use crate::key::InternalKey;
-use crate::limits::{ALONE_MAX, FRAMES_PER_RUN_MAX};
+use crate::limits::{AWAITING_MEMBER_MAX, FRAMES_PER_RUN_MAX};
 use crate::persistence::Reader;
 
 /// By this the answers of the disk are known. No node has such an id.
@@ -182,7 +182,7 @@ impl Engine {
         let since = self.alone_since(key, now);
         let failover = &mut self.cluster.failover;
         let is_late = since.is_none_or(|since| now.since(since) >= ALONE);
-        if is_late || failover.alone.len() >= ALONE_MAX {
+        if is_late || failover.alone.len() >= AWAITING_MEMBER_MAX {
             return false;
         }
         if failover.alone.is_empty() {

@@ -74,7 +74,7 @@ impl Engine {
             // There is no publisher to reject, so current subscribers still get the message.
             Err(NotRetained::Full | NotRetained::TooLarge) => Watermarks::NONE,
             Err(NotRetained::Fetching) => {
-                let retry = TimerId::ItemRetry(key).to_bits();
+                let retry = TimerId::InternalRetry(key).to_bits();
                 self.clients.wheel.schedule(now + FETCH_RETRY, retry);
                 return false;
             }

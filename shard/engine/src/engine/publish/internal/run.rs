@@ -74,7 +74,7 @@ impl Engine {
         if scope != Scope::All && route.is_none() && !self.info.epochs.is_alone() {
             // The cached route led to members that have left. A lone shard needs no query.
             let topic = message.topic().to_owned();
-            self.query_route(&topic, RouteWaiter::Item(key), true, out);
+            self.query_route(&topic, RouteWaiter::Internal(key), true, out);
             return;
         }
         let pending = route.as_ref().map(|held| &held.pending);
@@ -119,7 +119,7 @@ impl Engine {
             }
             Routed::Unknown => {
                 let topic = message.topic().to_owned();
-                self.query_route(&topic, RouteWaiter::Item(key), false, out);
+                self.query_route(&topic, RouteWaiter::Internal(key), false, out);
             }
         }
     }
@@ -157,7 +157,7 @@ impl Engine {
         };
         let message = Arc::clone(&item.message);
         let is_wanted = self.has_other_member(group, route);
-        let after = is_wanted.then(|| self.clients.part_with(&offer, &message));
+        let after = is_wanted.then(|| self.clients.take_for_redispatch(&offer, &message));
         let item = self.internal.items.get_mut(key);
         if let (Some(after), Some(item)) = (after.flatten(), item) {
             item.after = after;

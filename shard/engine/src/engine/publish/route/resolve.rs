@@ -125,7 +125,7 @@ impl Engine {
             RouteWaiter::InboundLink(key) => {
                 self.inbound_routed(key, Box::new(held.pending.clone()));
             }
-            RouteWaiter::Item(key) => self.item_routed(key, Box::new(held.clone())),
+            RouteWaiter::Internal(key) => self.item_routed(key, Box::new(held.clone())),
         }
     }
 }

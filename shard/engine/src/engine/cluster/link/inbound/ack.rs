@@ -3,7 +3,7 @@
 //! Each acknowledgement wakes the sender, and costs both about as much as a message. So those of frames
 //! that nobody waits for are batched.
 
-use crate::limits::UNTOLD_BYTES_MAX;
+use crate::limits::LAZY_ACK_BYTES_MAX;
 
 /// The frames of a link that may be acknowledged.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Progress {
     /// Records a frame. Returns whether its acknowledgement is delayed until [`Self::release`].
     pub(crate) const fn puts_off(&mut self, number: u64, bytes: usize, is_lazy_ack: bool) -> bool {
         (self.last, self.bytes) = (number, self.bytes + bytes);
-        let is_put_off = is_lazy_ack && self.bytes < UNTOLD_BYTES_MAX;
+        let is_put_off = is_lazy_ack && self.bytes < LAZY_ACK_BYTES_MAX;
         if !is_put_off {
             self.release();
         }

@@ -35,7 +35,7 @@ impl Engine {
             detached_at: Some(self.info.clock.at(session.detached_at)),
             epoch: self.clients.cluster.epoch(key),
             is_arriving: false,
-            zone: self.clients.listeners.name_to_keep(session.zone).into(),
+            zone: self.clients.listeners.stored_zone_name(session.zone).into(),
             lane: None,
             stays: None,
             will,

@@ -49,7 +49,7 @@ impl Engine {
             if shard == self.info.shard {
                 self.barrier(AfterBarrier::Known(shard, id), now, out);
             } else {
-                self.rings.push(shard, RingMessage::Fence(id), out);
+                self.rings.push(shard, RingMessage::Barrier(id), out);
             }
         }
         self.import_known(client, stored.epoch, now, out);

@@ -138,7 +138,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         self.clients.cluster.set_epoch(key, later);
-        self.clients.write_head(key);
+        self.clients.write_session(key);
         self.report_claim(client, later, now, out);
     }
 
@@ -188,7 +188,7 @@ impl Engine {
                     .residencies_mut()
                     .inherit(key, &stays.former, wall);
                 self.clients.cluster.dedup_mut().begin_leaver(key);
-                self.clients.write_head(key);
+                self.clients.write_session(key);
             }
         }
     }
