@@ -146,7 +146,7 @@ impl Variable {
             Self::Action => write(action),
             Self::Attribute(name) => write(inputs.attribute(name).unwrap_or_default()),
             Self::CertificateName => {
-                write(inputs.certificate_field(common_name).unwrap_or_default());
+                write(inputs.certificate_field(subject_cn).unwrap_or_default());
             }
             Self::CertificateSubject => {
                 write(inputs.certificate_field(subject).unwrap_or_default());
@@ -170,7 +170,7 @@ impl Variable {
     pub(super) fn value(&self, inputs: &TemplateValues<'_>) -> Option<String> {
         let is_known = match self {
             Self::Attribute(name) => inputs.attribute(name).is_some(),
-            Self::CertificateName => inputs.certificate_field(common_name).is_some(),
+            Self::CertificateName => inputs.certificate_field(subject_cn).is_some(),
             Self::CertificateSubject => inputs.certificate_field(subject).is_some(),
             Self::Password => inputs.password.is_some(),
             Self::Username => inputs.username.is_some(),
@@ -185,7 +185,7 @@ impl Variable {
     }
 }
 
-fn common_name(certificate: &Certificate) -> &str {
+fn subject_cn(certificate: &Certificate) -> &str {
     &certificate.common_name
 }
 

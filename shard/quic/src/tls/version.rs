@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn packet_types_round_trip_between_versions() {
+    fn each_packet_type_round_trips_between_versions() {
         for kind in 0..4 {
             let mut packet = vec![0b1100_0101 | kind << TYPE_SHIFT];
             packet[0] = renumbered(packet[0]);

@@ -78,8 +78,8 @@ impl Engine {
         if packet.encode_within(version, limit, &mut out.bytes).is_ok() {
             let written = self.clients.waits_written();
             let waits = self.clients.if_strict(key, written);
-            let promise = Waiting::Promise(index(out.bytes.len() - start));
-            self.clients.enqueue_packet(key, waits, promise, start, out);
+            let ack = Waiting::SubscriptionAck(index(out.bytes.len() - start));
+            self.clients.enqueue_packet(key, waits, ack, start, out);
         }
     }
 
