@@ -116,7 +116,8 @@ impl Driver {
     /// Reports slow turns until the engine is overloaded.
     pub(crate) fn overload(&mut self) {
         while !self.engine.is_overloaded() {
-            self.engine.turned(Duration::from_secs(1), Duration::ZERO);
+            self.engine
+                .record_turn(Duration::from_secs(1), Duration::ZERO);
         }
     }
 
@@ -124,7 +125,7 @@ impl Driver {
     pub(crate) fn turn(&mut self, context: &mut SimContext) -> Checked {
         let idle = context.now.since(self.turned);
         self.turned = context.now;
-        self.engine.turned(Duration::ZERO, idle);
+        self.engine.record_turn(Duration::ZERO, idle);
         let stages: [fn(&mut Self, &mut SimContext) -> Checked; 9] = [
             Self::accept,
             Self::feed_all,
@@ -235,8 +236,8 @@ impl Driver {
         context: &mut SimContext,
     ) -> Checked {
         match (entry, cargo) {
-            (RingMessage::Adopt(adoption), Some(cargo)) => {
-                let key = self.engine.accept_handover(&adoption, context.time());
+            (RingMessage::Handover(handover), Some(cargo)) => {
+                let key = self.engine.accept_handover(&handover, context.time());
                 let mut connection = Connection::new(cargo.link);
                 connection.rest = cargo.rest;
                 connection.state = State::Again;

@@ -9,7 +9,7 @@ use wire_message::{Instant, ShardId};
 
 use crate::links::LinkId;
 
-/// Driver state that accompanies [`RingMessage::Adopt`].
+/// Driver state that accompanies [`RingMessage::Handover`].
 #[derive(Debug)]
 pub(crate) struct HandoverState {
     pub(crate) link: LinkId,

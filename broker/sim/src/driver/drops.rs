@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use shard_engine::{AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Input, QuestionId};
+use shard_engine::{
+    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, ControlRequestId, Input,
+};
 
 use super::Driver;
 use crate::history::ClientNumber;
@@ -11,7 +13,7 @@ use crate::property::dropped_full;
 use crate::violation::{Checked, Violation};
 
 /// The id of the client diagnostics query.
-const QUESTION: QuestionId = QuestionId(2);
+const QUERY_ID: ControlRequestId = ControlRequestId(2);
 
 impl Driver {
     /// Records each client's drops since the last call.
@@ -42,15 +44,15 @@ impl Driver {
         client: ClientNumber,
         context: &mut SimContext,
     ) -> Result<u64, Violation> {
-        let request = ControlInput::Inquire {
-            question: QUESTION,
-            inquiry: AdminQuery::Troubles(client.id().into()),
+        let request = ControlInput::Query {
+            id: QUERY_ID,
+            query: AdminQuery::Diagnostics(client.id().into()),
         };
         self.input(Input::Control(Box::new(request)), context)?;
-        let is_answer = |report: &ControlOutput| matches!(report, ControlOutput::Found { question, .. } if *question == QUESTION);
+        let is_answer = |report: &ControlOutput| matches!(report, ControlOutput::Reply { id, .. } if *id == QUERY_ID);
         let answer = self.reports.iter().position(is_answer);
-        let Some(ControlOutput::Found {
-            finding: AdminReply::Troubles(troubles),
+        let Some(ControlOutput::Reply {
+            reply: AdminReply::Diagnostics(troubles),
             ..
         }) = answer.map(|place| self.reports.remove(place))
         else {

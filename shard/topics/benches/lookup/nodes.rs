@@ -1,4 +1,4 @@
-//! Other nodes of a cluster and what they want.
+//! Simulated cluster nodes and their interest.
 
 use cluster_link::Peer;
 use cluster_link::interest::{Announcer, Pattern, Wish};
@@ -14,14 +14,13 @@ pub(crate) fn alarms(node: u8) -> String {
     format!("fleet/r{}/alarms/#", node % 17)
 }
 
-/// So many nodes join and say what they want: `each` topics of the fleet, the first one the first of them and so on, and
-/// alarms.
+/// Adds nodes that each subscribe to the next `each` topics of the fleet, and to alarms.
 pub(crate) fn join(interest: &mut Interest, nodes: u8, each: usize) {
     for node in 0..nodes {
         let (peer, shard) = (Peer(node), ShardId(0));
         let mut announcer = Announcer::default();
         interest.open_peer(peer, 1);
-        assert!(!interest.hear_repair(peer, shard, &announcer.summary()));
+        assert!(!interest.apply_repair(peer, shard, &announcer.summary()));
         let first = usize::from(node) * each;
         for number in first..first + each {
             let hash = SEED.hash(topic(number).as_bytes());
@@ -33,6 +32,6 @@ pub(crate) fn join(interest: &mut Interest, nodes: u8, each: usize) {
         };
         announcer.change(true, Wish::Pattern(pattern));
         let delta = announcer.flush().expect("much has changed");
-        assert!(!interest.hear_delta(peer, shard, &delta));
+        assert!(!interest.apply_delta(peer, shard, &delta));
     }
 }

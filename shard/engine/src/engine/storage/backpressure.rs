@@ -78,8 +78,8 @@ impl Engine {
         if packet.encode_within(version, limit, &mut out.bytes).is_ok() {
             let written = self.clients.waits_written();
             let waits = self.clients.if_strict(key, written);
-            let promise = Waiting::Promise(index(out.bytes.len() - start));
-            self.clients.enqueue_packet(key, waits, promise, start, out);
+            let ack = Waiting::SubscriptionAck(index(out.bytes.len() - start));
+            self.clients.enqueue_packet(key, waits, ack, start, out);
         }
     }
 
@@ -135,7 +135,7 @@ impl Clients {
             return Watermarks::NONE;
         }
         if waits.shards().any(|shard| shard == self.here) {
-            self.store.journal_mut().hurry();
+            self.store.journal_mut().request_sync();
         }
         waits
     }
