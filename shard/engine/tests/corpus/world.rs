@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use shard_engine::limits::{REQUESTS_PER_PEER_MAX, RING_RESERVE};
 use shard_engine::{
-    ConnectionKey, ControlInput, Handover, Input, QuestionId, RingMessage, RingReply, Settings,
+    ConnectionKey, ControlInput, ControlRequestId, Handover, Input, RingMessage, RingReply,
+    Settings,
 };
 use shard_topics::Epochs;
 use wire_message::{Instant, ShardId};
@@ -49,7 +50,7 @@ impl Rings {
         self.put(
             from,
             to,
-            (RingMessage::Adopt(Box::new(adoption)), Some(gone)),
+            (RingMessage::Handover(Box::new(adoption)), Some(gone)),
         );
     }
 
@@ -215,7 +216,7 @@ impl World {
                     let ring = self.rings.entries.entry((from, shard.id)).or_default();
                     match ring.pop_front() {
                         None => break,
-                        Some((RingMessage::Adopt(adoption), Some(connection))) => {
+                        Some((RingMessage::Handover(adoption), Some(connection))) => {
                             shard.adopt(&adoption, connection, self.now, &mut self.rings);
                         }
                         Some((entry, _)) => {
@@ -231,7 +232,7 @@ impl World {
         let index = script.below(self.shards.len());
         let input = match script.below(16) {
             0 => Input::Stop,
-            _ => Input::Control(Box::new(ControlInput::Report(QuestionId(1)))),
+            _ => Input::Control(Box::new(ControlInput::Report(ControlRequestId(1)))),
         };
         self.shards[index].input(input, self.now, &mut self.rings);
     }

@@ -34,20 +34,20 @@ fn question(broker: &mut Broker) -> Option<(ConnectionKey, AclTrigger, String)> 
     assert!(broker.control.is_empty(), "{:?}", broker.control);
     let ControlOutput::Authorize {
         connection,
-        principal: asker,
-        requests: wishes,
-        trigger: occasion,
+        principal,
+        requests,
+        trigger,
     } = asked
     else {
         panic!("{asked:?}");
     };
-    let topics = wishes.iter().map(|wish| match wish {
+    let topics = requests.iter().map(|request| match request {
         AclRequest::Publish { topic, .. } => format!("will {topic}"),
         AclRequest::Subscribe { filter, .. } => filter.to_string(),
     });
     let topics = topics.collect::<Vec<_>>().join(" ");
-    let text = format!("{}: {topics}", asker.client.as_str());
-    Some((connection, occasion, text))
+    let text = format!("{}: {topics}", principal.client.as_str());
+    Some((connection, trigger, text))
 }
 
 fn answer(
