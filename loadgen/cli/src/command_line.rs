@@ -1,11 +1,11 @@
-//! What users type.
+//! Command-line definitions.
 
 mod file_options;
+mod inapplicable;
 mod link_options;
 mod run_options;
 mod scenarios;
 mod transport_options;
-mod vain;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -15,8 +15,8 @@ use clap::{ArgAction, Args, CommandFactory as _, FromArgMatches as _, Parser, Su
 pub(crate) use file_options::FileArguments;
 pub(crate) use link_options::{LinkArguments, LinkOptions, RelayArguments};
 pub(crate) use run_options::{
-    Allowed, Asked, BrokerOptions, CheckOptions, GeneratorOptions, OutputOptions, RunOptions,
-    ScheduleText,
+    Allowed, BrokerOptions, CheckOptions, GeneratorOptions, OutputOptions, RunOptions,
+    ScheduleText, SharedOptions,
 };
 pub(crate) use scenarios::{Mode, Scenario};
 pub(crate) use transport_options::TransportOptions;
@@ -54,9 +54,9 @@ impl Cli {
     pub(crate) fn read<W: Into<OsString> + Clone>(
         words: impl IntoIterator<Item = W>,
     ) -> Result<Self, clap::Error> {
-        let mut command = vain::hide(Self::command());
+        let mut command = inapplicable::hide(Self::command());
         let matches = command.try_get_matches_from_mut(words)?;
-        vain::refuse(&mut command, &matches)?;
+        inapplicable::refuse(&mut command, &matches)?;
         Self::from_arg_matches(&matches)
     }
 }
@@ -110,13 +110,13 @@ mod tests {
 
     #[test]
     fn the_command_line_contradicts_itself_nowhere() {
-        vain::hide(Cli::command()).debug_assert();
+        inapplicable::hide(Cli::command()).debug_assert();
     }
 
     /// Clap takes `{n}` for the end of a line, and a topic may hold `${n}`.
     #[test]
     fn no_help_breaks_in_the_middle_of_a_variable() {
-        let mut command = vain::hide(Cli::command());
+        let mut command = inapplicable::hide(Cli::command());
         command.build();
         for scenario in command.get_subcommands_mut() {
             let help = scenario.render_long_help().to_string();

@@ -1,4 +1,4 @@
-//! The length of an interval as users type it.
+//! Parses `--interval`.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use loadgen_plan::parse_duration;
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 const INTERVAL_MAX: Duration = Duration::from_hours(1);
 
-/// Reads the length of an interval: 10 ms to an hour, for workers are told of its end ahead.
+/// Accepts 10 ms to one hour. The minimum leaves time to notify the workers of each boundary.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let length = parse_duration(text).map_err(|error| error.to_string())?;
     if (INTERVAL_MIN..=INTERVAL_MAX).contains(&length) {

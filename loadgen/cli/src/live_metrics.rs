@@ -1,4 +1,4 @@
-//! Metrics for Prometheus while a run goes on: one page, served by one thread.
+//! A minimal HTTP server for Prometheus scrapes during a run.
 
 use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -8,16 +8,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 
-/// How long a scrape may take to ask and to listen, all in all. Full: it gets nothing.
-const LIFE: Duration = Duration::from_secs(1);
+/// Total timeout of a scrape. Full: the connection is closed.
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Bytes of a request that are read. Full: the answer comes without reading the rest.
 const REQUEST_BYTES_MAX: u64 = 8 * 1024;
 
-/// Scrapes that are answered at once. Full: others wait, for one life at most.
+/// Concurrent scrapes. Full: others wait until one finishes or times out.
 const SCRAPES_MAX: usize = 4;
 
-/// The page, which whoever scrapes finds as it was written last.
+/// Serves the most recent metrics text.
 pub(crate) struct LiveMetrics {
     text: Arc<Mutex<String>>,
 }
@@ -37,7 +37,7 @@ impl LiveMetrics {
             let (listener, text) = (Arc::clone(&listener), Arc::clone(&text));
             let serve = move || {
                 for stream in listener.incoming().flatten() {
-                    // Who does not ask or listen in time has asked for nothing.
+                    // Ignore clients that fail or time out.
                     let _ = answer(&stream, &text);
                 }
             };
@@ -52,14 +52,14 @@ impl LiveMetrics {
     }
 }
 
-/// A connection that fails when its life is over, however little it was silent.
-struct Mortal<'a> {
+/// A stream with an overall deadline, as opposed to an idle timeout.
+struct DeadlineStream<'a> {
     stream: &'a TcpStream,
     end: Instant,
 }
 
-impl Mortal<'_> {
-    /// What is left of its life; never zero, which would be no limit.
+impl DeadlineStream<'_> {
+    /// The remaining time; never zero, which is not a valid socket timeout.
     fn left(&self) -> io::Result<Duration> {
         let left = self.end.checked_duration_since(Instant::now());
         left.filter(|left| !left.is_zero())
@@ -67,14 +67,14 @@ impl Mortal<'_> {
     }
 }
 
-impl Read for Mortal<'_> {
+impl Read for DeadlineStream<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.stream.set_read_timeout(Some(self.left()?))?;
         self.stream.read(buffer)
     }
 }
 
-impl Write for Mortal<'_> {
+impl Write for DeadlineStream<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.stream.set_write_timeout(Some(self.left()?))?;
         self.stream.write(bytes)
@@ -86,8 +86,8 @@ impl Write for Mortal<'_> {
 }
 
 fn answer(stream: &TcpStream, text: &Mutex<String>) -> io::Result<()> {
-    let end = Instant::now() + LIFE;
-    let mut stream = Mortal { stream, end };
+    let end = Instant::now() + SCRAPE_TIMEOUT;
+    let mut stream = DeadlineStream { stream, end };
     let mut lines = BufReader::new(Read::by_ref(&mut stream).take(REQUEST_BYTES_MAX)).lines();
     let request = lines.next().transpose()?.unwrap_or_default();
     // The rest of the head must be read, or closing would reset the connection.

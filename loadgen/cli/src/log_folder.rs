@@ -1,18 +1,18 @@
-//! The folder of `HdrHistogram` logs, which grow while a run goes on.
+//! Writes `HdrHistogram` logs to a directory during a run.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use loadgen_engine::Glance;
+use loadgen_engine::IntervalUpdate;
 use loadgen_report::HdrLogs;
 
 /// Logs, and where they are written.
 pub(crate) struct LogFolder {
     folder: PathBuf,
     logs: HdrLogs,
-    /// Why something is missing in them; nothing is written after that.
+    /// The first write error, after which logging stops.
     failed: Option<anyhow::Error>,
 }
 
@@ -26,20 +26,20 @@ impl LogFolder {
     }
 
     /// Appends an interval that has ended.
-    pub(crate) fn add(&mut self, glance: &Glance<'_>) {
+    pub(crate) fn add(&mut self, update: &IntervalUpdate<'_>) {
         if self.failed.is_some() {
             return;
         }
-        let interval = glance.interval;
-        let own = (glance.stage, glance.tally);
-        for (stage, tally) in [own].iter().chain(glance.late) {
+        let interval = update.interval;
+        let own = (update.stage, update.tally);
+        for (stage, tally) in [own].iter().chain(update.late) {
             let logs = &mut self.logs;
             logs.push(stage, interval.at_s, interval.seconds, tally);
         }
         self.failed = self.write().err();
     }
 
-    /// Whether all was written.
+    /// Returns the first write error, if any.
     pub(crate) fn finish(self) -> anyhow::Result<()> {
         self.failed.map_or(Ok(()), Err)
     }
@@ -48,7 +48,7 @@ impl LogFolder {
         for piece in self.logs.take() {
             let path = self.folder.join(&piece.name);
             let mut options = OpenOptions::new();
-            // What an earlier run has left ends with the beginning of this one.
+            // Overwrite the log of an earlier run.
             let options = if piece.is_first {
                 options.write(true).create(true).truncate(true)
             } else {

@@ -1,14 +1,14 @@
-//! The binary `loadgen`: parse the command line, make the plan, have it carried out, and hand out what
-//! was found.
+//! The `loadgen` program: parses the command line, builds and executes a plan, and writes the
+//! results.
 //!
-//! `run.rs` tells the story of a run from start to end; the other files are its steps, and
-//! `command_line.rs` is what users type. A mistake of theirs or a refusal of the machine is one
-//! sentence on standard error and exit code 1; violations end with 2.
+//! Start with `run.rs`; the options are in `command_line.rs`. Usage and system errors print a
+//! message to standard error and exit with code 1. Violations exit with code 2.
 #![allow(
     clippy::disallowed_methods,
     reason = "the one place that reads the process's environment, clock and files"
 )]
 
+mod built_in;
 mod command_line;
 mod compare;
 mod interval;
@@ -19,7 +19,6 @@ mod progress;
 mod relay;
 mod run;
 mod scenario;
-mod shipped;
 mod signals;
 
 use std::io::{self, Write as _};
@@ -31,16 +30,16 @@ fn main() -> ExitCode {
     let cli = match Cli::read(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => {
-            // Nobody is left to tell if this fails too.
+            // There is nowhere to report a failure to print.
             let _ = error.print();
-            // Clap's own code for mistakes is the one for violations here.
+            // Clap would exit with 2, which is reserved for violations.
             return u8::from(error.use_stderr()).into();
         }
     };
     match command(cli.command) {
         Ok(code) => code,
         Err(error) => {
-            // Nobody is left to tell if this fails too.
+            // There is nowhere to report a failure to print.
             let _ = writeln!(io::stderr(), "loadgen: {error:#}");
             ExitCode::FAILURE
         }
@@ -49,7 +48,7 @@ fn main() -> ExitCode {
 
 fn command(command: Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::List => shipped::list(&mut io::stdout().lock())?,
+        Command::List => built_in::list(&mut io::stdout().lock())?,
         Command::Link(arguments) => relay::link(&arguments)?,
         Command::Relay(arguments) => relay::relay(&arguments)?,
         Command::Report(arguments) => compare::report(&arguments)?,

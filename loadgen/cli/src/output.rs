@@ -1,4 +1,4 @@
-//! Where the results go.
+//! Writes the result files and the summary.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -9,20 +9,20 @@ use loadgen_report::Report;
 
 use crate::command_line::OutputOptions;
 
-/// Checks that the results can be written, before they are made. What is there stays until then.
+/// Checks before the run that the outputs are writable, without changing existing files.
 pub(crate) fn prepare(of: &OutputOptions) -> anyhow::Result<()> {
     if let Some(folder) = &of.hdr {
         fs::create_dir_all(folder).with_context(|| format!("make folder {}", folder.display()))?;
     }
     for path in [&of.json, &of.html].into_iter().flatten() {
-        if !is_standard(path) {
+        if !is_stdout(path) {
             try_file(path).with_context(|| format!("write {}", path.display()))?;
         }
     }
     Ok(())
 }
 
-/// Hands out the results.
+/// Writes the report in each requested format.
 pub(crate) fn write(of: &OutputOptions, report: &Report) -> anyhow::Result<()> {
     if let Some(path) = &of.html {
         write_file(path, &loadgen_report::html(report))?;
@@ -30,13 +30,13 @@ pub(crate) fn write(of: &OutputOptions, report: &Report) -> anyhow::Result<()> {
     let mut text = loadgen_report::summary(report);
     if let Some(path) = &of.json {
         let json = report.to_json();
-        if is_standard(path) {
+        if is_stdout(path) {
             text = json;
         } else {
             write_file(path, &json)?;
         }
     }
-    let silent = of.quiet && !of.json.as_deref().is_some_and(is_standard);
+    let silent = of.quiet && !of.json.as_deref().is_some_and(is_stdout);
     if silent {
         return Ok(());
     }
@@ -45,7 +45,7 @@ pub(crate) fn write(of: &OutputOptions, report: &Report) -> anyhow::Result<()> {
         .context("write the results")
 }
 
-fn is_standard(path: &Path) -> bool {
+fn is_stdout(path: &Path) -> bool {
     path == Path::new("-")
 }
 
@@ -55,12 +55,12 @@ fn try_file(path: &Path) -> io::Result<()> {
     if before.as_ref().is_ok_and(fs::Metadata::is_dir) {
         return Err(io::ErrorKind::IsADirectory.into());
     }
-    // A pipe or a device would take part of it.
+    // Opening a pipe or a device could have side effects.
     if before.as_ref().is_ok_and(|file| !file.is_file()) {
         return Ok(());
     }
     OpenOptions::new().append(true).create(true).open(path)?;
-    // A link stays, and what it leads to is made when there is something to say.
+    // Remove the file if this check created it, but keep a symlink that points to it.
     before.map_or_else(|_| fs::remove_file(fs::canonicalize(path)?), |_| Ok(()))
 }
 
@@ -68,7 +68,8 @@ fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
     replace(path, text).with_context(|| format!("write {}", path.display()))
 }
 
-/// Puts `text` where `path` leads, as a whole or not at all if that is an ordinary file.
+/// Writes `text` to `path`, following symlinks. An existing regular file is replaced atomically if
+/// possible.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let Ok(place) = fs::canonicalize(path) else {
         return fs::write(path, text);
@@ -76,17 +77,17 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     let before = fs::metadata(&place)?;
     let mut name = place.clone().into_os_string();
     name.push(format!(".{}", std::process::id()));
-    // Where nothing can be made beside it, or if it is a pipe or a device, there is only the direct way.
-    let beside = before.is_file().then(|| fs::File::create(&name).ok());
-    let Some(mut beside) = beside.flatten() else {
+    // Write directly to pipes and devices, or if no temporary file can be created.
+    let temporary = before.is_file().then(|| fs::File::create(&name).ok());
+    let Some(mut temporary) = temporary.flatten() else {
         return fs::write(&place, text);
     };
-    let replaced = beside
+    let replaced = temporary
         .write_all(text.as_bytes())
         .and_then(|()| fs::set_permissions(&name, before.permissions()))
         .and_then(|()| fs::rename(&name, &place));
     if replaced.is_err() {
-        // It is of no use any more, and the first error says what is wrong.
+        // Best-effort cleanup; the original error is reported.
         _ = fs::remove_file(&name);
     }
     replaced

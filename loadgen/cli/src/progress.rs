@@ -1,13 +1,13 @@
-//! The line that a terminal shows while a run goes on.
+//! The terminal progress line.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
-use loadgen_engine::Glance;
+use loadgen_engine::IntervalUpdate;
 
-/// Columns that a line is cut to, so that it never needs two rows.
+/// Maximum line width, to avoid wrapping.
 const COLUMNS: usize = 150;
 
-/// Shows one line, over and over, if there is a terminal.
+/// Redraws one line in place if standard error is a terminal.
 pub(crate) struct Progress {
     shows: bool,
 }
@@ -19,15 +19,15 @@ impl Progress {
         }
     }
 
-    pub(crate) fn show(&self, glance: &Glance<'_>) {
+    pub(crate) fn show(&self, update: &IntervalUpdate<'_>) {
         if self.shows {
-            let line = loadgen_report::progress(glance.stage, glance.interval);
+            let line = loadgen_report::progress(update.stage, update.interval);
             let line: String = line.chars().take(COLUMNS).collect();
             write(&line);
         }
     }
 
-    /// Leaves the line empty for what follows.
+    /// Erases the line.
     pub(crate) fn clear(&self) {
         if self.shows {
             write("");
@@ -37,6 +37,6 @@ impl Progress {
 
 fn write(line: &str) {
     let mut terminal = io::stderr().lock();
-    // A terminal that is gone needs no progress.
+    // Progress output is best effort.
     let _ = write!(terminal, "\r{line}\x1b[K").and_then(|()| terminal.flush());
 }

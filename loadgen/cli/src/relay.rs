@@ -1,17 +1,17 @@
-//! Bad links: as a command, and below a run.
+//! Link emulation, as standalone commands and within a run.
 
 use std::io::{self, Write as _};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use loadgen_engine::{BadLink, Relay};
+use loadgen_engine::{LinkEmulator, Relay};
 use loadgen_plan::Plan;
 
 use crate::command_line::{LinkArguments, LinkOptions, RelayArguments};
 use crate::signals;
 
-/// How often it is looked whether the user wants an end.
+/// Polling interval for the stop flag.
 const STOP_POLL: Duration = Duration::from_millis(100);
 
 /// Relays until interrupted.
@@ -27,24 +27,24 @@ pub(crate) fn relay(of: &RelayArguments) -> anyhow::Result<()> {
     writeln!(io::stdout(), "passed {passed} datagrams, lost {lost}").context("say what it did")
 }
 
-/// Makes a device that is a bad link, until interrupted.
+/// Runs a link emulation device until interrupted.
 pub(crate) fn link(of: &LinkArguments) -> anyhow::Result<()> {
-    let link = BadLink {
+    let link = LinkEmulator {
         device: of.device.clone(),
         near: of.near,
         far: of.far,
     };
     let settings = of.link.settings(of.seed).unwrap_or_default();
     let stop = signals::stop_flag()?;
-    // Whoever waits for this line may go; a closed output is no reason to end.
+    // The reader may have exited; a closed output must not stop the link.
     let ready = || drop(writeln!(io::stdout(), "{}", of.far));
     let (passed, lost) = link.carry(settings, &stop, ready)?;
     writeln!(io::stdout(), "passed {passed} packets, lost {lost}").context("say what it did")
 }
 
-/// Puts a bad link between the plan's clients and its brokers if users want one. It lasts as long as what
-/// is returned.
-pub(crate) fn below(plan: &mut Plan, of: &LinkOptions) -> anyhow::Result<Vec<Relay>> {
+/// Routes the plan's clients through relays if impairments are configured. The relays stop when
+/// dropped.
+pub(crate) fn insert_relays(plan: &mut Plan, of: &LinkOptions) -> anyhow::Result<Vec<Relay>> {
     let Some(settings) = of.settings(plan.seed) else {
         return Ok(Vec::new());
     };

@@ -5,11 +5,11 @@ mod describe;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use loadgen_engine::{Execution, Glance};
+use loadgen_engine::{Execution, IntervalUpdate};
 use loadgen_plan::RunId;
 use loadgen_report::{HdrLogs, Live, Report, Run, Tally, Verdict};
 
-use crate::command_line::{Asked, GeneratorOptions, OutputOptions, Scenario};
+use crate::command_line::{GeneratorOptions, OutputOptions, Scenario, SharedOptions};
 use crate::live_metrics::LiveMetrics;
 use crate::log_folder::LogFolder;
 use crate::output;
@@ -18,50 +18,54 @@ use crate::relay;
 use crate::scenario;
 use crate::signals;
 
-/// The broker broke a promise.
+/// Exit code for a violation by the broker.
 const VIOLATED: u8 = 2;
 
-/// The generator was the limit, and the user is strict.
+/// Exit code with `--strict` if the generator was the bottleneck.
 const LIMITED: u8 = 3;
 
-/// Runs a scenario and hands out what was found.
+/// Runs a scenario and writes its results.
 pub(crate) fn run(chosen: &Scenario) -> anyhow::Result<ExitCode> {
-    let asked = chosen.asked();
+    let run_options = chosen.run_options();
     let mut plan = scenario::plan(chosen)?;
-    if let Some(name) = &asked.output.name {
+    if let Some(name) = &run_options.output.name {
         plan.name.clone_from(name);
     }
-    output::prepare(asked.output)?;
-    let _relays = relay::below(&mut plan, &asked.broker.link)?;
+    output::prepare(run_options.output)?;
+    let _relays = relay::insert_relays(&mut plan, &run_options.broker.link)?;
     let started = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
     let started_ns = u64::try_from(started.as_nanos()).unwrap_or(u64::MAX);
     let id = run_id(started_ns);
-    let run = describe::run(&plan, id, started_ns / 1_000_000, asked.generator);
+    let run = describe::run(&plan, id, started_ns / 1_000_000, run_options.generator);
     let comment = format!("loadgen {}, run {}", run.scenario, run.id);
     let logs = HdrLogs::new(run.started_unix_ms, &comment);
-    let mut logs = asked.output.hdr.as_ref().map(|of| LogFolder::new(of, logs));
-    let progress = Progress::new(asked.output.quiet);
-    let mut metrics = Metrics::serve(asked.output, &run)?;
+    let mut logs = run_options
+        .output
+        .hdr
+        .as_ref()
+        .map(|of| LogFolder::new(of, logs));
+    let progress = Progress::new(run_options.output.quiet);
+    let mut metrics = Metrics::serve(run_options.output, &run)?;
     let stop = signals::stop_flag()?;
-    let mut observe = |glance: &Glance<'_>| {
-        progress.show(glance);
+    let mut observe = |update: &IntervalUpdate<'_>| {
+        progress.show(update);
         if let Some(logs) = &mut logs {
-            logs.add(glance);
+            logs.add(update);
         }
         if let Some(metrics) = &mut metrics {
-            metrics.update(glance);
+            metrics.update(update);
         }
     };
-    let execution = execution(asked);
-    let report = loadgen_engine::carry_out(plan, id, run, &execution, &stop, &mut observe);
+    let execution = execution(run_options);
+    let report = loadgen_engine::execute(plan, id, run, &execution, &stop, &mut observe);
     progress.clear();
     let mut report = report?;
     report.judge();
-    output::write(asked.output, &report)?;
+    output::write(run_options.output, &report)?;
     logs.map_or(Ok(()), LogFolder::finish)?;
-    Ok(exit_code(&report, asked.check.strict))
+    Ok(exit_code(&report, run_options.check.strict))
 }
 
 fn exit_code(report: &Report, strict: bool) -> ExitCode {
@@ -72,31 +76,31 @@ fn exit_code(report: &Report, strict: bool) -> ExitCode {
     }
 }
 
-fn execution(asked: Asked<'_>) -> Execution {
+fn execution(run_options: SharedOptions<'_>) -> Execution {
     let GeneratorOptions {
         threads,
         processes,
         ref cpus,
         io,
-    } = *asked.generator;
+    } = *run_options.generator;
     Execution {
         threads,
         processes,
         cpus: cpus.clone(),
         io,
-        interval: asked.output.interval,
-        broker_pids: asked.broker.broker_pid.clone(),
+        interval: run_options.output.interval,
+        broker_pids: run_options.broker.broker_pid.clone(),
     }
 }
 
-/// A number that runs against the same broker hardly share.
+/// Derives a run id from the time and process id, so that collisions are unlikely.
 fn run_id(started_ns: u64) -> RunId {
     let mixed =
         (started_ns ^ u64::from(std::process::id()) << 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     RunId(u32::try_from(mixed >> 32).expect("the upper half has 32 bits"))
 }
 
-/// What scrapes see.
+/// Cumulative state for the Prometheus endpoint.
 struct Metrics {
     page: LiveMetrics,
     run: Run,
@@ -115,19 +119,19 @@ impl Metrics {
         }))
     }
 
-    fn update(&mut self, glance: &Glance<'_>) {
-        self.total.add(glance.tally);
-        for (_, late) in glance.late {
+    fn update(&mut self, update: &IntervalUpdate<'_>) {
+        self.total.add(update.tally);
+        for (_, late) in update.late {
             self.total.add(late);
         }
         let text = loadgen_report::prometheus(&Live {
             run: &self.run,
-            stage: glance.stage,
-            connected: glance.interval.connected,
+            stage: update.stage,
+            connected: update.interval.connected,
             total: &self.total,
-            generator_cpu_s: glance.generator_cpu_s,
-            broker_cpu_s: glance.broker_cpu_s,
-            broker_resident_bytes: glance.broker_resident_bytes,
+            generator_cpu_s: update.generator_cpu_s,
+            broker_cpu_s: update.broker_cpu_s,
+            broker_resident_bytes: update.broker_resident_bytes,
         });
         self.page.update(text);
     }

@@ -1,4 +1,4 @@
-//! From what users type to a plan.
+//! Builds a plan from command-line options.
 
 mod from_file;
 mod target;
@@ -14,8 +14,8 @@ use crate::command_line::{Allowed, CheckOptions, Mode, RunOptions, Scenario, Sch
 use from_file::from_file;
 use target::target;
 
-/// Messages per second if users say nothing.
-const USUAL_RATE: f64 = 1000.0;
+/// Default rate in messages per second.
+const DEFAULT_RATE: f64 = 1000.0;
 
 /// The plan of a scenario.
 pub(crate) fn plan(chosen: &Scenario) -> anyhow::Result<Plan> {
@@ -27,47 +27,58 @@ pub(crate) fn plan(chosen: &Scenario) -> anyhow::Result<Plan> {
                 Mode::ReconnectStorm => ConnectMode::ReconnectStorm,
                 Mode::Cycle => ConnectMode::Cycle,
             };
-            scenario::connect(&options(&of.asked)?, of.clients, of.hold, mode)?
+            scenario::connect(&options(&of.run_options)?, of.clients, of.hold, mode)?
         }
         Scenario::FanIn(of) => {
-            scenario::fan_in(&options(&of.asked)?, of.publishers, of.subscribers)?
+            scenario::fan_in(&options(&of.run_options)?, of.publishers, of.subscribers)?
         }
         Scenario::FanOut(of) => {
-            scenario::fan_out(&options(&of.asked)?, of.publishers, of.subscribers)?
+            scenario::fan_out(&options(&of.run_options)?, of.publishers, of.subscribers)?
         }
-        Scenario::HeadOfLine(of) => scenario::head_of_line(&options(&of.asked)?, of.topics)?,
-        Scenario::Idle(of) => {
-            scenario::idle(&options(&of.asked)?, of.clients, of.hold, of.subscribe)?
-        }
+        Scenario::HeadOfLine(of) => scenario::head_of_line(&options(&of.run_options)?, of.topics)?,
+        Scenario::Idle(of) => scenario::idle(
+            &options(&of.run_options)?,
+            of.clients,
+            of.hold,
+            of.subscribe,
+        )?,
         Scenario::Mixed(of) | Scenario::Run(of) => from_file(of)?,
-        Scenario::P2p(of) => scenario::p2p(&options(&of.asked)?, of.pairs)?,
+        Scenario::P2p(of) => scenario::p2p(&options(&of.run_options)?, of.pairs)?,
         Scenario::QuicRebind(of) => {
-            scenario::quic_rebind(&options(&of.asked)?, of.pairs, of.moves)?
+            scenario::quic_rebind(&options(&of.run_options)?, of.pairs, of.moves)?
         }
         Scenario::RequestResponse(of) => {
-            scenario::request_response(&options(&of.asked)?, of.requesters, of.responders)?
+            scenario::request_response(&options(&of.run_options)?, of.requesters, of.responders)?
         }
         Scenario::Retained(of) => {
-            scenario::retained(&options(&of.asked)?, of.messages, of.subscribers)?
+            scenario::retained(&options(&of.run_options)?, of.messages, of.subscribers)?
         }
-        Scenario::Session(of) => scenario::session(&options(&of.asked)?, of.clients, of.messages)?,
+        Scenario::Session(of) => {
+            scenario::session(&options(&of.run_options)?, of.clients, of.messages)?
+        }
         Scenario::Shared(of) => scenario::shared(
-            &options(&of.asked)?,
+            &options(&of.run_options)?,
             of.publishers,
             of.subscribers,
             of.groups,
         )?,
-        Scenario::Slow(of) => {
-            scenario::slow(&options(&of.asked)?, of.subscribers, of.slow, of.read_rate)?
-        }
-        Scenario::TlsStorm(of) => {
-            scenario::tls_storm(&options(&of.asked)?, of.pairs, of.clients, of.handshakes)?
-        }
+        Scenario::Slow(of) => scenario::slow(
+            &options(&of.run_options)?,
+            of.subscribers,
+            of.slow,
+            of.read_rate,
+        )?,
+        Scenario::TlsStorm(of) => scenario::tls_storm(
+            &options(&of.run_options)?,
+            of.pairs,
+            of.clients,
+            of.handshakes,
+        )?,
     };
     Ok(plan)
 }
 
-/// What users chose for all scenarios.
+/// Converts the shared command-line options.
 fn options(of: &RunOptions) -> anyhow::Result<Options> {
     let total = of.time.warm_up + of.time.duration;
     let schedule = match of.load.schedule {
@@ -81,7 +92,7 @@ fn options(of: &RunOptions) -> anyhow::Result<Options> {
     let load = match of.load.window {
         Some(window) => Load::Window(window),
         None => Load::Rate {
-            per_s: of.load.rate.unwrap_or(USUAL_RATE),
+            per_s: of.load.rate.unwrap_or(DEFAULT_RATE),
             schedule,
         },
     };
@@ -95,7 +106,7 @@ fn options(of: &RunOptions) -> anyhow::Result<Options> {
         warm_up: of.time.warm_up,
         duration: of.time.duration,
         drain: of.time.drain,
-        // Anything but a rate is refused by the plan's check.
+        // Plan validation rejects invalid rates.
         connect_rate: Some(of.client.connect_rate).filter(|rate| *rate != 0.0),
         username: of.client.username.as_deref().map(template).transpose()?,
         password: of.client.password.clone(),

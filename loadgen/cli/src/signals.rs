@@ -1,4 +1,4 @@
-//! Ctrl-C and the like.
+//! SIGINT and SIGTERM handling.
 
 use std::process;
 use std::sync::Arc;
@@ -10,13 +10,13 @@ use anyhow::Context as _;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-/// The exit code of a program that somebody interrupted, as shells have it.
+/// The conventional exit code after SIGINT.
 const INTERRUPTED: i32 = 130;
 
-/// Signals that come so close together are one: `timeout` signals a program, then the program's group.
-const TOGETHER: Duration = Duration::from_millis(200);
+/// Signals within this time count as one, because `timeout` signals a process and then its group.
+const DEBOUNCE: Duration = Duration::from_millis(200);
 
-/// Becomes true when the user wants the run to end; another signal ends the program at once.
+/// Returns a flag that the first signal sets. A later signal exits immediately.
 pub(crate) fn stop_flag() -> anyhow::Result<Arc<AtomicBool>> {
     let mut signals = Signals::new([SIGINT, SIGTERM]).context("watch for signals")?;
     let stop = Arc::new(AtomicBool::new(false));
@@ -25,7 +25,7 @@ pub(crate) fn stop_flag() -> anyhow::Result<Arc<AtomicBool>> {
         let mut first = None;
         for _ in &mut signals {
             flag.store(true, Ordering::Relaxed);
-            if first.get_or_insert_with(Instant::now).elapsed() > TOGETHER {
+            if first.get_or_insert_with(Instant::now).elapsed() > DEBOUNCE {
                 process::exit(INTERRUPTED);
             }
         }

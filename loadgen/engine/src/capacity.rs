@@ -1,4 +1,4 @@
-//! Whether the machine has files and ports for all connections of a plan.
+//! Checks that there are enough file descriptors and ports for a plan.
 
 use std::fs;
 
@@ -6,8 +6,8 @@ use loadgen_plan::Plan;
 
 use crate::run_error::RunError;
 
-/// Ports that Linux gives to outgoing connections if it says nothing else.
-const USUAL_PORTS: u64 = 28_232;
+/// Size of the default ephemeral port range on Linux.
+const DEFAULT_PORTS: u64 = 28_232;
 
 /// Checks that `processes` can hold all connections of `plan`, and raises the limit on open files.
 ///
@@ -41,7 +41,7 @@ fn check_files(clients: u64, processes: u16, room: u64, limit: u64) -> Result<()
 }
 
 fn check_ports(clients: u64, brokers: u64, sources: u64, ports: u64) -> Result<(), RunError> {
-    // A port serves once for each pair of addresses; clients take both in turn.
+    // A port can be used once per source and broker address; clients use both round-robin.
     let addresses = clients.div_ceil(brokers * ports);
     if addresses <= sources {
         return Ok(());
@@ -56,7 +56,7 @@ fn check_ports(clients: u64, brokers: u64, sources: u64, ports: u64) -> Result<(
     })
 }
 
-/// Ports that the kernel gives to outgoing connections of one address.
+/// Size of the configured ephemeral port range.
 fn ports() -> u64 {
     let text = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
     let parse = |text: String| {
@@ -64,7 +64,7 @@ fn ports() -> u64 {
         let (first, last) = (ends.next()?.ok()?, ends.next()?.ok()?);
         (last + 1).checked_sub(first)
     };
-    text.ok().and_then(parse).unwrap_or(USUAL_PORTS)
+    text.ok().and_then(parse).unwrap_or(DEFAULT_PORTS)
 }
 
 #[cfg(test)]

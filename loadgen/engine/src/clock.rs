@@ -1,4 +1,4 @@
-//! The clocks: the machine's monotonic one, and those that count the time of threads and processes.
+//! Monotonic and CPU-time clocks.
 
 use std::fs;
 
@@ -7,18 +7,16 @@ use nix::time::{ClockId, clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
 use wire_message::Instant;
 
-/// Now, on `CLOCK_MONOTONIC`: the same for all processes of the machine, so stamps of one compare with
-/// arrivals at another.
+/// Reads `CLOCK_MONOTONIC`, whose timestamps are comparable between processes on one machine.
 pub(crate) fn now() -> Instant {
     Instant::from_nanos(read(ClockId::CLOCK_MONOTONIC))
 }
 
-/// What [`Instant::ZERO`] is for others who count monotonic time.
+/// The standard library instant that corresponds to [`Instant::ZERO`].
 pub(crate) fn start() -> std::time::Instant {
     let since = now().since(Instant::ZERO);
     let now = std::time::Instant::now();
-    now.checked_sub(since)
-        .expect("both began when the machine did")
+    now.checked_sub(since).expect("both clocks start at boot")
 }
 
 /// Nanoseconds of CPU that the calling thread has used.
@@ -26,16 +24,14 @@ pub(crate) fn thread_cpu_ns() -> u64 {
     read(ClockId::CLOCK_THREAD_CPUTIME_ID)
 }
 
-/// Nanoseconds for which the calling thread could have run and had no processor; zero if the kernel does
-/// not count them.
+/// Run queue wait of the calling thread in nanoseconds; zero if the kernel does not report it.
 pub(crate) fn thread_waited_ns() -> u64 {
     let text = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let waited = text.split(' ').nth(1).and_then(|field| field.parse().ok());
     waited.unwrap_or(0)
 }
 
-/// Nanoseconds of CPU that a process has used, with all threads that it has and had; `None` if there is no
-/// such process.
+/// CPU time of a process in nanoseconds, including exited threads; `None` if it does not exist.
 pub(crate) fn process_cpu_ns(pid: u32) -> Option<u64> {
     let clock = clock_getcpuclockid(Pid::from_raw(i32::try_from(pid).ok()?));
     clock_gettime(clock.ok()?).ok().map(nanoseconds)

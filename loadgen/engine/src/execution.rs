@@ -1,4 +1,4 @@
-//! How a run is carried out, and what can be seen of it meanwhile.
+//! Execution settings and live results of a run.
 
 use std::time::Duration;
 
@@ -6,25 +6,25 @@ use loadgen_report::{Interval, Tally};
 
 use crate::Io;
 
-/// How a run is carried out.
+/// Execution settings of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Execution {
     /// Threads of each process.
     pub threads: u16,
     /// Processes; with more than one they are children of this one.
     pub processes: u16,
-    /// Processors that threads are bound to, in turn; empty if they may run anywhere.
+    /// CPUs to pin workers to, round-robin; empty disables pinning.
     pub cpus: Vec<usize>,
     /// The I/O backend.
     pub io: Io,
-    /// Length of the intervals that a stage is reported in.
+    /// The reporting interval.
     pub interval: Duration,
-    /// Processes of the broker, to be watched through `/proc`.
+    /// Broker processes to monitor through `/proc`.
     pub broker_pids: Vec<u32>,
 }
 
 impl Default for Execution {
-    /// One thread anywhere, intervals of a second, nothing watched.
+    /// One unpinned thread, one-second intervals and no broker monitoring.
     fn default() -> Self {
         Self {
             threads: 1,
@@ -37,23 +37,22 @@ impl Default for Execution {
     }
 }
 
-/// What happened in the interval that has just ended.
+/// Results of the interval that has just ended.
 #[derive(Clone, Copy, Debug)]
-pub struct Glance<'a> {
+pub struct IntervalUpdate<'a> {
     /// Name of the stage.
     pub stage: &'a str,
-    /// Whether the stage's figures are results.
+    /// Whether the stage counts towards the results.
     pub measured: bool,
     /// Seconds since the stage began.
     pub elapsed_s: f64,
     /// Seconds that the stage lasts at most.
     pub at_most_s: f64,
-    /// The interval in numbers.
+    /// Summary of the interval.
     pub interval: &'a Interval,
-    /// The same with histograms.
+    /// Counters and histograms of the interval.
     pub tally: &'a Tally,
-    /// What arrived in the interval though it was due in a former stage: the stage's name, and the
-    /// latencies, which count for it and are not in `tally`.
+    /// Latencies of messages due in earlier stages, by stage name; not included in `tally`.
     pub late: &'a [(&'a str, &'a Tally)],
     /// CPU seconds of all workers since the run began.
     pub generator_cpu_s: f64,

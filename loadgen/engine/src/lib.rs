@@ -1,46 +1,44 @@
-//! The load generator at work: threads with sockets around the crews of a plan, and the one who leads
-//! them.
+//! The load generator's I/O: worker threads, their sockets, and the coordinator.
 //!
-//! [`carry_out`] takes a plan through its stages and returns the report. Each worker is a thread with a
-//! glommio executor whose root task is a loop around an `io_uring` of its own (`shard/uring`) and a
-//! [`Crew`](loadgen_work::Crew); with more than one process, the workers live in children that run
-//! [`serve_parent`] and speak JSON over pipes. Which client does what is the crew's business, what
-//! counts as wrong too; here is no MQTT. With the epoll backend the same loop runs without glommio.
+//! [`execute`] runs a plan and returns the report. Each worker is a thread whose glommio root task
+//! drives its own `io_uring` (`shard/uring`) and a [`ClientPool`](loadgen_work::ClientPool). With
+//! epoll, the same loop runs without glommio. In a multi-process run, workers live in child
+//! processes that run [`serve_parent`] and exchange JSON over pipes. All MQTT logic and
+//! verification is in the pool.
 //!
-//! Invariants: a worker never blocks but in its ring; samples of all workers are taken at the same
-//! times, which are the borders of intervals and stages; a worker that fails ends the run; children
-//! end when their parent does.
+//! Invariants: a worker blocks only in its ring; all workers sample at the same interval and stage
+//! boundaries; a worker failure ends the run; children exit with their parent.
 //!
-//! Start with `leader.rs`, then `worker.rs`.
+//! Start with `coordinator.rs`, then `worker.rs`.
 #![allow(clippy::disallowed_methods, reason = "drives I/O")]
 
 mod capacity;
 mod clock;
+mod coordinator;
+mod error_counts;
 mod execution;
 mod io;
-mod leader;
 mod limits;
 mod machine;
 mod mailbox;
 mod message;
+mod monitor;
 mod packet_drops;
 mod quic;
 mod relay;
 mod run_error;
 mod sockets;
-mod team;
 mod transport;
-mod troubles;
-mod watch;
 mod worker;
 mod worker_process;
+mod worker_set;
 mod worker_thread;
 
-pub use execution::{Execution, Glance};
+pub use coordinator::execute;
+pub use execution::{Execution, IntervalUpdate};
 pub use io::Io;
-pub use leader::carry_out;
 pub use machine::describe_machine;
-pub use relay::{BadLink, LinkSettings, Relay};
+pub use relay::{LinkEmulator, LinkSettings, Relay};
 pub use run_error::RunError;
 pub use transport::TransportError;
 pub use worker_process::{WORKER_COMMAND, serve_parent};

@@ -1,30 +1,29 @@
-//! Bounds of a worker's turn and of how long others are waited for.
+//! Timeouts, and limits per turn (event loop iteration).
 
 use core::time::Duration;
 
 /// Bytes received from one connection in one turn. Full: the rest is received in the next turn.
 pub(crate) const READ_BYTES: usize = 64 * 1024;
 
-/// Clients whose TLS handshakes go on in one turn: each takes up to a millisecond, which the messages of others would
-/// seem to have taken. Full: the rest follows in the next turn.
+/// TLS handshake steps per turn. Each takes up to 1 ms, which inflates the latency measured for
+/// other clients. Full: the rest follows in the next turn.
 pub(crate) const HANDSHAKES_PER_TURN_MAX: usize = 1;
 
 /// Messages taken from a worker's mailbox in one turn. Full: the rest follows in the next turn.
 pub(crate) const MAIL_PER_TURN_MAX: usize = 64;
 
-/// Longest sleep of a worker. Nothing needs it; it bounds what a lost wake could cost.
+/// Longest sleep of a worker; a safety net against a lost wakeup.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 
-/// How long a connection that has said goodbye waits for the broker to close it: whoever closes first
-/// keeps the port occupied for a minute, and the generator needs its ports. Full: it is closed here.
+/// How long to wait for the broker to close after DISCONNECT. The side that closes first holds its
+/// port in `TIME_WAIT` for a minute. Full: the client closes.
 pub(crate) const LINGER: Duration = Duration::from_secs(1);
 
-/// Longest time that a sleep is asked to be shorter. Full: a worker that wakes up still later is late; an
-/// earlier one would wait awake for that long.
-pub(crate) const OVERSLEEP_MAX: Duration = Duration::from_micros(50);
+/// Maximum compensation for wakeup latency, which bounds busy waiting. Full: the worker wakes late.
+pub(crate) const WAKEUP_LATENCY_MAX: Duration = Duration::from_micros(50);
 
-/// Kinds of trouble that a worker tells apart. Full: the others count as the last kind.
-pub(crate) const TROUBLES_MAX: usize = 16;
+/// Distinct connection errors per worker. Full: others are added to the last entry.
+pub(crate) const ERROR_KINDS_MAX: usize = 16;
 
 /// Memory that glommio pins for its own input and output. Full: never, a worker makes none.
 pub(crate) const GLOMMIO_IO_BYTES: usize = 64 * 1024;
@@ -32,7 +31,7 @@ pub(crate) const GLOMMIO_IO_BYTES: usize = 64 * 1024;
 /// Depth of glommio's own rings. Full: glommio submits what is there and goes on.
 pub(crate) const GLOMMIO_RING_DEPTH: usize = 128;
 
-/// When glommio interrupts its tasks for the first time. Full: never, a run ends before.
+/// Glommio's preemption interval; longer than any run.
 pub(crate) const GLOMMIO_PREEMPT: Duration = Duration::from_hours(24 * 365);
 
 /// Locked memory that the rings of a worker take. Full: the start is refused.
@@ -41,45 +40,43 @@ pub(crate) const LOCKED_BYTES_PER_WORKER: u64 = 512 * 1024;
 /// How long workers may take to start. Full: the run fails.
 pub(crate) const START_MAX: Duration = Duration::from_mins(1);
 
-/// How long a worker may take to answer. Full: the run fails; its turns cannot be that long.
-pub(crate) const ANSWER_MAX: Duration = Duration::from_mins(1);
+/// Timeout for a worker's reply, far above any turn duration. Full: the run fails.
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long child processes may take to end. Full: they are killed.
 pub(crate) const CHILD_END_MAX: Duration = Duration::from_secs(5);
 
-/// How long before a border the workers are told of it. Full: never, it is a distance.
-pub(crate) const AHEAD: Duration = Duration::from_millis(3);
+/// How far in advance workers are notified of an interval boundary.
+pub(crate) const COMMAND_LEAD: Duration = Duration::from_millis(3);
 
-/// How long after the start of its workers a run begins. Full: never, it is a distance.
-pub(crate) const START_DISTANCE: Duration = Duration::from_millis(10);
+/// Delay between worker startup and the first stage.
+pub(crate) const START_DELAY: Duration = Duration::from_millis(10);
 
-/// How often it is looked whether the run is to stop. Full: never, it is a period.
+/// Polling interval for the stop flag.
 pub(crate) const STOP_POLL: Duration = Duration::from_millis(50);
 
-/// How often it is looked whether a stage has settled, once all workers have. Full: never, it is a
-/// period.
+/// Polling interval for stage completion, once no worker has pending operations.
 pub(crate) const SETTLE_POLL: Duration = Duration::from_millis(20);
 
-/// How long all workers may be settled, with deliveries missing and none coming, until the stage is
-/// taken for settled: longer than brokers pause. Full: what is missing counts as lost.
+/// How long to wait for missing deliveries while none arrive; longer than a typical broker pause.
+/// Full: they count as lost.
 pub(crate) const SETTLE_STALL: Duration = Duration::from_secs(10);
 
-/// How long ago the last delivery may have come for others to be on their way still, when the time of a stage is over.
-/// Full: what is missing does not come any more.
-pub(crate) const STILL_COMES: Duration = Duration::from_millis(200);
+/// At a stage timeout, deliveries count as still arriving if the last one is this recent.
+pub(crate) const RECENT_DELIVERY: Duration = Duration::from_millis(200);
 
-/// Bytes under way on a QUIC connection in each direction. Full: the sender waits.
+/// QUIC flow control window in each direction. Full: the sender waits.
 pub(crate) const QUIC_WINDOW_BYTES: u32 = 1 << 20;
 
 /// Streams that a broker may open for a client that asks for some. Full: messages come on the stream that subscribed.
 pub(crate) const QUIC_STREAMS_FROM_BROKER_MAX: u32 = 64;
 
-/// How long a broker may be silent towards a whole worker until it is taken for absent: nobody else says so. As long has
-/// it to allow the streams that a client wants. Full: the handshakes that wait for it have failed.
+/// How long the broker may send nothing to a worker before it counts as unreachable, which UDP does
+/// not report. Also the timeout for stream credit. Full: pending handshakes fail.
 pub(crate) const QUIC_SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// How long a QUIC handshake may take while the broker answers others: thousands that come at once wait for their turn.
-/// Full: the connection failed.
+/// QUIC handshake timeout while the broker is responsive; long because thousands may be queued.
+/// Full: the connect fails.
 pub(crate) const QUIC_HANDSHAKE_MAX: Duration = Duration::from_mins(1);
 
 /// Datagrams of one QUIC connection in one send. Full: the rest follows in its next turn.
@@ -89,21 +86,21 @@ pub(crate) const QUIC_SEGMENTS_PER_SEND_MAX: usize = 16;
 /// more.
 pub(crate) const QUIC_RECEIVED_BYTES_MAX: u16 = 65_527;
 
-/// UDP sockets of a worker for each address that it connects from. Full: never, all connections share
-/// them; there are several so that a broker's threads get something each.
+/// UDP sockets per worker and source address; several, to spread load over the broker's threads.
+/// Full: never, connections share them.
 pub(crate) const QUIC_SOCKETS: u16 = 8;
 
 /// Receive buffer of such a socket, if the system allows as much. Full: the kernel drops datagrams, and
 /// the broker sends again.
 pub(crate) const QUIC_RECEIVE_BYTES: u32 = 4 << 20;
 
-/// Arrivals taken from such a socket in one turn. Full: the rest follows in the next turn.
+/// Receives per UDP socket and turn. Full: the rest follows in the next turn.
 pub(crate) const QUIC_ARRIVALS_PER_TURN_MAX: usize = 64;
 
-/// Datagrams under way on a bad link. Full: more are lost, as in the queue of any link.
+/// Datagrams queued on an emulated link. Full: further ones are dropped.
 pub(crate) const LINK_DATAGRAMS_MAX: usize = 100_000;
 
-/// Addresses of clients that a relay tells apart. Full: those of others are lost.
+/// Client addresses per relay. Full: datagrams from further clients are dropped.
 pub(crate) const RELAY_CLIENTS_MAX: usize = 1024;
 
-const _: () = assert!(TROUBLES_MAX > 0, "there is a last kind");
+const _: () = assert!(ERROR_KINDS_MAX > 0, "there is a last kind");

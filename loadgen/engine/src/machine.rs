@@ -17,7 +17,7 @@ pub fn describe_machine() -> Machine {
     }
 }
 
-/// What stands behind the first `name` and a colon.
+/// The value of the first `name: value` line.
 fn value<'a>(text: &'a str, name: &str) -> &'a str {
     let lines = text.lines().filter_map(|line| line.split_once(':'));
     lines

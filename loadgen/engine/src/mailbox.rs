@@ -1,4 +1,4 @@
-//! How a worker is reached: a channel, and a wake if it sleeps.
+//! A worker's inbound channel, with wakeups.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
@@ -9,7 +9,7 @@ use shard_uring::Waker;
 
 use crate::message::Command;
 
-/// What reaches a worker from other threads.
+/// A message to a worker.
 #[derive(Debug)]
 pub(crate) enum Mail {
     Command(Command),
@@ -17,21 +17,22 @@ pub(crate) enum Mail {
     Credits(Vec<Credit>),
 }
 
-/// Where to put mail for a worker.
+/// The sending half of a mailbox.
 #[derive(Clone, Debug)]
-pub(crate) struct Address {
+pub(crate) struct MailboxSender {
     sender: Sender<Mail>,
     sleeping: Arc<AtomicBool>,
     waker: Waker,
 }
 
-impl Address {
-    /// Hands over `mail`; nothing happens if the worker has gone.
+impl MailboxSender {
+    /// Sends `mail`, or drops it if the worker has exited.
     pub(crate) fn send(&self, mail: Mail) {
         if self.sender.send(mail).is_err() {
             return;
         }
-        // Either this sees the flag, or the worker sees the mail: the other fence is in `Mailbox::rest`.
+        // Pairs with the fence in `Mailbox::prepare_sleep`: either this thread sees the flag, or
+        // the worker sees the message.
         fence(Ordering::SeqCst);
         if self.sleeping.swap(false, Ordering::Relaxed) {
             self.waker.wake();
@@ -39,20 +40,20 @@ impl Address {
     }
 }
 
-/// The worker's end.
+/// The receiving half.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
     receiver: Receiver<Mail>,
     sleeping: Arc<AtomicBool>,
-    /// What came while the worker was about to sleep.
+    /// A message received while preparing to sleep.
     early: Option<Mail>,
 }
 
 /// A mailbox of the worker that `waker` wakes.
-pub(crate) fn mailbox(waker: Waker) -> (Address, Mailbox) {
+pub(crate) fn mailbox(waker: Waker) -> (MailboxSender, Mailbox) {
     let (sender, receiver) = channel();
     let sleeping = Arc::new(AtomicBool::new(false));
-    let address = Address {
+    let address = MailboxSender {
         sender,
         sleeping: Arc::clone(&sleeping),
         waker,
@@ -70,16 +71,17 @@ impl Mailbox {
         self.early.take().or_else(|| self.receiver.try_recv().ok())
     }
 
-    /// Announces that the worker sleeps from now on; `false` if it must not, because there is mail.
-    pub(crate) fn rest(&mut self) -> bool {
+    /// Sets the sleeping flag. Returns `false` if a message is pending and the worker must stay
+    /// awake.
+    pub(crate) fn prepare_sleep(&mut self) -> bool {
         self.sleeping.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
         self.early = self.take();
         self.early.is_none()
     }
 
-    /// Ends what [`Self::rest`] announced.
-    pub(crate) fn rise(&self) {
+    /// Clears the sleeping flag.
+    pub(crate) fn end_sleep(&self) {
         self.sleeping.store(false, Ordering::Relaxed);
     }
 }
@@ -95,13 +97,13 @@ mod tests {
         let mut driver = Driver::new(DriverSettings::default()).unwrap();
         let (address, mut mailbox) = mailbox(driver.waker());
         address.send(Mail::Command(Command::Progress));
-        assert!(!mailbox.rest());
-        mailbox.rise();
+        assert!(!mailbox.prepare_sleep());
+        mailbox.end_sleep();
         assert!(matches!(
             mailbox.take(),
             Some(Mail::Command(Command::Progress))
         ));
-        assert!(mailbox.rest());
+        assert!(mailbox.prepare_sleep());
         address.send(Mail::Credits(Vec::new()));
         driver
             .submit_and_wait(Some(Duration::from_secs(20)))
@@ -109,7 +111,7 @@ mod tests {
         let mut events = Vec::new();
         driver.reap(&mut events);
         assert!(matches!(events[..], [shard_uring::Event::Woken]));
-        mailbox.rise();
+        mailbox.end_sleep();
         assert!(mailbox.take().is_some() && mailbox.take().is_none());
     }
 }

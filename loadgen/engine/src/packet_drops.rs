@@ -1,16 +1,15 @@
-//! Packets that this machine's own queue dropped.
+//! Reads the kernel's count of packets dropped from the input backlog.
 
 use std::fs;
 
-/// Packets dropped since the machine started, because more waited for a processor than
-/// `net.core.netdev_max_backlog` allows. Loopback has this queue, too: TCP sends a dropped packet again
-/// after 200 ms at the earliest, and its connection stands still until then. Zero if unknown.
+/// Packets dropped since boot because the backlog exceeded `net.core.netdev_max_backlog`; zero if
+/// unknown. This also affects loopback, where a drop stalls a TCP connection for at least 200 ms.
 pub(crate) fn packet_drops() -> u64 {
     let text = fs::read_to_string("/proc/net/softnet_stat");
     text.map_or(0, |text| drops(&text))
 }
 
-/// The sum of the second column, in hexadecimal digits; a line for each processor.
+/// Sums the second hexadecimal column; there is one line per CPU.
 fn drops(text: &str) -> u64 {
     let column = text
         .lines()

@@ -1,7 +1,7 @@
-//! The QUIC connections of all clients of a worker: datagrams in and out, MQTT in between, in one stream or several.
+//! MQTT over QUIC for the clients of one worker, built on `quinn-proto`.
 //!
-//! No socket and no clock: `worker/datagrams.rs` has them. The protocol is `quinn-proto`'s. All
-//! connections share a few sockets, so what limits them is memory, not files or ports.
+//! Sockets and clock are in `worker/datagrams.rs`. Connections share a few sockets, so their number
+//! is limited by memory, not by file descriptors or ports.
 
 mod congestion;
 mod connection;
@@ -24,69 +24,68 @@ use wire_message::Instant;
 
 use crate::limits::{LINGER, QUIC_SILENCE_MAX};
 use crate::transport::{Handshakes, Session, TransportError};
-use connection::{Connection, Phase, Way};
+use connection::{Connection, Phase, StreamMode};
 use settings::Settings;
 use timers::{NEVER, Timers};
 
-/// All of them.
+/// The QUIC connections of a worker.
 pub(crate) struct Quic {
     settings: Settings,
     transport: Transport,
-    /// Tells whose a datagram is.
+    /// Routes datagrams to connections.
     endpoint: Endpoint,
-    /// By the endpoint's number.
+    /// Indexed by connection handle.
     connections: Vec<Option<Connection>>,
     /// By client.
-    lines: Box<[Line]>,
+    slots: Box<[ClientSlot]>,
     timers: Timers,
     /// Connections that may have something to send, each once.
     sending: VecDeque<u32>,
-    /// Connections whose clients must be told something, each once.
-    news: VecDeque<u32>,
+    /// Connections with pending events, without duplicates.
+    pending_events: VecDeque<u32>,
     handshakes: Handshakes,
     recoveries: Histogram,
-    /// When anything came last.
-    heard: Instant,
-    /// What [`Instant::ZERO`] is for `quinn-proto`.
+    /// When the last datagram arrived.
+    last_received: Instant,
+    /// The standard library instant that corresponds to [`Instant::ZERO`].
     start: SystemInstant,
 }
 
-/// What is kept of one client.
+/// Per-client state.
 #[derive(Default)]
-struct Line {
+struct ClientSlot {
     /// The number of its connection, plus one.
     connection: Option<core::num::NonZeroU32>,
-    /// Outlives the connection.
+    /// TLS resumption state, kept across connections.
     session: Option<Box<Session>>,
 }
 
-/// What has happened to a client's connection, to be told in this order.
+/// Pending events of a connection, to be handled in field order.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct News {
-    /// MQTT can begin.
+pub(crate) struct PendingEvents {
+    /// The handshake is complete.
     pub(crate) opened: bool,
-    /// Bytes were taken to be sent, or there is room for more.
+    /// Bytes were written, or the stream became writable.
     pub(crate) wrote: bool,
-    /// There is something to read, or an end.
+    /// Data or the end of the stream can be read.
     pub(crate) readable: bool,
     /// Why it failed or ended. What arrived before can still be read.
     pub(crate) lost: Option<Box<str>>,
 }
 
-/// What came of reading.
+/// The result of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reading {
-    /// So many bytes; if they fill the buffer, there may be more.
+    /// Number of bytes read. More may be available if the buffer is full.
     Bytes(usize),
-    /// The broker has said its last word, or the connection is gone.
+    /// The stream or the connection has ended.
     Finished,
-    /// The connection is of no more use, for this reason.
+    /// A fatal error.
     Broken(&'static str),
 }
 
 impl Quic {
-    /// No connection, for `clients` clients that go to `target`; `start` is what [`Instant::ZERO`] stands
-    /// for.
+    /// Creates an endpoint for `clients` clients. `start` corresponds to [`Instant::ZERO`].
     pub(crate) fn new(
         target: &Target,
         clients: u32,
@@ -102,22 +101,22 @@ impl Quic {
                 None,
             ),
             connections: Vec::new(),
-            lines: (0..clients).map(|_| Line::default()).collect(),
+            slots: (0..clients).map(|_| ClientSlot::default()).collect(),
             timers: Timers::default(),
             sending: VecDeque::new(),
-            news: VecDeque::new(),
+            pending_events: VecDeque::new(),
             handshakes: Handshakes::default(),
             recoveries: histogram::empty(),
-            heard: Instant::ZERO,
+            last_received: Instant::ZERO,
             start,
         })
     }
 
-    /// Begins to connect `client` to `broker`, from the worker's socket number `socket`.
+    /// Starts connecting `client` to `broker` from the socket with index `socket`.
     ///
     /// # Errors
     ///
-    /// Why that makes no sense, in words for users.
+    /// A user-facing message if the parameters are invalid.
     pub(crate) fn open(
         &mut self,
         client: ClientNumber,
@@ -125,17 +124,17 @@ impl Quic {
         socket: u16,
         now: Instant,
     ) -> Result<(), String> {
-        let line = &mut self.lines[client.0 as usize];
-        assert!(line.connection.is_none(), "a client has one connection");
-        let session = line.session.take();
+        let slot = &mut self.slots[client.0 as usize];
+        assert!(slot.connection.is_none(), "a client has one connection");
+        let session = slot.session.take();
         let system_now = self.start + now.since(Instant::ZERO);
         let begun = self
             .settings
             .connect(&mut self.endpoint, client, session, broker, system_now);
-        (line.session, _) = self.settings.pick_up();
+        (slot.session, _) = self.settings.retrieve();
         let (handle, quic) = begun.map_err(|error| format!("QUIC: {error}"))?;
         let number = u32::try_from(handle.0).expect("clients are counted with 32 bits");
-        line.connection = core::num::NonZeroU32::new(number + 1);
+        slot.connection = core::num::NonZeroU32::new(number + 1);
         if self.connections.len() <= handle.0 {
             self.connections.resize_with(handle.0 + 1, || None);
         }
@@ -147,7 +146,7 @@ impl Quic {
         Ok(())
     }
 
-    /// Says goodbye: the client has nothing more to send. The broker closes, or after a while this side.
+    /// Closes gracefully: finishes sending, then waits up to [`LINGER`] for the broker to close.
     pub(crate) fn close(&mut self, client: ClientNumber, now: Instant) {
         let Some((number, connection)) = self.find(client) else {
             return;
@@ -158,7 +157,7 @@ impl Quic {
         self.queue(number);
     }
 
-    /// Ends a connection at once, with code 0 if it was over anyway and 1 if it breaks off.
+    /// Closes immediately. `code` is 0 for a normal close and 1 for an abort.
     pub(crate) fn end(&mut self, client: ClientNumber, code: u32, now: Instant) {
         let system_now = self.start + now.since(Instant::ZERO);
         let Some((number, connection)) = self.find(client) else {
@@ -166,7 +165,7 @@ impl Quic {
         };
         connection.phase = Phase::Over;
         connection.deadline = NEVER;
-        connection.way = Way::One(Vec::new());
+        connection.mode = StreamMode::One(Vec::new());
         if !connection.quic.is_closed() {
             let reason = bytes::Bytes::new();
             connection
@@ -174,7 +173,7 @@ impl Quic {
                 .close(system_now, VarInt::from_u32(code), reason);
         }
         let is_drained = connection.is_drained;
-        self.lines[client.0 as usize].connection = None;
+        self.slots[client.0 as usize].connection = None;
         if is_drained {
             self.forget(number);
         } else {
@@ -182,9 +181,9 @@ impl Quic {
         }
     }
 
-    /// Has the client go on from the socket that `next` names, given the one it had. It says something at
-    /// once, as a keep alive would: the broker can't know before.
-    pub(crate) fn move_on(
+    /// Moves the client to the socket that `next` selects, and sends a PING so that the broker
+    /// learns the new address.
+    pub(crate) fn rebind(
         &mut self,
         client: ClientNumber,
         now: Instant,
@@ -200,13 +199,13 @@ impl Quic {
         self.queue(number);
     }
 
-    /// Whether the client has a connection on which MQTT has begun.
-    pub(crate) fn has_begun(&mut self, client: ClientNumber) -> bool {
+    /// Whether the client has a connection that completed its handshake.
+    pub(crate) fn is_established(&mut self, client: ClientNumber) -> bool {
         self.find(client)
             .is_some_and(|(_, connection)| connection.phase != Phase::Opening)
     }
 
-    /// Reads what has arrived into `buffer`. Whoever does not read holds the broker back.
+    /// Reads into `buffer`. Not reading applies backpressure to the broker.
     pub(crate) fn read(&mut self, client: ClientNumber, buffer: &mut [u8]) -> Reading {
         let Some((number, connection)) = self.find(client) else {
             return Reading::Finished;
@@ -218,48 +217,48 @@ impl Quic {
         reading
     }
 
-    /// Sends `packets`, or keeps them until there is room for them.
+    /// Writes `packets`, buffering what flow control blocks.
     pub(crate) fn write(&mut self, client: ClientNumber, packets: &[u8]) {
         let Some((number, connection)) = self.find(client) else {
             return;
         };
         connection.write(packets);
-        connection.news.wrote = true;
+        connection.pending_events.wrote = true;
         self.announce(number);
         self.queue(number);
     }
 
-    /// Bytes that wait for room.
+    /// Number of bytes blocked by flow control.
     pub(crate) fn unsent(&mut self, client: ClientNumber) -> usize {
         self.find(client)
             .map_or(0, |(_, connection)| connection.left())
     }
 
-    /// How many connections have news.
-    pub(crate) fn news(&self) -> usize {
-        self.news.len()
+    /// Number of connections with pending events.
+    pub(crate) fn pending_events(&self) -> usize {
+        self.pending_events.len()
     }
 
-    /// The news of one connection; none if its client has let it go meanwhile.
-    pub(crate) fn next_news(&mut self) -> Option<(ClientNumber, News)> {
-        let number = self.news.pop_front()?;
+    /// Takes the events of the next connection; `None` if its client has already closed it.
+    pub(crate) fn next_events(&mut self) -> Option<(ClientNumber, PendingEvents)> {
+        let number = self.pending_events.pop_front()?;
         let connection = self.connections[number as usize].as_mut()?;
         connection.announced = false;
-        let news = core::mem::take(&mut connection.news);
-        (connection.phase != Phase::Over).then_some((connection.client, news))
+        let pending_events = core::mem::take(&mut connection.pending_events);
+        (connection.phase != Phase::Over).then_some((connection.client, pending_events))
     }
 
-    /// Has the client told what has happened to a connection.
+    /// Queues a connection for event delivery.
     fn announce(&mut self, number: u32) {
         if let Some(connection) = &mut self.connections[number as usize]
             && !connection.announced
         {
             connection.announced = true;
-            self.news.push_back(number);
+            self.pending_events.push_back(number);
         }
     }
 
-    /// Moves what was counted since the last time into `tally`.
+    /// Moves the statistics since the last sample into `tally`.
     pub(crate) fn fill(&mut self, tally: &mut Tally) {
         self.handshakes.fill(tally);
         core::mem::swap(&mut tally.recovery, &mut self.recoveries);
@@ -267,9 +266,9 @@ impl Quic {
 
     /// The client's connection, and its number.
     fn find(&mut self, client: ClientNumber) -> Option<(u32, &mut Connection)> {
-        let number = self.lines[client.0 as usize].connection?.get() - 1;
+        let number = self.slots[client.0 as usize].connection?.get() - 1;
         let connection = self.connections[number as usize].as_mut();
-        Some((number, connection.expect("clients forget what is gone")))
+        Some((number, connection.expect("the handle is live")))
     }
 }
 

@@ -1,9 +1,9 @@
-//! A relay for datagrams that behaves like a bad link, between clients and a broker.
+//! A UDP relay that emulates a lossy link between clients and a broker.
 //!
-//! Each client's address has a socket of its own on the broker's side, as behind a gateway, so both sides
-//! see what they would see without the relay: connections, changes of address, answers.
+//! Like a NAT, it uses one upstream socket per client address, so connections and address changes
+//! remain visible to the broker.
 
-mod bad_link;
+mod emulator;
 mod link;
 
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use wire_message::Instant;
 use crate::clock;
 use crate::limits::{HEARTBEAT, QUIC_ARRIVALS_PER_TURN_MAX, QUIC_RECEIVE_BYTES, RELAY_CLIENTS_MAX};
 use crate::run_error::RunError;
-pub use bad_link::BadLink;
+pub use emulator::LinkEmulator;
 use link::Link;
 pub use link::LinkSettings;
 
@@ -41,11 +41,11 @@ struct Shared {
 }
 
 impl Relay {
-    /// Relays datagrams between those who send to `listen` and `broker`; port 0 is any.
+    /// Starts relaying between `listen` and `broker`. Port 0 selects a free port.
     ///
     /// # Errors
     ///
-    /// [`RunError::Machine`] if there is no such socket to be had.
+    /// [`RunError::Machine`] if the socket cannot be opened.
     pub fn start(
         listen: SocketAddr,
         broker: SocketAddr,
@@ -80,7 +80,7 @@ impl Relay {
         self.address
     }
 
-    /// Datagrams that it has passed on, and those that it has lost.
+    /// Numbers of forwarded and dropped datagrams.
     #[must_use]
     pub fn datagrams(&self) -> (u64, u64) {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
@@ -93,14 +93,14 @@ impl Drop for Relay {
         self.shared.stop.store(true, Ordering::Relaxed);
         self.waker.wake();
         if let Some(thread) = self.thread.take() {
-            // Its panic was told where it happened.
+            // A panic has already been printed.
             _ = thread.join();
         }
     }
 }
 
 /// A datagram on the link.
-struct Passing {
+struct QueuedDatagram {
     /// The socket that it leaves from.
     socket: DatagramKey,
     peer: SocketAddr,
@@ -110,12 +110,12 @@ struct Passing {
 struct Relaying {
     driver: Driver,
     broker: SocketAddr,
-    /// Where clients send to.
+    /// The listening socket.
     front: DatagramKey,
-    /// The sockets for the broker, and the client of each.
+    /// Upstream sockets and their client addresses.
     backs: Vec<(DatagramKey, SocketAddr)>,
     clients: BTreeMap<SocketAddr, DatagramKey>,
-    link: Link<Passing>,
+    link: Link<QueuedDatagram>,
     shared: Arc<Shared>,
 }
 
@@ -154,7 +154,7 @@ impl Relaying {
             let now = clock::now();
             self.take_from_clients(now);
             self.take_from_broker(now);
-            let next = self.pass_on(now);
+            let next = self.forward_due(now);
             let rest = next.map_or(HEARTBEAT, |at| at.since(clock::now()).min(HEARTBEAT));
             if self.driver.submit_and_wait(Some(rest)).is_err() {
                 return;
@@ -170,7 +170,7 @@ impl Relaying {
                 arrived.extend(datagrams.iter().map(|bytes| (peer, bytes.to_vec())));
             });
         for (client, bytes) in arrived {
-            // Nobody else can come while there is no room, and who waits tries again.
+            // Drop the datagram if no socket is available; the client retransmits.
             if let Some(socket) = self.back(client) {
                 self.send(socket, self.broker, bytes, now);
             }
@@ -192,32 +192,32 @@ impl Relaying {
     }
 
     fn send(&mut self, socket: DatagramKey, peer: SocketAddr, bytes: Vec<u8>, now: Instant) {
-        let passing = Passing {
+        let datagram = QueuedDatagram {
             socket,
             peer,
             bytes,
         };
-        if !self.link.send(passing, now) {
+        if !self.link.send(datagram, now) {
             self.shared.lost.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Sends what has come to the end of the link; returns when that happens next.
-    fn pass_on(&mut self, now: Instant) -> Option<Instant> {
-        while let Some(passing) = self.link.arrive(now) {
+    /// Forwards the datagrams that are due and returns the next due time.
+    fn forward_due(&mut self, now: Instant) -> Option<Instant> {
+        while let Some(datagram) = self.link.arrive(now) {
             let header = DatagramHeader {
-                peer: passing.peer,
+                peer: datagram.peer,
                 local: None,
                 ecn: 0,
                 segment_bytes: None,
             };
-            let is_sent = self.driver.send_datagrams(passing.socket, |_, buffer| {
-                buffer.extend_from_slice(&passing.bytes);
+            let is_sent = self.driver.send_datagrams(datagram.socket, |_, buffer| {
+                buffer.extend_from_slice(&datagram.bytes);
                 Some(header)
             });
             if !is_sent {
-                // As many are under way to the kernel as may be; one of them wakes this thread.
-                self.link.put_back(passing, now);
+                // The send queue is full. A completion will wake this thread.
+                self.link.put_back(datagram, now);
                 return None;
             }
             self.shared.passed.fetch_add(1, Ordering::Relaxed);

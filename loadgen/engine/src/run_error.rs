@@ -1,10 +1,10 @@
-//! Why a run could not be made.
+//! Errors that abort a run.
 
 use loadgen_plan::PlanError;
 
 use crate::transport::TransportError;
 
-/// Why there is no report. Nothing of the run is left.
+/// An error that ended a run without a report. All its resources have been released.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
@@ -18,7 +18,7 @@ pub enum RunError {
         connections: u64,
         /// The hard limit.
         limit: u64,
-        /// Processes among which they would fit.
+        /// Number of processes required.
         processes: u64,
     },
     /// More connections than there are ports.
@@ -33,22 +33,22 @@ pub enum RunError {
         addresses: u64,
         /// Ports of one address.
         ports: u64,
-        /// A range that would do.
+        /// A sufficient source address range.
         example: String,
     },
-    /// The machine refuses what the generator needs.
+    /// An operating system resource is unavailable.
     #[error("{0}")]
     Machine(String),
-    /// The plan contradicts itself.
+    /// The plan is invalid.
     #[error(transparent)]
     Plan(#[from] PlanError),
     /// The transport that the plan asks for can't be set up.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// A worker could not start or go on.
+    /// A worker failed.
     #[error("a worker failed: {0}")]
     Worker(String),
-    /// A child process could not start or ended before its time.
+    /// A child process failed to start or exited early.
     #[error("a process of the run failed: {0}")]
     Process(String),
     /// No client got a connection, so there is nothing to report.
@@ -59,12 +59,12 @@ pub enum RunError {
         /// The most frequent reason.
         reason: String,
     },
-    /// A watched process is gone or not ours to read.
+    /// A monitored process does not exist or cannot be read.
     #[error("watch process {pid}: {error}")]
     Watch {
-        /// Its number.
+        /// The process id.
         pid: u32,
-        /// What reading said.
+        /// The underlying error.
         error: std::io::Error,
     },
     /// The run was interrupted before anything was measured.

@@ -3,48 +3,48 @@
 use loadgen_work::ClientNumber;
 use shard_uring::SocketKey;
 
-/// What the engine knows of one client: its socket, if it has one, and what is to be done about it.
+/// The socket and readiness flags of one client.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "they are independent of each other"
 )]
-pub(crate) struct Line {
+pub(crate) struct ClientSlot {
     pub(crate) socket: Option<SocketKey>,
     /// Something waits to be received.
     pub(crate) readable: bool,
-    /// Stands in the list of clients to serve.
+    /// Whether the client is in the ready queue.
     pub(crate) queued: bool,
-    /// The crew does not want to read now.
+    /// The pool has paused reading.
     pub(crate) paused: bool,
-    /// The peer has finished, or the connection broke; receive until told so.
+    /// The peer closed or the connection failed; keep reading until EOF or an error.
     pub(crate) ended: bool,
-    /// The client has said goodbye; what still arrives is discarded until the broker closes.
+    /// A graceful close is in progress; input is discarded until the broker closes.
     pub(crate) closing: bool,
 }
 
 const _: () = assert!(
-    size_of::<Line>() <= 20,
+    size_of::<ClientSlot>() <= 20,
     "an idle client costs 20 bytes here"
 );
 
-/// All of them, by client.
+/// Socket state, indexed by client number.
 #[derive(Debug)]
-pub(crate) struct Sockets(Box<[Line]>);
+pub(crate) struct Sockets(Box<[ClientSlot]>);
 
 impl Sockets {
     pub(crate) fn new(clients: u32) -> Self {
-        Self(vec![Line::default(); clients as usize].into_boxed_slice())
+        Self(vec![ClientSlot::default(); clients as usize].into_boxed_slice())
     }
 
-    pub(crate) fn line(&mut self, client: ClientNumber) -> &mut Line {
+    pub(crate) fn slot(&mut self, client: ClientNumber) -> &mut ClientSlot {
         &mut self.0[client.0 as usize]
     }
 
-    /// The client of an event: its tag says who it is, unless the socket is not his any more.
+    /// Maps an event's tag to its client; `None` if the socket is stale.
     pub(crate) fn owner(&mut self, tag: u64, socket: SocketKey) -> Option<ClientNumber> {
         let number = u32::try_from(tag).ok()?;
-        let line = self.0.get(number as usize)?;
-        (line.socket == Some(socket)).then_some(ClientNumber(number))
+        let slot = self.0.get(number as usize)?;
+        (slot.socket == Some(socket)).then_some(ClientNumber(number))
     }
 }

@@ -1,7 +1,6 @@
-//! What a worker's clients speak between TCP and MQTT: nothing, TLS, WebSocket, or WebSocket in TLS.
+//! Optional TLS and WebSocket layers between TCP and MQTT.
 //!
-//! Bytes in, bytes out: sockets and clocks are the worker's. QUIC, which takes the place of TCP, stands
-//! beside this one in `quic.rs`.
+//! The worker owns the sockets and the clock. QUIC is in `quic.rs`.
 
 mod error;
 mod handshakes;
@@ -18,7 +17,7 @@ use wire_message::Instant;
 pub use error::TransportError;
 pub(crate) use handshakes::Handshakes;
 use layers::{Layers, Scratch};
-pub(crate) use session::{Exchange, Session};
+pub(crate) use session::{Session, SessionStore};
 use settings::Settings;
 pub(crate) use settings::{broker_names, certificates};
 
@@ -27,31 +26,31 @@ pub(crate) struct Transport {
     /// `None` if MQTT goes straight through TCP.
     settings: Option<Settings>,
     /// By client; empty if there are no settings.
-    lines: Box<[Line]>,
+    slots: Box<[ClientSlot]>,
     scratch: Scratch,
-    /// MQTT that arrived, for the crew; whoever takes it empties it.
+    /// Decoded MQTT bytes for the pool. The consumer clears the buffer.
     pub(crate) plain: Vec<u8>,
-    /// What must be sent; whoever takes it empties it.
+    /// Encoded bytes for the socket. The consumer clears the buffer.
     pub(crate) wire: Vec<u8>,
     handshakes: Handshakes,
 }
 
-/// What is kept of one client.
+/// Per-client state.
 #[derive(Default)]
-struct Line {
+struct ClientSlot {
     layers: Option<Box<Layers>>,
-    /// Outlives the connection.
+    /// TLS resumption state, kept across connections.
     session: Option<Box<Session>>,
 }
 
-/// What came of received bytes, beside themselves.
+/// The state change caused by received bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// MQTT can begin.
+    /// The handshake is complete.
     Opened,
-    /// Nothing in particular.
+    /// No change.
     Same,
-    /// The broker has said goodbye.
+    /// The broker closed the TLS or WebSocket layer.
     Over,
 }
 
@@ -65,10 +64,10 @@ impl Transport {
         } else {
             Some(Settings::new(target, run)?)
         };
-        let lines = settings.as_ref().map_or(0, |_| plan.clients() as usize);
+        let slots = settings.as_ref().map_or(0, |_| plan.clients() as usize);
         Ok(Self {
             settings,
-            lines: (0..lines).map(|_| Line::default()).collect(),
+            slots: (0..slots).map(|_| ClientSlot::default()).collect(),
             scratch: Scratch::default(),
             plain: Vec::new(),
             wire: Vec::new(),
@@ -76,31 +75,31 @@ impl Transport {
         })
     }
 
-    /// Whether MQTT goes straight through TCP; then nothing else here has a use.
+    /// Whether there are no layers, so that this type can be bypassed.
     #[inline]
     pub(crate) fn is_plain(&self) -> bool {
         self.settings.is_none()
     }
 
-    /// TCP is there: the client says hello, in [`Self::wire`].
+    /// Starts the handshake on a new TCP connection, writing to [`Self::wire`].
     pub(crate) fn open(&mut self, client: ClientNumber, now: Instant) -> Result<(), String> {
         let Some(settings) = &mut self.settings else {
             return Ok(());
         };
-        let line = &mut self.lines[client.0 as usize];
-        let session = line.session.take();
+        let slot = &mut self.slots[client.0 as usize];
+        let session = slot.session.take();
         let (layers, session) = settings.open(client, session, now, &mut self.wire)?;
-        line.session = session;
-        line.layers = Some(Box::new(layers));
+        slot.session = session;
+        slot.layers = Some(Box::new(layers));
         Ok(())
     }
 
-    /// Puts the beginning of a record whose end had not come at the front of `buffer`, and returns its
-    /// length: what is received next belongs behind it.
+    /// Copies a partial TLS record to the front of `buffer` and returns its length. The next read
+    /// must append to it.
     #[inline]
     pub(crate) fn put_held(&self, client: ClientNumber, buffer: &mut [u8]) -> usize {
-        let line = self.lines.get(client.0 as usize);
-        let Some(layers) = line.and_then(|line| line.layers.as_ref()) else {
+        let slot = self.slots.get(client.0 as usize);
+        let Some(layers) = slot.and_then(|slot| slot.layers.as_ref()) else {
             return 0;
         };
         let held = layers.held();
@@ -108,32 +107,32 @@ impl Transport {
         held.len()
     }
 
-    /// Takes received bytes, those that were held included. Both [`Self::plain`] and [`Self::wire`] may
-    /// have something then, also after an error.
+    /// Decodes `bytes`, which start with any partial record. May append to [`Self::plain`] and
+    /// [`Self::wire`], even on error.
     ///
     /// # Errors
     ///
-    /// Why the connection is of no more use, as users understand it.
+    /// A user-facing message; the connection must be closed.
     pub(crate) fn receive(
         &mut self,
         client: ClientNumber,
         bytes: &mut [u8],
     ) -> Result<Progress, String> {
-        let line = &mut self.lines[client.0 as usize];
-        let (Some(layers), Some(settings)) = (&mut line.layers, &mut self.settings) else {
+        let slot = &mut self.slots[client.0 as usize];
+        let (Some(layers), Some(settings)) = (&mut slot.layers, &mut self.settings) else {
             return Ok(Progress::Same);
         };
         let (plain, wire) = (&mut self.plain, &mut self.wire);
         let result = layers.receive(client, bytes, settings, &mut self.scratch, plain, wire);
         if let Some(session) = settings.take_session() {
-            line.session = Some(session);
+            slot.session = Some(session);
         }
         result
     }
 
     /// Counts a handshake that was complete at `now`.
     pub(crate) fn count_opened(&mut self, client: ClientNumber, now: Instant) {
-        let Some(layers) = &self.lines[client.0 as usize].layers else {
+        let Some(layers) = &self.slots[client.0 as usize].layers else {
             return;
         };
         let is_resumed = layers.is_resumed();
@@ -142,41 +141,41 @@ impl Transport {
 
     /// Wraps `packets` into [`Self::wire`].
     pub(crate) fn send(&mut self, client: ClientNumber, packets: &[u8]) {
-        if let Some(layers) = &mut self.lines[client.0 as usize].layers {
+        if let Some(layers) = &mut self.slots[client.0 as usize].layers {
             layers.send(packets, &mut self.scratch, &mut self.wire);
         }
     }
 
-    /// Says goodbye, in [`Self::wire`]. Nothing can be sent any more.
+    /// Writes the closing messages to [`Self::wire`]. Nothing can be sent afterwards.
     pub(crate) fn close(&mut self, client: ClientNumber) {
-        let line = self.lines.get_mut(client.0 as usize);
-        if let Some(mut layers) = line.and_then(|line| line.layers.take()) {
+        let slot = self.slots.get_mut(client.0 as usize);
+        if let Some(mut layers) = slot.and_then(|slot| slot.layers.take()) {
             layers.close(&mut self.scratch, &mut self.wire);
         }
     }
 
-    /// The connection is gone. The client keeps what it needs to resume its session.
+    /// Drops the connection state but keeps the TLS session for resumption.
     pub(crate) fn forget(&mut self, client: ClientNumber) {
-        if let Some(line) = self.lines.get_mut(client.0 as usize) {
-            line.layers = None;
+        if let Some(slot) = self.slots.get_mut(client.0 as usize) {
+            slot.layers = None;
         }
     }
 
-    /// Whether what the client receives next belongs to a TLS handshake.
+    /// Whether the TLS handshake is in progress.
     #[inline]
-    pub(crate) fn is_shaking_hands(&self, client: ClientNumber) -> bool {
-        let line = self.lines.get(client.0 as usize);
-        line.and_then(|line| line.layers.as_ref())
-            .is_some_and(|layers| layers.is_shaking_hands())
+    pub(crate) fn is_tls_handshaking(&self, client: ClientNumber) -> bool {
+        let slot = self.slots.get(client.0 as usize);
+        slot.and_then(|slot| slot.layers.as_ref())
+            .is_some_and(|layers| layers.is_tls_handshaking())
     }
 
-    /// What the client waits for before MQTT can begin, if it does.
+    /// The name of the pending handshake step, if any.
     pub(crate) fn waits_for(&self, client: ClientNumber) -> Option<&'static str> {
-        let line = self.lines.get(client.0 as usize)?;
-        line.layers.as_ref()?.waits_for()
+        let slot = self.slots.get(client.0 as usize)?;
+        slot.layers.as_ref()?.waits_for()
     }
 
-    /// Moves what was counted since the last time into `tally`.
+    /// Moves the statistics since the last sample into `tally`.
     pub(crate) fn fill(&mut self, tally: &mut Tally) {
         if self.is_plain() {
             return;

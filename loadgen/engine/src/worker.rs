@@ -1,84 +1,84 @@
-//! One worker: its crew of clients, their sockets, and the turn that moves bytes between them.
+//! The worker's event loop, which moves bytes between sockets and the client pool.
 
 mod datagrams;
 mod events;
+mod layered;
 mod mail;
-mod oversleep;
 mod perform;
 mod serve;
-mod through;
+mod wakeup_latency;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use loadgen_plan::{Plan, Until, Worker as Place};
+use loadgen_plan::{Plan, Until, Worker as WorkerId};
 use loadgen_report::{Histogram, histogram};
-use loadgen_work::{Action, ClientNumber, Credit, Crew, Input, Out};
+use loadgen_work::{Action, ClientNumber, ClientPool, Credit, Input, Out};
 use shard_uring::{Driver, Event, SocketKey};
 use wire_message::Instant;
 
 use crate::clock;
+use crate::error_counts::ErrorCounts;
 use crate::limits::{HEARTBEAT, READ_BYTES};
-use crate::mailbox::{Address, Mailbox};
+use crate::mailbox::{Mailbox, MailboxSender};
 use crate::message::{Command, Notice};
 use crate::sockets::Sockets;
 use crate::transport::Transport;
-use crate::troubles::Troubles;
 pub(crate) use datagrams::Datagrams;
-use oversleep::Oversleep;
+use wakeup_latency::WakeupLatency;
 
 /// Everything that a worker's thread owns.
 pub(crate) struct Worker {
-    pub(crate) place: Place,
+    pub(crate) place: WorkerId,
     pub(crate) plan: Arc<Plan>,
-    pub(crate) crew: Crew,
+    pub(crate) pool: ClientPool,
     pub(crate) driver: Driver,
     pub(crate) mailbox: Mailbox,
     /// Workers of this process, and the number of the first of them.
-    pub(crate) peers: Vec<Address>,
+    pub(crate) peers: Vec<MailboxSender>,
     pub(crate) first_peer: u16,
     pub(crate) notices: Sender<(u16, Notice)>,
     pub(crate) state: State,
 }
 
-/// What a turn works with; empty at start.
+/// Mutable state of the event loop.
 pub(crate) struct State {
     sockets: Sockets,
     transport: Transport,
     /// `None` if MQTT goes through TCP.
     datagrams: Option<Box<Datagrams>>,
     out: Out,
-    /// The actions being performed, kept for its memory.
+    /// Scratch buffer for the actions being executed.
     performing: Vec<Action>,
     events: Vec<Event>,
     /// Clients to serve in the next turn, each once.
     ready: Vec<ClientNumber>,
     serving: Vec<ClientNumber>,
-    /// Clients whose connects failed at once, to be told in the next turn.
+    /// Immediate connect failures, reported to the pool in the next turn.
     unconnected: Vec<ClientNumber>,
-    /// Clients that have closed, to be told in the next turn.
+    /// Closed connections, reported to the pool in the next turn.
     closed: Vec<ClientNumber>,
-    /// Until when those that have said goodbye wait for the broker to close, in order.
+    /// Deadlines of graceful closes, in order.
     closing: VecDeque<(Instant, ClientNumber, SocketKey)>,
-    /// What peers are owed, by their place among the peers.
+    /// Pending credits, indexed by peer.
     credits: Vec<Vec<Credit>>,
     buffer: Box<[u8]>,
     now: Instant,
-    /// Commands whose time has not come, in order: at most a beginning and the sample after it, for whose answer the
-    /// leader waits.
+    /// Scheduled commands, in order. At most a stage start and a sample, because the coordinator
+    /// waits for each sample.
     planned: VecDeque<(Instant, Command)>,
-    /// The stage whose settling is to be told, once.
+    /// The stage for which `Notice::Settled` has yet to be sent.
     unsettled: Option<u16>,
     turns: Histogram,
-    /// What the thread had used, and had waited for a processor, when the last sample was taken.
+    /// The thread's CPU time at the last sample; `waited_ns` is its run queue wait.
     cpu_ns: u64,
     waited_ns: u64,
-    troubles: Troubles,
-    /// Connections that TCP opened.
+    troubles: ErrorCounts,
+    /// Transport connections established, regardless of the MQTT outcome.
     opened: u64,
-    oversleep: Oversleep,
+    wakeup_latency: WakeupLatency,
     over: bool,
 }
 
@@ -109,29 +109,29 @@ impl State {
             turns: histogram::empty(),
             cpu_ns: 0,
             waited_ns: 0,
-            troubles: Troubles::default(),
+            troubles: ErrorCounts::default(),
             opened: 0,
-            oversleep: Oversleep::default(),
+            wakeup_latency: WakeupLatency::default(),
             over: false,
         }
     }
 }
 
 impl Worker {
-    /// Turns until told to end. Glommio's other tasks get their share once per turn.
+    /// Runs the event loop until stopped, yielding to glommio once per turn.
     pub(crate) async fn run(mut self) {
-        self.tell_leader(Notice::Ready);
+        self.notify_coordinator(Notice::Ready);
         while !self.state.over {
             self.turn();
             futures_lite::future::yield_now().await;
             if let Err(error) = self.wait() {
-                self.tell_leader(Notice::Failed(format!("the ring is broken: {error}")));
+                self.notify_coordinator(Notice::Failed(format!("the ring is broken: {error}")));
                 return;
             }
         }
     }
 
-    /// One turn: what arrived goes in, what follows goes out.
+    /// One iteration of the event loop.
     fn turn(&mut self) {
         let began = clock::now();
         self.state.now = began;
@@ -141,11 +141,11 @@ impl Worker {
         self.run_planned();
         self.run_timers();
         self.serve_ready();
-        self.run_crew();
-        self.give_credits();
+        self.run_pool();
+        self.send_credits();
         self.send_datagrams();
         self.driver.flush();
-        self.tell_settled();
+        self.notify_settled();
         self.state.now = clock::now();
         let length = self.state.now.since(began).as_nanos();
         let length = u64::try_from(length).unwrap_or(u64::MAX);
@@ -155,30 +155,30 @@ impl Worker {
     /// Hands the turn's work to the kernel, and sleeps if nothing is left to do.
     fn wait(&mut self) -> std::io::Result<()> {
         let state = &self.state;
-        let has_news = state.datagrams.as_ref().is_some_and(|of| of.has_news());
+        let has_events = state.datagrams.as_ref().is_some_and(|of| of.has_events());
         let is_idle =
             state.ready.is_empty() && state.unconnected.is_empty() && state.closed.is_empty();
-        if !is_idle || has_news {
+        if !is_idle || has_events {
             return self.driver.submit();
         }
-        let nap = self.nap();
-        let result = if !nap.is_zero() && self.mailbox.rest() {
-            let end = self.state.now + nap;
-            let result = self.driver.submit_and_wait(Some(nap));
-            self.state.oversleep.learn(end, clock::now());
+        let sleep_time = self.sleep_time();
+        let result = if !sleep_time.is_zero() && self.mailbox.prepare_sleep() {
+            let end = self.state.now + sleep_time;
+            let result = self.driver.submit_and_wait(Some(sleep_time));
+            self.state.wakeup_latency.learn(end, clock::now());
             result
         } else {
             self.driver.submit()
         };
-        self.mailbox.rise();
+        self.mailbox.end_sleep();
         result
     }
 
-    /// How long there is nothing to do, less what waking up takes.
-    fn nap(&self) -> Duration {
+    /// Time until the next deadline, minus the estimated wakeup latency.
+    fn sleep_time(&self) -> Duration {
         let datagrams = self.state.datagrams.as_ref();
         let dues = [
-            self.crew.next_timeout(),
+            self.pool.next_timeout(),
             self.state.planned.front().map(|(at, _)| *at),
             self.state.closing.front().map(|(deadline, ..)| *deadline),
             datagrams.and_then(|of| of.next_timeout()),
@@ -186,55 +186,55 @@ impl Worker {
         let next = dues.into_iter().flatten().min();
         let rest = next.map_or(HEARTBEAT, |due| due.since(self.state.now));
         rest.min(HEARTBEAT)
-            .saturating_sub(self.state.oversleep.usual())
+            .saturating_sub(self.state.wakeup_latency.estimate())
     }
 
-    /// Does what is due, sends by schedule first of all.
+    /// Runs expired timers, starting with scheduled sends.
     fn run_timers(&mut self) {
         let now = self.state.now;
-        if self.crew.next_timeout().is_some_and(|due| due <= now) {
-            self.run_crew();
+        if self.pool.next_timeout().is_some_and(|due| due <= now) {
+            self.run_pool();
         }
         while let Some((_, client, socket)) = self
             .state
             .closing
             .pop_front_if(|(deadline, ..)| *deadline <= now)
         {
-            if self.state.sockets.line(client).socket == Some(socket) {
+            if self.state.sockets.slot(client).socket == Some(socket) {
                 self.finish(client);
             }
         }
     }
 
-    /// Lets the crew do what is due, and what it has put off until it knows all that arrived.
-    fn run_crew(&mut self) {
-        self.crew
+    /// Runs the pool's timers and the work it defers until the end of an input batch.
+    fn run_pool(&mut self) {
+        self.pool
             .handle_timeout(self.state.now, &mut self.state.out);
         self.perform();
     }
 
-    /// Tells the leader, once per stage, that no client here has anything under way.
-    fn tell_settled(&mut self) {
+    /// Notifies the coordinator, once per stage, that no operation is pending.
+    fn notify_settled(&mut self) {
         if let Some(stage) = self.state.unsettled
-            && self.crew.progress().is_sent()
+            && self.pool.progress().is_sent()
         {
             self.state.unsettled = None;
-            self.tell_leader(Notice::Settled { stage });
+            self.notify_coordinator(Notice::Settled { stage });
         }
     }
 
-    /// Gives the crew an input and does what follows.
-    fn tell(&mut self, input: Input<'_>) {
-        self.crew
+    /// Passes an input to the pool and executes the resulting actions.
+    fn dispatch(&mut self, input: Input<'_>) {
+        self.pool
             .handle_input(input, self.state.now, &mut self.state.out);
         self.perform();
     }
 
-    /// Has the client served in the next turn.
+    /// Adds a client to the ready queue.
     fn queue(&mut self, client: ClientNumber) {
-        let line = self.state.sockets.line(client);
-        if !line.queued {
-            line.queued = true;
+        let slot = self.state.sockets.slot(client);
+        if !slot.queued {
+            slot.queued = true;
             self.state.ready.push(client);
         }
     }
@@ -245,8 +245,8 @@ impl Worker {
         stage.is_some_and(|stage| !matches!(stage.until, Until::Elapsed(_)))
     }
 
-    fn tell_leader(&self, notice: Notice) {
-        // A leader that is gone takes the process with it.
+    fn notify_coordinator(&self, notice: Notice) {
+        // If the coordinator is gone, the process is about to exit.
         _ = self.notices.send((self.place.index, notice));
     }
 }

@@ -1,4 +1,4 @@
-//! The life of a child process: set up by the first line on standard input, led by the others.
+//! Entry point of a child process, which reads its setup and then commands from standard input.
 
 use std::io::{self, BufRead as _, Write as _};
 use std::sync::Arc;
@@ -9,16 +9,17 @@ use loadgen_plan::Audience;
 
 use crate::message::{Command, Notice, Setup};
 use crate::run_error::RunError;
-use crate::team::Threads;
+use crate::worker_set::Threads;
 
 /// The argument that makes the program a child process of a run.
 pub const WORKER_COMMAND: &str = "worker";
 
-/// Runs the workers of a child process until its parent says that it is over, or is gone.
+/// Runs the workers of a child process until the parent stops them or exits.
 ///
 /// # Errors
 ///
-/// [`RunError`] if there is no parent that speaks the language; all else the parent is told.
+/// [`RunError`] if communication with the parent cannot be set up. Other errors are sent to the
+/// parent.
 pub fn serve_parent() -> Result<(), RunError> {
     let mut lines = io::stdin().lock().lines();
     let mut line = || lines.next().and_then(Result::ok);
@@ -26,15 +27,15 @@ pub fn serve_parent() -> Result<(), RunError> {
     let setup = serde_json::from_str::<Setup>(&first);
     let setup = setup.map_err(|error| RunError::Process(format!("read the setup: {error}")))?;
     let (sender, notices) = channel();
-    let talk = thread::Builder::new().name("notices".to_owned());
-    let talker = talk.spawn(move || {
+    let builder = thread::Builder::new().name("notices".to_owned());
+    let writer = builder.spawn(move || {
         for notice in notices {
-            if say(&notice).is_err() {
+            if write_notice(&notice).is_err() {
                 return;
             }
         }
     });
-    let talker = talker.map_err(|error| RunError::Process(error.to_string()))?;
+    let writer = writer.map_err(|error| RunError::Process(error.to_string()))?;
     let start = || {
         let audience = Arc::new(Audience::new(&setup.plan, setup.run)?);
         Threads::start(&setup, &audience, &sender)
@@ -44,25 +45,25 @@ pub fn serve_parent() -> Result<(), RunError> {
         Err(error) => {
             _ = sender.send((setup.first, Notice::Failed(error.to_string())));
             drop(sender);
-            _ = talker.join();
+            _ = writer.join();
             return Ok(());
         }
     };
     drop(sender);
-    // A parent that is gone says no more, which means the same as `End`.
+    // EOF means that the parent has exited; treat it as `End`.
     while let Some(command) = line().and_then(|line| serde_json::from_str(&line).ok()) {
-        threads.tell(&command);
+        threads.broadcast(&command);
         if matches!(command, Command::End) {
             break;
         }
     }
-    threads.tell(&Command::End);
+    threads.broadcast(&Command::End);
     threads.join();
-    _ = talker.join();
+    _ = writer.join();
     Ok(())
 }
 
-fn say(notice: &(u16, Notice)) -> io::Result<()> {
+fn write_notice(notice: &(u16, Notice)) -> io::Result<()> {
     let mut line = serde_json::to_vec(notice).expect("notices always serialize");
     line.push(b'\n');
     let mut out = io::stdout().lock();

@@ -5,37 +5,38 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::thread::{self, JoinHandle};
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
-use loadgen_plan::{Audience, Worker as Place};
-use loadgen_work::Crew;
+use loadgen_plan::{Audience, Worker as WorkerId};
+use loadgen_work::ClientPool;
 use shard_uring::{Driver, DriverSettings, IoBackend, stay_at};
 
 use crate::clock;
 use crate::limits::{GLOMMIO_IO_BYTES, GLOMMIO_PREEMPT, GLOMMIO_RING_DEPTH};
-use crate::mailbox::{Address, Mailbox, mailbox};
+use crate::mailbox::{Mailbox, MailboxSender, mailbox};
 use crate::message::{Notice, Setup};
 use crate::quic::Quic;
 use crate::run_error::RunError;
 use crate::transport::Transport;
 use crate::worker::{Datagrams, State, Worker};
 
-/// What a thread tells before it turns: where its mail goes, or why there is none.
-pub(crate) type Hello = (u16, Result<Address, RunError>);
+/// A thread's startup result: its index, and its mailbox address or an error.
+pub(crate) type Startup = (u16, Result<MailboxSender, RunError>);
 
-/// What a thread makes its worker from.
-pub(crate) struct Seed {
+/// Arguments of a worker thread.
+pub(crate) struct WorkerArguments {
     pub(crate) setup: Setup,
     pub(crate) audience: Arc<Audience>,
-    /// The worker's number among those of all processes.
+    /// Global index of the worker.
     pub(crate) index: u16,
     pub(crate) backend: IoBackend,
     pub(crate) notices: Sender<(u16, Notice)>,
 }
 
-/// Starts the thread. It says hello, and turns once it is told where its peers are.
+/// Spawns the thread. It reports its address, and enters the event loop once it has those of its
+/// peers.
 pub(crate) fn spawn(
-    seed: Seed,
-    hello: Sender<Hello>,
-    peers: Receiver<Vec<Address>>,
+    seed: WorkerArguments,
+    hello: Sender<Startup>,
+    peers: Receiver<Vec<MailboxSender>>,
 ) -> Result<JoinHandle<()>, RunError> {
     let thread = thread::Builder::new().name(format!("worker-{}", seed.index));
     thread
@@ -43,7 +44,7 @@ pub(crate) fn spawn(
         .map_err(|error| RunError::Worker(error.to_string()))
 }
 
-fn run(seed: Seed, hello: Sender<Hello>, peers: &Receiver<Vec<Address>>) {
+fn run(seed: WorkerArguments, hello: Sender<Startup>, peers: &Receiver<Vec<MailboxSender>>) {
     let index = seed.index;
     let made = executor(&seed).and_then(|executor| {
         let settings = DriverSettings {
@@ -75,14 +76,20 @@ fn run(seed: Seed, hello: Sender<Hello>, peers: &Receiver<Vec<Address>>) {
         return;
     };
     let state = State::new(seed.setup.plan.clients(), peers.len(), transport, datagrams);
-    let worker = hire(seed, driver, mailbox, peers, state);
+    let worker = build_worker(seed, driver, mailbox, peers, state);
     match executor {
         Some(executor) => executor.run(worker.run()),
         None => futures_lite::future::block_on(worker.run()),
     }
 }
 
-fn hire(seed: Seed, driver: Driver, mailbox: Mailbox, peers: Vec<Address>, state: State) -> Worker {
+fn build_worker(
+    seed: WorkerArguments,
+    driver: Driver,
+    mailbox: Mailbox,
+    peers: Vec<MailboxSender>,
+    state: State,
+) -> Worker {
     let Setup {
         plan,
         run,
@@ -90,15 +97,15 @@ fn hire(seed: Seed, driver: Driver, mailbox: Mailbox, peers: Vec<Address>, state
         workers,
         ..
     } = seed.setup;
-    let place = Place {
+    let place = WorkerId {
         index: seed.index,
         count: workers,
     };
-    let crew = Crew::new(Arc::clone(&plan), seed.audience, place, run);
+    let pool = ClientPool::new(Arc::clone(&plan), seed.audience, place, run);
     Worker {
         place,
         plan,
-        crew,
+        pool,
         driver,
         mailbox,
         peers,
@@ -108,12 +115,12 @@ fn hire(seed: Seed, driver: Driver, mailbox: Mailbox, peers: Vec<Address>, state
     }
 }
 
-/// Pins the thread, and makes its executor. Glommio needs `io_uring`, so epoll has none.
+/// Pins the thread and creates its executor; `None` with epoll, because glommio needs `io_uring`.
 ///
-/// The executor never sleeps by itself. If its timer for preemption fires before a task got its
-/// turn, glommio 0.9 takes the thread for idle and sleeps in its own ring, where nothing wakes it. So that
-/// timer is put off for good, and there must be no other timer of glommio in this thread.
-fn executor(seed: &Seed) -> Result<Option<LocalExecutor>, RunError> {
+/// The executor must never park. If the preemption timer fires before a task has run, glommio 0.9
+/// considers the thread idle and sleeps in its own ring, where nothing wakes it. That timer is
+/// therefore set beyond any run, and this thread must use no other glommio timer.
+fn executor(seed: &WorkerArguments) -> Result<Option<LocalExecutor>, RunError> {
     let worker = |error: String| RunError::Worker(error);
     let cpu = seed.setup.cpus.iter().cycle().nth(seed.index.into());
     if let Some(&cpu) = cpu {
@@ -122,7 +129,7 @@ fn executor(seed: &Seed) -> Result<Option<LocalExecutor>, RunError> {
     if seed.backend == IoBackend::Epoll {
         return Ok(None);
     }
-    // The builder takes for granted that this works.
+    // The builder assumes that this call succeeds.
     glommio::CpuSet::online().map_err(|error| worker(error.to_string()))?;
     let placement = cpu.copied().map_or(Placement::Unbound, Placement::Fixed);
     LocalExecutorBuilder::new(placement)

@@ -1,6 +1,6 @@
-//! Who must receive what.
+//! Computes the expected subscribers of every stream.
 
-mod mark;
+mod hash;
 mod numbers;
 mod topics;
 mod wills;
@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::{FilterTarget, Qos};
 
-pub use mark::topic_mark;
+pub use hash::topic_hash;
 pub use numbers::StreamSet;
 
 use crate::{Load, PAIRS_MAX, Plan, PlanError, RunId, Subscription};
 use topics::Topics;
 use wills::Wills;
 
-/// A filter's place in an audience.
+/// Index of an entry in an audience.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId(pub u32);
 
@@ -27,7 +27,7 @@ pub struct Entry {
     pub clients: StreamSet,
     /// The streams that the filter matches.
     pub streams: StreamSet,
-    /// The highest quality of service that the clients asked for; the lowest of them in a group.
+    /// Requested QoS; for a shared group, the minimum over its members.
     pub qos: Qos,
     /// Whether the clients are one shared group, so that only one of them gets each message.
     pub shared: bool,
@@ -44,11 +44,11 @@ pub struct Audience {
     by_stream: Lists,
     by_client: Lists,
     copies: Vec<u32>,
-    marks: Vec<u32>,
+    hashes: Vec<u32>,
     wills: Wills,
 }
 
-/// Lists of entries, one for each number from 0.
+/// Entry lists indexed by stream or client number, stored in one flat vector.
 #[derive(Clone, Debug, Default)]
 struct Lists {
     /// Where each list ends.
@@ -56,11 +56,12 @@ struct Lists {
     ids: Vec<EntryId>,
 }
 
-/// What makes subscriptions one entry. Members of a shared group may differ in QoS.
+/// Subscriptions with equal filter, QoS and retained flag form one entry. Shared groups ignore the
+/// QoS.
 type Key = (String, Option<Qos>, bool);
 
 impl Audience {
-    /// The audience of `plan`, which was checked.
+    /// Computes the audience of a validated plan.
     ///
     /// # Errors
     ///
@@ -78,7 +79,7 @@ impl Audience {
         audience.copies = (0..plan.streams())
             .map(|stream| audience.count(stream))
             .collect();
-        audience.marks = topics.into_marks();
+        audience.hashes = topics.into_hashes();
         audience.wills = Wills::new(plan, run)?;
         audience.check(plan.target.transport.lanes())?;
         Ok(audience)
@@ -109,24 +110,24 @@ impl Audience {
         self.copies.get(stream as usize).copied().unwrap_or(0)
     }
 
-    /// How many subscribers must get the will of client `number` when it vanishes, if all
-    /// [`Self::will_watchers`] are there.
+    /// Expected deliveries of the will of client `number`, if all [`Self::will_subscribers`] are
+    /// online.
     #[must_use]
     pub fn will_copies(&self, number: u32) -> u32 {
         self.wills.copies(number)
     }
 
-    /// The groups whose clients get wills, by their places in the plan.
+    /// Indices of the groups that must receive wills.
     #[must_use]
-    pub fn will_watchers(&self) -> &[u16] {
-        self.wills.watchers()
+    pub fn will_subscribers(&self) -> &[u16] {
+        self.wills.subscribers()
     }
 
-    /// The [`topic_mark`] of the topic of `stream`; zero if each message has a topic of its own.
+    /// The [`topic_hash`] of the topic of `stream`; zero if each message has a topic of its own.
     #[must_use]
     #[inline]
-    pub fn topic_mark(&self, stream: u32) -> u32 {
-        self.marks.get(stream as usize).copied().unwrap_or(0)
+    pub fn topic_hash(&self, stream: u32) -> u32 {
+        self.hashes.get(stream as usize).copied().unwrap_or(0)
     }
 
     /// Whether messages of `stream` are delivered to client `number`, or may be, in a shared group.
@@ -146,8 +147,7 @@ impl Audience {
         &self.entries[id.0 as usize]
     }
 
-    /// Checks that a run on `processes` times `threads` workers can close its loops: the audience of
-    /// a stream with a window lives in the process of its publisher.
+    /// Checks that each closed-loop publisher is in the same process as all its subscribers.
     ///
     /// # Errors
     ///
@@ -186,8 +186,8 @@ impl Audience {
         self.of_stream(stream).iter().map(count).sum()
     }
 
-    /// Checks that no client gets a stream by two subscriptions, as brokers may then deliver once
-    /// or twice, and that the records of all pairs fit, one for each of the `lanes` of a stream.
+    /// Rejects overlapping subscriptions, for which a broker may deliver one copy or two, and plans
+    /// that need too many records (one per stream, subscriber and lane).
     fn check(&self, lanes: u32) -> Result<(), PlanError> {
         let pairs = |entry: &Entry| u64::from(entry.clients.len()) * u64::from(entry.streams.len());
         let plain = self.entries.iter().filter(|entry| !entry.shared);
@@ -230,7 +230,7 @@ impl Lists {
             *end = sum;
         }
         let mut ids = vec![EntryId(0); sum as usize];
-        // From here on `ends[number]` is where the next id of its list goes, and at last its end.
+        // `ends[number]` serves as the write cursor of its list, and finishes at the list's end.
         for (id, entry) in (0..).map(EntryId).zip(entries) {
             for number in set(entry).iter() {
                 let next = &mut ends[number as usize];
@@ -252,13 +252,13 @@ impl Lists {
     }
 }
 
-/// All subscriptions that match a stream, equal ones together.
+/// Groups equal subscriptions into entries, skipping those that match no stream.
 fn entries(plan: &Plan, run: RunId, topics: &Topics) -> Result<Vec<Entry>, PlanError> {
     let mut found = BTreeMap::<Key, Option<usize>>::new();
     let mut entries = Vec::<Entry>::new();
     for group in &plan.groups {
         for subscription in &group.subscribe {
-            // One entry for all of them if all ask for the same.
+            // A constant filter is evaluated once for the whole group.
             let (step, count) = if subscription.filter.is_constant() {
                 (group.clients, 1)
             } else {
@@ -280,7 +280,7 @@ fn entries(plan: &Plan, run: RunId, topics: &Topics) -> Result<Vec<Entry>, PlanE
     Ok(entries)
 }
 
-/// The place of the entry for `text`; `None` if it matches nothing.
+/// Finds or creates the entry for filter `text`; `None` if it matches no stream.
 fn find(
     subscription: &Subscription,
     text: &str,

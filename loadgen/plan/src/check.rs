@@ -1,4 +1,4 @@
-//! Checks of a plan, before anything is done.
+//! Plan validation.
 
 mod bounds;
 
@@ -13,9 +13,9 @@ use crate::limits::{
     WILL_BYTES_MIN, WINDOW_MAX,
 };
 use crate::{Group, Load, Plan, Publishing, Reading, Schedule, SizeError, Transport};
-use bounds::{check_long, check_rate, check_texts, check_verb};
+use bounds::{check_duration, check_rate, check_texts, check_verb};
 
-/// Why a plan can't be carried out. Nothing was done.
+/// Why a plan is invalid.
 #[derive(Clone, Debug, PartialEq, Error)]
 #[expect(missing_docs, reason = "the messages say what is wrong")]
 pub enum PlanError {
@@ -91,10 +91,10 @@ pub enum PlanError {
 }
 
 impl Plan {
-    /// Checks the plan, and numbers its clients.
+    /// Validates the plan and numbers its clients.
     ///
-    /// What depends on the run's number, topics and filters, [`Audience::new`](crate::Audience)
-    /// checks.
+    /// Topics and filters depend on the run id, and are validated by
+    /// [`Audience::new`](crate::Audience).
     ///
     /// # Errors
     ///
@@ -143,13 +143,13 @@ impl Plan {
                     });
                 }
             }
-            check_long(name, stage.until.at_most())?;
+            check_duration(name, stage.until.at_most())?;
         }
         Ok(())
     }
 }
 
-/// Refuses numbers of groups that do not fit, also before there is a plan.
+/// Validates the number of groups; usable before a plan exists.
 pub(crate) fn check_groups(groups: usize) -> Result<(), PlanError> {
     if (1..=GROUPS_MAX).contains(&groups) {
         return Ok(());
@@ -204,7 +204,7 @@ fn check_group(group: &Group) -> Result<(), PlanError> {
     }
     if let Some(churn) = &group.churn {
         check_rate(|| of_group(group), "churn", churn.per_s)?;
-        check_long(
+        check_duration(
             || format!("an absence of group `{}`", group.name),
             churn.offline,
         )?;
@@ -273,7 +273,7 @@ fn check_load(group: &Group, load: Load) -> Result<(), PlanError> {
             check_rate(|| of_group(group), "the rate", per_s)?;
             if let Schedule::Ramp { to_per_s, over } = schedule {
                 check_rate(|| of_group(group), "the ramp's last rate", to_per_s)?;
-                check_long(|| format!("the ramp of group `{}`", group.name), over)?;
+                check_duration(|| format!("the ramp of group `{}`", group.name), over)?;
                 if over.is_zero() {
                     return Err(PlanError::Zero {
                         group: group.name.clone(),

@@ -1,10 +1,10 @@
-//! Durations as people write them.
+//! Parses durations with units.
 
 use core::time::Duration;
 
 use thiserror::Error;
 
-/// Why a text is no duration.
+/// An invalid duration.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("a time is a number with ms, s, m or h behind it, such as 10s, not `{_0}`")]
 pub struct DurationError(String);

@@ -1,85 +1,86 @@
-//! Scenario files: a plan as TOML, written by people.
+//! Parses TOML scenario files into plans.
 //!
-//! What may stand in one is described in `loadgen/scenarios/README.md`.
+//! The format is described in `loadgen/scenarios/README.md`.
 
+mod built_in;
 mod groups;
 mod overrides;
 mod scale;
-mod shipped;
 mod stages;
 mod suggestion;
 mod written;
 
 use thiserror::Error;
 
+pub use built_in::BUILT_IN;
 pub use overrides::Overrides;
-pub use shipped::SHIPPED;
 
 use crate::scenario::build;
 use crate::{Options, Plan, PlanError, TransportChoices};
 use written::File;
 
-/// Why a text is no scenario file.
+/// An invalid scenario file.
 #[derive(Clone, Debug, PartialEq, Error)]
 pub enum FileError {
-    /// No TOML, or a key that is unknown, missing or of the wrong kind; says where.
+    /// Invalid TOML, or an unknown, missing or mistyped key, with its location.
     #[error("{_0}")]
     Toml(String),
-    /// Two keys that contradict each other, or one that lacks another.
+    /// Conflicting keys, or a key that requires another.
     #[error("group `{group}`: {rule}")]
     Group {
-        /// Which group.
+        /// The group name.
         group: String,
-        /// What is wrong.
+        /// The violated rule.
         rule: &'static str,
     },
     /// A stage that names a group or a verb that does not exist, or that lacks something.
     #[error("stage `{stage}`: {rule}")]
     Stage {
-        /// Which stage.
+        /// The stage name.
         stage: String,
-        /// What is wrong.
+        /// The violated rule.
         rule: String,
     },
-    /// A key of `[run]` that only files without stages have a use for.
+    /// A `[run]` key that is valid only in files without stages.
     #[error("[run]: the stages of the file say themselves what `{key}` says")]
     Run {
-        /// Which key.
+        /// The key name.
         key: &'static str,
     },
-    /// Something stands above the file that the file has no place for.
+    /// A command-line override that does not apply to this file.
     #[error("{option}: {rule}")]
     Override {
-        /// What stands above it, by the name that users give it.
+        /// The option's name on the command line.
         option: &'static str,
-        /// Why it can't.
+        /// The violated rule.
         rule: &'static str,
     },
     /// The factor is not above zero.
     #[error("the scale must be above zero, not {_0}")]
     Scale(f64),
-    /// What it says can't be carried out.
+    /// The plan is invalid.
     #[error(transparent)]
     Plan(#[from] PlanError),
 }
 
-/// Reads a scenario file; `scale` multiplies clients and rates, and each remains one at least.
+/// Parses a scenario file. `scale` multiplies client counts and rates, but does not reduce them
+/// below 1.
 ///
-/// The file decides what it names, `options` the rest.
+/// `options` supplies the defaults for settings that the file omits.
 ///
 /// # Errors
 ///
 /// [`FileError`].
 pub fn parse(text: &str, options: &Options, scale: f64) -> Result<Plan, FileError> {
-    parse_below(text, options, &Overrides::default(), scale)
+    parse_with_overrides(text, options, &Overrides::default(), scale)
 }
 
-/// The same with `overrides` above the file; they are not scaled.
+/// Like [`parse`], with unscaled `overrides` that take precedence over the file.
 ///
 /// # Errors
 ///
-/// [`FileError`], among others [`FileError::Override`] for what the file has no place for.
-pub fn parse_below(
+/// [`FileError`], including [`FileError::Override`] for an override that does not apply.
+pub fn parse_with_overrides(
     text: &str,
     options: &Options,
     overrides: &Overrides,
@@ -116,10 +117,10 @@ pub fn description(text: &str) -> Result<String, FileError> {
     read(text).map(|file| file.description)
 }
 
-/// What the file says about the transport.
+/// Reads the transport section of a file.
 ///
-/// The usual port of a broker depends on it, so whoever finds the broker decides on the transport and
-/// puts both into the options for [`parse`], which does not look at this part.
+/// The default port depends on the transport, so the caller resolves both and passes them in the
+/// options of [`parse`], which ignores this section.
 ///
 /// # Errors
 ///

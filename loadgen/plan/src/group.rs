@@ -1,4 +1,4 @@
-//! Groups of clients that do the same.
+//! Client groups and their behaviour.
 
 use core::time::Duration;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-use crate::{Load, Place, RunId, Size, Template, protocol};
+use crate::{Load, RunId, Size, Template, TemplateContext, protocol};
 
 /// Clients that differ only in their numbers.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
@@ -26,19 +26,21 @@ pub struct Group {
     pub publish: Option<Publishing>,
     /// How fast they read.
     pub reading: Reading,
-    /// Whether they come and go.
+    /// Reconnects or address changes during the run.
     pub churn: Option<Churn>,
     /// Whether they answer requests.
     pub respond: Option<Responding>,
 }
 
 impl Group {
-    /// Where templates of its clients are filled in, in order of the clients.
-    ///
-    /// The sequence number is that of a first message, 0.
-    pub(crate) fn places(&self, run: RunId, seed: u64) -> impl Iterator<Item = Place> + use<> {
+    /// The template variables of each client, in order, with sequence number 0.
+    pub(crate) fn places(
+        &self,
+        run: RunId,
+        seed: u64,
+    ) -> impl Iterator<Item = TemplateContext> + use<> {
         let first = self.first;
-        (0..self.clients).map(move |index| Place {
+        (0..self.clients).map(move |index| TemplateContext {
             index,
             number: first + index,
             run,
@@ -51,7 +53,7 @@ impl Group {
 /// How a client connects.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Connect {
-    /// The version it speaks.
+    /// The MQTT version.
     #[serde(with = "protocol::version")]
     pub version: Version,
     /// Its client identifier.
@@ -60,13 +62,13 @@ pub struct Connect {
     pub username: Option<Template>,
     /// Its password.
     pub password: Option<String>,
-    /// Seconds of its keep alive; zero for none.
+    /// Keep-alive interval in seconds; zero disables it.
     pub keep_alive_s: u16,
-    /// Whether it starts without a former session; "clean session" before 5.0.
+    /// The Clean Start flag (Clean Session before MQTT 5.0).
     pub clean_start: bool,
-    /// Seconds that its session lasts without a connection; 5.0 only.
+    /// Session expiry interval in seconds; MQTT 5.0 only.
     pub session_expiry_s: Option<u32>,
-    /// What the broker publishes when the client is lost.
+    /// The will message.
     pub will: Option<Will>,
 }
 
@@ -99,7 +101,7 @@ impl Connect {
 /// A will.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Will {
-    /// Where it is published.
+    /// The will topic.
     pub topic: Template,
     /// Its quality of service.
     #[serde(with = "protocol::qos")]
@@ -108,7 +110,7 @@ pub struct Will {
     pub retain: bool,
     /// Bytes of its payload, 32 at least.
     pub bytes: u16,
-    /// Seconds that the broker waits for the client to come back; 5.0 only.
+    /// Will delay interval in seconds; MQTT 5.0 only.
     pub delay_s: u32,
 }
 
@@ -120,35 +122,34 @@ pub struct Subscription {
     /// The highest quality of service to deliver with.
     #[serde(with = "protocol::qos")]
     pub qos: Qos,
-    /// Whether what matches is stored before the client subscribes: retained messages are then
-    /// expected, each once, in any order, and their latency counts from the subscription.
+    /// Whether matching messages are retained before the client subscribes. Each is then expected
+    /// once, in any order, with latency measured from the subscription.
     pub retained: bool,
 }
 
 /// What each client of a group publishes.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Publishing {
-    /// Where; all messages of a client share it unless it holds `${s}`.
+    /// The topic, which is constant per client unless it contains `${s}`.
     pub topic: Template,
     /// Quality of service.
     #[serde(with = "protocol::qos")]
     pub qos: Qos,
-    /// Whether the broker keeps the last message of the topic.
+    /// The RETAIN flag.
     pub retain: bool,
-    /// Bytes of a payload.
+    /// Payload size.
     pub size: Size,
-    /// When.
+    /// Open-loop or closed-loop pacing.
     pub load: Load,
-    /// Whether a topic alias stands for the topic from the second message on; 5.0 only, and only
-    /// if the broker takes aliases.
+    /// Use a topic alias after the first message, if the broker allows it; MQTT 5.0 only.
     pub alias: bool,
-    /// Pairs that each message carries; 5.0 only.
+    /// User properties of each message; MQTT 5.0 only.
     pub user_properties: Vec<(String, String)>,
-    /// Seconds that a message lives; 5.0 only.
+    /// Message expiry interval in seconds; MQTT 5.0 only.
     pub expiry_s: Option<u32>,
     /// Messages that each client publishes at most.
     pub limit: Option<u64>,
-    /// Where an answer to each message is expected; 5.0 only. The group must subscribe to it.
+    /// The response topic, to which the group must subscribe; MQTT 5.0 only.
     pub response: Option<Template>,
 }
 
@@ -162,24 +163,24 @@ pub enum Reading {
     BytesPerSecond(u64),
 }
 
-/// Clients that come and go, or that change their addresses.
+/// Churn: clients disconnect and reconnect, or change their address.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Churn {
-    /// Departures or changes per second of the whole group.
+    /// Disconnects or address changes per second for the whole group.
     pub per_s: f64,
-    /// Whether clients vanish without DISCONNECT.
+    /// Whether clients close without DISCONNECT.
     pub abrupt: bool,
-    /// How long each stays away.
+    /// Delay before reconnecting.
     pub offline: Duration,
     /// Whether clients stay connected, and only their addresses change; QUIC only.
     #[serde(default)]
     pub moves: bool,
 }
 
-/// Clients that answer requests: each message that comes with a response topic is sent back.
+/// Settings of clients that echo each request to its response topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Responding {
-    /// Quality of service of the answers: 0 or 1.
+    /// QoS of the responses: 0 or 1.
     #[serde(with = "protocol::qos")]
     pub qos: Qos,
 }

@@ -1,12 +1,11 @@
-//! What a run of the load generator does, before anything is done.
+//! Describes and validates a load generator run.
 //!
-//! A [`Plan`] is groups of clients and the stages that they go through. The functions in
-//! [`scenario`] make plans from a few numbers, [`mod@file`] reads them from TOML. [`Audience`] tells who
-//! must receive what, without looking at pairs of clients; [`Worker`] tells which thread drives
-//! which client.
+//! A [`Plan`] consists of client groups and stages. [`scenario`] builds plans from parameters, and
+//! [`mod@file`] parses them from TOML. [`Audience`] computes the expected deliveries without
+//! enumerating client pairs, and [`Worker`] assigns clients to threads.
 //!
-//! Pure: no sockets, no clock, no files; texts in, values out. The same plan and seed give the same
-//! topics, sizes and audiences in every process.
+//! The crate does no I/O and reads no clock. The same plan and seed give the same topics, sizes and
+//! audiences in every process.
 //!
 //! Start with [`Plan`], then [`Audience`].
 
@@ -28,7 +27,7 @@ mod template;
 mod transport;
 mod worker;
 
-pub use audience::{Audience, Entry, EntryId, StreamSet, topic_mark};
+pub use audience::{Audience, Entry, EntryId, StreamSet, topic_hash};
 pub use check::PlanError;
 pub use duration::{DurationError, parse_duration};
 pub use group::{Churn, Connect, Group, Publishing, Reading, Responding, Subscription, Will};
@@ -39,6 +38,6 @@ pub use plan::{Action, Allow, Plan, Stage, Target, Until, Verb};
 pub use run_id::RunId;
 pub use size::{Size, SizeError};
 pub use source_range::{SourceRange, SourceRangeError};
-pub use template::{Place, Template, TemplateError};
+pub use template::{Template, TemplateContext, TemplateError};
 pub use transport::{Identity, Tls, TlsVersion, Transport, TransportChoices, TransportError};
 pub use worker::Worker;

@@ -12,7 +12,7 @@ pub const CLIENTS_MAX: u32 = 16_000_000;
 /// Full: the plan is refused with [`PlanError::Pairs`](crate::PlanError::Pairs).
 pub const PAIRS_MAX: u64 = 100_000_000;
 
-/// Bytes of a payload, at least: the stamp stands in them.
+/// Minimum payload size, which is that of the short stamp.
 pub const PAYLOAD_BYTES_MIN: u32 = 16;
 
 /// Bytes of a payload, at most.
@@ -70,7 +70,7 @@ pub(crate) const HEAD_BYTES_MAX: usize = 60_000;
 /// Full: the choice is refused with [`TransportError::Streams`](crate::TransportError::Streams).
 pub(crate) const QUIC_STREAMS_MAX: u16 = 64;
 
-/// Bytes of a datagram that every path carries for QUIC, RFC 9000 section 14; smaller ones can't be asked for.
+/// Minimum QUIC datagram size (RFC 9000 section 14).
 pub(crate) const QUIC_DATAGRAM_MIN: u16 = 1_200;
 
 /// Length of a stage, and of an absence.

@@ -4,27 +4,26 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// What decides when the next message is sent.
+/// How publishing is paced.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
 pub enum Load {
-    /// Open loop: a schedule decides, whatever the broker does.
+    /// Open loop: messages follow a schedule regardless of the broker's speed.
     Rate {
         /// Messages per second of the whole group.
         per_s: f64,
         /// How they are spread over time.
         schedule: Schedule,
     },
-    /// Closed loop: each publisher has this many messages under way, and sends the next one when
-    /// one of them has arrived everywhere.
+    /// Closed loop: each publisher keeps this many messages in flight until all subscribers receive
+    /// them.
     Window(u32),
-    /// Closed loop for messages whose receivers are away: the next one is sent when the broker has
-    /// acknowledged one of so many. Nobody acknowledges QoS 0, so there the next ones are sent when the
-    /// connection has taken all.
+    /// Closed loop for offline subscribers: each publisher keeps this many messages unacknowledged.
+    /// With QoS 0, the next batch follows when the socket has accepted the previous one.
     Unacknowledged(u32),
 }
 
 impl Load {
-    /// The same while the receivers are away: a closed loop does not wait for them.
+    /// The equivalent load that does not wait for deliveries, for offline subscribers.
     pub(crate) const fn without_receivers(self) -> Self {
         match self {
             Self::Window(window) => Self::Unacknowledged(window),
@@ -36,12 +35,12 @@ impl Load {
 /// How the messages of an open loop are spread over time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize, Serialize)]
 pub enum Schedule {
-    /// At equal distances.
+    /// Constant intervals.
     #[default]
     Constant,
-    /// At random, each independent of the others.
+    /// Exponentially distributed intervals.
     Poisson,
-    /// At equal distances that change: from the load's rate to another one.
+    /// A rate that changes linearly from the initial one.
     Ramp {
         /// Messages per second of the whole group from the end of the ramp on.
         to_per_s: f64,

@@ -1,4 +1,4 @@
-//! What all scenarios take.
+//! Options shared by all scenarios.
 
 use core::time::Duration;
 
@@ -7,49 +7,49 @@ use wire_mqtt::Version;
 
 use crate::{Allow, Connect, Load, Schedule, Size, Target, Template};
 
-/// Choices that every scenario understands, whether or not it has a use for them.
+/// Options that every scenario accepts, though not all use each one.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Whom the run is done to.
+    /// The brokers under test and how to reach them.
     pub target: Target,
     /// The protocol version of all clients.
     pub version: Version,
     /// Quality of service of publishes and subscriptions.
     pub qos: Qos,
-    /// Bytes of payloads.
+    /// Payload size.
     pub size: Size,
-    /// Where to publish, instead of the scenario's topic; subscribers then subscribe to the same
-    /// with `+` in place of levels that differ. Refused by scenarios that need their own topics.
+    /// Overrides the scenario's topic. Subscribers use `+` for the levels that vary. Rejected by
+    /// scenarios that need their own topics.
     pub topic: Option<Template>,
-    /// Messages of all publishers.
+    /// Pacing of the publishers.
     pub load: Load,
-    /// Time before the measured stage in which the same is done.
+    /// Duration of the unmeasured load before the measured stage.
     pub warm_up: Duration,
     /// Time of the measured stage.
     pub duration: Duration,
-    /// Time in which what is under way may arrive after the measured stage, at most.
+    /// Maximum wait for in-flight messages after the measured stage.
     pub drain: Duration,
-    /// Connections per second; all at once without it.
+    /// Connections per second for a group; `None` connects all clients at once.
     pub connect_rate: Option<f64>,
     /// User name of all clients.
     pub username: Option<Template>,
     /// Password of all clients.
     pub password: Option<String>,
-    /// Seconds of keep alive; zero for none.
+    /// Keep-alive interval in seconds; zero disables it.
     pub keep_alive_s: u16,
-    /// Whether clients start without a former session, unless the scenario is about sessions.
+    /// The Clean Start flag; the session scenario overrides it.
     pub clean_start: bool,
-    /// Seconds that sessions last; 5.0 only.
+    /// Session expiry interval in seconds; MQTT 5.0 only.
     pub session_expiry_s: Option<u32>,
-    /// Whether topic aliases stand for topics; 5.0 only.
+    /// Whether to use topic aliases; MQTT 5.0 only.
     pub alias: bool,
-    /// Pairs that each message carries; 5.0 only.
+    /// User properties of each message; MQTT 5.0 only.
     pub user_properties: Vec<(String, String)>,
-    /// Whether the broker keeps the last message of each topic.
+    /// The RETAIN flag.
     pub retain: bool,
-    /// What counts as no violation.
+    /// Faults to tolerate.
     pub allow: Allow,
-    /// Makes random choices repeatable.
+    /// Random seed.
     pub seed: u64,
 }
 
@@ -85,7 +85,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// How clients connect by these options.
+    /// The CONNECT settings for these options.
     #[must_use]
     pub fn connect(&self) -> Connect {
         Connect {

@@ -7,54 +7,53 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Group, SourceRange, Transport};
 
-/// What a run does: who takes part, and what they do one after the other.
+/// The client groups and stages of a run.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Plan {
     /// What the run is called in reports.
     pub name: String,
     /// The kind of scenario.
     pub scenario: String,
-    /// Who takes part.
+    /// The client groups.
     pub groups: Vec<Group>,
-    /// What they do, in order.
+    /// The stages, in order.
     pub stages: Vec<Stage>,
-    /// What counts as no violation.
+    /// Faults to tolerate.
     pub allow: Allow,
-    /// Makes random choices repeatable.
+    /// Random seed.
     pub seed: u64,
-    /// Whom it is done to.
+    /// The brokers under test and how to reach them.
     pub target: Target,
 }
 
-/// Whom a run is done to.
+/// The brokers under test and how to reach them.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 pub struct Target {
-    /// Where brokers listen; clients take them in turn.
+    /// Broker addresses; clients are assigned round-robin.
     pub brokers: Vec<SocketAddr>,
-    /// What they are called, in the same order: certificates and HTTP go by names. Where there is
-    /// none, the address counts.
+    /// Host name of each broker, for TLS and HTTP. Defaults to its address.
     pub names: Vec<String>,
-    /// What clients speak below MQTT, to all of them.
+    /// The transport used for all brokers.
     pub transport: Transport,
-    /// Local addresses to connect from, taken in turn.
+    /// Source addresses, used round-robin.
     pub sources: Option<SourceRange>,
     /// No MQTT handshake: the other side is a relay that only moves bytes.
     pub raw: bool,
 }
 
 impl Target {
-    /// The place among the brokers of the one that client `number` connects to.
+    /// Index of the broker for client `number`.
     ///
     /// # Panics
     ///
-    /// If there is none; a checked plan has one.
+    /// If there are no brokers, which validation rules out.
     #[must_use]
     pub fn broker_of(&self, number: u32) -> usize {
         number as usize % self.brokers.len()
     }
 
-    /// The local address that client `number` connects from, if there is a choice: the next one after
-    /// each turn of the brokers, so that every pair of addresses is used.
+    /// Source address for client `number`, if configured. It advances after each round over the
+    /// brokers, so that every address pair is used.
     #[must_use]
     pub fn source_of(&self, number: u32) -> Option<Ipv4Addr> {
         let brokers = u32::try_from(self.brokers.len()).unwrap_or(u32::MAX);
@@ -63,7 +62,7 @@ impl Target {
     }
 }
 
-/// What counts as no violation.
+/// Faults to tolerate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[expect(missing_docs, reason = "each field is named for what it allows")]
 #[expect(clippy::struct_excessive_bools, reason = "all combinations exist")]
@@ -84,14 +83,14 @@ pub struct Stage {
     pub actions: Vec<Action>,
     /// When it ends.
     pub until: Until,
-    /// Whether its numbers are what the run is about.
+    /// Whether the stage counts towards the results.
     pub measured: bool,
 }
 
 /// What a group does from the beginning of a stage on.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Action {
-    /// Its place among the plan's groups.
+    /// The group index.
     pub group: u16,
     /// What it does.
     pub verb: Verb,
@@ -100,30 +99,29 @@ pub struct Action {
 /// What the clients of a group do.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
 pub enum Verb {
-    /// They connect, those that are not connected.
+    /// Connect the clients that are offline.
     Connect {
-        /// Connections per second of the whole group; all at once without it.
+        /// Connections per second for a group; `None` connects all clients at once.
         rate_per_s: Option<f64>,
-        /// Whether they subscribe then.
+        /// Whether to subscribe after connecting.
         subscribe: bool,
     },
-    /// They connect, and as soon as the broker has accepted disconnect, again and again.
+    /// Repeatedly connect, and disconnect on CONNACK.
     Cycle,
-    /// They begin to publish, or go on with it.
+    /// Start or continue publishing.
     Publish,
-    /// They begin to come and go.
+    /// Start churn.
     Churn,
-    /// They stop publishing, cycling, and coming and going. What is under way goes on.
+    /// Stop publishing, cycling and churn. Operations in progress continue.
     Stop,
-    /// They publish an empty retained message to each topic that they published to, so that the
-    /// broker keeps nothing.
+    /// Clear retained messages by publishing an empty one to each topic used.
     Clear,
-    /// They say goodbye and close.
+    /// Send DISCONNECT and close.
     Disconnect {
-        /// Whether the broker shall forget their sessions at once; 5.0 only.
+        /// Whether to expire the sessions immediately; MQTT 5.0 only.
         forget: bool,
     },
-    /// They close without a word.
+    /// Close without DISCONNECT.
     Drop,
 }
 
@@ -132,15 +130,14 @@ pub enum Verb {
 pub enum Until {
     /// After this time.
     Elapsed(Duration),
-    /// When all that the generator does by itself is done: clients connected and subscribed,
-    /// messages sent and acknowledged; whether they were delivered does not matter.
+    /// When all connects, subscribes and publishes are complete, regardless of deliveries.
     Sent {
-        /// At the latest after this time.
+        /// The timeout.
         at_most: Duration,
     },
-    /// When that is done and everything expected was delivered.
+    /// Like `Sent`, but also waits for all expected deliveries.
     Settled {
-        /// At the latest after this time.
+        /// The timeout.
         at_most: Duration,
     },
 }
@@ -158,13 +155,13 @@ impl Until {
 }
 
 impl Plan {
-    /// All clients of the run.
+    /// Total number of clients.
     #[must_use]
     pub fn clients(&self) -> u32 {
         self.groups.iter().map(|group| group.clients).sum()
     }
 
-    /// All publishers of the run, which is the number of streams.
+    /// Number of streams, one per publisher.
     #[must_use]
     pub fn streams(&self) -> u32 {
         let publishers = self.groups.iter().filter(|group| group.publish.is_some());
@@ -189,8 +186,8 @@ impl Plan {
         })
     }
 
-    /// Whether the clients of `group` are connected and subscribed before stage `at` begins, and stay until
-    /// everything that happens in it has arrived.
+    /// Whether `group` is subscribed before stage `at`, and stays connected until that stage's
+    /// messages have been delivered.
     #[must_use]
     pub fn stays_until_settled(&self, group: u16, at: usize) -> bool {
         let changes = |stage: &Stage| {

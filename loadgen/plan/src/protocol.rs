@@ -1,4 +1,4 @@
-//! QoS and protocol versions as text and numbers, for files and pipes.
+//! Serde adapters for QoS and protocol versions.
 
 use serde::{Deserialize, Deserializer, Serializer};
 

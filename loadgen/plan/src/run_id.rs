@@ -1,12 +1,12 @@
-//! The number of a run.
+//! The run identifier.
 
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Tells runs apart that use the same broker; stands in client ids and in every payload.
+/// Distinguishes runs against the same broker; part of client ids and payloads.
 ///
-/// Written as eight hexadecimal digits.
+/// Displayed as eight hexadecimal digits.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Serialize,
 )]

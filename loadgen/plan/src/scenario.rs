@@ -1,7 +1,6 @@
-//! Plans made from a few numbers, one function for each scenario.
+//! Plan builders, one per scenario.
 //!
-//! Each returns a plan that was checked. What all scenarios take stands in
-//! [`Options`](crate::Options).
+//! Each takes the shared [`Options`](crate::Options) and returns a validated plan.
 
 pub(crate) mod build;
 mod connect;

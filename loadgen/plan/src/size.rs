@@ -8,21 +8,21 @@ use thiserror::Error;
 
 use crate::{PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_MIN};
 
-/// Bytes of a payload: always the same, or drawn for each message.
+/// A payload size distribution.
 ///
-/// Written as `256`, `64..1024` (all sizes alike, both ends included) or `64:9,1024:1` (nine of ten
-/// messages have 64 bytes).
+/// Written as `256` (fixed), `64..1024` (uniform, inclusive) or `64:9,1024:1` (nine in ten messages
+/// have 64 bytes).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// This many.
+    /// A constant size.
     Fixed(u32),
-    /// At least the first, at most the second.
+    /// Uniform over an inclusive range.
     Range(u32, u32),
-    /// Sizes and how often each comes relative to the others; one at least, weights above zero.
+    /// A nonempty list of sizes with positive weights.
     Weighted(Vec<(u32, u32)>),
 }
 
-/// Why a text is no size.
+/// An invalid payload size.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SizeError {
     /// The text has none of the three forms.
@@ -43,7 +43,7 @@ pub enum SizeError {
 }
 
 impl Size {
-    /// The size that the random number `draw` stands for.
+    /// Samples a size using the random number `draw`.
     #[must_use]
     #[inline]
     pub fn pick(&self, draw: u64) -> u32 {
@@ -107,7 +107,7 @@ impl Size {
     }
 }
 
-/// A number below `bound`, which is above zero, in proportion to `draw`.
+/// Maps `draw` proportionally to `0..bound`; `bound` must be positive.
 fn scale(draw: u64, bound: u32) -> u32 {
     let scaled = (u128::from(draw) * u128::from(bound)) >> 64;
     u32::try_from(scaled).expect("a fraction of a number is below it")

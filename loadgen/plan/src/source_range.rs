@@ -7,7 +7,7 @@ use core::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 
-/// Addresses in a row, taken in turn: one address has no more than about 28,000 ports.
+/// A range of source addresses, used round-robin. Each provides about 28,000 ports.
 ///
 /// Written as `127.0.1.1` or `127.0.1.1-127.0.1.50`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,10 +16,10 @@ pub struct SourceRange {
     last: Ipv4Addr,
 }
 
-/// Why a text is no range of addresses.
+/// An invalid source address range.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SourceRangeError {
-    /// An end is no IPv4 address.
+    /// A bound is not an IPv4 address.
     #[error("source is an IPv4 address or two with `-` between, not `{_0}`")]
     Form(String),
     /// The first address is above the last.
@@ -34,7 +34,7 @@ impl SourceRange {
         u32::from(self.last) - u32::from(self.first) + 1
     }
 
-    /// Never; a range has an address.
+    /// Always `false`.
     #[must_use]
     pub const fn is_empty(self) -> bool {
         false
@@ -60,7 +60,7 @@ impl FromStr for SourceRange {
         if first > last {
             return Err(SourceRangeError::Empty(first, last));
         }
-        // All addresses there are would not fit the count.
+        // The length of the full address space overflows `u32`.
         if first == Ipv4Addr::UNSPECIFIED && last == Ipv4Addr::BROADCAST {
             return Err(SourceRangeError::Form(text.to_owned()));
         }

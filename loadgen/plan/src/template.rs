@@ -1,4 +1,4 @@
-//! Texts that differ from client to client.
+//! String templates with per-client variables.
 
 use core::fmt::{self, Write as _};
 use core::str::FromStr;
@@ -34,7 +34,7 @@ enum Part {
     Sequence,
 }
 
-/// What is made of a number.
+/// The arithmetic applied to a numeric variable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reduce {
     Whole,
@@ -42,7 +42,7 @@ enum Reduce {
     Quotient(u32),
 }
 
-/// Why a text is no template.
+/// An invalid template.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TemplateError {
     /// `${` without `}`.
@@ -53,9 +53,9 @@ pub enum TemplateError {
     Variable(String),
 }
 
-/// Where a template is filled in.
+/// The values of a template's variables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct TemplateContext {
     /// The client's index in its group.
     pub index: u32,
     /// The client's number in the run.
@@ -81,7 +81,7 @@ impl Template {
             .expect("both variables of the text exist")
     }
 
-    /// The text with its variables.
+    /// The unexpanded source text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
@@ -93,14 +93,14 @@ impl Template {
         self.parts.contains(&Part::Sequence)
     }
 
-    /// Whether all clients get the same.
+    /// Whether the expansion is the same for all clients.
     #[must_use]
     pub fn is_constant(&self) -> bool {
         let constant = |part: &Part| matches!(part, Part::Literal(_) | Part::Run);
         self.parts.iter().all(constant)
     }
 
-    /// Bytes of the longest text that there may be.
+    /// Upper bound on the expanded length in bytes.
     #[must_use]
     pub fn bytes_max(&self) -> usize {
         let bytes = |part: &Part| match part {
@@ -111,8 +111,8 @@ impl Template {
         self.parts.iter().map(bytes).sum()
     }
 
-    /// Appends the text for `place` to `out`.
-    pub fn render(&self, place: &Place, out: &mut String) {
+    /// Appends the expansion to `out`.
+    pub fn render(&self, place: &TemplateContext, out: &mut String) {
         for (at, part) in (0..).zip(&self.parts) {
             let number = match part {
                 Part::Literal(text) => {
@@ -135,9 +135,9 @@ impl Template {
         }
     }
 
-    /// The text for `place`.
+    /// Returns the expansion.
     #[must_use]
-    pub fn text(&self, place: &Place) -> String {
+    pub fn text(&self, place: &TemplateContext) -> String {
         let mut out = String::new();
         self.render(place, &mut out);
         out
@@ -237,7 +237,7 @@ impl<'de> Deserialize<'de> for Template {
 mod tests {
     use super::*;
 
-    fn text(template: &str, place: &Place) -> String {
+    fn text(template: &str, place: &TemplateContext) -> String {
         template
             .parse::<Template>()
             .expect("a template")
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn variables_are_filled_in() {
-        let place = Place {
+        let place = TemplateContext {
             index: 7,
             number: 1007,
             run: RunId(0xbeef),
@@ -263,19 +263,19 @@ mod tests {
     #[test]
     fn random_numbers_last_as_long_as_the_client() {
         let drawn = |number, sequence| {
-            let place = Place {
+            let place = TemplateContext {
                 number,
                 sequence,
-                ..Place::default()
+                ..TemplateContext::default()
             };
             text("${rand:1000000}", &place)
         };
         assert_eq!(drawn(1, 0), drawn(1, 9));
         assert_ne!(drawn(1, 0), drawn(2, 0));
         let below = (0..200).map(|number| {
-            let place = Place {
+            let place = TemplateContext {
                 number,
-                ..Place::default()
+                ..TemplateContext::default()
             };
             text("${rand:4}", &place).parse::<u32>().expect("a number")
         });

@@ -1,4 +1,4 @@
-//! What carries MQTT: TCP and what stands above it, or QUIC.
+//! Transport settings: TCP, TLS, WebSocket and QUIC.
 
 use std::path::PathBuf;
 
@@ -7,50 +7,50 @@ use thiserror::Error;
 
 use crate::limits::{QUIC_DATAGRAM_MIN, QUIC_STREAMS_MAX};
 
-/// The path that brokers serve MQTT at if nobody says otherwise.
-const USUAL_PATH: &str = "/mqtt";
+/// The default WebSocket path.
+const DEFAULT_PATH: &str = "/mqtt";
 
-/// What clients speak below MQTT; plain TCP by default.
+/// The transport below MQTT; plain TCP by default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Transport {
     /// TLS, below WebSocket if there is both; always there with QUIC.
     pub tls: Option<Tls>,
-    /// The path to ask for, if packets travel through a WebSocket.
+    /// The request path, if WebSocket is used.
     pub web_socket: Option<String>,
     /// Whether packets travel through a stream of QUIC instead of TCP.
     #[serde(default)]
     pub quic: bool,
-    /// Streams that each client opens for messages and subscriptions, behind the first one; 0 if all goes through
-    /// that. The messages of a publisher take them in turn, so only those of one stream have an order.
+    /// Data streams per client, in addition to the control stream; 0 for single-stream mode.
+    /// Publishers use them round-robin, so order holds only within a stream.
     #[serde(default)]
     pub quic_streams: u16,
     /// Whether the broker is asked to open streams for subscriptions; 5.0 only.
     #[serde(default)]
     pub quic_own_streams: bool,
-    /// Largest datagram that is tried, bytes of UDP's payload; none above 1,200 without it.
+    /// Largest UDP payload to probe for; `None` stays at 1,200 bytes.
     #[serde(default)]
     pub quic_datagram: Option<u16>,
 }
 
-/// How clients speak TLS. Files are named here and read by whoever carries out the plan.
+/// TLS client settings. The files are read when the plan is executed.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Tls {
-    /// Certificates (PEM) of those who may vouch for a broker; those of the machine without it.
+    /// CA bundle (PEM) used to verify the broker; `None` uses the system trust store.
     pub authorities: Option<PathBuf>,
-    /// What clients show of themselves.
+    /// The client certificate and key.
     pub identity: Option<Identity>,
-    /// Whether any certificate will do.
+    /// Skip certificate verification.
     pub insecure: bool,
-    /// The only version to offer; 1.2 and 1.3 without it.
+    /// The only version to offer; `None` offers 1.2 and 1.3.
     pub version: Option<TlsVersion>,
-    /// Whether a client that comes back resumes its former session.
+    /// Enable TLS session resumption.
     pub resumption: bool,
 }
 
 /// The certificate of all clients.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Identity {
-    /// The certificate and those between it and its authority (PEM).
+    /// The certificate followed by its intermediate CAs (PEM).
     pub chain: PathBuf,
     /// Its private key (PEM).
     pub key: PathBuf,
@@ -67,11 +67,11 @@ pub enum TlsVersion {
     V13,
 }
 
-/// What users say about the transport, option by option, on the command line or in a file.
+/// Unresolved transport options from the command line or a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TransportChoices {
-    /// Whether there is TLS; without it there is if another choice is about TLS.
+    /// Whether to use TLS. If unset, other TLS options imply it.
     pub ssl: Option<bool>,
     /// Whether packets travel through a WebSocket.
     pub ws: Option<bool>,
@@ -95,11 +95,11 @@ pub struct TransportChoices {
     pub insecure: Option<bool>,
     /// [`Tls::version`].
     pub tls_version: Option<TlsVersion>,
-    /// [`Tls::resumption`]; true without it.
+    /// [`Tls::resumption`]; defaults to `true`.
     pub tls_resumption: Option<bool>,
 }
 
-/// Two choices that contradict each other, or one that lacks another.
+/// Conflicting, incomplete or out-of-range transport options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[expect(missing_docs, reason = "the messages say what is wrong")]
 pub enum TransportError {
@@ -120,7 +120,7 @@ pub enum TransportError {
 }
 
 impl TransportChoices {
-    /// These choices, and where there is none what `below` says.
+    /// Fills unset options from `below`.
     #[must_use]
     pub fn over(self, below: Self) -> Self {
         Self {
@@ -140,11 +140,11 @@ impl TransportChoices {
         }
     }
 
-    /// The transport that they amount to.
+    /// Resolves the options into a transport.
     ///
     /// # Errors
     ///
-    /// [`TransportError`], so that nothing is passed over in silence.
+    /// [`TransportError`] if an option is invalid or would be ignored.
     pub fn decide(self) -> Result<Transport, TransportError> {
         let lacks = |option, missing| Err(TransportError::Lacks { option, missing });
         let quic = self.quic == Some(true);
@@ -195,7 +195,7 @@ impl TransportChoices {
         if self.path.is_some() && !has_web_socket {
             return lacks("path", "ws");
         }
-        let path = self.path.unwrap_or_else(|| USUAL_PATH.to_owned());
+        let path = self.path.unwrap_or_else(|| DEFAULT_PATH.to_owned());
         Ok(Transport {
             tls: has_tls.then_some(Tls {
                 authorities: self.cafile,
@@ -212,7 +212,7 @@ impl TransportChoices {
         })
     }
 
-    /// Refuses what QUIC leaves no choice about: TLS 1.3 is part of it, and nothing stands above it.
+    /// Rejects options that conflict with QUIC, which requires TLS 1.3 and excludes WebSocket.
     fn check_quic(&self) -> Result<(), TransportError> {
         let choices = [
             ("ws", self.ws == Some(true)),
@@ -236,17 +236,16 @@ impl Transport {
         self.tls.is_none() && self.web_socket.is_none() && !self.quic
     }
 
-    /// In how many parts the messages of a publisher are that have an order of their own: message `n` belongs to part
-    /// `n` modulo this.
+    /// Number of independently ordered lanes per publisher. Message `n` uses lane `n` modulo this.
     #[must_use]
     pub fn lanes(&self) -> u32 {
         u32::from(self.quic_streams).max(1)
     }
 
-    /// The port that brokers listen at if nobody says otherwise: IANA's for MQTT, and for WebSocket
-    /// and QUIC what has become usual among brokers.
+    /// The default broker port: IANA's for TCP and TLS, and the customary one for WebSocket and
+    /// QUIC.
     #[must_use]
-    pub const fn usual_port(&self) -> u16 {
+    pub const fn default_port(&self) -> u16 {
         if self.quic {
             return 14567;
         }
@@ -272,7 +271,7 @@ mod tests {
     #[test]
     fn nothing_said_means_plain_tcp() {
         let transport = decide("").unwrap();
-        assert!(transport.is_plain() && transport.usual_port() == 1883);
+        assert!(transport.is_plain() && transport.default_port() == 1883);
     }
 
     #[test]
@@ -280,7 +279,7 @@ mod tests {
         let transport = decide("cafile = 'ca.pem'").unwrap();
         let tls = transport.tls.as_ref().unwrap();
         assert!(tls.resumption && !tls.insecure && tls.version.is_none());
-        assert_eq!(transport.usual_port(), 8883);
+        assert_eq!(transport.default_port(), 8883);
         let transport = decide("ws = true\ntls_version = 'tlsv1.2'").unwrap();
         assert_eq!(transport.tls.unwrap().version, Some(TlsVersion::V12));
         assert_eq!(transport.web_socket.as_deref(), Some("/mqtt"));
@@ -311,7 +310,7 @@ mod tests {
     fn quic_brings_tls_along_and_nothing_else() {
         let transport = decide("quic = true\ncafile = 'ca.pem'").unwrap();
         assert!(transport.tls.as_ref().unwrap().resumption && !transport.is_plain());
-        assert_eq!(transport.usual_port(), 14567);
+        assert_eq!(transport.default_port(), 14567);
         for (text, option) in [
             ("ws = true", "ws"),
             ("ssl = false", "ssl=false"),

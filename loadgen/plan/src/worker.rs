@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct Worker {
     /// Its number, below `count`.
     pub index: u16,
-    /// All workers of the run, one at least.
+    /// Total number of workers; at least 1.
     pub count: u16,
 }
 

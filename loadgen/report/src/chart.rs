@@ -1,13 +1,13 @@
-//! Charts as SVG for pages of this crate: lines and bars with axes, legend and tooltips.
+//! SVG line and bar charts with axes, legends and tooltips.
 //!
-//! A chart names its colours by classes that [`crate::page`] defines for light and dark screens and
-//! for paper, so it is drawn inside such a page only.
+//! Colours come from the light, dark and print styles of [`crate::page`], so a chart must be
+//! embedded in such a page.
 
 mod axis;
 mod bar_chart;
+mod downsample;
 mod drawing;
 mod line_chart;
-mod thin;
 
 pub use axis::{Axis, Scale};
 pub use bar_chart::{Bar, BarChart, BarGroup};

@@ -1,6 +1,6 @@
 //! Text in columns for the terminal: names to the left, numbers to the right.
 
-/// Rows of cells; the first cell of each stands left, the others right in their column.
+/// A text table whose first column is left-aligned and whose others are right-aligned.
 #[derive(Debug, Default)]
 pub(crate) struct Columns {
     rows: Vec<Vec<String>>,
@@ -11,7 +11,7 @@ impl Columns {
         self.rows.push(cells.into_iter().map(Into::into).collect());
     }
 
-    /// The lines, each behind `indent`, two blanks between columns, none at the end.
+    /// Renders the rows with `indent`, two spaces between columns and no trailing space.
     pub(crate) fn lines(&self, indent: &str) -> Vec<String> {
         let count = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let cells = |column: usize| self.rows.iter().filter_map(move |row| row.get(column));
@@ -34,7 +34,7 @@ impl Columns {
     }
 }
 
-/// Columns of the terminal that `text` takes, all its characters being narrow.
+/// Display width, assuming single-width characters.
 fn width(text: &str) -> usize {
     text.chars().count()
 }

@@ -1,4 +1,4 @@
-//! Several runs side by side: what can be compared, and how the figures relate.
+//! Compares the reports of several runs.
 
 mod figures;
 mod page;
@@ -10,7 +10,7 @@ use crate::stage::Stage;
 use crate::summary::results;
 use figures::{Figure, figures};
 
-/// Two or more reports side by side, the first being what the others are measured against.
+/// A comparison of reports, with the first as the baseline.
 #[derive(Debug)]
 pub struct Comparison<'a> {
     reports: Vec<&'a Report>,
@@ -62,15 +62,14 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Why the runs are not, or not quite, comparable; empty if nothing but chance and the broker
-    /// lies between them.
+    /// Caveats that limit comparability; empty if the runs are valid and differ only in the broker.
     #[must_use]
     pub fn notes(&self) -> &[String] {
         &self.notes
     }
 }
 
-/// A name for each report: that of its run, with a number where two are the same.
+/// The run name of each report, with a suffix for duplicates.
 fn names(reports: &[Report]) -> Vec<String> {
     let mut names = Vec::<String>::new();
     for (index, report) in reports.iter().enumerate() {

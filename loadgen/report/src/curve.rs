@@ -13,10 +13,10 @@ const NINES: i32 = 5;
 /// Ratio of the largest value to the smallest from which an axis is logarithmic.
 const WIDE: f64 = 20.0;
 
-/// The values of `histogram` by quantile, forty for each nine up to 0.99999.
+/// Samples `histogram` at 40 quantiles per nine, up to 0.99999.
 ///
-/// It ends earlier where fewer values were recorded than would tell quantiles apart, with the largest
-/// value. It is empty if the histogram is.
+/// With too few values to resolve the highest quantiles, the curve ends early at the maximum. An
+/// empty histogram gives an empty curve.
 #[must_use]
 pub fn percentile_curve(histogram: &Histogram) -> Vec<(f64, f64)> {
     let mut points = Vec::new();

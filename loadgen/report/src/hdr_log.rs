@@ -17,25 +17,25 @@ use crate::tally::Tally;
 pub struct HdrLogs {
     started: Duration,
     head: String,
-    /// By tag, what was not taken yet; empty if all was.
+    /// Pending output by tag.
     texts: BTreeMap<String, Vec<u8>>,
-    /// Tags of which something was taken.
+    /// Tags whose header has been returned.
     begun: BTreeSet<String>,
 }
 
-/// What has to be appended to a log.
+/// Text to append to a log file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogPiece {
+pub struct LogChunk {
     /// Name of the file, such as `measure.intended.hlog`.
     pub name: String,
     /// Whole lines.
     pub text: String,
-    /// Whether the log begins with it.
+    /// Whether this starts a new file.
     pub is_first: bool,
 }
 
 impl HdrLogs {
-    /// Logs of a run that began `started_unix_ms` milliseconds after 1970; `comment` says which.
+    /// Creates the logs of a run, with its start time and `comment` in each header.
     #[must_use]
     pub fn new(started_unix_ms: u64, comment: &str) -> Self {
         let comment = comment.replace(['\r', '\n'], " ");
@@ -57,13 +57,13 @@ impl HdrLogs {
         }
     }
 
-    /// What came since the last call, in order of the files' names.
-    #[expect(clippy::missing_panics_doc, reason = "the writer puts text only")]
-    pub fn take(&mut self) -> Vec<LogPiece> {
+    /// Takes the pending output, sorted by file name.
+    #[expect(clippy::missing_panics_doc, reason = "the log writer emits UTF-8")]
+    pub fn take(&mut self) -> Vec<LogChunk> {
         let texts = core::mem::take(&mut self.texts).into_iter();
-        let pieces = texts.map(|(tag, bytes)| LogPiece {
+        let pieces = texts.map(|(tag, bytes)| LogChunk {
             name: format!("{tag}.hlog"),
-            text: String::from_utf8(bytes).expect("the writer puts text only"),
+            text: String::from_utf8(bytes).expect("the log writer emits UTF-8"),
             is_first: self.begun.insert(tag),
         });
         pieces.collect()
@@ -75,10 +75,7 @@ impl HdrLogs {
             let head = if is_first { self.head() } else { Vec::new() };
             self.texts.insert(tag.to_owned(), head);
         }
-        let bytes = self
-            .texts
-            .get_mut(tag)
-            .expect("it was put there if missing");
+        let bytes = self.texts.get_mut(tag).expect("the tag was inserted above");
         let tag = Tag::new(tag).expect("tags are made without blanks and commas");
         let duration = |seconds: f64| Duration::try_from_secs_f64(seconds).unwrap_or_default();
         IntervalLogWriterBuilder::new()
@@ -88,10 +85,10 @@ impl HdrLogs {
                     .write_histogram(histogram, duration(at_s), duration(seconds), Some(tag))
                     .map_err(|error| std::io::Error::other(error.to_string()))
             })
-            .expect("a vector takes all bytes and the histogram fits the format");
+            .expect("the histogram fits the format and the output is in memory");
     }
 
-    /// What every log begins with, as the Java tools write it.
+    /// The log header, in the format of the Java tools.
     fn head(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         IntervalLogWriterBuilder::new()
@@ -99,7 +96,7 @@ impl HdrLogs {
             .add_comment("[Histogram log format version 1.3]")
             .with_start_time(SystemTime::UNIX_EPOCH + self.started)
             .begin_log_with(&mut bytes, &mut V2DeflateSerializer::new())
-            .expect("a vector takes all bytes");
+            .expect("writing to a vector cannot fail");
         bytes.extend_from_slice(
             b"\"StartTimestamp\",\"Interval_Length\",\"Interval_Max\",\
               \"Interval_Compressed_Histogram\"\n",
@@ -141,7 +138,7 @@ mod tests {
         assert!(logs.take().is_empty());
         let firsts = pieces.iter().map(|piece| piece.is_first);
         assert_eq!(firsts.collect::<Vec<_>>(), [true, false]);
-        let named = |piece: &LogPiece| piece.name == "measure.intended.hlog";
+        let named = |piece: &LogChunk| piece.name == "measure.intended.hlog";
         assert!(pieces.iter().all(named));
         let text = pieces.iter().map(|piece| piece.text.as_str());
         let text = text.collect::<String>();

@@ -11,19 +11,19 @@ use serde::{Deserialize as _, Deserializer as SerdeDeserializer, Serializer as S
 /// A histogram of nanoseconds.
 pub type Histogram = hdrhistogram::Histogram<u64>;
 
-/// Nanoseconds in the longest time that a histogram of [`empty`] tells apart, one hour.
+/// The highest value that [`empty`] histograms track: one hour in nanoseconds.
 pub const LONGEST_NS: u64 = 3_600_000_000_000;
 
-/// Digits that a histogram keeps of each value.
+/// Significant digits of recorded values.
 const DIGITS: u8 = 3;
 
-/// Why a text is no histogram. Nothing was read.
+/// An invalid encoded histogram.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// The text is no base64.
+    /// Invalid base64.
     #[error("the histogram is not base64: {0}")]
     Base64(#[from] base64::DecodeError),
-    /// The bytes are no histogram in V2 format, deflated or plain.
+    /// The bytes are not in V2 or compressed V2 format.
     #[error("the histogram is not in HdrHistogram format: {0}")]
     Format(#[from] hdrhistogram::serialization::DeserializeError),
 }
@@ -38,7 +38,7 @@ pub fn empty() -> Histogram {
         .expect("the bounds are constants that the histogram accepts")
 }
 
-/// Adds what `from` holds to `to`; values beyond the range of `to` count as its longest.
+/// Adds `from` to `to`, clamping values to the range of `to`.
 pub fn add(to: &mut Histogram, from: &Histogram) {
     if to.add(from).is_ok() {
         return;
@@ -58,15 +58,15 @@ pub fn encode(histogram: &Histogram) -> String {
     let mut bytes = Vec::new();
     V2DeflateSerializer::new()
         .serialize(histogram, &mut bytes)
-        .expect("a vector takes all bytes and the histogram fits the format");
+        .expect("the histogram fits the format and the output is in memory");
     STANDARD.encode(bytes)
 }
 
-/// The histogram of a text form, with the bounds it was made with.
+/// Decodes a histogram with its original bounds.
 ///
 /// # Errors
 ///
-/// [`DecodeError`] if `text` is no base64 or its bytes are no histogram.
+/// [`DecodeError`] if the base64 or the histogram format is invalid.
 pub fn decode(text: &str) -> Result<Histogram, DecodeError> {
     let bytes = STANDARD.decode(text)?;
     Ok(Deserializer::new().deserialize(&mut bytes.as_slice())?)

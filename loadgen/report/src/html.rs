@@ -1,7 +1,7 @@
-//! The page of one report: verdict and warnings, the figures that matter, charts, tables.
+//! The HTML report: verdict, warnings, key figures, charts and tables.
 
-mod course;
 mod tables;
+mod time_series;
 
 use std::fmt::Write as _;
 
@@ -15,9 +15,9 @@ use crate::stage::Stage;
 use crate::summary::{latencies, meaning, results};
 use crate::units::{self, Unit};
 
-/// The report as a self-contained page that fetches nothing and works without its script.
+/// Renders a self-contained page that also works without JavaScript.
 ///
-/// A histogram that can't be read leaves its curve out; its figures stand in the tables.
+/// An undecodable histogram gets no curve, but its summary still appears in the tables.
 #[must_use]
 pub fn html(report: &Report) -> String {
     let mut page = Page::new(&format!("{}: {}", report.run.name, report.verdict));
@@ -40,7 +40,7 @@ pub fn html(report: &Report) -> String {
     for (index, stage) in stages.iter().take(limits::STAGES).enumerate() {
         figures.extend(percentiles(stage, &format!("percentiles-{index}")));
     }
-    figures.extend(course::figures(report));
+    figures.extend(time_series::figures(report));
     page.charts(&figures);
     page.heading("Figures");
     for stage in stages {
@@ -49,11 +49,11 @@ pub fn html(report: &Report) -> String {
     tables::push_checks(&mut page, &report.checks);
     page.heading("The run");
     tables::push_run(&mut page, report);
-    tables::push_course(&mut page, report);
+    tables::push_time_series(&mut page, report);
     page.finish()
 }
 
-/// The head of the page: what was run and how it went.
+/// Adds the page header with the run description and verdict.
 pub(crate) fn push_head(page: &mut Page, run: &Run, verdict: Verdict) {
     let mut head = format!(
         "<header><h1>{}</h1><span class=\"verdict {verdict}\">{}</span> \
@@ -104,7 +104,7 @@ pub(crate) fn command(run: &Run) -> String {
     run.command.iter().map(quoted).collect::<Vec<_>>().join(" ")
 }
 
-/// The figures that matter most of a stage: value and name.
+/// The key figures of a stage, as value and label.
 fn tiles(stage: &Stage) -> Vec<(String, String)> {
     let mut tiles = Vec::new();
     let mut push = |value: String, name: &str| tiles.push((value, name.to_owned()));

@@ -1,8 +1,8 @@
-//! One row of a stage's course over time.
+//! One row of a stage's time series.
 
 use serde::{Deserialize, Serialize};
 
-/// What happened in a piece of a stage, usually a second.
+/// Results of one sampling interval, usually a second.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Interval {
     /// Its start, seconds after the start of the run.
@@ -27,20 +27,20 @@ pub struct Interval {
     /// Messages that arrived at subscribers in it.
     #[serde(default)]
     pub delivered: u64,
-    /// Median latency of what arrived, from intended to arrival; of the connections accepted if no
-    /// message arrived; `None` without either.
+    /// Median latency from intended send time to delivery, or connect latency if nothing was
+    /// delivered; `None` without either.
     #[serde(default)]
     pub p50_ns: Option<u64>,
-    /// The same, 99 %.
+    /// The 99th percentile of that latency.
     #[serde(default)]
     pub p99_ns: Option<u64>,
-    /// The same, 99.9 %.
+    /// The 99.9th percentile of that latency.
     #[serde(default)]
     pub p999_ns: Option<u64>,
-    /// The same, the longest.
+    /// The maximum of that latency.
     #[serde(default)]
     pub max_ns: Option<u64>,
-    /// How late the generator sent, 99 %; `None` if it sent nothing by a schedule.
+    /// The 99th percentile of the generator's send lag; `None` without scheduled sends.
     #[serde(default)]
     pub lag_p99_ns: Option<u64>,
     /// CPU seconds that the broker took in it; `None` if it was not watched.

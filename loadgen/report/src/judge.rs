@@ -1,26 +1,25 @@
-//! Whether the figures of a run can be believed, from the figures themselves.
+//! Derives warnings and the verdict from the measurements.
 
 use crate::report::{Report, Verdict};
 use crate::stage::{Messages, Stage};
 use crate::units::{self, Unit};
 
-/// Share of the scheduled messages below which the sender was too slow.
+/// Fraction of scheduled messages that must be sent to avoid a warning.
 const SENT_SHARE_MIN: f64 = 0.99;
 
-/// Generator's lag (99 %) that spoils any latency.
+/// A p99 send lag above this invalidates any latency measurement.
 const LAG_NS: u64 = 1_000_000;
 
-/// Part of a latency from which on the generator's lag makes it the generator's own, at the same
-/// percentile.
+/// Maximum send lag as a fraction of the latency at the same percentile.
 const LAG_SHARE: f64 = 0.25;
 
-/// Share of the time for which a thread of the generator may run or wait for a processor before it is the limit.
+/// Utilisation, including run queue wait, above which a worker is the bottleneck.
 const BUSY_SHARE: f64 = 0.9;
 
 impl Report {
-    /// Adds the warnings that follow from the figures, and sets the verdict.
+    /// Adds warnings derived from the measurements and sets the verdict.
     ///
-    /// A violation outweighs a warning. Warnings that are there already stay and count.
+    /// Violations take precedence over warnings. Existing warnings are kept and affect the verdict.
     pub fn judge(&mut self) {
         let mut found = Vec::new();
         for stage in &self.stages {
@@ -63,7 +62,8 @@ fn connections(stage: &Stage) -> Option<String> {
     })
 }
 
-/// Connections that nobody has answered by the end; those of one stage may be accepted in the next.
+/// Warns about connects still pending at the end. Counted over all stages, since a connect may span
+/// two.
 fn unanswered(stages: &[Stage]) -> Option<String> {
     let mut waiting = 0_u64;
     for Stage { connections, .. } in stages {
@@ -77,14 +77,14 @@ fn unanswered(stages: &[Stage]) -> Option<String> {
     })
 }
 
-/// Messages that nothing but the generator kept from being sent.
+/// Warns if the generator itself fell behind the schedule.
 fn unsent(stage: &Stage) -> Option<String> {
     let of = &stage.messages;
     let why = "the sender did not keep the schedule";
     is_behind(of, of.sent + of.held).then(|| few_sent(stage, why))
 }
 
-/// Messages that the broker did not take.
+/// Warns if backpressure from the broker prevented sending.
 fn held(stage: &Stage) -> Option<String> {
     let of = &stage.messages;
     let is_own = is_behind(of, of.sent + of.held);

@@ -1,10 +1,10 @@
-//! A latency: the summary people read, and the histogram it was taken from.
+//! Latency summaries with their encoded histograms.
 
 use serde::{Deserialize, Serialize};
 
 use crate::histogram::{self, DecodeError, Histogram};
 
-/// The distribution of a time, in nanoseconds.
+/// A latency distribution in nanoseconds.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[expect(missing_docs, reason = "each field is named for what it holds")]
 pub struct Latency {
@@ -49,11 +49,11 @@ impl Latency {
         })
     }
 
-    /// The histogram that the summary was taken from.
+    /// Decodes the underlying histogram.
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if the text in the report is no histogram.
+    /// [`DecodeError`] if the encoding is invalid.
     pub fn to_histogram(&self) -> Result<Histogram, DecodeError> {
         histogram::decode(&self.histogram)
     }

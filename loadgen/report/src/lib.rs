@@ -1,14 +1,14 @@
-//! What a run of the load generator found, and every form in which people and tools read it.
+//! Results of a load generator run, and their output formats.
 //!
-//! - [`Report`]: the whole, as JSON with a versioned schema (`schema.json` beside the sources).
-//! - [`Tally`]: counters and histograms of a piece of time; tallies of workers add up.
-//! - [`Latency`]: a histogram's summary together with the histogram itself.
+//! [`Report`] is the complete result, stored as JSON with a versioned schema (`schema.json`).
+//! [`Tally`] holds the mergeable counters and histograms of an interval. [`Latency`] is a histogram
+//! with its summary.
 //!
-//! Pure: values and strings in, strings out. Nothing here opens a file, reads a clock or knows what
-//! MQTT is. It depends on no other crate of this tree, so that other tools can read reports with it.
+//! The crate does no I/O, reads no clock and has no MQTT logic. It depends on no other workspace
+//! crate, so that other tools can use it to read reports.
 //!
-//! Invariants: what a page shows is in the report; text that came from outside is escaped; a report
-//! of an unknown schema is refused, one with unknown fields is read.
+//! Invariants: pages show only data from the report; external text is escaped; an unknown schema is
+//! rejected, while unknown fields are ignored.
 
 pub mod chart;
 mod columns;
@@ -34,7 +34,7 @@ pub mod units;
 
 pub use comparison::Comparison;
 pub use curve::{percentile_chart, percentile_curve};
-pub use hdr_log::{HdrLogs, LogPiece};
+pub use hdr_log::{HdrLogs, LogChunk};
 pub use histogram::Histogram;
 pub use html::html;
 pub use interval::Interval;

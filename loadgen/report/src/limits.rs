@@ -1,4 +1,4 @@
-//! How much a summary, a page and a chart take; the report itself has it all.
+//! Display limits for summaries, pages and charts. The JSON report is never truncated.
 
 /// Violations, and warnings, that the summary shows. Full: it says how many more there are.
 pub(crate) const PROBLEMS: usize = 5;
@@ -12,20 +12,20 @@ pub(crate) const STAGES_WHOLE: usize = 2;
 /// Stages that the summary shows with one line each. Full: it says how many more there are.
 pub(crate) const STAGES: usize = 16;
 
-/// Characters of a line of the summary that came from outside. Full: the rest is left out, dots say so.
+/// Characters of external text per summary line. Full: truncated with an ellipsis.
 pub(crate) const LINE_CHARACTERS: usize = 160;
 
-/// Marks of an axis. Full: the rest of the axis goes without.
-pub(crate) const MARKS: usize = 60;
+/// Ticks per axis. Full: further ticks are omitted.
+pub(crate) const TICKS: usize = 60;
 
-/// Points of a line in a chart. Full: of each stretch the highest and the lowest stay.
+/// Points per line. Full: the line is downsampled, keeping its extremes.
 pub(crate) const POINTS: usize = 600;
 
-/// Columns of a chart that show their values to the pointer. Full: every second, third, ... stays.
-pub(crate) const TIPS: usize = 240;
+/// Tooltip columns per chart. Full: only every n-th is kept.
+pub(crate) const TOOLTIPS: usize = 240;
 
-/// Rows of names above a chart. Full: the last row goes on beyond the chart.
+/// Legend rows. Full: the last row overflows the chart.
 pub(crate) const LEGEND_ROWS: usize = 2;
 
-/// Intervals that a page lists. Full: it says so, and the rest stands in the charts and the JSON.
+/// Intervals listed on a page. Full: a note says so; the charts and the JSON still have all.
 pub(crate) const INTERVALS: usize = 1_000;

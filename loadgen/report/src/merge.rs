@@ -1,4 +1,4 @@
-//! Putting together what several generators found at the same time.
+//! Merges the results of concurrent generators.
 
 use crate::histogram::{self, DecodeError};
 use crate::interval::Interval;
@@ -6,7 +6,7 @@ use crate::latency::Latency;
 use crate::stage::{Broker, Connections, Generator, Latencies, Messages, Stage};
 use crate::tally::Tally;
 
-/// Why two stages were not merged. The first may have been changed in part: drop it.
+/// A failed merge. The target stage may be partly modified and must be discarded.
 #[derive(Debug, thiserror::Error)]
 pub enum MergeError {
     /// A histogram in one of the reports can't be read.
@@ -18,11 +18,11 @@ pub enum MergeError {
 }
 
 impl Stage {
-    /// Adds what another generator found in the same stage.
+    /// Adds another generator's results for the same stage.
     ///
-    /// Counters and histograms add up exactly. Intervals keep no histogram: their merged percentiles
-    /// are the larger of the two, an upper bound. What the broker took is kept once, not added,
-    /// because both generators watch the same broker.
+    /// Counters and histograms merge exactly. Intervals have no histograms, so the larger
+    /// percentile is kept as an upper bound. Broker usage is not summed, because both monitor the
+    /// same broker.
     ///
     /// # Errors
     ///
@@ -66,8 +66,8 @@ impl Stage {
 }
 
 impl Stage {
-    /// Adds what is known only now of messages that were due in this stage: latencies of those that arrived after it,
-    /// and how many were not even looked at. Other counters stay.
+    /// Adds late results for messages due in this stage: their latencies, and the count of those
+    /// never processed.
     ///
     /// # Errors
     ///

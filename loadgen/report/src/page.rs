@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 const STYLE: &str = include_str!("page/style.css");
 const SCRIPT: &str = include_str!("page/script.js");
 
-/// The hash of [`SCRIPT`], which is thereby the only script that a browser runs on the page:
+/// Content Security Policy hash that allows only [`SCRIPT`] to run. Compute it with
 /// `openssl dgst -sha256 -binary src/page/script.js | base64`.
 const SCRIPT_HASH: &str = "/YULy1zZ61TdmOFXJdrnhBILBC30KAY6gv7PA5kjHEk=";
 
-/// A page that grows from top to bottom.
+/// An HTML page builder.
 #[derive(Clone, Debug)]
 pub struct Page {
     title: String,
@@ -19,13 +19,13 @@ pub struct Page {
 /// A table: names to the left, numbers to the right.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    /// What it shows; may be empty.
+    /// The caption; may be empty.
     pub caption: String,
-    /// The heads of the columns.
+    /// The column headers.
     pub head: Vec<String>,
     /// The rows; the first cell of each names it.
     pub rows: Vec<Vec<String>>,
-    /// Whether its cells are text, which stands left and may wrap.
+    /// Whether cells hold text, which is left-aligned and may wrap.
     pub words: bool,
     /// Row and column of the cells that show a fault.
     pub marked: Vec<(usize, usize)>,
@@ -34,13 +34,13 @@ pub struct Table {
 /// How a problem is shown.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Problem {
-    /// The figures are doubtful.
+    /// The measurements may be unreliable.
     Warning,
-    /// A promise was broken.
+    /// The broker violated a guarantee.
     Violation,
 }
 
-/// `text` in a form that a browser shows as it is, in an element or in a quoted attribute.
+/// Escapes `text` for HTML content or a quoted attribute.
 #[must_use]
 pub fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
@@ -69,7 +69,7 @@ impl Page {
         }
     }
 
-    /// Adds HTML as it is: figures of charts, or what the caller has escaped.
+    /// Appends raw HTML, which the caller must have escaped.
     pub fn html(&mut self, html: &str) {
         self.body.push_str(html);
     }
@@ -100,7 +100,7 @@ impl Page {
         }
     }
 
-    /// Adds the figures that matter most, each a value and what it is; both are plain text.
+    /// Adds key figures, given as plain-text value and label.
     pub fn tiles(&mut self, tiles: &[(String, String)]) {
         self.body.push_str("<div class=\"tiles\">\n");
         for (value, name) in tiles {
@@ -138,7 +138,7 @@ impl Page {
         self.body.push_str(&table.html());
     }
 
-    /// Adds a table that unfolds at its plain `summary`.
+    /// Adds a collapsible table with a plain-text `summary`.
     pub fn folded(&mut self, summary: &str, table: &Table) {
         if !table.rows.is_empty() {
             let (summary, table) = (escape(summary), table.html());

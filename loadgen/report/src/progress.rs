@@ -1,4 +1,4 @@
-//! The line that a terminal shows while a run goes on.
+//! The terminal progress line.
 
 use crate::interval::Interval;
 use crate::units::{self, Unit};
@@ -6,9 +6,9 @@ use crate::units::{self, Unit};
 /// Share of the scheduled messages below which the line says that the sender is behind.
 const BEHIND: f64 = 0.99;
 
-/// What happened in `interval` of `stage`, on one line without its end, at most about 120 columns.
+/// Formats an interval as one line of up to about 120 columns, without a newline.
 ///
-/// Figures that the interval does not have are left out.
+/// Missing values are omitted.
 #[must_use]
 pub fn progress(stage: &str, interval: &Interval) -> String {
     let rate = |count| Unit::PerSecond.format(units::rate(count, interval.seconds));

@@ -1,4 +1,4 @@
-//! The state of a running load as Prometheus reads it (text format 0.0.4).
+//! Live metrics in the Prometheus text format 0.0.4.
 
 use std::fmt::Write as _;
 
@@ -36,7 +36,7 @@ const BUCKETS_NS: [u64; 19] = [
 pub struct Live<'a> {
     /// The run.
     pub run: &'a Run,
-    /// Name of the stage that goes on.
+    /// Name of the current stage.
     pub stage: &'a str,
     /// Clients connected now.
     pub connected: u64,
@@ -50,7 +50,7 @@ pub struct Live<'a> {
     pub broker_resident_bytes: Option<u64>,
 }
 
-/// The text that answers a scrape.
+/// Renders the body of a scrape response.
 #[must_use]
 pub fn prometheus(live: &Live<'_>) -> String {
     let mut text = String::new();
@@ -84,7 +84,7 @@ pub fn prometheus(live: &Live<'_>) -> String {
     text
 }
 
-/// Name, meaning and value.
+/// Name, help text and value.
 type Counter = (&'static str, &'static str, u64);
 
 fn counters(total: &Tally) -> impl Iterator<Item = Counter> {
@@ -231,7 +231,7 @@ fn push_histograms(text: &mut String, total: &Tally) {
     }
 }
 
-/// One histogram; a bucket counts what the recorded value, with its three digits, puts there.
+/// Appends a histogram. Values are bucketed at their recorded precision of three digits.
 fn push_histogram(text: &mut String, name: &str, labels: &str, histogram: &Histogram) {
     let comma = if labels.is_empty() { "" } else { "," };
     let mut steps = histogram.iter_recorded().peekable();

@@ -10,7 +10,7 @@ use crate::stage::Stage;
 /// The schema that this crate writes and reads. Fields may be added to it, none changes its meaning.
 pub const SCHEMA: &str = "skein.loadgen/1";
 
-/// What a run found.
+/// The results of a run.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Report {
     /// [`SCHEMA`].
@@ -19,81 +19,82 @@ pub struct Report {
     pub run: Run,
     /// The stages in order.
     pub stages: Vec<Stage>,
-    /// What became of the messages, over the whole run.
+    /// Delivery checks for the whole run.
     pub checks: Checks,
-    /// What makes the figures doubtful, in sentences.
+    /// Reasons why the measurements may be unreliable.
     pub warnings: Vec<String>,
-    /// Whether the generator itself, or its machine, was the limit, and not the broker.
+    /// Whether the generator or its machine was the bottleneck.
     #[serde(default)]
     pub generator_limited: bool,
-    /// The outcome in a word.
+    /// The overall outcome.
     pub verdict: Verdict,
 }
 
-/// What became of the messages, over the whole run.
+/// Delivery checks for the whole run.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Checks {
-    /// Deliveries that the subscriptions promised.
+    /// Expected deliveries.
     pub expected: u64,
-    /// Deliveries that came, duplicates apart.
+    /// Unique deliveries.
     pub delivered: u64,
-    /// Deliveries that did not come.
+    /// Missing deliveries.
     pub lost: u64,
-    /// Deliveries that came again where the QoS forbids it.
+    /// Duplicates that the QoS forbids.
     pub duplicates: u64,
-    /// Deliveries that came again as QoS 1 allows.
+    /// Duplicates that QoS 1 allows.
     pub duplicates_allowed: u64,
     /// Deliveries that came after a later message of the same publisher.
     pub reordered: u64,
     /// Deliveries whose checksum was wrong.
     pub corrupt: u64,
-    /// Deliveries that nobody asked for, under another topic, or not of this run.
+    /// Deliveries without a subscription, on the wrong topic, or from another run.
     pub stray: u64,
-    /// Deliveries and subscriptions with another QoS than was asked for.
+    /// Deliveries and subscriptions with an unexpected QoS.
     #[serde(default)]
     pub downgraded: u64,
-    /// Connections that ended though the plan did not end them.
+    /// Unplanned disconnects.
     #[serde(default)]
     pub disconnected: u64,
     /// Subscriptions that the broker refused.
     #[serde(default)]
     pub refused: u64,
-    /// Clients that were to connect and never got ready.
+    /// Clients that never became ready.
     #[serde(default)]
     pub unready: u64,
-    /// Wills of clients that vanished, delivered.
+    /// Will messages delivered.
     #[serde(default)]
     pub wills: u64,
-    /// The same, not delivered to those who were there for them.
+    /// Will messages that online subscribers did not receive.
     #[serde(default)]
     pub wills_lost: u64,
-    /// What the broker did that it may not, in sentences with the first examples.
+    /// Descriptions of the violations, with the first examples.
     pub violations: Vec<String>,
 }
 
-/// The outcome in a word.
+/// The overall outcome.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
     /// Nothing is wrong with the run.
     #[default]
     Ok,
-    /// Something makes the figures doubtful, mostly that the generator or the machine was the limit.
+    /// The measurements may be unreliable, usually because the generator or machine was the
+    /// bottleneck.
     Spoiled,
-    /// The broker broke a promise.
+    /// The broker violated a guarantee.
     Violated,
 }
 
-/// Why a text is no report. Nothing was read.
+/// An unreadable report.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The text is no JSON, or a field is missing or of another type.
+    /// Invalid JSON, or a missing or mistyped field.
     #[error("not a report of loadgen: {0}")]
     Json(#[from] serde_json::Error),
-    /// The text is a report in a form that this version does not know.
+    /// An unsupported schema version.
     #[error("the report has schema {found:?}, this version reads {SCHEMA:?}")]
     Schema {
-        /// What stands in the text.
+        /// The schema named in the report.
         found: String,
     },
 }
@@ -113,11 +114,11 @@ impl Report {
         }
     }
 
-    /// Reads a report; fields it does not know are passed over.
+    /// Parses a report, ignoring unknown fields.
     ///
     /// # Errors
     ///
-    /// [`ReadError`] if `text` is no report or has another schema than [`SCHEMA`].
+    /// [`ReadError`] if `text` is invalid or its schema is not [`SCHEMA`].
     pub fn from_json(text: &str) -> Result<Self, ReadError> {
         #[derive(Deserialize)]
         struct Head {
@@ -140,7 +141,7 @@ impl Report {
         text
     }
 
-    /// The stages whose figures are results.
+    /// The measured stages.
     pub fn measured(&self) -> impl Iterator<Item = &Stage> {
         self.stages.iter().filter(|stage| stage.measured)
     }

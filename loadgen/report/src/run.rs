@@ -5,28 +5,28 @@ use serde::{Deserialize, Serialize};
 /// What was run, and where.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Run {
-    /// Tells this run from all others; messages carry it.
+    /// The run id, which messages also carry.
     pub id: String,
     /// The scenario by its name on the command line, or the file's name.
     pub scenario: String,
-    /// What the user calls the run; the scenario if he said nothing.
+    /// The user's name for the run; defaults to the scenario.
     pub name: String,
-    /// The command line, program first. Passwords are left out by whoever fills this in.
+    /// The command line, starting with the program. The caller must redact passwords.
     pub command: Vec<String>,
     /// Wall clock at the start, milliseconds since 1970.
     pub started_unix_ms: u64,
     /// Version of the load generator.
     pub version: String,
-    /// Seed of everything random.
+    /// Random seed.
     pub seed: u64,
     /// Worker threads of each process.
     pub threads: u32,
     /// Processes that made the load.
     pub processes: u32,
-    /// What was spoken between TCP and MQTT, in words, and what was unsafe about it; empty if nothing.
+    /// Description of the transport, including insecure settings; empty for plain TCP.
     #[serde(default)]
     pub transport: String,
-    /// The clients, by what they do.
+    /// The client groups.
     #[serde(default)]
     pub groups: Vec<Group>,
     /// Where the generator ran.
@@ -34,7 +34,7 @@ pub struct Run {
     pub machine: Machine,
 }
 
-/// Clients that do the same.
+/// A group of clients with the same behaviour.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Group {
     /// Name of the group.

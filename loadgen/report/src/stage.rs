@@ -1,16 +1,16 @@
-//! What one stage of a run found.
+//! Per-stage results.
 
 use serde::{Deserialize, Serialize};
 
 use crate::interval::Interval;
 use crate::latency::Latency;
 
-/// What one stage of a run found.
+/// The results of one stage.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Stage {
     /// Name of the stage.
     pub name: String,
-    /// Whether its figures are results; others are warm-up, connecting, draining.
+    /// Whether the stage counts towards the results, unlike warm-up, connecting and draining.
     pub measured: bool,
     /// Its start, seconds after the start of the run.
     pub start_s: f64,
@@ -22,12 +22,12 @@ pub struct Stage {
     pub messages: Messages,
     /// Latencies of the messages.
     pub latency: Latencies,
-    /// What the generator itself took.
+    /// The generator's own resource usage and lag.
     pub generator: Generator,
-    /// What the broker took; `None` if it was not watched.
+    /// The broker's resource usage; `None` if it was not monitored.
     #[serde(default)]
     pub broker: Option<Broker>,
-    /// Its course, in order of time, without gaps.
+    /// The time series, in order and without gaps.
     #[serde(default)]
     pub intervals: Vec<Interval>,
 }
@@ -35,15 +35,15 @@ pub struct Stage {
 /// Connections of a stage.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Connections {
-    /// Connections begun.
+    /// Connection attempts.
     pub attempted: u64,
     /// Connections that the broker accepted.
     pub connected: u64,
     /// Connections that the broker refused with a reason.
     pub refused: u64,
-    /// Connections that came to nothing: no route, reset, no answer.
+    /// Attempts that failed: unreachable, reset or timed out.
     pub failed: u64,
-    /// Connections that ended against the client's will.
+    /// Unplanned disconnects.
     pub lost: u64,
     /// Connections that the client ended.
     pub closed: u64,
@@ -53,14 +53,14 @@ pub struct Connections {
     /// TLS handshakes that resumed a former session.
     #[serde(default)]
     pub tls_resumed: u64,
-    /// From the begin of the connection to its CONNACK.
+    /// Time from the start of a connect to CONNACK.
     #[serde(default)]
     pub latency: Option<Latency>,
-    /// The part of it from TCP's being there to MQTT's beginning: TLS, WebSocket, or both; all of QUIC;
-    /// `None` over plain TCP.
+    /// Duration of the TLS and WebSocket handshakes after TCP connects, or of the QUIC handshake;
+    /// `None` for plain TCP.
     #[serde(default)]
     pub handshake: Option<Latency>,
-    /// From a change of a connection's address to the broker's first answer there; QUIC only.
+    /// Time from an address change to the broker's first packet at the new address; QUIC only.
     #[serde(default)]
     pub recovery: Option<Latency>,
 }
@@ -82,49 +82,49 @@ pub struct Messages {
     pub delivered_bytes: u64,
     /// Messages that the broker refused with a reason.
     pub refused: u64,
-    /// Messages that could not be sent when they were due, though the generator was there: the broker took no more
-    /// bytes or no more unacknowledged messages, or had accepted no publisher. Most are sent later.
+    /// Messages delayed by the broker: by socket backpressure, Receive Maximum, or because no
+    /// publisher was connected. Most are sent later.
     #[serde(default)]
     pub held: u64,
 }
 
-/// Latencies of the messages of a stage: of those that were due in it, whenever they arrived.
+/// Latencies of the messages that were due in a stage, whenever they arrived.
 ///
-/// So a broker that stands still at the end of a stage does not escape, and what it held back before
-/// the stage does not count. [`Messages::delivered`] counts what arrived in the stage.
+/// A broker stall at the end of a stage is therefore included, and a backlog from before it is not.
+/// [`Messages::delivered`] counts by arrival instead.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Latencies {
-    /// From when a message was due to its arrival: what a user of the broker feels.
+    /// Time from the intended send time to delivery, as an application would experience it.
     #[serde(default)]
     pub intended: Option<Latency>,
-    /// From when it was sent to its arrival: blind to what the broker held up before.
+    /// Time from the actual send to delivery, which excludes delay from backpressure.
     #[serde(default)]
     pub sent: Option<Latency>,
-    /// From when it was sent to the end of its exchange (PUBACK, PUBCOMP).
+    /// Time from the send to PUBACK or PUBCOMP.
     #[serde(default)]
     pub acknowledged: Option<Latency>,
 }
 
-/// What the generator itself took in a stage.
+/// The generator's own resource usage and lag.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Generator {
     /// CPU seconds of all its workers.
     pub cpu_s: f64,
-    /// CPU seconds of the busiest worker: the one that had the least time left.
+    /// CPU seconds of the worker with the least idle time.
     #[serde(default)]
     pub busiest_cpu_s: f64,
-    /// Seconds for which that one could have run and got no processor.
+    /// That worker's run queue wait in seconds.
     #[serde(default)]
     pub busiest_waited_s: f64,
-    /// From when a message was due to its sending; `None` without a schedule.
+    /// Time from the intended to the actual send; `None` without a schedule.
     #[serde(default)]
     pub lag: Option<Latency>,
-    /// Length of the workers' turns.
+    /// Duration of the workers' event loop iterations.
     #[serde(default)]
     pub turn: Option<Latency>,
 }
 
-/// What the broker took in a stage, from `/proc`.
+/// The broker's resource usage in a stage, from `/proc`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Broker {
     /// The processes watched.
@@ -135,21 +135,21 @@ pub struct Broker {
     /// without messages.
     #[serde(default)]
     pub cpu_us_per_message: Option<f64>,
-    /// Times a thread waited.
+    /// Voluntary context switches.
     pub voluntary_switches: u64,
-    /// Times a thread was interrupted for another.
+    /// Involuntary context switches.
     pub involuntary_switches: u64,
     /// Resident memory at the start.
     pub resident_bytes_start: u64,
     /// Resident memory at the end.
     pub resident_bytes_end: u64,
-    /// The most resident memory seen.
+    /// Peak resident memory over all readings.
     pub resident_bytes_max: u64,
 }
 
 impl Stage {
-    /// The latency that users feel: from intended, or from sent without a schedule, or that of the
-    /// connections where no message was delivered.
+    /// The headline latency: the first available of intended-to-delivery, send-to-delivery and
+    /// connect latency.
     #[must_use]
     pub fn felt(&self) -> Option<&Latency> {
         let latency = self.latency.intended.as_ref();

@@ -1,4 +1,4 @@
-//! The summary that stands on the terminal when a run is over.
+//! The terminal summary of a finished run.
 
 use crate::columns::Columns;
 use crate::latency::Latency;
@@ -34,7 +34,7 @@ pub fn summary(report: &Report) -> String {
     lines.join("\n")
 }
 
-/// The stages whose figures are results, or all of them if none is said to be measured.
+/// The measured stages, or all stages if none is measured.
 pub(crate) fn results(report: &Report) -> Vec<&Stage> {
     let measured = report.measured().collect::<Vec<_>>();
     if measured.is_empty() {

@@ -1,4 +1,4 @@
-//! Counters and histograms of a piece of time, which add up over workers and over time.
+//! Counters and histograms that can be summed over workers and intervals.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,36 +7,35 @@ use crate::interval::Interval;
 use crate::latency::Latency;
 use crate::stage::{Connections, Messages, Stage};
 
-/// What some workers did in a piece of time.
+/// The measurements of one or more workers over a period.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Tally {
     /// Connections; their latency is [`Self::connect`].
     pub connections: Connections,
     /// Messages.
     pub messages: Messages,
-    /// Begin of the connection to CONNACK.
+    /// Time from the start of a connect to CONNACK.
     #[serde(with = "crate::histogram")]
     pub connect: Histogram,
-    /// When TCP was there to when MQTT could begin: TLS, WebSocket, or both;
-    /// all of QUIC.
+    /// Duration of the TLS and WebSocket handshakes after TCP connects, or of the QUIC handshake.
     #[serde(with = "crate::histogram")]
     pub handshake: Histogram,
-    /// When a connection's address had changed to the broker's first answer there.
+    /// Time from an address change to the broker's first packet at the new address; QUIC only.
     #[serde(with = "crate::histogram")]
     pub recovery: Histogram,
-    /// When a message was due to its arrival.
+    /// Time from the intended send time to delivery, as an application would experience it.
     #[serde(with = "crate::histogram")]
     pub intended: Histogram,
-    /// When a message was sent to its arrival.
+    /// Time from the actual send to delivery, which excludes delay from backpressure.
     #[serde(with = "crate::histogram")]
     pub sent: Histogram,
-    /// When a message was sent to the end of its exchange.
+    /// Time from the send to PUBACK or PUBCOMP.
     #[serde(with = "crate::histogram")]
     pub acknowledged: Histogram,
-    /// When a message was due to its sending.
+    /// Time from the intended to the actual send.
     #[serde(with = "crate::histogram")]
     pub lag: Histogram,
-    /// Length of the workers' turns.
+    /// Duration of the workers' event loop iterations.
     #[serde(with = "crate::histogram")]
     pub turn: Histogram,
 }
@@ -88,8 +87,8 @@ impl Tally {
         .into_iter()
     }
 
-    /// The latency that users feel: from intended, from sent if nothing was due, or that of the
-    /// connections if no message arrived at all.
+    /// The headline latency: the first available of intended-to-delivery, send-to-delivery and
+    /// connect latency.
     #[must_use]
     pub fn felt(&self) -> &Histogram {
         let order = [&self.intended, &self.sent, &self.connect];
@@ -97,8 +96,8 @@ impl Tally {
         any.unwrap_or(&self.intended)
     }
 
-    /// The row of this piece of time, `at_s` after the run's start and `seconds` long, with
-    /// `connected` clients at its end. What the broker took is left to the caller.
+    /// Summarises the tally as an interval that starts at `at_s`, lasts `seconds` and ends with
+    /// `connected` clients. The caller fills in the broker's usage.
     #[must_use]
     pub fn to_interval(&self, at_s: f64, seconds: f64, connected: u64) -> Interval {
         let of = |histogram: &Histogram, quantile: f64| {

@@ -1,4 +1,4 @@
-//! Numbers as people read them: three digits that matter, and a unit.
+//! Formats numbers with three significant digits and a unit.
 
 const NANOSECONDS: [(f64, &str); 4] = [(1.0, "ns"), (1e3, "µs"), (1e6, "ms"), (1e9, "s")];
 
@@ -10,14 +10,14 @@ const BYTES: [(f64, &str); 5] = [
     (1_099_511_627_776.0, "TiB"),
 ];
 
-/// What a number counts, and so how it is written.
+/// The unit of a value, which determines its format.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Unit {
     /// Bytes: `1.50 MiB`.
     Bytes,
     /// Bytes in a second: `1.50 MiB/s`.
     BytesPerSecond,
-    /// Things: `12,345`.
+    /// A count: `12,345`.
     Count,
     /// Microseconds of CPU time: `1.20 µs`.
     Microseconds,
@@ -25,16 +25,16 @@ pub enum Unit {
     Nanoseconds,
     /// A share of one core or of a whole, 1.0 is `100 %`.
     Share,
-    /// How many times as much: `1.25x`.
+    /// A ratio: `1.25x`.
     Ratio,
     /// Seconds: `12.3 s`.
     Seconds,
-    /// Things in a second: `12,345/s`.
+    /// A rate: `12,345/s`.
     PerSecond,
 }
 
 impl Unit {
-    /// `value` in this unit, with three digits that matter.
+    /// Formats `value` with three significant digits.
     #[must_use]
     pub fn format(self, value: f64) -> String {
         if !value.is_finite() {
@@ -54,7 +54,7 @@ impl Unit {
         }
     }
 
-    /// `value` as the mark of an axis: like [`Self::format`], without zeros that say nothing.
+    /// Formats a tick label: like [`Self::format`], without trailing zeros.
     #[must_use]
     pub fn mark(self, value: f64) -> String {
         let thousands = match value.abs() {
@@ -80,7 +80,7 @@ impl Unit {
                 _,
             ) => self.format(value),
         };
-        without_idle_zeros(&text)
+        trim_zeros(&text)
     }
 
     /// The factor between steps of the unit's names: 1024 for bytes, 10 for all others.
@@ -98,7 +98,7 @@ impl Unit {
     }
 }
 
-/// `value` with its thousands apart: `1,234,567`.
+/// Formats `value` with thousands separators: `1,234,567`.
 #[must_use]
 pub fn count(value: u64) -> String {
     let plain = value.to_string();
@@ -133,7 +133,7 @@ pub fn utc(unix_ms: u64) -> String {
     time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
 }
 
-/// `total` in `seconds`, per second; 0 for no time.
+/// `total` per second; 0 if `seconds` is not positive.
 #[must_use]
 pub fn rate(total: u64, seconds: f64) -> f64 {
     if seconds > 0.0 {
@@ -153,7 +153,7 @@ pub fn float(value: u64) -> f64 {
     value as f64
 }
 
-/// Three digits that matter; numbers from a hundred up without a fraction.
+/// Three significant digits; no decimals from 100 upwards.
 fn digits(value: f64) -> String {
     let size = value.abs();
     if value == 0.0 {
@@ -169,7 +169,7 @@ fn digits(value: f64) -> String {
     }
 }
 
-/// A number that is whole or large: with thousands apart, with a fraction only if it is small.
+/// Formats with thousands separators, keeping decimals only for small values.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -185,7 +185,7 @@ fn large(value: f64) -> String {
 }
 
 fn scaled(value: f64, names: &[(f64, &str)]) -> String {
-    // 999.95 would be written as 1,000 of the smaller name.
+    // Avoid rounding 999.95 to 1,000 of the smaller unit.
     let fits = |&&(size, _): &&(f64, &str)| value.abs() >= size * 0.9995;
     let &(size, name) = names.iter().rev().find(fits).unwrap_or(&names[0]);
     let number = if size <= 1.0 {
@@ -197,7 +197,7 @@ fn scaled(value: f64, names: &[(f64, &str)]) -> String {
 }
 
 /// `1.00 ms` becomes `1 ms`, `1.50` becomes `1.5`.
-fn without_idle_zeros(text: &str) -> String {
+fn trim_zeros(text: &str) -> String {
     let end = text
         .find(|c: char| !c.is_ascii_digit() && !matches!(c, '.' | ',' | '-'))
         .unwrap_or(text.len());

@@ -16,7 +16,7 @@ use core::time::Duration;
 use loadgen_plan::{
     Audience, Load, Options, Plan, RunId, Schedule, Size, Target, Worker, scenario,
 };
-use loadgen_work::{Account, Action, ClientNumber, Crew, Input, Out};
+use loadgen_work::{Account, Action, ClientNumber, ClientPool, Input, Out};
 use wire_message::{Instant, Qos};
 
 /// Pairs of a publisher and a subscriber.
@@ -33,14 +33,14 @@ fn main() {
     let arguments = arguments();
     let plan = Arc::new(plan(&arguments));
     let audience = Arc::new(Audience::new(&plan, RunId(7)).expect("the plan is fine"));
-    let crew = Crew::new(
+    let pool = ClientPool::new(
         Arc::clone(&plan),
         Arc::clone(&audience),
         Worker::ONLY,
         RunId(7),
     );
     let mut bench = Bench {
-        crew,
+        pool,
         now: Instant::from_secs(1),
         qos: arguments.qos,
         pending: Vec::new(),
@@ -50,8 +50,8 @@ fn main() {
     let sent = bench.run(arguments.messages);
     let elapsed = begun.elapsed();
     let mut account = Account::default();
-    let uncertain = bench.crew.uncertain();
-    account.merge(&bench.crew.account(&uncertain, bench.now));
+    let uncertain = bench.pool.uncertain();
+    account.merge(&bench.pool.account(&uncertain, bench.now));
     let checks = account.judge(&plan, &audience, &uncertain);
     assert!(checks.violations.is_empty(), "{:?}", checks.violations);
     let each = elapsed.as_nanos() / u128::from(sent.max(1));
@@ -117,9 +117,9 @@ fn plan(arguments: &Arguments) -> Plan {
     scenario::p2p(&options, PAIRS).expect("the plan is fine")
 }
 
-/// A crew whose publishers are wired to its subscribers.
+/// A pool whose publishers are wired to its subscribers.
 struct Bench {
-    crew: Crew,
+    pool: ClientPool,
     now: Instant,
     qos: Qos,
     /// Bytes on their way, and for whom.
@@ -130,46 +130,46 @@ impl Bench {
     fn connect(&mut self) {
         let mut out = Out::default();
         for stage in 0..2 {
-            self.crew
+            self.pool
                 .handle_input(Input::Begin(stage), self.now, &mut out);
         }
         for number in 0..2 * PAIRS {
             let client = ClientNumber(number);
             let connack = [0x20, 3, 0, 0, 0];
-            self.crew
+            self.pool
                 .handle_input(Input::Connected(client), self.now, &mut out);
-            self.crew
+            self.pool
                 .handle_input(Input::Bytes(client, &connack), self.now, &mut out);
             if number < PAIRS {
                 let suback = [0x90, 4, 0, 1, 0, self.qos.bits()];
-                self.crew
+                self.pool
                     .handle_input(Input::Bytes(client, &suback), self.now, &mut out);
             }
         }
-        assert!(self.crew.progress().is_sent(), "all are connected");
-        self.crew.handle_input(Input::Begin(2), self.now, &mut out);
+        assert!(self.pool.progress().is_sent(), "all are connected");
+        self.pool.handle_input(Input::Begin(2), self.now, &mut out);
     }
 
     /// Runs until `messages` were delivered, and returns how many were.
     fn run(&mut self, messages: u64) -> u64 {
         let mut out = Out::default();
         let mut buffers = Vec::<Vec<u8>>::new();
-        while self.crew.progress().delivered < messages {
+        while self.pool.progress().delivered < messages {
             self.now = self.now + Duration::from_micros(100);
             out.clear();
-            self.crew.handle_timeout(self.now, &mut out);
+            self.pool.handle_timeout(self.now, &mut out);
             self.collect(&out, &mut buffers);
             while !self.pending.is_empty() {
                 for (client, bytes) in core::mem::take(&mut self.pending) {
                     out.clear();
-                    self.crew
+                    self.pool
                         .handle_input(Input::Bytes(client, &bytes), self.now, &mut out);
                     buffers.push(bytes);
                     self.collect(&out, &mut buffers);
                 }
             }
         }
-        self.crew.progress().delivered
+        self.pool.progress().delivered
     }
 
     /// Takes what is to be sent to the other end of each pair.
@@ -196,7 +196,7 @@ impl Bench {
                 continue;
             };
             let writable = Input::Writable { client, left: 0 };
-            self.crew
+            self.pool
                 .handle_input(writable, self.now, &mut Out::default());
         }
     }

@@ -1,4 +1,4 @@
-//! The final account: what was sent and received, and what was wrong.
+//! End-of-run totals of sent and received messages and of faults.
 
 mod judge;
 
@@ -6,70 +6,69 @@ use serde::{Deserialize, Serialize};
 
 use crate::Faults;
 
-/// What the crews of a run sent and received since its beginning; accounts of crews add up.
+/// Send and receive totals for a whole run, mergeable across pools.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Account {
-    /// By stream; streams that the crew neither sent nor received are left out.
+    /// Totals per stream, omitting streams that this pool neither sent nor received.
     pub streams: Vec<StreamCount>,
-    /// What shared groups received, and clients that fetch what is retained.
+    /// Totals for shared subscriptions and for subscribers to retained messages.
     pub entries: Vec<EntryCount>,
-    /// Entries of which members were away or slow, so that what is missing proves nothing.
+    /// Audience entries exempt from the loss check because a subscriber was offline or slow.
     pub loose_entries: Vec<u32>,
-    /// What was wrong.
+    /// Detected faults.
     pub faults: Faults,
-    /// Clients that were to connect and never got ready: refused, failed, or not answered in time.
+    /// Clients that never became ready because they were refused, failed or timed out.
     pub unready: u64,
-    /// Deliveries of wills that clients have caused by vanishing, to those who were there for them.
+    /// Expected will deliveries to online subscribers, caused by abrupt disconnects.
     pub wills_due: u64,
     /// Wills that arrived.
     pub wills: u64,
 }
 
-/// What happened to one stream.
+/// Totals for one stream, that is, for the messages of one publisher.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct StreamCount {
-    /// Which one.
+    /// The publisher's stream number.
     pub stream: u32,
     /// Messages that its publisher sent.
     pub sent: u64,
-    /// Answers that its publisher got, if it asks.
+    /// Responses received, if the publisher sends requests.
     pub answers: u64,
-    /// Answers that it lacks to messages that the broker may never have got.
+    /// Missing responses to requests that may not have reached the broker.
     pub unanswered: u64,
-    /// Messages that subscribers received, each once: those with an order and without absences.
+    /// Unique deliveries to ordered subscriptions that must receive the whole stream.
     pub received: u64,
-    /// Messages that those lack, and that the broker may never have got.
+    /// Deliveries missing at those subscriptions for messages that may not have reached the broker.
     pub excused: u64,
-    /// Subscribers that were away without a session, slow, or never there.
+    /// Best-effort subscribers: offline without a session, slow, or never connected.
     pub loose_clients: u32,
-    /// Messages that those received, each once.
+    /// Unique deliveries to best-effort subscribers.
     pub loose_received: u64,
-    /// Messages that those lack though they were there before and after, and though the broker must
-    /// have them.
+    /// Messages that reached the broker but were skipped while a best-effort subscriber was online.
     pub loose_missed: u64,
-    /// A client that lacks a message, and which one.
+    /// Client number and sequence number of one missing delivery.
     pub example: Option<(u32, u32)>,
 }
 
-/// What the clients of an entry of the audience received of one stream.
+/// Delivery totals for one stream and one audience entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct EntryCount {
     /// The entry's id.
     pub entry: u32,
-    /// Which stream.
+    /// The publisher's stream number.
     pub stream: u32,
-    /// Messages, each once: by a shared group, or by each of those who fetch.
+    /// Unique deliveries, counted per shared group or per subscriber to retained messages.
     pub received: u64,
-    /// Messages that those who fetch lack, and that the broker may never have got.
+    /// Missing retained deliveries of messages that may not have reached the broker.
     pub excused: u64,
-    /// Messages that members of a shared group in different crews got.
+    /// Duplicates between members of a shared group in different pools.
     pub again: u64,
-    /// A bit for each message that a shared group got, from the first on.
+    /// Bitmap of the sequence numbers that a shared group received.
     pub words: Vec<u64>,
 }
 
 impl Account {
-    /// Adds the account of another crew.
+    /// Adds the totals of another pool.
     pub fn merge(&mut self, other: &Self) {
         self.streams.extend_from_slice(&other.streams);
         self.entries.extend_from_slice(&other.entries);
@@ -78,18 +77,17 @@ impl Account {
         self.unready += other.unready;
         self.wills_due += other.wills_due;
         self.wills += other.wills;
-        self.tidy();
+        self.normalize();
     }
 
-    /// Forgets what proves nothing if the run was ended early: clients that were still connecting, and
-    /// wills that were on their way.
-    pub fn cut_short(&mut self) {
+    /// Excludes pending connects and in-flight wills from the checks, for an interrupted run.
+    pub fn mark_interrupted(&mut self) {
         self.unready = 0;
         self.wills_due = 0;
     }
 
-    /// Adds up what belongs together.
-    pub(crate) fn tidy(&mut self) {
+    /// Sorts the totals and merges those with equal keys.
+    pub(crate) fn normalize(&mut self) {
         self.streams.sort_by_key(|count| count.stream);
         self.streams.dedup_by(|next, count| {
             let same = next.stream == count.stream;

@@ -1,6 +1,6 @@
-//! What arrived, compared with what must arrive.
+//! Detects lost, duplicated and reordered deliveries.
 
-mod bits;
+mod bitmap;
 mod missing;
 mod outcome;
 
@@ -8,228 +8,235 @@ use loadgen_plan::{Audience, EntryId};
 use wire_message::Qos;
 
 use crate::{ClientNumber, Faults};
-use bits::Bits;
+use bitmap::Bitmap;
 use missing::Missing;
 #[cfg(test)]
 use outcome::Received;
 
-/// Where the records of a client's subscription are.
+/// Locates the checker's state for one subscription of one client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Watch {
-    /// The first stream, and how many follow without a gap; none if the audience must be asked.
+pub(crate) struct Tracker {
+    /// Start of the contiguous range of matching streams. If `len` is zero, use the audience
+    /// instead.
     start: u32,
     len: u32,
-    /// The place of the first stream's record or count.
+    /// Index of the first stream's record or bitmap.
     pub(crate) base: u32,
     pub(crate) entry: EntryId,
-    /// Records for each stream: one for each of its parts that have an order of their own.
+    /// Records per stream: one for each lane, because order holds only within a lane.
     lanes: u32,
-    /// Whether messages are counted and not put in order.
-    pub(crate) is_count: bool,
-    /// Whether the client is one of a shared group.
+    /// Whether deliveries are tracked in a bitmap, without an order check.
+    pub(crate) is_unordered: bool,
+    /// Whether this is a shared subscription.
     pub(crate) is_shared: bool,
-    /// The highest QoS that the client asked for; the least of a shared group.
+    /// Requested QoS; for a shared group, the minimum over its members.
     pub(crate) qos: Qos,
 }
 
-/// The messages of one stream at one client.
+/// Sequence tracking for one stream at one client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Record {
     /// The sequence number that comes next.
     next: u32,
-    /// Messages before `next` that were not to come.
+    /// Messages before `next` that the broker was not required to deliver.
     excused: u32,
-    /// Messages before `next` that are missing, and not remembered one by one.
-    gone: u32,
-    /// The client's connection of the last message.
+    /// Missing messages before `next` that did not fit in the gap table.
+    untracked: u32,
+    /// Connection epoch of the last delivery.
     epoch: u16,
 }
 
-/// A message, as the checker sees it.
+/// A delivery with the context needed to classify it.
 #[derive(Clone, Copy, Debug)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "each says something else, and all combinations exist"
+    reason = "the flags are independent and occur in all combinations"
 )]
-pub(crate) struct Sighting {
+pub(crate) struct Observation {
     pub(crate) client: ClientNumber,
     pub(crate) stream: u32,
     pub(crate) sequence: u32,
-    /// Its number in its record.
+    /// Sequence number within the lane.
     pub(crate) number: u32,
-    /// The client's connection, counted from 0.
+    /// The subscriber's connection epoch.
     pub(crate) epoch: u16,
-    /// Whether the message may come twice: by its QoS, and because it says that it may have come
-    /// before, or because a connection was lost on its way.
+    /// Whether a duplicate is legal: the QoS allows it, and DUP is set or a connection was lost.
     pub(crate) may_repeat: bool,
-    /// Whether it says that it may have come before.
+    /// The DUP flag.
     pub(crate) dup: bool,
-    /// Whether messages come in order.
+    /// Whether the broker must preserve order.
     pub(crate) ordered: bool,
-    /// Whether messages may be left out between two connections.
-    pub(crate) forgetful: bool,
+    /// Whether a gap across a reconnect is legal.
+    pub(crate) may_skip: bool,
 }
 
-/// The records of all clients of a crew.
+/// Delivery tracking for all clients of a pool.
 #[derive(Debug, Default)]
 pub(crate) struct Checker {
     /// Records for each stream besides the first one.
-    more_lanes: u32,
+    extra_lanes: u32,
     records: Vec<Record>,
-    counts: Vec<Bits>,
+    counts: Vec<Bitmap>,
     missing: Missing,
     pub(crate) faults: Faults,
 }
 
-impl Watch {
-    /// The record of a message of the stream whose first record is at `at`, and the message's number there.
+impl Tracker {
+    /// Maps `sequence` to a record index and a per-lane sequence number; `at` is the stream's first
+    /// record.
     #[inline]
     pub(crate) const fn place(&self, at: u32, sequence: u32) -> (u32, u32) {
-        // Nearly always, and a division takes long.
+        // Avoid the division in the common case.
         if self.lanes == 1 {
             return (at, sequence);
         }
         (at + sequence % self.lanes, sequence / self.lanes)
     }
 
-    /// Whether messages that follow each other stand in one record.
+    /// Whether consecutive messages use the same record.
     #[inline]
-    pub(crate) const fn is_in_one_row(&self) -> bool {
-        !self.is_count && self.lanes == 1
+    pub(crate) const fn has_single_record(&self) -> bool {
+        !self.is_unordered && self.lanes == 1
     }
 }
 
 impl Checker {
-    /// A checker of streams that have so many parts each with an order of its own; one at least.
+    /// Creates a checker for streams split over `lanes` lanes, which must be at least 1.
     pub(crate) fn new(lanes: u32) -> Self {
         Self {
-            more_lanes: lanes - 1,
+            extra_lanes: lanes - 1,
             ..Self::default()
         }
     }
 
-    /// Makes room for a subscription.
-    pub(crate) fn watch(&mut self, audience: &Audience, id: EntryId, count_base: u32) -> Watch {
+    /// Allocates tracking state for a subscription.
+    pub(crate) fn track(&mut self, audience: &Audience, id: EntryId, bitmap_base: u32) -> Tracker {
         let entry = audience.entry(id);
         let (start, len) = entry.streams.single_run().unwrap_or((0, 0));
-        let is_count = entry.shared || entry.retained;
-        let (mut base, mut lanes) = (count_base, 1);
-        if is_count && !entry.shared {
-            // Each of those who fetch gets all.
-            base = self.count_base(entry.streams.len());
+        let is_unordered = entry.shared || entry.retained;
+        let (mut base, mut lanes) = (bitmap_base, 1);
+        if is_unordered && !entry.shared {
+            // Every subscriber receives all retained messages, so each needs its own bitmaps.
+            base = self.allocate_bitmaps(entry.streams.len());
         }
-        if !is_count {
+        if !is_unordered {
             base = place(self.records.len());
-            lanes = 1 + self.more_lanes;
+            lanes = 1 + self.extra_lanes;
             let end = self.records.len() + entry.streams.len() as usize * lanes as usize;
             self.records.resize(end, Record::default());
         }
-        Watch {
+        Tracker {
             start,
             len,
             base,
             entry: id,
             lanes,
-            is_count,
+            is_unordered,
             is_shared: entry.shared,
             qos: entry.qos,
         }
     }
 
-    /// Makes room for `streams` counts, and says where.
-    pub(crate) fn count_base(&mut self, streams: u32) -> u32 {
+    /// Allocates `streams` bitmaps and returns the index of the first.
+    pub(crate) fn allocate_bitmaps(&mut self, streams: u32) -> u32 {
         let base = place(self.counts.len());
         let end = self.counts.len() + streams as usize;
-        self.counts.resize(end, Bits::default());
+        self.counts.resize(end, Bitmap::default());
         base
     }
 
-    /// Where the record or count of `stream` is, and whether it is a count.
+    /// Finds the subscription that matches `stream` and the index of its record or bitmap.
     #[inline]
     pub(crate) fn find(
-        watches: &[Watch],
+        trackers: &[Tracker],
         stream: u32,
         audience: &Audience,
-    ) -> Option<(Watch, u32)> {
-        for watch in watches {
-            let mut rank = stream.wrapping_sub(watch.start);
-            if rank >= watch.len {
-                if watch.len > 0 {
+    ) -> Option<(Tracker, u32)> {
+        for tracker in trackers {
+            let mut rank = stream.wrapping_sub(tracker.start);
+            if rank >= tracker.len {
+                if tracker.len > 0 {
                     continue;
                 }
-                match audience.entry(watch.entry).streams.rank(stream) {
+                match audience.entry(tracker.entry).streams.rank(stream) {
                     Some(found) => rank = found,
                     None => continue,
                 }
             }
-            return Some((*watch, watch.base + rank * watch.lanes));
+            return Some((*tracker, tracker.base + rank * tracker.lanes));
         }
         None
     }
 
-    /// Notes a message where order does not matter; whether it is the first copy.
+    /// Records an unordered delivery. Returns `false` for a duplicate.
     #[inline]
     pub(crate) fn count(&mut self, at: u32, sequence: u32) -> bool {
         self.counts[at as usize].insert(sequence)
     }
 
-    /// Takes a message where order matters, if it is the next one, as nearly all are.
+    /// Fast path: advances the record and returns `true` if `sequence` is the expected one.
     #[inline]
-    pub(crate) fn is_next(&mut self, at: u32, sequence: u32, epoch: u16) -> bool {
-        self.are_next(at, sequence, 1, epoch)
+    pub(crate) fn try_advance(&mut self, at: u32, sequence: u32, epoch: u16) -> bool {
+        self.try_advance_by(at, sequence, 1, epoch)
     }
 
-    /// The same for as many as `messages` that follow each other from `sequence` on: takes all or none.
+    /// Advances the record by `messages` and returns `true` if `sequence` is the expected one.
     #[inline]
-    pub(crate) fn are_next(&mut self, at: u32, sequence: u32, messages: u32, epoch: u16) -> bool {
+    pub(crate) fn try_advance_by(
+        &mut self,
+        at: u32,
+        sequence: u32,
+        messages: u32,
+        epoch: u16,
+    ) -> bool {
         let record = &mut self.records[at as usize];
-        let are_next = record.next == sequence && record.epoch == epoch;
-        record.next += if are_next { messages } else { 0 };
-        are_next
+        let try_advance_by = record.next == sequence && record.epoch == epoch;
+        record.next += if try_advance_by { messages } else { 0 };
+        try_advance_by
     }
 
-    /// Checks any other message where order matters; whether it is the first copy.
+    /// Classifies an out-of-sequence delivery. Returns `false` for a duplicate.
     #[cold]
-    pub(crate) fn check_unusual(&mut self, at: u32, sighting: &Sighting) -> bool {
+    pub(crate) fn check_out_of_sequence(&mut self, at: u32, observation: &Observation) -> bool {
         let record = &mut self.records[at as usize];
-        let sequence = sighting.number;
+        let sequence = observation.number;
         if sequence >= record.next {
             let gap = sequence - record.next;
-            if sighting.forgetful && record.epoch != sighting.epoch {
+            if observation.may_skip && record.epoch != observation.epoch {
                 record.excused += gap;
             } else if gap > 0 && !self.missing.insert(at, record.next, sequence) {
-                record.gone += gap;
+                record.untracked += gap;
             }
             record.next = sequence.saturating_add(1);
-            record.epoch = sighting.epoch;
+            record.epoch = observation.epoch;
             return true;
         }
         if self.missing.take(at, sequence) {
             // [v5 4.6.0-1] orders first deliveries only.
-            if !sighting.dup && sighting.ordered {
+            if !observation.dup && observation.ordered {
                 self.faults.reordered += 1;
-                self.example(sighting, "came late");
+                self.example(observation, "came late");
             }
             return true;
         }
-        self.came_again(sighting);
+        self.record_duplicate(observation);
         false
     }
 
-    /// Notes a message that came before.
+    /// Records a duplicate delivery.
     #[cold]
-    pub(crate) fn came_again(&mut self, sighting: &Sighting) {
-        if sighting.may_repeat {
+    pub(crate) fn record_duplicate(&mut self, observation: &Observation) {
+        if observation.may_repeat {
             self.faults.duplicates_allowed += 1;
         } else {
             self.faults.duplicates += 1;
-            self.example(sighting, "came again");
+            self.example(observation, "came again");
         }
     }
 
-    /// Notes a packet of QoS 2 that was sent again before it was released.
+    /// Records a QoS 2 PUBLISH that was retransmitted before PUBREL.
     #[cold]
-    pub(crate) fn sent_again(&mut self, client: ClientNumber, may_repeat: bool) {
+    pub(crate) fn record_retransmission(&mut self, client: ClientNumber, may_repeat: bool) {
         if may_repeat {
             self.faults.duplicates_allowed += 1;
         } else {
@@ -240,7 +247,7 @@ impl Checker {
         }
     }
 
-    /// Notes a message that this client should not have got.
+    /// Records a message that this client should not have received.
     #[cold]
     pub(crate) fn stray(&mut self, client: ClientNumber, what: &str) {
         self.faults.stray += 1;
@@ -248,7 +255,7 @@ impl Checker {
             .example(format!("client {} got {what}", client.0));
     }
 
-    /// Notes `count` deliveries or subscriptions with another QoS than was asked for.
+    /// Records `count` deliveries or subscriptions with an unexpected QoS.
     #[cold]
     pub(crate) fn downgraded(&mut self, client: ClientNumber, what: &str, count: u64) {
         self.faults.downgraded += count;
@@ -256,7 +263,7 @@ impl Checker {
             .example(format!("client {} got {what}", client.0));
     }
 
-    /// Notes a message that is not as it was sent.
+    /// Records a corrupt message.
     #[cold]
     pub(crate) fn corrupt(&mut self, client: ClientNumber, bytes: usize) {
         self.faults.corrupt += 1;
@@ -264,7 +271,7 @@ impl Checker {
         self.faults.example(text);
     }
 
-    /// Notes a connection that the plan did not end.
+    /// Records an unplanned disconnect.
     #[cold]
     pub(crate) fn disconnected(&mut self, client: ClientNumber) {
         self.faults.disconnected += 1;
@@ -272,13 +279,13 @@ impl Checker {
         self.faults.example(text);
     }
 
-    fn example(&mut self, sighting: &Sighting, what: &str) {
-        let Sighting {
+    fn example(&mut self, observation: &Observation, what: &str) {
+        let Observation {
             client,
             stream,
             sequence,
             ..
-        } = sighting;
+        } = observation;
         let text = format!(
             "message {sequence} of stream {stream} {what} at client {}",
             client.0
@@ -286,7 +293,7 @@ impl Checker {
         self.faults.example(text);
     }
 
-    /// Makes room for a stream of answers, and says where.
+    /// Allocates a record for a publisher's responses and returns its index.
     pub(crate) fn answers(&mut self) -> u32 {
         let at = place(self.records.len());
         self.records.push(Record::default());

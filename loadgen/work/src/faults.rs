@@ -1,34 +1,34 @@
-//! What was wrong.
+//! Faults detected during a run.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits::EXAMPLES_MAX;
 
-/// What was wrong, in numbers and examples; faults of crews add up.
+/// Fault counts and examples, mergeable across pools.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Faults {
-    /// Deliveries that came again where the QoS forbids it.
+    /// Duplicates that the QoS forbids.
     pub duplicates: u64,
-    /// Deliveries that came again as QoS 1 allows.
+    /// Duplicates that QoS 1 allows.
     pub duplicates_allowed: u64,
     /// Deliveries that came after a later message of the same publisher.
     pub reordered: u64,
-    /// Deliveries whose check was wrong.
+    /// Deliveries with a wrong checksum.
     pub corrupt: u64,
-    /// Deliveries that nobody asked for, under another topic, or not of this run.
+    /// Deliveries without a subscription, on the wrong topic, or from another run.
     pub stray: u64,
-    /// Deliveries and subscriptions with another QoS than was asked for.
+    /// Deliveries and subscriptions with an unexpected QoS.
     pub downgraded: u64,
-    /// Connections that the plan did not end.
+    /// Unplanned disconnects.
     pub disconnected: u64,
     /// Subscriptions that the broker refused.
     pub refused: u64,
-    /// The first of these in words.
+    /// Descriptions of the first faults.
     pub examples: Vec<String>,
 }
 
 impl Faults {
-    /// Adds what was wrong elsewhere.
+    /// Adds the faults of another pool.
     pub fn merge(&mut self, other: &Self) {
         self.duplicates += other.duplicates;
         self.duplicates_allowed += other.duplicates_allowed;
@@ -43,7 +43,7 @@ impl Faults {
             .extend(other.examples.iter().take(room).cloned());
     }
 
-    /// Keeps an example, if there is room and it is not the last one again.
+    /// Stores an example unless the list is full or it repeats the last one.
     pub(crate) fn example(&mut self, text: String) {
         let is_new = self.examples.last() != Some(&text);
         if is_new && self.examples.len() < EXAMPLES_MAX {

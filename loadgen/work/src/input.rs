@@ -1,4 +1,4 @@
-//! What happens to a crew.
+//! Inputs of a client pool.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,37 +8,37 @@ use serde::{Deserialize, Serialize};
 )]
 pub struct ClientNumber(pub u32);
 
-/// Something that happened outside.
+/// An event from the I/O driver.
 #[derive(Clone, Copy, Debug)]
 pub enum Input<'a> {
-    /// The stage with this place in the plan begins.
+    /// The stage with this index starts.
     Begin(usize),
-    /// The transport that was asked for is there.
+    /// The transport has connected.
     Connected(ClientNumber),
-    /// The transport that was asked for could not be had.
+    /// The transport failed to connect.
     ConnectFailed(ClientNumber),
-    /// The transport read these bytes, cut anywhere.
+    /// Received bytes, not necessarily aligned to packets.
     Bytes(ClientNumber, &'a [u8]),
-    /// The transport is gone; by the peer, or because the crew asked for it.
+    /// The transport was closed, by either side.
     Closed(ClientNumber),
     /// Bytes were sent.
     Writable {
-        /// By whom.
+        /// The client that owns the connection.
         client: ClientNumber,
-        /// Bytes that are still queued behind them.
+        /// Bytes still queued.
         left: usize,
     },
-    /// Messages of this crew's publishers arrived at clients of other workers.
+    /// Messages of this pool's publishers arrived at clients of other workers.
     Credits(&'a [Credit]),
 }
 
-/// Copies of a message that arrived, for the window of its publisher.
+/// A delivery confirmation for the window of a publisher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Credit {
-    /// Whose message.
+    /// The publisher's stream number.
     pub stream: u32,
-    /// Which message.
+    /// Sequence number within the stream, starting at 0.
     pub sequence: u32,
-    /// How many copies.
+    /// Number of deliveries.
     pub copies: u32,
 }

@@ -1,8 +1,8 @@
-//! One client's packets on several streams of QUIC, and back.
+//! Multiplexes the packets of one client over several QUIC streams.
 //!
-//! A stream of QUIC is called a *lane* here, because a stream is what a publisher publishes. Lane 0 is the first one
-//! and carries all of MQTT. Behind it stand those that the client opens for messages and subscriptions, then those
-//! that the broker opens. Each lane counts packet ids for itself.
+//! A QUIC stream is called a *lane* here, because *stream* means the messages of one publisher.
+//! Lane 0 is the control stream and can carry any packet. Client-initiated data streams follow,
+//! then broker-initiated ones. Each lane has its own packet id space.
 
 mod deliveries;
 mod subscribing;
@@ -17,85 +17,84 @@ use crate::stamp;
 use deliveries::Deliveries;
 use subscribing::Subscribing;
 
-/// The lanes of one connection. A crew knows nothing of them: it writes and reads one sequence of packets.
+/// The lanes of one connection, presented to the pool as a single packet sequence.
 ///
-/// Message `n` of a publisher takes lane `1 + n % lanes`, see [`Transport::lanes`].
+/// Message `n` of a publisher uses lane `1 + n % lanes`; see [`Transport::lanes`].
 #[derive(Debug)]
 pub struct Lanes {
     all: Vec<Lane>,
-    /// Those that the client opens for messages and subscriptions.
+    /// Number of client-initiated data lanes.
     own: u32,
     /// Whether the broker is asked to open lanes for subscriptions.
-    asks: bool,
+    requests_broker_lanes: bool,
     version: Version,
     deliveries: Deliveries,
-    /// Lanes of messages of QoS 2 that the broker has: their PUBREL goes there, too.
+    /// The lane of each PUBREC by packet id; PUBREL must use the same lane.
     released: BTreeMap<u16, usize>,
     subscribing: Option<Subscribing>,
     /// Whole packets that the client has not read.
     arrived: Vec<u8>,
-    /// DISCONNECT, until the broker has read all other lanes.
-    goodbye: Vec<u8>,
+    /// DISCONNECT, deferred until the broker has read all data lanes.
+    deferred_disconnect: Vec<u8>,
 }
 
-/// One of them.
 #[derive(Debug, Default)]
 struct Lane {
     /// Packets that the transport has not taken.
     unsent: Vec<u8>,
-    /// The beginning of a packet whose end has not come.
+    /// A partially received packet.
     pending: Vec<u8>,
-    /// Something was put on it.
+    /// Whether anything was written to the lane.
     is_used: bool,
-    /// The broker says no more on it.
+    /// Whether the broker has finished its side.
     is_over: bool,
 }
 
-/// The broker broke a rule of MQTT on a stream of QUIC; the connection is of no more use.
+/// A protocol violation by the broker on a QUIC stream; the connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BrokenLane;
+pub struct LaneError;
 
 impl Lanes {
-    /// Those of a client that is about to connect; `None` if everything takes the first stream.
+    /// Creates the lanes for a new connection; `None` in single-stream mode.
     #[must_use]
     pub fn new(transport: &Transport) -> Option<Self> {
         let own = u32::from(transport.quic_streams);
         (own > 0).then(|| Self {
             all: (0..=own).map(|_| Lane::default()).collect(),
             own,
-            asks: transport.quic_own_streams,
+            requests_broker_lanes: transport.quic_own_streams,
             version: Version::V5,
             deliveries: Deliveries::default(),
             released: BTreeMap::new(),
             subscribing: None,
             arrived: Vec::new(),
-            goodbye: Vec::new(),
+            deferred_disconnect: Vec::new(),
         })
     }
 
     /// Whether the broker may open lanes, too.
     #[must_use]
-    pub const fn may_grow(&self) -> bool {
-        self.asks
+    pub const fn allows_broker_lanes(&self) -> bool {
+        self.requests_broker_lanes
     }
 
-    /// Notes a lane that the broker has opened; returns its number.
+    /// Adds a broker-initiated lane and returns its index.
     pub fn grow(&mut self) -> usize {
         self.all.push(Lane::default());
         self.all.len() - 1
     }
 
-    /// How many there are now.
+    /// The current number of lanes.
     #[must_use]
     pub const fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// Puts whole packets of the client's on their lanes.
+    /// Routes outgoing packets to their lanes.
     ///
     /// # Panics
     ///
-    /// If the last packet lacks its end: crews write whole ones.
+    /// If the last packet is incomplete.
     pub fn write(&mut self, packets: &[u8]) {
         let mut rest = packets;
         while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
@@ -103,51 +102,51 @@ impl Lanes {
             self.put(packet);
             rest = behind;
         }
-        assert!(rest.is_empty(), "a crew writes whole packets");
+        assert!(rest.is_empty(), "a pool writes whole packets");
     }
 
-    /// What a lane has to send.
+    /// The send buffer of a lane.
     #[must_use]
     pub fn unsent(&self, lane: usize) -> &[u8] {
         &self.all[lane].unsent
     }
 
-    /// The transport has taken the first `bytes` of what a lane has to send.
+    /// Removes the first `bytes` from the send buffer of a lane.
     pub fn sent(&mut self, lane: usize, bytes: usize) {
         let unsent = &mut self.all[lane].unsent;
         if bytes == unsent.len() {
-            // Idle lanes have no memory.
+            // Free the buffer while the lane is idle.
             *unsent = Vec::new();
         } else {
             unsent.drain(..bytes);
         }
     }
 
-    /// Bytes that all lanes have to send.
+    /// Total number of unsent bytes.
     #[must_use]
     pub fn left(&self) -> usize {
         let unsent = self.all.iter().map(|lane| lane.unsent.len());
-        unsent.sum::<usize>() + self.goodbye.len()
+        unsent.sum::<usize>() + self.deferred_disconnect.len()
     }
 
-    /// Whether the client says no more on a lane once it has said goodbye.
+    /// Whether the send side of a lane can be finished during a disconnect.
     #[must_use]
     pub fn is_finished(&self, lane: usize) -> bool {
         let (lane, is_first) = (&self.all[lane], lane == 0);
-        let is_parting = !self.goodbye.is_empty();
-        lane.is_used && lane.unsent.is_empty() && is_parting != is_first
+        let is_disconnecting = !self.deferred_disconnect.is_empty();
+        lane.is_used && lane.unsent.is_empty() && is_disconnecting != is_first
     }
 
-    /// Takes what came on a lane, cut anywhere.
+    /// Handles bytes received on a lane, which need not be aligned to packets.
     ///
     /// # Errors
     ///
-    /// [`BrokenLane`].
-    pub fn receive(&mut self, lane: usize, bytes: &[u8]) -> Result<(), BrokenLane> {
+    /// [`LaneError`].
+    pub fn receive(&mut self, lane: usize, bytes: &[u8]) -> Result<(), LaneError> {
         let mut pending = core::mem::take(&mut self.all[lane].pending);
         pending.extend_from_slice(bytes);
         let mut rest = pending.as_slice();
-        while let Frame::Whole { size } = frame(rest, PACKET_BYTES_MAX).map_err(|_| BrokenLane)? {
+        while let Frame::Whole { size } = frame(rest, PACKET_BYTES_MAX).map_err(|_| LaneError)? {
             let (packet, behind) = rest.split_at(size as usize);
             self.take(lane, packet)?;
             rest = behind;
@@ -156,16 +155,17 @@ impl Lanes {
         Ok(())
     }
 
-    /// The broker says no more on a lane, and has read it to its end if that was finished before.
+    /// Records that the broker finished a lane. If the client finished first, the broker has read
+    /// all of it.
     pub fn end(&mut self, lane: usize) {
         self.all[lane].is_over = true;
-        self.part();
+        self.flush_disconnect();
     }
 
-    /// Whether the client has said goodbye, and the broker does not know yet.
+    /// Whether a DISCONNECT is deferred.
     #[must_use]
-    pub const fn is_parting(&self) -> bool {
-        !self.goodbye.is_empty()
+    pub const fn is_disconnecting(&self) -> bool {
+        !self.deferred_disconnect.is_empty()
     }
 
     /// Bytes that the client has not read.
@@ -174,7 +174,7 @@ impl Lanes {
         self.arrived.len()
     }
 
-    /// Moves what came for the client into `buffer`, as much as it holds; returns how many bytes.
+    /// Moves received bytes into `buffer` and returns their number.
     pub fn read(&mut self, buffer: &mut [u8]) -> usize {
         let bytes = buffer.len().min(self.arrived.len());
         buffer[..bytes].copy_from_slice(&self.arrived[..bytes]);
@@ -195,13 +195,13 @@ impl Lanes {
             Some(PacketType::Pubrec) => self.acknowledge(packet, false),
             Some(PacketType::Pubrel) => {
                 let id = body(packet).and_then(|at| id_at(packet, at));
-                // One that belongs to an earlier connection may come on any lane.
+                // A PUBREL left from an earlier connection may use any lane.
                 let lane = id.and_then(|id| self.released.remove(&id));
                 self.push(lane.unwrap_or(0), packet);
             }
             Some(PacketType::Disconnect) => {
-                self.goodbye.extend_from_slice(packet);
-                self.part();
+                self.deferred_disconnect.extend_from_slice(packet);
+                self.flush_disconnect();
             }
             _ => self.push(0, packet),
         }
@@ -216,11 +216,11 @@ impl Lanes {
     fn lane_of(&self, packet: &[u8]) -> usize {
         let publish = Publish::decode(packet, self.version, Side::Server).ok();
         let sequence = publish.and_then(|publish| stamp::sequence(publish.payload));
-        // What has no number removes a retained message.
+        // A payload without a stamp clears a retained message.
         sequence.map_or(0, |sequence| 1 + (sequence % self.own) as usize)
     }
 
-    /// Answers a message of the broker's where it came from, with the id that it has there.
+    /// Sends an acknowledgement on the lane of its PUBLISH, with the original packet id.
     fn acknowledge(&mut self, packet: &[u8], is_last: bool) {
         let Some((at, id)) = body(packet).and_then(|at| Some((at, id_at(packet, at)?))) else {
             return;
@@ -231,23 +231,23 @@ impl Lanes {
         set_id(&mut self.all[lane].unsent[start..], at, given);
     }
 
-    /// Lets the goodbye out once the broker has read all other lanes to their ends: it does not look at them any more
-    /// when it has heard that.
-    fn part(&mut self) {
+    /// Sends DISCONNECT once the broker has read all data lanes, because it ignores them
+    /// afterwards.
+    fn flush_disconnect(&mut self) {
         let mut others = self.all.iter().skip(1);
-        if self.is_parting() && others.all(|lane| lane.is_over || !lane.is_used) {
-            let goodbye = core::mem::take(&mut self.goodbye);
-            self.push(0, &goodbye);
+        if self.is_disconnecting() && others.all(|lane| lane.is_over || !lane.is_used) {
+            let deferred_disconnect = core::mem::take(&mut self.deferred_disconnect);
+            self.push(0, &deferred_disconnect);
         }
     }
 
-    /// Passes a whole packet on to the client, with an id that no other lane has.
-    fn take(&mut self, lane: usize, packet: &[u8]) -> Result<(), BrokenLane> {
+    /// Forwards a packet to the client, making its packet id unique across lanes.
+    fn take(&mut self, lane: usize, packet: &[u8]) -> Result<(), LaneError> {
         let kind = packet.first().and_then(|first| PacketType::of(*first));
-        let start = body(packet).ok_or(BrokenLane)?;
+        let start = body(packet).ok_or(LaneError)?;
         let place = match kind {
             Some(PacketType::Publish) if packet[0] & 0b110 != 0 => {
-                let topic = id_at(packet, start).ok_or(BrokenLane)?;
+                let topic = id_at(packet, start).ok_or(LaneError)?;
                 Some(start + 2 + usize::from(topic))
             }
             Some(PacketType::Pubrel) => Some(start),
@@ -258,27 +258,27 @@ impl Lanes {
                 }
                 None
             }
-            Some(PacketType::Suback) => return self.take_suback(lane, packet),
+            Some(PacketType::Suback) => return self.handle_suback(lane, packet),
             _ => None,
         };
         let first = self.arrived.len();
         self.arrived.extend_from_slice(packet);
         if let Some(at) = place {
-            let given = id_at(packet, at).ok_or(BrokenLane)?;
-            let id = self.deliveries.name(lane, given).ok_or(BrokenLane)?;
+            let given = id_at(packet, at).ok_or(LaneError)?;
+            let id = self.deliveries.name(lane, given).ok_or(LaneError)?;
             set_id(&mut self.arrived[first..], at, id);
         }
         Ok(())
     }
 }
 
-/// Where a packet's body begins.
+/// Offset of the variable header.
 fn body(packet: &[u8]) -> Option<usize> {
     let length = packet.get(1..)?.iter().position(|byte| byte & 0x80 == 0)?;
     Some(length + 2)
 }
 
-/// The number of two bytes at a place of a packet.
+/// Reads a big-endian `u16` at offset `at`.
 fn id_at(packet: &[u8], at: usize) -> Option<u16> {
     let bytes = packet.get(at..at + 2)?.try_into().ok()?;
     Some(u16::from_be_bytes(bytes))

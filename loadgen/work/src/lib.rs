@@ -1,40 +1,37 @@
-//! All clients of one worker of the load generator: bytes and times in, bytes and actions out.
+//! The MQTT clients of one load generator worker, as a state machine without I/O.
 //!
-//! A [`Crew`] drives the clients that a plan gives to one worker. It decides when each connects,
-//! publishes, pings and leaves, writes the packets, checks every message that arrives, and measures.
-//! It opens no socket and reads no clock; the caller carries out [`Action`]s and says what time it
-//! is.
+//! A [`ClientPool`] schedules connects, publishes, pings and disconnects, encodes packets, verifies
+//! every delivery and measures latency. The caller executes its [`Action`]s and supplies the time.
 //!
-//! Invariants: the k-th message of a schedule has an intended time that does not depend on what
-//! happened before; nothing that was scheduled is left out silently; each message carries a stamp
-//! from which its receiver knows stream, sequence number and times, and by which it notices a
-//! single flipped bit.
+//! Invariants: the intended time of a scheduled message does not depend on earlier events; no
+//! scheduled message is skipped without being counted; every payload carries a stamp with its
+//! stream, sequence number, timestamps and a checksum that detects a single flipped bit.
 //!
-//! Start with [`Crew`], then [`stamp`].
+//! Start with [`ClientPool`], then [`stamp`].
 
 mod account;
 mod checker;
-mod crew;
 mod faults;
+mod inflight;
 mod input;
 mod lanes;
 mod limits;
 mod mix;
 mod out;
-mod outflow;
+pub mod pacer;
+mod pool;
 mod refusal;
 mod sample;
 pub mod stamp;
-pub mod timetable;
 mod uncertain;
 mod window;
 
 pub use account::{Account, EntryCount, StreamCount};
-pub use crew::Crew;
 pub use faults::Faults;
 pub use input::{ClientNumber, Credit, Input};
-pub use lanes::{BrokenLane, Lanes};
+pub use lanes::{LaneError, Lanes};
 pub use out::{Action, Out};
+pub use pool::ClientPool;
 pub use refusal::{Refusal, RefusingPacket};
 pub use sample::{Progress, Sample};
 pub use uncertain::Uncertain;

@@ -1,4 +1,4 @@
-//! Bounds of a crew.
+//! Bounds of a pool.
 
 use core::time::Duration;
 
@@ -7,73 +7,72 @@ use core::time::Duration;
 /// Full: messages that are due wait and are sent late, with their own intended times.
 pub(crate) const QUEUED_BYTES_MAX: u32 = 1024 * 1024;
 
-/// Messages of a crew that are due and wait for a connection that can take them.
+/// Maximum backlog of due messages per pool.
 ///
-/// Full: further ones are not sent; the sample then shows more scheduled than sent.
-pub(crate) const OWED_MAX: usize = 4_000_000;
+/// Full: further messages are dropped, and the sample shows more scheduled than sent.
+pub(crate) const BACKLOG_MAX: usize = 4_000_000;
 
-/// Messages that one call takes from timetables.
+/// Scheduled messages processed per call.
 ///
-/// Full: the rest follows in the next call, which is due at once.
+/// Full: the rest follows in the next call, which is due immediately.
 pub(crate) const DUE_PER_TURN_MAX: u32 = 16_384;
 
-/// Bytes that one call writes before it takes no more from timetables.
+/// Bytes of scheduled messages written per call.
 ///
-/// Full: as above.
+/// Full: the rest follows in the next call, which is due immediately.
 pub(crate) const TURN_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Departures of a group that one call takes from its timetable.
+/// Churn events per group and call.
 ///
-/// Full: the rest follows in the next call, which is due at once.
-pub(crate) const DEPARTURES_PER_TURN_MAX: u32 = 16_384;
+/// Full: the rest follows in the next call, which is due immediately.
+pub(crate) const CHURN_PER_TURN_MAX: u32 = 16_384;
 
-/// Gaps in all sequences of a crew that are remembered, so that late messages are told from
-/// duplicates.
+/// Sequence gaps stored per pool to distinguish late messages from duplicates.
 ///
-/// Full: messages of a new gap count as lost, and as duplicates should they still come.
+/// Full: messages in a new gap count as lost, and as duplicates if they arrive later.
 pub(crate) const GAPS_MAX: usize = 1_000_000;
 
-/// Runs of messages of one publisher that the broker may never have got.
+/// Ranges of uncertain messages per publisher.
 ///
-/// Full: the last one grows, and messages between two of them count as such, too.
+/// Full: the last range is extended, which also marks the messages in between.
 pub(crate) const UNCERTAIN_RUNS_MAX: usize = 4096;
 
-/// Examples of violations that are kept in words.
+/// Stored fault descriptions.
 ///
-/// Full: further ones are only counted.
+/// Full: further faults are only counted.
 pub(crate) const EXAMPLES_MAX: usize = 16;
 
-/// Bytes of a packet that a crew receives, at most.
+/// Maximum size of a received packet.
 ///
-/// Full: the connection is closed as one that the broker broke.
+/// Full: the connection is closed for a protocol violation.
 pub(crate) const PACKET_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
-/// Time without any progress after which a closed loop opens its window anew.
-pub(crate) const STALL: Duration = Duration::from_secs(1);
+/// Time without progress after which a closed-loop window is reset.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time between two looks for closed loops that stand still.
-pub(crate) const STALL_LOOK: Duration = Duration::from_millis(100);
+/// Interval between checks for stalled windows.
+pub(crate) const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time between two steps of the keep-alive scan, at most.
 pub(crate) const SCAN_STEP: Duration = Duration::from_millis(100);
 
-/// Time that a client has to get ready before it counts as one that never did, should the plan end its
-/// connection.
+/// Grace period for connection setup. A client that the plan disconnects sooner does not count as
+/// unready.
 pub(crate) const READY_TIME: Duration = Duration::from_secs(1);
 
 /// Time that a slow reader may read ahead of its rate.
 pub(crate) const READ_AHEAD: Duration = Duration::from_millis(50);
 
-/// Nanoseconds before a loss of connection within which messages of QoS 0 may be lost with it, at
-/// least; up to twice as long.
+/// QoS 0 messages sent within this time (or up to twice as long) before a connection loss may be
+/// lost.
 ///
-/// Full: messages from before are expected to arrive.
+/// Full: older messages must arrive.
 pub(crate) const RECENT_NANOS: u64 = 1_000_000_000;
 
-/// Answers of one client that wait for acknowledgements of others.
+/// Queued responses per client.
 ///
-/// Full: further requests are not answered, which shows as loss.
-pub(crate) const ANSWERS_MAX: usize = 100_000;
+/// Full: further requests get no response, which is reported as loss.
+pub(crate) const RESPONSES_MAX: usize = 100_000;
 
-/// Time to wait for a transport that is still closing when its client shall come back.
-pub(crate) const AWAY_MORE: Duration = Duration::from_millis(10);
+/// Reconnect delay while the previous connection is still closing.
+pub(crate) const RECONNECT_RETRY: Duration = Duration::from_millis(10);

@@ -1,4 +1,4 @@
-//! Numbers that look random and depend on other numbers only.
+//! Deterministic pseudorandom numbers.
 
 /// Spreads the bits of a number (the finalizer of `SplitMix64`).
 #[inline]
@@ -9,7 +9,7 @@ pub(crate) const fn mix(value: u64) -> u64 {
     value ^ value >> 31
 }
 
-/// The next number of the sequence that `state` stands for.
+/// Advances the generator and returns its next value.
 pub(crate) fn next(state: &mut u64) -> u64 {
     let drawn = mix(*state);
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);

@@ -1,59 +1,58 @@
-//! What a crew wants done.
+//! Outputs of a client pool.
 
 use core::net::{IpAddr, SocketAddr};
 
 use crate::{ClientNumber, Credit};
 
-/// Something that the caller must now do, in order.
+/// An I/O operation. The caller must execute actions in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Open a transport, and answer with `Input::Connected` or `Input::ConnectFailed`.
     Connect {
-        /// For whom.
+        /// The client that owns the connection.
         client: ClientNumber,
-        /// To whom.
+        /// The remote address.
         broker: SocketAddr,
-        /// From where; anywhere without it.
+        /// The source address; `None` lets the kernel choose.
         local: Option<IpAddr>,
     },
     /// Send the next bytes of [`Out::bytes`], and answer with `Input::Writable` when they are sent.
     Send {
-        /// By whom.
+        /// The client that owns the connection.
         client: ClientNumber,
-        /// How many.
+        /// Number of bytes to send.
         bytes: usize,
     },
     /// Close the transport, and answer with `Input::Closed`.
     Close {
-        /// Whose.
+        /// The client that owns the connection.
         client: ClientNumber,
-        /// At once, whatever is queued; otherwise when all that is queued was sent.
+        /// Close immediately instead of flushing queued bytes first.
         abrupt: bool,
     },
-    /// Go on from another address, without telling the other side.
+    /// Change the source address without notifying the broker, as in NAT rebinding.
     Move(ClientNumber),
     /// Stop reading.
     Pause(ClientNumber),
     /// Read again.
     Resume(ClientNumber),
-    /// Bring a credit to another worker.
+    /// Forward a credit to another worker.
     Credits {
-        /// Which one.
+        /// Index of the publisher's worker.
         worker: u16,
-        /// What.
+        /// The deliveries to confirm.
         credit: Credit,
     },
 }
 
-/// What a crew wants done, in the caller's buffers; the caller clears them before the next call or
-/// whenever it has carried out what is in them.
+/// Caller-owned output buffers, to be cleared once their actions have been executed.
 #[derive(Debug, Default)]
 pub struct Out {
-    /// What to send; the actions [`Action::Send`] take it from the front, in order.
+    /// Outgoing bytes, consumed in order by [`Action::Send`].
     pub bytes: Vec<u8>,
-    /// What to do.
+    /// Pending actions.
     pub actions: Vec<Action>,
-    /// Bytes at the start of [`Self::bytes`] that an action names.
+    /// Length of the prefix of [`Self::bytes`] that send actions cover.
     assigned: usize,
 }
 
@@ -64,19 +63,19 @@ impl Out {
         self.actions.clear();
     }
 
-    /// Begins a call: all bytes that are there belong to actions that are there.
+    /// Marks all existing bytes as assigned, at the start of a call.
     #[inline]
     pub(crate) fn begin(&mut self) {
         self.assigned = self.bytes.len();
     }
 
-    /// Bytes that no action names.
+    /// Number of bytes that no send action covers yet.
     #[inline]
     pub(crate) fn unassigned(&self) -> usize {
         self.bytes.len() - self.assigned
     }
 
-    /// Gives the bytes that no action names to `client`, and returns their number.
+    /// Adds the unassigned bytes to a send action for `client` and returns their number.
     #[inline]
     pub(crate) fn assign(&mut self, client: ClientNumber) -> usize {
         let bytes = self.unassigned();
@@ -97,7 +96,7 @@ impl Out {
         bytes
     }
 
-    /// Removes the bytes that no action names.
+    /// Drops the unassigned bytes.
     pub(crate) fn discard(&mut self) {
         self.bytes.truncate(self.assigned);
     }

@@ -7,20 +7,20 @@ use wire_mqtt::ReasonCode;
 /// Return codes of 3.x brokers count as the reason codes of 5.0 that mean the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Refusal {
-    /// What said so.
+    /// The packet type.
     pub packet: RefusingPacket,
-    /// Why.
+    /// The reason code.
     pub reason: ReasonCode,
 }
 
 /// A packet by which a broker refuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RefusingPacket {
-    /// The connection.
+    /// A rejected connect.
     Connack,
-    /// The connection that there was.
+    /// A disconnect by the broker.
     Disconnect,
-    /// A subscription.
+    /// A rejected subscription.
     Suback,
 }
 

@@ -1,4 +1,4 @@
-//! What a crew counted and measured.
+//! Periodic samples and progress counters.
 
 use loadgen_report::Tally;
 use serde::{Deserialize, Serialize};
@@ -6,36 +6,35 @@ use serde::{Deserialize, Serialize};
 /// What happened since the last sample.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Sample {
-    /// Counters and histograms; the length of turns is the caller's to fill in.
+    /// Counters and histograms. The caller fills in the event loop durations.
     pub tally: Tally,
-    /// Latencies of messages that were due in former stages, by the stage's place in the plan; they
-    /// are not among those of [`Self::tally`]. Their counters are zero, but for messages that should have been sent
-    /// then and were not even looked at.
+    /// Latencies of messages due in earlier stages, by stage index; not included in
+    /// [`Self::tally`]. The only nonzero counter is that of scheduled messages that were never
+    /// processed.
     pub late: Vec<(u16, Tally)>,
     /// Clients that are connected now.
     pub connected: u64,
-    /// Times that a closed loop stood still until its window was opened anew.
+    /// Number of stalled windows that were reset.
     pub stalls: u64,
 }
 
-/// How far a crew is, since the run's beginning; the crews of a run add up.
+/// Cumulative progress of a pool, summable across pools.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Progress {
-    /// Things that are under way: clients that connect or subscribe, messages that are due and
-    /// not sent, or sent and not acknowledged.
+    /// Pending operations: connects, subscribes, and backlogged or unacknowledged messages.
     pub open: u64,
-    /// Copies of messages that the crew's publishers have caused to be expected.
+    /// Expected deliveries of the messages that this pool published.
     pub expected: u64,
-    /// Copies that the crew's subscribers received, each once.
+    /// Unique deliveries to this pool's subscribers.
     pub delivered: u64,
-    /// Deliveries of wills that the crew's clients have caused to be expected by vanishing.
+    /// Expected will deliveries caused by this pool's abrupt disconnects.
     pub wills_due: u64,
-    /// Wills that the crew's subscribers received.
+    /// Wills that the pool's subscribers received.
     pub wills: u64,
 }
 
 impl Progress {
-    /// Adds the progress of another crew.
+    /// Adds the progress of another pool.
     pub fn add(&mut self, other: Self) {
         self.open += other.open;
         self.expected += other.expected;
@@ -44,7 +43,7 @@ impl Progress {
         self.wills += other.wills;
     }
 
-    /// Whether all that the generator does by itself is done: `Until::Sent`.
+    /// Whether no operation is pending, as `Until::Sent` requires.
     #[must_use]
     pub const fn is_sent(self) -> bool {
         self.open == 0

@@ -1,25 +1,23 @@
-//! The stamp at the start of every payload: whose message it is, which one, and since when.
+//! The stamp at the start of every payload, which identifies and timestamps the message.
 //!
-//! Little endian. In payloads of 32 bytes and more:
+//! Fields are little-endian. Payloads of 32 bytes or more use the long form:
 //!
 //! ```text
 //! check u32 | stream u32 | sequence u32 | run u32 | intended u64 | sent u64 | filler
 //! ```
 //!
-//! and in those of 16 to 31 bytes, which have no room for run and time of sending:
+//! Payloads of 16 to 31 bytes use the short form, without run id and send time:
 //!
 //! ```text
 //! check u16 | stream u24 | sequence u32 | intended u56 | filler
 //! ```
 //!
-//! Times are nanoseconds of the machine's monotonic clock. In the long form the check is 32 bits of a
-//! mix of the words of the stamp and the CRC-32C of the filler; in the short one it is 16 bits of
-//! the CRC-32C of all that follows it, begun with the run's number. So a message whose bits differ
-//! is noticed, and in the short form one of another run, too.
+//! Times are nanoseconds of the monotonic clock. The long checksum is a 32-bit hash of the stamp
+//! and the filler's CRC-32C. The short one is the CRC-32C of the remaining bytes, seeded with the
+//! run id and folded to 16 bits. Both detect corruption; the short one also rejects other runs.
 //!
-//! The filler is a piece of a table that all processes of a run have in common. That makes both
-//! sides cheap: the CRC of the piece is known beforehand, and the receiver compares the filler with
-//! the table. A filler from elsewhere is summed.
+//! The filler is a slice of a table that is identical in all processes of a run. Its CRC is
+//! precomputed, so the receiver only compares it with the table, and computes a CRC on a mismatch.
 
 mod filler;
 mod series;
@@ -29,31 +27,31 @@ use wire_message::Instant;
 pub use filler::Filler;
 pub(crate) use series::Series;
 
-/// Bytes of a payload from which on the stamp has its long form.
+/// Size of the long form, used whenever the payload can hold it.
 const LONG: usize = 32;
 
 /// Bytes of the short form, and so of the smallest payload.
 const SHORT: usize = 16;
 
-/// In the stream's place: the message is a will, and the rest the number of its client.
+/// Flag in the stream field that marks a will. The other bits hold the client number.
 pub(crate) const WILL: u32 = 1 << 31;
 
-/// What a stamp says.
+/// A decoded stamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
-    /// Whose message it is.
+    /// The publisher's stream number.
     pub stream: u32,
-    /// Which of its messages, from 0.
+    /// Sequence number within the stream, starting at 0.
     pub sequence: u32,
     /// The run.
     pub run: u32,
-    /// When it was to be sent.
+    /// The scheduled send time.
     pub intended: Instant,
     /// When it was sent; not in the short form.
     pub sent: Option<Instant>,
 }
 
-/// The words of the long form, the check's place empty.
+/// The long form as words, with a zero checksum.
 #[inline]
 fn words(stamp: &Stamp) -> [u64; 4] {
     [
@@ -74,7 +72,7 @@ fn bytes(words: &[u64; 4]) -> [u8; LONG] {
     bytes
 }
 
-/// Reads the long form: the stamp, and its check.
+/// Decodes the long form into stamp and checksum.
 #[inline]
 fn parse(head: &[u8; LONG]) -> (Stamp, u32) {
     let (words, _) = head.as_chunks::<8>();
@@ -90,14 +88,14 @@ fn parse(head: &[u8; LONG]) -> (Stamp, u32) {
     (stamp, low(first))
 }
 
-/// The check of the long form: each bit of the stamp and of the filler's sum changes it.
+/// Checksum of the long form; depends on every bit of the stamp and of the filler's CRC.
 #[inline]
 fn check(words: &[u64; 4], filler_sum: u32) -> u32 {
     let terms = words.iter().enumerate().map(|(at, word)| term(at, *word));
     finish(terms.fold(0, u64::wrapping_add), filler_sum)
 }
 
-/// What a word of the stamp adds to the check: a sum of products with odd factors tells single words apart.
+/// One word's term of the checksum. Odd factors ensure that changing one word changes the sum.
 #[inline]
 const fn term(at: usize, word: u64) -> u64 {
     const FACTORS: [u64; 4] = [
@@ -109,7 +107,7 @@ const fn term(at: usize, word: u64) -> u64 {
     (word ^ word >> 29).wrapping_mul(FACTORS[at])
 }
 
-/// The check from the sum of all terms: mixing spreads what differs.
+/// Mixes the sum of the terms and the filler's CRC into the checksum.
 #[inline]
 const fn finish(sum: u64, filler_sum: u32) -> u32 {
     let sum = sum.wrapping_add((filler_sum as u64).wrapping_mul(0xa076_1d64_78bd_642f));
@@ -186,7 +184,7 @@ fn read_short(payload: &[u8], run: u32) -> Option<Stamp> {
     })
 }
 
-/// Sixteen bits of a checksum that change with each single bit of the message.
+/// Folds a CRC to 16 bits that still detect any single-bit error.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "half of the bits is what is wanted"

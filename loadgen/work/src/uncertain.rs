@@ -1,4 +1,4 @@
-//! Messages that the broker may never have got.
+//! Messages that may not have reached the broker.
 
 use core::ops::Range;
 
@@ -6,21 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::UNCERTAIN_RUNS_MAX;
 
-/// Messages that the broker may never have got: it refused them, or they were on their way when a
-/// connection ended. They need not arrive, but may. Those of crews add up.
+/// Messages whose delivery is optional, because the broker rejected them or they were in flight at
+/// a disconnect. Mergeable across pools.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Uncertain {
-    /// A stream, the first of some messages in a row, and the number after the last one; in order, and
-    /// no two of them touch.
+    /// Sorted, non-adjacent ranges, as stream, start and exclusive end.
     runs: Vec<(u32, u32, u32)>,
 }
 
-/// Such messages of one publisher.
+/// The uncertain sequence ranges of one publisher.
 #[derive(Debug, Default)]
 pub(crate) struct Runs(Vec<Range<u32>>);
 
 impl Uncertain {
-    /// Those of these publishers, by their streams.
+    /// Collects the ranges of the given streams.
     pub(crate) fn new<'a>(publishers: impl Iterator<Item = (u32, &'a Runs)>) -> Self {
         let runs = publishers.flat_map(|(stream, Runs(runs))| {
             runs.iter().map(move |run| (stream, run.start, run.end))
@@ -28,17 +27,17 @@ impl Uncertain {
         let mut all = Self {
             runs: runs.collect(),
         };
-        all.tidy();
+        all.normalize();
         all
     }
 
-    /// Adds those of another crew.
+    /// Adds the ranges of another pool.
     pub fn merge(&mut self, other: &Self) {
         self.runs.extend_from_slice(&other.runs);
-        self.tidy();
+        self.normalize();
     }
 
-    fn tidy(&mut self) {
+    fn normalize(&mut self) {
         self.runs.sort_unstable();
         self.runs.dedup_by(|next, run| {
             let touches = next.0 == run.0 && next.1 <= run.2;
@@ -49,7 +48,7 @@ impl Uncertain {
         });
     }
 
-    /// Those of `stream`, as runs.
+    /// The uncertain ranges of `stream`.
     pub(crate) fn of(&self, stream: u32) -> impl Iterator<Item = Range<u32>> + '_ {
         let from = self.runs.partition_point(|run| run.0 < stream);
         let own = self.runs[from..].iter();
@@ -57,14 +56,14 @@ impl Uncertain {
             .map(|run| run.1..run.2)
     }
 
-    /// How many there are of `stream`.
+    /// Number of uncertain messages in `stream`.
     pub(crate) fn count(&self, stream: u32) -> u64 {
         self.of(stream)
             .map(|run| u64::from(run.end - run.start))
             .sum()
     }
 
-    /// Whether this message is one of them.
+    /// Whether a message is uncertain.
     pub(crate) fn has(&self, stream: u32, sequence: u32) -> bool {
         let before = |run: &(u32, u32, u32)| (run.0, run.1) <= (stream, sequence);
         let run = self.runs.partition_point(before).checked_sub(1);
@@ -93,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_of_all_crews_come_together_in_order() {
+    fn runs_of_all_pools_come_together_in_order() {
         let (mut early, mut late) = (Runs::default(), Runs::default());
         for run in [7..9, 9..9, 9..10, 2..3] {
             early.add(run);

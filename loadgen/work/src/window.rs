@@ -4,26 +4,24 @@ use core::ops::Range;
 
 use wire_message::Instant;
 
-/// The messages of one publisher that have not arrived everywhere.
+/// Sliding window over the unconfirmed messages of one publisher.
 ///
-/// A message is confirmed by each copy that arrives, and with QoS 1 and 2 by the broker's
-/// acknowledgement; when all confirmations are there and those of its predecessors, its place is
-/// free again.
+/// Each delivery is one confirmation, as is the broker's acknowledgement for QoS 1 and 2. A slot is
+/// released when its message and all earlier ones are fully confirmed.
 #[derive(Debug)]
 pub(crate) struct Window {
-    /// Confirmations of the messages from `base` on; the place of a message is its sequence number
-    /// modulo the length, a power of two.
+    /// Confirmation counts from `base` on, in a power-of-two ring indexed by sequence number.
     counts: Box<[u32]>,
-    /// Messages that may be under way.
+    /// Maximum number of outstanding messages.
     size: u32,
     /// Confirmations that each message needs.
     needed: u32,
     /// The oldest message that is not confirmed.
     base: u32,
-    /// The next message.
+    /// The next sequence number to send.
     next: u32,
-    /// Whether a message may have some confirmations and lack others.
-    is_torn: bool,
+    /// Whether any message may be partially confirmed.
+    has_partial: bool,
     /// When the window last moved.
     moved_at: Instant,
 }
@@ -36,7 +34,7 @@ impl Window {
             needed,
             base: 0,
             next: 0,
-            is_torn: false,
+            has_partial: false,
             moved_at: Instant::ZERO,
         }
     }
@@ -53,7 +51,7 @@ impl Window {
         self.size - (self.next - self.base)
     }
 
-    /// Whether messages are under way.
+    /// Whether any message is outstanding.
     pub(crate) fn is_open(&self) -> bool {
         self.base < self.next
     }
@@ -66,10 +64,10 @@ impl Window {
         self.next += messages;
     }
 
-    /// Counts `count` confirmations of each of the messages `sequences`; whether places became free.
+    /// Adds `count` confirmations to each of `sequences`. Returns whether slots were released.
     #[inline]
     pub(crate) fn confirm(&mut self, sequences: Range<u32>, count: u32, now: Instant) -> bool {
-        // What was given up may still come.
+        // Ignore late confirmations from before a reset.
         let first = sequences.start.max(self.base);
         let end = sequences.end.min(self.next);
         if first >= end {
@@ -78,12 +76,12 @@ impl Window {
         self.moved_at = now;
         let mask = self.counts.len() - 1;
         let before = self.base;
-        if !self.is_torn && first == before && count >= self.needed {
-            // Most often, and there is nothing to add up.
+        if !self.has_partial && first == before && count >= self.needed {
+            // Fast path: fully confirmed and in order.
             self.base = end;
             return true;
         }
-        self.is_torn = true;
+        self.has_partial = true;
         for sequence in first..end {
             self.counts[sequence as usize & mask] += count;
         }
@@ -95,24 +93,24 @@ impl Window {
             *oldest = 0;
             self.base += 1;
         }
-        self.is_torn = self.base < self.next;
+        self.has_partial = self.base < self.next;
         self.base > before
     }
 
-    /// Whether the window has not moved since `earlier` though messages are under way.
-    pub(crate) fn stands_since(&self, earlier: Instant) -> bool {
+    /// Whether messages are outstanding without progress since `earlier`.
+    pub(crate) fn is_stalled_since(&self, earlier: Instant) -> bool {
         self.is_open() && self.moved_at <= earlier
     }
 
-    /// Gives up what is under way.
-    pub(crate) fn reopen(&mut self) {
+    /// Abandons the outstanding messages.
+    pub(crate) fn reset(&mut self) {
         self.counts.fill(0);
-        self.is_torn = false;
+        self.has_partial = false;
         self.base = self.next;
     }
 
-    /// Whether nothing confirms messages, so that only the transport can close the loop.
-    pub(crate) fn is_blind(&self) -> bool {
+    /// Whether messages need no confirmation, so that only write completion paces the publisher.
+    pub(crate) fn needs_no_confirmation(&self) -> bool {
         self.needed == 0
     }
 }
@@ -170,9 +168,9 @@ mod tests {
     fn a_window_that_stands_still_is_opened_anew_and_late_copies_do_no_harm() {
         let mut window = Window::new(1, 1);
         window.sent(1, NOW);
-        assert!(window.stands_since(NOW) && !window.stands_since(Instant::from_secs(8)));
-        window.reopen();
-        assert!(window.has_room() && !window.stands_since(NOW));
+        assert!(window.is_stalled_since(NOW) && !window.is_stalled_since(Instant::from_secs(8)));
+        window.reset();
+        assert!(window.has_room() && !window.is_stalled_since(NOW));
         window.sent(1, NOW);
         assert!(!window.confirm(0..1, 1, NOW) && !window.has_room());
         assert!(!window.confirm(7..8, 1, NOW));

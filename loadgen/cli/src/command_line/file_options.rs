@@ -1,4 +1,4 @@
-//! The options of scenario files: those that have a meaning whatever the file says.
+//! Options for running a scenario file.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use loadgen_plan::{Size, parse_duration};
 
 use super::TransportOptions;
 use super::run_options::{
-    Asked, BrokerOptions, CheckOptions, GeneratorOptions, OutputOptions, VersionNumber,
+    BrokerOptions, CheckOptions, GeneratorOptions, OutputOptions, SharedOptions, VersionNumber,
 };
 
 const FILES: &str =
@@ -29,7 +29,7 @@ pub(crate) struct FileArguments {
     #[command(flatten)]
     pub(crate) transport: TransportOptions,
     #[command(flatten)]
-    pub(crate) instead: InsteadOptions,
+    pub(crate) overrides: OverrideOptions,
     #[command(flatten)]
     pub(crate) check: CheckOptions,
     #[command(flatten)]
@@ -39,8 +39,8 @@ pub(crate) struct FileArguments {
 }
 
 impl FileArguments {
-    pub(crate) fn shared(&self) -> Asked<'_> {
-        Asked {
+    pub(crate) fn shared(&self) -> SharedOptions<'_> {
+        SharedOptions {
             broker: &self.broker,
             check: &self.check,
             generator: &self.generator,
@@ -52,7 +52,7 @@ impl FileArguments {
 /// What stands above the file.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Overrides for all groups of the file")]
-pub(crate) struct InsteadOptions {
+pub(crate) struct OverrideOptions {
     /// MQTT version: 3 (3.1), 4 (3.1.1) or 5 (5.0)
     #[arg(short = 'V', long, value_name = "VERSION")]
     pub(crate) mqtt_version: Option<VersionNumber>,

@@ -1,4 +1,4 @@
-//! Options for a bad link to the broker, and the commands that make one.
+//! Options and commands for link emulation.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -58,7 +58,7 @@ pub(crate) struct LinkArguments {
 }
 
 impl LinkOptions {
-    /// What they amount to; `None` if the link is a good one.
+    /// The link settings; `None` if no impairment is configured.
     pub(crate) fn settings(&self, seed: u64) -> Option<LinkSettings> {
         let settings = LinkSettings {
             loss: self.loss / 100.0,

@@ -34,9 +34,9 @@ pub(crate) struct RunOptions {
     pub(crate) output: OutputOptions,
 }
 
-/// What users choose for every run, whatever load it makes.
+/// The options shared by all scenarios, including scenario files.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked<'a> {
+pub(crate) struct SharedOptions<'a> {
     pub(crate) broker: &'a BrokerOptions,
     pub(crate) check: &'a CheckOptions,
     pub(crate) generator: &'a GeneratorOptions,
@@ -44,8 +44,8 @@ pub(crate) struct Asked<'a> {
 }
 
 impl RunOptions {
-    pub(crate) fn shared(&self) -> Asked<'_> {
-        Asked {
+    pub(crate) fn shared(&self) -> SharedOptions<'_> {
+        SharedOptions {
             broker: &self.broker,
             check: &self.check,
             generator: &self.generator,
@@ -271,7 +271,7 @@ pub(crate) enum Allowed {
     Refusals,
 }
 
-/// The times of an open loop, before the length of a ramp is known.
+/// A parsed `--schedule`; the ramp duration is filled in later.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum ScheduleText {
     Constant,

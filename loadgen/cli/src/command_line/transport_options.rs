@@ -1,4 +1,4 @@
-//! Options for what stands below MQTT, named as in other MQTT clients.
+//! Transport options, named as in other MQTT clients.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use loadgen_plan::{TlsVersion, TransportChoices};
 /// What clients speak below MQTT.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Transport (also by URL)")]
-#[expect(clippy::struct_excessive_bools, reason = "users say each by itself")]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct TransportOptions {
     /// Use TLS; implied by any other TLS option
     #[arg(short = 'S', long, visible_alias = "tls")]
@@ -68,7 +68,7 @@ impl clap::ValueEnum for TlsVersionText {
 }
 
 impl TransportOptions {
-    /// What they say; nothing about what is not given.
+    /// Converts the flags to transport options, leaving absent ones unset.
     pub(crate) fn choices(&self) -> TransportChoices {
         TransportChoices {
             ssl: (self.ssl || self.quic).then_some(true),

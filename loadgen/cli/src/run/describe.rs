@@ -1,4 +1,4 @@
-//! What was run, in the words of the report.
+//! Builds the run description of a report.
 
 use loadgen_engine::describe_machine;
 use loadgen_plan::{Load, Plan, Publishing, RunId, Schedule, Subscription, TlsVersion, Transport};
@@ -31,7 +31,7 @@ pub(super) fn run(plan: &Plan, id: RunId, started_unix_ms: u64, of: &GeneratorOp
     }
 }
 
-/// What stands below MQTT; empty if it is plain TCP.
+/// Describes the transport; empty for plain TCP.
 fn transport(of: &Transport) -> String {
     let web_socket = of.web_socket.as_ref();
     let web_socket = web_socket.map(|path| format!("WebSocket at {path}"));

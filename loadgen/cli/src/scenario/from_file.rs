@@ -1,4 +1,4 @@
-//! From a scenario file, and what users type above it, to a plan.
+//! Builds a plan from a scenario file and command-line overrides.
 
 use anyhow::Context as _;
 use loadgen_plan::file::{self, Overrides};
@@ -6,13 +6,13 @@ use loadgen_plan::{Options, Plan};
 use wire_message::Qos;
 
 use super::{allow, target, template};
+use crate::built_in;
 use crate::command_line::FileArguments;
-use crate::shipped;
 
-/// The plan of a file, or of one that comes with the program.
+/// Loads a built-in scenario by name, or else a file.
 pub(super) fn from_file(of: &FileArguments) -> anyhow::Result<Plan> {
     let read;
-    let text = if let Some(text) = shipped::find(&of.file) {
+    let text = if let Some(text) = built_in::find(&of.file) {
         text
     } else {
         read = std::fs::read_to_string(&of.file).with_context(|| {
@@ -29,28 +29,28 @@ pub(super) fn from_file(of: &FileArguments) -> anyhow::Result<Plan> {
         allow: allow(&of.check),
         ..Options::default()
     };
-    file::parse_below(text, &options, &overrides(of)?, of.scale)
+    file::parse_with_overrides(text, &options, &overrides(of)?, of.scale)
         .with_context(|| format!("scenario {}", of.file))
 }
 
 fn overrides(of: &FileArguments) -> anyhow::Result<Overrides> {
-    let instead = &of.instead;
-    let qos = instead
+    let overrides = &of.overrides;
+    let qos = overrides
         .qos
         .map(|qos| Qos::from_bits(qos).context("QoS is 0, 1 or 2"));
     Ok(Overrides {
-        version: instead.mqtt_version.map(|version| version.0),
-        username: instead.username.as_deref().map(template).transpose()?,
-        password: instead.password.clone(),
-        keep_alive_s: instead.keep_alive,
-        clean_start: instead.clean_start,
-        session_expiry_s: instead.session_expiry,
-        connect_rate: instead.connect_rate,
+        version: overrides.mqtt_version.map(|version| version.0),
+        username: overrides.username.as_deref().map(template).transpose()?,
+        password: overrides.password.clone(),
+        keep_alive_s: overrides.keep_alive,
+        clean_start: overrides.clean_start,
+        session_expiry_s: overrides.session_expiry,
+        connect_rate: overrides.connect_rate,
         qos: qos.transpose()?,
-        size: instead.size.clone(),
-        warm_up: instead.warm_up,
-        duration: instead.duration,
-        drain: instead.drain,
+        size: overrides.size.clone(),
+        warm_up: overrides.warm_up,
+        duration: overrides.duration,
+        drain: overrides.drain,
         seed: of.check.seed,
     })
 }

@@ -7,25 +7,25 @@ use loadgen_plan::{Target, TransportChoices};
 
 use crate::command_line::{BrokerOptions, TransportOptions};
 
-/// A broker as users write it, taken apart.
+/// The components of a broker host or URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Written<'a> {
+struct BrokerUrl<'a> {
     scheme: Option<&'a str>,
     /// Name or address, with a port or without.
     host: &'a str,
     path: Option<&'a str>,
 }
 
-/// Whom the run is done to, and by what transport: options stand above URLs, both above the `file`.
+/// Resolves brokers and transport. Options take precedence over URLs, and both over `file`.
 pub(super) fn target(
     of: &BrokerOptions,
     transport: &TransportOptions,
     file: TransportChoices,
 ) -> anyhow::Result<Target> {
-    let written = of.host.iter().map(|text| take_apart(text));
+    let written = of.host.iter().map(|text| split_url(text));
     let written = written.collect::<anyhow::Result<Vec<_>>>()?;
     let first = written.first().context("no broker to connect to")?;
-    let is_alike = |other: &Written<'_>| (other.scheme, other.path) == (first.scheme, first.path);
+    let is_alike = |other: &BrokerUrl<'_>| (other.scheme, other.path) == (first.scheme, first.path);
     ensure!(
         written.iter().all(is_alike),
         "all brokers of a run are reached in the same way: use one scheme and one path"
@@ -33,10 +33,10 @@ pub(super) fn target(
     let choices = transport.choices().over(choices(first)?).over(file);
     let transport = choices.decide()?;
     let usual = match first.scheme {
-        // URLs of these mean the ports of HTTP.
+        // WebSocket URLs default to the HTTP ports.
         Some("ws") => 80,
         Some("wss") => 443,
-        _ => transport.usual_port(),
+        _ => transport.default_port(),
     };
     let port = of.port.unwrap_or(usual);
     let hosts = written.iter().map(|written| written.host);
@@ -49,7 +49,7 @@ pub(super) fn target(
     })
 }
 
-fn take_apart(text: &str) -> anyhow::Result<Written<'_>> {
+fn split_url(text: &str) -> anyhow::Result<BrokerUrl<'_>> {
     let (scheme, rest) = match text.split_once("://") {
         Some((scheme, rest)) => (Some(scheme), rest),
         None => (None, text),
@@ -62,11 +62,11 @@ fn take_apart(text: &str) -> anyhow::Result<Written<'_>> {
         !host.contains('@'),
         "a URL here has no user name: use --username and --password"
     );
-    Ok(Written { scheme, host, path })
+    Ok(BrokerUrl { scheme, host, path })
 }
 
-/// What a URL says about the transport.
-fn choices(of: &Written<'_>) -> anyhow::Result<TransportChoices> {
+/// The transport options that a URL implies.
+fn choices(of: &BrokerUrl<'_>) -> anyhow::Result<TransportChoices> {
     let (ssl, ws) = match of.scheme {
         None => (None, None),
         Some("mqtt" | "tcp") => (Some(false), Some(false)),
@@ -86,7 +86,7 @@ fn choices(of: &Written<'_>) -> anyhow::Result<TransportChoices> {
     })
 }
 
-/// One address for each host: the first that its name has, of IPv4 if there is one.
+/// Resolves each host to its first address, preferring IPv4.
 fn resolve<'a>(hosts: impl Iterator<Item = &'a str>, port: u16) -> anyhow::Result<Vec<SocketAddr>> {
     let first = |host: &str| {
         let found: Vec<SocketAddr> = if has_port(host) {

@@ -1,6 +1,6 @@
 //! The naive broker of `loadgen/work`'s tests behind real sockets.
 
-#[path = "../../../work/tests/crew/broker.rs"]
+#[path = "../../../work/tests/pool/broker.rs"]
 mod broker;
 #[path = "../../../engine/src/transport/tests/peer.rs"]
 mod peer;

@@ -1,7 +1,8 @@
-//! How much a connection may have under way.
+//! Congestion control with a minimum window.
 //!
-//! A window shrinks with each loss and grows only while it is full. A device says too little for that, so after some losses
-//! its messages would wait for acknowledgements, which a client over TCP need not do. What is measured here is the broker.
+//! A congestion window shrinks on loss and grows only while it is full, which a low-rate client
+//! never achieves. After a few losses its messages would wait for acknowledgements, unlike over
+//! TCP, and distort the measurement of the broker.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::time::Instant;
 use quinn_proto::RttEstimator;
 use quinn_proto::congestion::{Controller, ControllerFactory, NewReno, NewRenoConfig};
 
-/// Makes the windows of a worker's connections.
+/// Creates the congestion controller of each connection.
 #[derive(Default)]
 pub(super) struct Windows(Arc<NewRenoConfig>);
 
@@ -18,18 +19,18 @@ impl ControllerFactory for Windows {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
         Box::new(Window {
             reno: NewReno::new(Arc::clone(&self.0), now, current_mtu),
-            is_cut_off: false,
+            is_recovering: false,
         })
     }
 }
 
-/// That of RFC 9002 (section 7), but at least as wide as a new connection's, unless nothing got through for long (section
-/// 7.6).
+/// `NewReno` (RFC 9002 section 7) with the initial window as a floor, except after persistent
+/// congestion (section 7.6).
 #[derive(Clone)]
 struct Window {
     reno: NewReno,
-    /// Since nothing got through, until it is as wide as at first.
-    is_cut_off: bool,
+    /// Set from persistent congestion until the window regains its initial size.
+    is_recovering: bool,
 }
 
 impl Controller for Window {
@@ -42,7 +43,7 @@ impl Controller for Window {
         rtt: &RttEstimator,
     ) {
         self.reno.on_ack(now, sent, bytes, app_limited, rtt);
-        self.is_cut_off &= self.reno.window() < self.initial_window();
+        self.is_recovering &= self.reno.window() < self.initial_window();
     }
 
     fn on_congestion_event(
@@ -54,7 +55,7 @@ impl Controller for Window {
     ) {
         self.reno
             .on_congestion_event(now, sent, is_persistent_congestion, lost_bytes);
-        self.is_cut_off |= is_persistent_congestion;
+        self.is_recovering |= is_persistent_congestion;
     }
 
     fn on_mtu_update(&mut self, new_mtu: u16) {
@@ -62,7 +63,7 @@ impl Controller for Window {
     }
 
     fn window(&self) -> u64 {
-        let least = if self.is_cut_off {
+        let least = if self.is_recovering {
             0
         } else {
             self.initial_window()

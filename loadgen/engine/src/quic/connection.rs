@@ -6,39 +6,39 @@ use wire_message::Instant;
 
 use super::streams::Streams;
 use super::timers::NEVER;
-use super::{News, Reading};
+use super::{PendingEvents, Reading};
 use crate::limits::{QUIC_HANDSHAKE_MAX, QUIC_SILENCE_MAX};
 
-/// What is kept of one connection besides `quinn-proto`'s part.
+/// A `quinn-proto` connection and the generator's state for it.
 #[expect(
     clippy::struct_excessive_bools,
     reason = "they are independent of each other"
 )]
 pub(super) struct Connection {
     pub(super) quic: Box<quinn_proto::Connection>,
-    pub(super) way: Way,
-    /// When it was begun, or moved last.
+    pub(super) mode: StreamMode,
+    /// Time of the connect or of the last address change.
     pub(super) began: Instant,
-    /// When it stands among the timers.
+    /// The key of its timer entry.
     pub(super) due: Instant,
-    /// How long the broker has for what it must do next.
+    /// Timeout for the pending handshake, stream credit or close.
     pub(super) deadline: Instant,
     pub(super) client: ClientNumber,
     /// The worker's socket that it sends from and receives at.
     pub(super) socket: u16,
     pub(super) phase: Phase,
-    /// Whether the broker has shown its certificate, so that nothing was resumed.
+    /// Whether the broker presented a certificate, which means a full handshake.
     pub(super) is_full: bool,
     /// The broker has not answered at the new address.
     pub(super) has_moved: bool,
-    /// Stands in the list of those that may have something to send.
+    /// Whether it is in the send queue.
     pub(super) queued: bool,
-    /// Stands in the list of those with news.
+    /// Whether it is in the event queue.
     pub(super) announced: bool,
-    /// The protocol has ended, and the client does not know yet.
+    /// The connection is drained, but its client has not released it.
     pub(super) is_drained: bool,
-    /// What the client is to be told.
-    pub(super) news: News,
+    /// Events not yet delivered to the client.
+    pub(super) pending_events: PendingEvents,
 }
 
 const _: () = assert!(
@@ -46,23 +46,23 @@ const _: () = assert!(
     "what an idle connection costs besides quinn-proto's part"
 );
 
-/// What carries MQTT.
-pub(super) enum Way {
-    /// The first stream, with the bytes that it had no room for.
+/// Single-stream or multi-stream operation.
+pub(super) enum StreamMode {
+    /// One stream, with the bytes blocked by flow control.
     One(Vec<u8>),
     Several(Box<Streams>),
 }
 
-/// How far a connection is.
+/// Connection phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Handshake.
+    /// The handshake is in progress.
     Opening,
-    /// MQTT.
+    /// Established.
     Open,
-    /// The client has said goodbye.
+    /// The client has started a graceful close.
     Closing,
-    /// No client has it any more; the protocol has yet to end.
+    /// Released by its client and draining.
     Over,
 }
 
@@ -70,19 +70,19 @@ pub(super) enum Phase {
 pub(super) const MQTT: fn() -> StreamId = || StreamId::new(Side::Client, Dir::Bi, 0);
 
 /// What was read from a stream.
-pub(super) struct Piece {
+pub(super) struct StreamRead {
     pub(super) bytes: usize,
     pub(super) end: Option<End>,
-    /// The broker must be told that it may send more.
+    /// Whether a flow control update must be sent.
     pub(super) has_credit: bool,
 }
 
-/// Why nothing follows on a stream.
+/// How a stream ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// The broker has said all.
+    /// The broker sent FIN.
     Finished,
-    /// The broker gave it up.
+    /// The broker reset the stream.
     Reset,
 }
 
@@ -96,9 +96,9 @@ impl Connection {
     ) -> Self {
         Self {
             quic: Box::new(quic),
-            way: match lanes {
-                None => Way::One(Vec::new()),
-                Some(lanes) => Way::Several(Box::new(Streams::new(lanes))),
+            mode: match lanes {
+                None => StreamMode::One(Vec::new()),
+                Some(lanes) => StreamMode::Several(Box::new(Streams::new(lanes))),
             },
             began: now,
             due: NEVER,
@@ -111,11 +111,11 @@ impl Connection {
             queued: false,
             announced: false,
             is_drained: false,
-            news: News::default(),
+            pending_events: PendingEvents::default(),
         }
     }
 
-    /// The handshake is over: MQTT has its stream, unless the broker allows none.
+    /// Opens the control stream after the handshake, or fails if the broker allows no streams.
     pub(super) fn connected(&mut self) {
         if self.phase != Phase::Opening {
             return;
@@ -123,26 +123,26 @@ impl Connection {
         self.deadline = NEVER;
         if self.quic.streams().open(Dir::Bi).is_some() {
             self.phase = Phase::Open;
-            self.news.opened = true;
-            if let Way::Several(streams) = &mut self.way {
+            self.pending_events.opened = true;
+            if let StreamMode::Several(streams) = &mut self.mode {
                 streams.begin(&mut self.quic);
             }
         } else {
-            self.news.lost = Some("QUIC: the broker allows no streams".into());
+            self.pending_events.lost = Some("QUIC: the broker allows no streams".into());
         }
     }
 
-    /// Until when the broker may take for the handshake, if anything came from it at `heard`.
-    pub(super) fn patience(&self, heard: Instant) -> Instant {
-        (heard + QUIC_SILENCE_MAX).min(self.began + QUIC_HANDSHAKE_MAX)
+    /// The handshake deadline, given when the last datagram arrived from the broker.
+    pub(super) fn handshake_deadline(&self, last_received: Instant) -> Instant {
+        (last_received + QUIC_SILENCE_MAX).min(self.began + QUIC_HANDSHAKE_MAX)
     }
 
-    /// Reads, and says whether the broker must be told that it may send more.
+    /// Reads into `buffer`. The flag is set if a flow control update must be sent.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> (Reading, bool) {
-        if let Way::Several(streams) = &mut self.way {
+        if let StreamMode::Several(streams) = &mut self.mode {
             return streams.read(&mut self.quic, buffer);
         }
-        let piece = read_piece(&mut self.quic, MQTT(), buffer);
+        let piece = read_stream(&mut self.quic, MQTT(), buffer);
         let reading = match (piece.bytes, piece.end) {
             (0, Some(_)) => Reading::Finished,
             (bytes, _) => Reading::Bytes(bytes),
@@ -150,50 +150,50 @@ impl Connection {
         (reading, piece.has_credit)
     }
 
-    /// Bounds the time that the broker has to allow the streams that the client wants.
-    pub(super) fn hurry_streams(&mut self, now: Instant) {
-        let Way::Several(streams) = &self.way else {
+    /// Arms or clears the timeout for stream credit.
+    pub(super) fn update_stream_deadline(&mut self, now: Instant) {
+        let StreamMode::Several(streams) = &self.mode else {
             return;
         };
         if self.phase != Phase::Open {
             return;
         }
-        if !streams.is_short() {
+        if !streams.is_stream_limited() {
             self.deadline = NEVER;
         } else if self.deadline == NEVER {
             self.deadline = now + QUIC_SILENCE_MAX;
         }
     }
 
-    /// Bytes that wait for room.
+    /// Number of bytes blocked by flow control.
     pub(super) fn left(&self) -> usize {
-        match &self.way {
-            Way::One(unsent) => unsent.len(),
-            Way::Several(streams) => streams.left(),
+        match &self.mode {
+            StreamMode::One(unsent) => unsent.len(),
+            StreamMode::Several(streams) => streams.left(),
         }
     }
 
-    /// Writes, and keeps what there is no room for.
+    /// Writes `packets`, buffering what flow control blocks.
     pub(super) fn write(&mut self, packets: &[u8]) {
-        match &mut self.way {
-            Way::One(unsent) => {
+        match &mut self.mode {
+            StreamMode::One(unsent) => {
                 let mut written = 0;
                 if unsent.is_empty() {
-                    written = write_piece(&mut self.quic, MQTT(), packets);
+                    written = write_stream(&mut self.quic, MQTT(), packets);
                 }
                 unsent.extend_from_slice(&packets[written..]);
             }
-            Way::Several(streams) => streams.write(&mut self.quic, packets),
+            StreamMode::Several(streams) => streams.write(&mut self.quic, packets),
         }
     }
 
-    /// Writes what was kept; whether anything went.
+    /// Flushes buffered bytes. Returns whether any were written.
     pub(super) fn write_unsent(&mut self) -> bool {
-        let unsent = match &mut self.way {
-            Way::One(unsent) => unsent,
-            Way::Several(streams) => return streams.send(&mut self.quic),
+        let unsent = match &mut self.mode {
+            StreamMode::One(unsent) => unsent,
+            StreamMode::Several(streams) => return streams.send(&mut self.quic),
         };
-        let written = write_piece(&mut self.quic, MQTT(), unsent);
+        let written = write_stream(&mut self.quic, MQTT(), unsent);
         if written < unsent.len() {
             unsent.drain(..written);
         } else {
@@ -205,26 +205,26 @@ impl Connection {
         written > 0
     }
 
-    /// Nothing follows what was written.
+    /// Finishes the send side once all buffered bytes are written.
     pub(super) fn finish(&mut self) {
-        match &mut self.way {
-            Way::One(unsent) if unsent.is_empty() => {
-                // It fails if the broker did not want to hear it, or has gone.
+        match &mut self.mode {
+            StreamMode::One(unsent) if unsent.is_empty() => {
+                // Fails harmlessly if the stream is already stopped or closed.
                 _ = self.quic.send_stream(MQTT()).finish();
             }
-            Way::One(_) => {}
-            Way::Several(streams) => streams.finish(&mut self.quic),
+            StreamMode::One(_) => {}
+            StreamMode::Several(streams) => streams.finish(&mut self.quic),
         }
     }
 }
 
-/// Reads what a stream has, as far as `buffer` goes.
-pub(super) fn read_piece(
+/// Reads from a stream until it blocks or ends, or `buffer` is full.
+pub(super) fn read_stream(
     quic: &mut quinn_proto::Connection,
     stream: StreamId,
     buffer: &mut [u8],
-) -> Piece {
-    let mut piece = Piece {
+) -> StreamRead {
+    let mut piece = StreamRead {
         bytes: 0,
         end: None,
         has_credit: false,
@@ -250,19 +250,19 @@ pub(super) fn read_piece(
     piece
 }
 
-/// Writes what a stream has room for; returns how many bytes that were.
-pub(super) fn write_piece(
+/// Writes as much as flow control allows and returns the number of bytes consumed.
+pub(super) fn write_stream(
     quic: &mut quinn_proto::Connection,
     stream: StreamId,
     bytes: &[u8],
 ) -> usize {
     let mut written = 0;
-    // Only who is refused is told when there is room again.
+    // A writable event is raised only after a write has blocked.
     while written < bytes.len() {
         match quic.send_stream(stream).write(&bytes[written..]) {
             Ok(more) => written += more,
             Err(WriteError::Blocked) => break,
-            // Nobody will ever take them.
+            // The stream is closed, so discard the bytes.
             Err(WriteError::Stopped(_) | WriteError::ClosedStream) => return bytes.len(),
         }
     }

@@ -1,4 +1,4 @@
-//! Datagrams and time go in.
+//! Handles incoming datagrams and timeouts.
 
 use bytes::BytesMut;
 use quinn_proto::{
@@ -7,14 +7,14 @@ use quinn_proto::{
 use shard_uring::Datagrams;
 use wire_message::Instant;
 
-use super::connection::{Phase, Way};
+use super::connection::{Phase, StreamMode};
 use super::timers::NEVER;
-use super::{News, Quic, settings};
+use super::{PendingEvents, Quic, settings};
 
 impl Quic {
-    /// Takes what the worker's socket number `socket` received.
+    /// Handles datagrams from the socket with index `socket`.
     pub(crate) fn receive(&mut self, socket: u16, datagrams: &Datagrams<'_>, now: Instant) {
-        self.heard = now;
+        self.last_received = now;
         let system_now = self.start + now.since(Instant::ZERO);
         let (peer, ecn) = (datagrams.header.peer, datagrams.header.ecn);
         let ecn = EcnCodepoint::from_bits(ecn);
@@ -25,16 +25,16 @@ impl Quic {
             let event = self
                 .endpoint
                 .handle(system_now, peer, None, ecn, bytes, &mut reply);
-            // Nobody connects to a client, and what belongs to no connection needs no answer: the broker
-            // learns from its own timers that a client is gone.
+            // Ignore incoming connections and unknown datagrams. The broker detects dead clients by
+            // timeout.
             let Some(DatagramEvent::ConnectionEvent(handle, event)) = event else {
                 reply.clear();
                 continue;
             };
             let number = u32::try_from(handle.0).expect("clients are counted with 32 bits");
             let connection = self.connections[handle.0].as_mut();
-            let connection = connection.expect("the endpoint knows who is there");
-            // An address that a client has left is nobody's, as behind a gateway.
+            let connection = connection.expect("the endpoint returns live handles");
+            // Drop datagrams to the client's previous address, as a NAT would.
             if connection.socket != socket {
                 continue;
             }
@@ -60,15 +60,17 @@ impl Quic {
         self.timers.next()
     }
 
-    /// Does what is due at `now`.
+    /// Runs expired timers.
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
         let system_now = self.start + now.since(Instant::ZERO);
         while let Some(number) = self.timers.take_due(now) {
             let connection = self.connections[number as usize].as_mut();
-            let connection = connection.expect("who is gone has no timer");
+            let connection = connection.expect("freed connections have no timer");
             connection.due = NEVER;
             if connection.phase == Phase::Opening {
-                connection.deadline = connection.deadline.max(connection.patience(self.heard));
+                connection.deadline = connection
+                    .deadline
+                    .max(connection.handshake_deadline(self.last_received));
             }
             if connection.deadline <= now {
                 connection.deadline = NEVER;
@@ -77,32 +79,32 @@ impl Quic {
                     Phase::Open => "the broker allows fewer streams than --quic-streams says",
                     Phase::Closing | Phase::Over => "not closed by the broker",
                 };
-                connection.news.lost = Some(reason.into());
+                connection.pending_events.lost = Some(reason.into());
             }
             connection.quic.handle_timeout(system_now);
             self.settle(number, now);
         }
     }
 
-    /// What the broker has given the client to resume its session with goes to that client.
+    /// Stores a newly received session ticket with its client.
     fn keep_session(&mut self, number: u32) {
         let Some(connection) = &mut self.connections[number as usize] else {
             return;
         };
-        let (session, is_full) = self.settings.pick_up();
+        let (session, is_full) = self.settings.retrieve();
         connection.is_full |= is_full;
         if session.is_some() {
-            self.lines[connection.client.0 as usize].session = session;
+            self.slots[connection.client.0 as usize].session = session;
         }
     }
 
-    /// Notes what has happened to a connection, and looks what it has to say.
+    /// Polls the events of a connection and queues it for sending.
     fn settle(&mut self, number: u32, now: Instant) {
         let Some(connection) = &mut self.connections[number as usize] else {
             return;
         };
         while let Some(event) = connection.quic.poll_endpoint_events() {
-            // The endpoint gives the number away at once, so it hears that from `forget`.
+            // Deferred to `forget`, because the endpoint reuses a drained handle immediately.
             if event.is_drained() {
                 connection.is_drained = true;
                 continue;
@@ -116,7 +118,7 @@ impl Quic {
             match event {
                 Event::Connected => {
                     connection.connected();
-                    if connection.news.opened {
+                    if connection.pending_events.opened {
                         let is_resumed = Some(!connection.is_full);
                         self.handshakes.count(connection.began, now, is_resumed);
                     }
@@ -124,17 +126,19 @@ impl Quic {
                 Event::ConnectionLost { reason } => {
                     let is_opening = connection.phase == Phase::Opening;
                     let reason = settings::explain(&reason, is_opening);
-                    connection.news.lost = Some(reason.into());
+                    connection.pending_events.lost = Some(reason.into());
                 }
-                Event::Stream(StreamEvent::Readable { .. }) => connection.news.readable = true,
+                Event::Stream(StreamEvent::Readable { .. }) => {
+                    connection.pending_events.readable = true
+                }
                 Event::Stream(StreamEvent::Opened { .. }) => {
-                    if let Way::Several(streams) = &mut connection.way {
+                    if let StreamMode::Several(streams) = &mut connection.mode {
                         streams.accept(&mut connection.quic);
-                        connection.news.readable = true;
+                        connection.pending_events.readable = true;
                     }
                 }
                 Event::Stream(StreamEvent::Available { .. } | StreamEvent::Writable { .. }) => {
-                    connection.news.wrote |= connection.write_unsent();
+                    connection.pending_events.wrote |= connection.write_unsent();
                 }
                 Event::Stream(_)
                 | Event::HandshakeDataReady
@@ -145,13 +149,13 @@ impl Quic {
         if connection.phase == Phase::Over && connection.is_drained {
             return self.forget(number);
         }
-        if connection.news != News::default() {
+        if connection.pending_events != PendingEvents::default() {
             self.announce(number);
         }
         self.queue(number);
     }
 
-    /// Frees what is left of a connection that no client has.
+    /// Frees a connection that its client has released.
     pub(super) fn forget(&mut self, number: u32) {
         if let Some(mut connection) = self.connections[number as usize].take() {
             self.timers.remove(number, &mut connection.due);

@@ -1,4 +1,4 @@
-//! Datagrams go out.
+//! Produces outgoing datagrams.
 
 use quinn_proto::Transmit;
 use shard_uring::{DatagramHeader, datagrams_per_send};
@@ -8,7 +8,7 @@ use super::Quic;
 use crate::limits::QUIC_SEGMENTS_PER_SEND_MAX;
 
 impl Quic {
-    /// The number of the socket from which the next datagrams go, if there may be some.
+    /// Socket index of the next connection in the send queue.
     pub(crate) fn next_socket(&mut self) -> Option<u16> {
         loop {
             let number = *self.sending.front()?;
@@ -19,8 +19,7 @@ impl Quic {
         }
     }
 
-    /// Writes the next datagrams of that socket to `buffer`, at most `segments_max`; `None` if the
-    /// connection that was to send has nothing to say.
+    /// Writes up to `segments_max` datagrams of the next connection; `None` if it has none.
     pub(crate) fn transmit(
         &mut self,
         segments_max: usize,
@@ -39,22 +38,23 @@ impl Quic {
             .quic
             .poll_transmit(system_now, segments_max, buffer);
         if let Some(transmit) = transmit {
-            // The others come first before it has its next turn.
+            // Requeue at the back for fairness.
             self.sending.push_back(number);
             return Some(header(&transmit));
         }
         connection.queued = false;
-        connection.hurry_streams(now);
+        connection.update_stream_deadline(now);
         let at = connection.quic.poll_timeout().map(|at| {
             let since = at.saturating_duration_since(self.start);
             Instant::ZERO + since
         });
         let at = at.map_or(connection.deadline, |at| at.min(connection.deadline));
-        self.timers.hasten(number, &mut connection.due, at);
+        self.timers
+            .schedule_earlier(number, &mut connection.due, at);
         None
     }
 
-    /// Has the connection asked what it has to send.
+    /// Adds a connection to the send queue.
     pub(super) fn queue(&mut self, number: u32) {
         if let Some(connection) = &mut self.connections[number as usize]
             && !connection.queued

@@ -1,4 +1,4 @@
-//! What all connections of a worker have in common: certificates, names, windows.
+//! QUIC client configuration, shared by the connections of a worker.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use quinn_proto::{
 
 use super::congestion::Windows;
 use crate::limits::{QUIC_RECEIVED_BYTES_MAX, QUIC_WINDOW_BYTES};
-use crate::transport::{Exchange, Session, TransportError, broker_names, certificates};
+use crate::transport::{Session, SessionStore, TransportError, broker_names, certificates};
 
 /// The protocol of the stream (ALPN).
 const PROTOCOL: &[u8] = b"mqtt";
 
-/// Alerts of TLS (RFC 8446 section 6) that QUIC passes on by number.
+/// TLS alert codes (RFC 8446 section 6), which QUIC reports as transport errors.
 const DECRYPT_ERROR: u64 = 51;
 const UNKNOWN_CA: u64 = 48;
 const CERTIFICATE_REQUIRED: u64 = 116;
@@ -28,35 +28,36 @@ const NO_APPLICATION_PROTOCOL: u64 = 120;
 /// The settings of a worker's connections.
 pub(super) struct Settings {
     config: ClientConfig,
-    exchange: Arc<Exchange>,
-    /// Whom the certificate must name, by broker.
+    session_store: Arc<SessionStore>,
+    /// TLS server name of each broker.
     names: Vec<String>,
 }
 
 impl Settings {
     pub(super) fn new(target: &Target) -> Result<Self, TransportError> {
-        let tls = target.transport.tls.as_ref().expect("QUIC has TLS in it");
+        let tls = target.transport.tls.as_ref().expect("QUIC implies TLS");
         let tls = Tls {
             version: Some(TlsVersion::V13),
             ..tls.clone()
         };
-        let exchange = Arc::new(Exchange::default());
-        let mut tls = certificates::config(&tls, &exchange)?;
+        let session_store = Arc::new(SessionStore::default());
+        let mut tls = certificates::config(&tls, &session_store)?;
         tls.alpn_protocols = vec![PROTOCOL.to_vec()];
         let tls = QuicClientConfig::try_from(tls).map_err(|error| {
-            // The provider is ours, and has the suite.
+            // Not expected: the provider includes QUIC's initial cipher suite.
             TransportError::Tls(rustls::Error::General(error.to_string()))
         })?;
         let mut config = ClientConfig::new(Arc::new(tls));
         config.transport_config(Arc::new(transport(target.transport.quic_datagram)));
         Ok(Self {
             config,
-            exchange,
+            session_store,
             names: broker_names(target),
         })
     }
 
-    /// Begins a connection of `client`, which may resume `session`; what is left of that is picked up.
+    /// Starts a connection, offering `session` for resumption. The caller must then call
+    /// [`Self::retrieve`].
     pub(super) fn connect(
         &mut self,
         endpoint: &mut Endpoint,
@@ -65,29 +66,31 @@ impl Settings {
         broker: SocketAddr,
         now: SystemInstant,
     ) -> Result<(ConnectionHandle, Connection), ConnectError> {
-        self.exchange.lay(session);
+        self.session_store.install(session);
         let name = &self.names[client.0 as usize % self.names.len()];
         endpoint.connect(now, self.config.clone(), broker, name)
     }
 
-    /// What the last call for a client has brought: a session, and whether the broker showed its
-    /// certificate.
-    pub(super) fn pick_up(&self) -> (Option<Box<Session>>, bool) {
-        (self.exchange.pick_up(), self.exchange.was_shown())
+    /// Takes the session left by the last rustls call, and whether a certificate was presented.
+    pub(super) fn retrieve(&self) -> (Option<Box<Session>>, bool) {
+        (
+            self.session_store.retrieve(),
+            self.session_store.take_certificate_seen(),
+        )
     }
 }
 
-/// What the endpoint of a worker is to do; nobody connects to it.
+/// Configuration of a client-only endpoint.
 pub(super) fn endpoint() -> EndpointConfig {
     let mut config = EndpointConfig::default();
     config
         .max_udp_payload_size(QUIC_RECEIVED_BYTES_MAX)
-        .expect("brokers may be allowed that much");
+        .expect("the UDP payload limit is valid");
     config
 }
 
-/// What `quinn-proto` is to do, with its memory for an idle connection kept small; datagrams of up to
-/// `datagram_bytes_max` are tried.
+/// Transport parameters that keep idle connections small. MTU discovery probes up to
+/// `datagram_bytes_max`.
 fn transport(datagram_bytes_max: Option<u16>) -> TransportConfig {
     let mut transport = TransportConfig::default();
     let mtu_discovery = datagram_bytes_max.map(|bytes| {

@@ -1,25 +1,25 @@
-//! MQTT that takes several streams of one connection.
+//! MQTT over several streams of one QUIC connection.
 
 use loadgen_work::Lanes;
 use quinn_proto::{Connection, Dir, StreamId, VarInt};
 
 use super::Reading;
-use super::connection::{End, MQTT, read_piece, write_piece};
+use super::connection::{End, MQTT, read_stream, write_stream};
 use crate::limits::QUIC_STREAMS_FROM_BROKER_MAX;
 
-/// The streams of a connection, as far as they are open.
+/// The open streams of a connection.
 pub(super) struct Streams {
-    /// What goes on which of them.
+    /// Routes packets to streams.
     lanes: Lanes,
-    /// By lane. The client opens one when it has something to send on it.
+    /// Stream id per lane. The client opens streams on first use.
     opened: Vec<Option<StreamId>>,
     /// The lane that is read next.
     turn: usize,
-    /// Something is to be sent on a stream that the broker does not allow yet.
-    is_short: bool,
-    /// The client has said goodbye.
+    /// Whether sending is blocked by the broker's stream limit.
+    is_stream_limited: bool,
+    /// The client has started a graceful close.
     is_closing: bool,
-    /// The broker says no more on the first stream.
+    /// The broker has ended the control stream.
     is_over: bool,
 }
 
@@ -29,32 +29,32 @@ impl Streams {
             lanes,
             opened: Vec::new(),
             turn: 0,
-            is_short: false,
+            is_stream_limited: false,
             is_closing: false,
             is_over: false,
         }
     }
 
-    /// The first stream is open.
+    /// Registers the control stream, and allows broker-initiated streams if configured.
     pub(super) fn begin(&mut self, quic: &mut Connection) {
         self.opened = vec![Some(MQTT())];
-        if self.lanes.may_grow() {
+        if self.lanes.allows_broker_lanes() {
             let count = VarInt::from_u32(QUIC_STREAMS_FROM_BROKER_MAX);
             quic.set_max_concurrent_streams(Dir::Bi, count);
         }
     }
 
-    /// Whether the client waits for the broker to allow another stream.
-    pub(super) const fn is_short(&self) -> bool {
-        self.is_short
+    /// Whether sending is blocked by the broker's stream limit.
+    pub(super) const fn is_stream_limited(&self) -> bool {
+        self.is_stream_limited
     }
 
-    /// Bytes that wait for room.
+    /// Number of bytes blocked by flow control.
     pub(super) fn left(&self) -> usize {
         self.lanes.left()
     }
 
-    /// Takes in the streams that the broker has opened.
+    /// Accepts broker-initiated streams.
     pub(super) fn accept(&mut self, quic: &mut Connection) {
         while let Some(stream) = quic.streams().accept(Dir::Bi) {
             let lane = self.lanes.grow();
@@ -63,23 +63,23 @@ impl Streams {
         }
     }
 
-    /// Sends packets, and keeps what there is no room for.
+    /// Writes `packets`, buffering what flow control blocks.
     pub(super) fn write(&mut self, quic: &mut Connection, packets: &[u8]) {
         self.lanes.write(packets);
         self.send(quic);
     }
 
-    /// Sends what was kept; whether anything went.
+    /// Flushes buffered bytes. Returns whether any were written.
     pub(super) fn send(&mut self, quic: &mut Connection) -> bool {
         let mut has_sent = false;
-        self.is_short = false;
+        self.is_stream_limited = false;
         for lane in 0..self.lanes.count() {
             if !self.lanes.unsent(lane).is_empty() {
                 let Some(stream) = self.stream(lane, quic) else {
-                    self.is_short = true;
+                    self.is_stream_limited = true;
                     continue;
                 };
-                let written = write_piece(quic, stream, self.lanes.unsent(lane));
+                let written = write_stream(quic, stream, self.lanes.unsent(lane));
                 self.lanes.sent(lane, written);
                 has_sent |= written > 0;
             }
@@ -88,14 +88,14 @@ impl Streams {
                 && self.lanes.is_finished(lane)
                 && let Some(Some(stream)) = self.opened.get(lane)
             {
-                // It fails if that was said before, or if the broker does not want to hear it.
+                // Fails harmlessly if the stream is already stopped or closed.
                 _ = quic.send_stream(*stream).finish();
             }
         }
         has_sent
     }
 
-    /// The client has said goodbye.
+    /// Finishes the send side once all buffered bytes are written.
     pub(super) fn finish(&mut self, quic: &mut Connection) {
         self.is_closing = true;
         self.send(quic);
@@ -111,7 +111,8 @@ impl Streams {
         *opened
     }
 
-    /// Reads whole packets of all streams, one after the other, and says whether there is something to send.
+    /// Reads complete packets from the streams, round-robin. The flag is set if there is something
+    /// to send.
     pub(super) fn read(&mut self, quic: &mut Connection, buffer: &mut [u8]) -> (Reading, bool) {
         let (count, mut has_credit) = (self.opened.len(), false);
         for _ in 0..count {
@@ -125,7 +126,7 @@ impl Streams {
                 Err(reason) => return (Reading::Broken(reason), has_credit),
             }
         }
-        // What the broker has read to the end may let the goodbye out.
+        // A finished lane may have released the deferred DISCONNECT.
         has_credit |= self.send(quic);
         match self.lanes.read(buffer) {
             0 if self.is_over => (Reading::Finished, has_credit),
@@ -133,7 +134,7 @@ impl Streams {
         }
     }
 
-    /// Takes what a stream has, until there is enough for `buffer`.
+    /// Reads a lane until enough packets are queued to fill `buffer`.
     fn read_lane(
         &mut self,
         lane: usize,
@@ -145,7 +146,7 @@ impl Streams {
         };
         let mut has_credit = false;
         while self.lanes.arrived() < buffer.len() {
-            let piece = read_piece(quic, stream, buffer);
+            let piece = read_stream(quic, stream, buffer);
             has_credit |= piece.has_credit;
             let taken = self.lanes.receive(lane, &buffer[..piece.bytes]);
             taken.map_err(|_broken| "the broker broke a rule on a stream")?;

@@ -27,14 +27,14 @@ struct World {
     loses: u64,
     random: u64,
     /// Datagrams by the time of their arrival: to the server from a socket, or back to it.
-    under_way: BTreeMap<(Instant, u64), (bool, u16, Vec<u8>)>,
+    in_flight: BTreeMap<(Instant, u64), (bool, u16, Vec<u8>)>,
     datagrams: u64,
     /// Bytes of the largest datagram to the server.
     largest: usize,
     /// Sockets whose datagrams the server does not get.
     deaf_to: Vec<u16>,
     heard: Vec<Heard>,
-    told: Vec<(ClientNumber, News)>,
+    told: Vec<(ClientNumber, PendingEvents)>,
 }
 
 impl World {
@@ -55,7 +55,7 @@ impl World {
             now: Instant::from_secs(1),
             loses: 0,
             random: 1,
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             datagrams: 0,
             largest: 0,
             deaf_to: Vec::new(),
@@ -82,7 +82,7 @@ impl World {
             self.datagrams += 1;
             let delay = Duration::from_micros(5000 + (self.random >> 40) % 2000);
             let key = (self.now + delay, self.datagrams);
-            self.under_way
+            self.in_flight
                 .insert(key, (to_server, socket, bytes.to_vec()));
         }
     }
@@ -116,12 +116,12 @@ impl World {
         let start = self.quic.start;
         let theirs = self.server.next_timeout();
         let theirs = theirs.map(|at| Instant::ZERO + at.duration_since(start));
-        let arrival = self.under_way.first_key_value().map(|((at, _), _)| *at);
+        let arrival = self.in_flight.first_key_value().map(|((at, _), _)| *at);
         let next = [arrival, theirs, self.quic.next_timeout()];
         let next = next.into_iter().flatten().min();
         let next = next.unwrap_or(self.now + Duration::from_millis(1));
         self.now = self.now.max(next + Duration::from_micros(1));
-        while let Some(entry) = self.under_way.first_entry()
+        while let Some(entry) = self.in_flight.first_entry()
             && entry.key().0 <= self.now
         {
             let (to_server, socket, bytes) = entry.remove();
@@ -144,8 +144,8 @@ impl World {
         self.heard
             .extend(self.server.handle_timeout(self.system_now()));
         self.quic.handle_timeout(self.now);
-        for _ in 0..self.quic.news() {
-            self.told.extend(self.quic.next_news());
+        for _ in 0..self.quic.pending_events() {
+            self.told.extend(self.quic.next_events());
         }
     }
 
@@ -156,13 +156,13 @@ impl World {
         self.quic.open(client, broker, socket, self.now)?;
         loop {
             self.step();
-            for (whose, news) in core::mem::take(&mut self.told) {
+            for (whose, pending_events) in core::mem::take(&mut self.told) {
                 assert_eq!(whose, client);
-                if let Some(reason) = news.lost {
+                if let Some(reason) = pending_events.lost {
                     self.quic.end(client, 0, self.now);
                     return Err(reason.into());
                 }
-                if news.opened {
+                if pending_events.opened {
                     return Ok(());
                 }
             }
@@ -271,8 +271,8 @@ fn whoever_is_not_trusted_or_known_gets_a_sentence() {
         // A client may speak before the broker has looked at its certificate.
         result.err().or_else(|| {
             (0..20).for_each(|_| world.step());
-            let (_, news) = world.told.pop()?;
-            news.lost.map(String::from)
+            let (_, pending_events) = world.told.pop()?;
+            pending_events.lost.map(String::from)
         })
     };
     let reason = "QUIC: the broker's certificate is not trusted: name its authority with --cafile";
@@ -313,18 +313,18 @@ fn who_answers_others_is_waited_for_longer() {
     let broker = BROKER.parse().unwrap();
     world.quic.open(waiting, broker, 0, world.now).unwrap();
     let began = world.now;
-    let news = loop {
+    let pending_events = loop {
         world.step();
         let told = core::mem::take(&mut world.told).into_iter();
-        if let Some((_, news)) = told.into_iter().find(|(whose, _)| *whose == waiting) {
-            break news;
+        if let Some((_, pending_events)) = told.into_iter().find(|(whose, _)| *whose == waiting) {
+            break pending_events;
         }
         world.quic.write(talking, b"hello");
         if world.now.since(began) > 2 * QUIC_SILENCE_MAX {
             world.deaf_to.clear();
         }
     };
-    assert!(news.opened, "{news:?}");
+    assert!(pending_events.opened, "{pending_events:?}");
 }
 
 #[test]
@@ -349,7 +349,9 @@ fn nothing_is_left_of_a_connection_after_goodbye() {
                 }
             }
             let told = core::mem::take(&mut world.told);
-            reason = told.into_iter().find_map(|(_, news)| news.lost);
+            reason = told
+                .into_iter()
+                .find_map(|(_, pending_events)| pending_events.lost);
         }
         assert_eq!(
             reason.as_deref() == Some("not closed by the broker"),
@@ -444,7 +446,10 @@ fn a_broker_that_allows_too_few_streams_is_given_up() {
     let reason = loop {
         world.step();
         let told = core::mem::take(&mut world.told);
-        if let Some(reason) = told.into_iter().find_map(|(_, news)| news.lost) {
+        if let Some(reason) = told
+            .into_iter()
+            .find_map(|(_, pending_events)| pending_events.lost)
+        {
             break reason;
         }
     };

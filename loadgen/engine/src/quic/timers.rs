@@ -1,13 +1,13 @@
-//! When connections want to be looked at.
+//! Timer queue for QUIC connections.
 
 use std::collections::BTreeSet;
 
 use wire_message::Instant;
 
-/// A time that does not come.
+/// Marks a disarmed timer.
 pub(super) const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
-/// Each connection stands here once at most: the caller keeps the time under which it does.
+/// At most one timer per connection. The caller stores each timer's deadline as its key.
 #[derive(Debug, Default)]
 pub(super) struct Timers(BTreeSet<(Instant, u32)>);
 
@@ -17,9 +17,9 @@ impl Timers {
         self.0.first().map(|(at, _)| *at)
     }
 
-    /// Puts `connection`, which stands under `due`, where it is looked at no later than `at`. One that
-    /// comes too early is asked again; so whoever talks moves nothing.
-    pub(super) fn hasten(&mut self, connection: u32, due: &mut Instant, at: Instant) {
+    /// Moves a timer from `due` to `at` if that is earlier. Timers are never postponed: one that
+    /// fires early is rearmed, so traffic causes no queue updates.
+    pub(super) fn schedule_earlier(&mut self, connection: u32, due: &mut Instant, at: Instant) {
         if at < *due {
             self.remove(connection, due);
             *due = at;
@@ -27,7 +27,7 @@ impl Timers {
         }
     }
 
-    /// Takes out `connection`, which stands under `due`.
+    /// Cancels the timer of `connection`, whose key is `due`.
     pub(super) fn remove(&mut self, connection: u32, due: &mut Instant) {
         if *due != NEVER {
             self.0.remove(&(*due, connection));
@@ -35,7 +35,7 @@ impl Timers {
         }
     }
 
-    /// Takes out one whose time has come. It stands under nothing then, which the caller notes.
+    /// Pops an expired timer. The caller must reset its stored deadline.
     pub(super) fn take_due(&mut self, now: Instant) -> Option<u32> {
         let first = self.0.first().filter(|(at, _)| *at <= now)?;
         let (_, connection) = *first;
@@ -52,11 +52,11 @@ mod tests {
     fn each_stands_once_and_comes_no_later_than_it_asked() {
         let at = Instant::from_secs;
         let (mut timers, mut first, mut second) = (Timers::default(), NEVER, NEVER);
-        timers.hasten(1, &mut first, at(60));
-        timers.hasten(2, &mut second, at(30));
-        timers.hasten(1, &mut first, at(10));
+        timers.schedule_earlier(1, &mut first, at(60));
+        timers.schedule_earlier(2, &mut second, at(30));
+        timers.schedule_earlier(1, &mut first, at(10));
         // Later than it stands already.
-        timers.hasten(1, &mut first, at(20));
+        timers.schedule_earlier(1, &mut first, at(20));
         assert_eq!((timers.next(), timers.0.len()), (Some(at(10)), 2));
         assert_eq!(timers.take_due(at(9)), None);
         assert_eq!(timers.take_due(at(10)), Some(1));

@@ -1,4 +1,4 @@
-//! A bad link: what is put in comes out late, in another order, or not at all.
+//! A link model with delay, reordering and loss.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,23 +10,23 @@ use crate::limits::LINK_DATAGRAMS_MAX;
 /// What a link does to datagrams, in each direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct LinkSettings {
-    /// Share that is lost, 0 to 1.
+    /// Loss probability, from 0 to 1.
     pub loss: f64,
-    /// Time that all of them take.
+    /// Fixed delay.
     pub delay: Duration,
-    /// Time that each may take beyond that; later ones overtake it then.
+    /// Maximum additional random delay, which causes reordering.
     pub jitter: Duration,
-    /// Makes chance repeatable: the same datagrams in the same order have the same fate.
+    /// Random seed; the same seed and input give the same losses and delays.
     pub seed: u64,
 }
 
-/// What is under way on a link.
+/// The delay queue of a link.
 #[derive(Debug)]
 pub(super) struct Link<T> {
     settings: LinkSettings,
     random: u64,
-    /// By the time of arrival, and in the order of sending.
-    under_way: BTreeMap<(Instant, u64), T>,
+    /// Keyed by arrival time, then by send order.
+    in_flight: BTreeMap<(Instant, u64), T>,
     sent: u64,
 }
 
@@ -35,43 +35,43 @@ impl<T> Link<T> {
         Self {
             settings,
             random: settings.seed,
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sent: 0,
         }
     }
 
-    /// Sends something; whether it will arrive.
+    /// Queues an item. Returns `false` if it is dropped.
     pub(super) fn send(&mut self, what: T, now: Instant) -> bool {
         self.sent += 1;
-        let (lost, late) = (self.chance(), self.chance());
-        if lost < self.settings.loss || self.under_way.len() >= LINK_DATAGRAMS_MAX {
+        let (lost, late) = (self.next_random(), self.next_random());
+        if lost < self.settings.loss || self.in_flight.len() >= LINK_DATAGRAMS_MAX {
             return false;
         }
         let at = now + self.settings.delay + self.settings.jitter.mul_f64(late);
-        self.under_way.insert((at, self.sent), what);
+        self.in_flight.insert((at, self.sent), what);
         true
     }
 
     /// When something arrives next.
     pub(super) fn next_arrival(&self) -> Option<Instant> {
-        self.under_way.first_key_value().map(|((at, _), _)| *at)
+        self.in_flight.first_key_value().map(|((at, _), _)| *at)
     }
 
     /// Takes what has arrived by `now`, one at a time.
     pub(super) fn arrive(&mut self, now: Instant) -> Option<T> {
-        let first = self.under_way.first_entry()?;
+        let first = self.in_flight.first_entry()?;
         (first.key().0 <= now).then(|| first.remove())
     }
 
-    /// Puts back what was taken and could not be used, in front of all others.
+    /// Returns an item to the front of the queue.
     pub(super) fn put_back(&mut self, what: T, now: Instant) {
         let first = self.next_arrival().map_or(now, |first| first.min(now));
-        self.under_way.insert((first, 0), what);
+        self.in_flight.insert((first, 0), what);
     }
 
-    /// The next number from 0 to 1, without 1 (`SplitMix64`).
+    /// A uniform random number in `0..1` (`SplitMix64`).
     #[expect(clippy::cast_precision_loss, reason = "53 bits fit")]
-    fn chance(&mut self) -> f64 {
+    fn next_random(&mut self) -> f64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.random;
         mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);

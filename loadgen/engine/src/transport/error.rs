@@ -1,4 +1,4 @@
-//! Why a transport can't be had, in words for users.
+//! User-facing transport errors.
 
 use std::path::PathBuf;
 
@@ -9,30 +9,30 @@ use rustls::{AlertDescription, CertificateError, Error};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransportError {
-    /// A file that the user named is not there, or not what it should be.
+    /// A PEM file is missing or invalid.
     #[error("read {what} {}: {error}", path.display())]
     Read {
-        /// What it should be.
+        /// The purpose of the file.
         what: &'static str,
-        /// Where.
+        /// The path of the file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         error: pem::Error,
     },
-    /// The machine trusts nobody, and the user has named nobody either.
+    /// The system trust store is empty and no CA file was given.
     #[error("this machine knows no certificate authorities: name one with --cafile")]
     NoAuthorities,
     /// A certificate can't be used as authority or identity.
     #[error("use {what} {}: {error}", path.display())]
     Certificate {
-        /// What for.
+        /// The purpose of the file.
         what: &'static str,
-        /// Where.
+        /// The path of the file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         error: Error,
     },
-    /// A certificate can't be for this host.
+    /// The host is not a valid TLS server name.
     #[error("host {0} is no name that a certificate could have")]
     Name(String),
     /// The TLS library refuses the settings.
@@ -43,11 +43,11 @@ pub enum TransportError {
 /// Why a connection failed, with what to do about it.
 #[expect(
     clippy::wildcard_enum_match_arm,
-    reason = "the library's own words do for all others"
+    reason = "other errors use the library's message"
 )]
 pub(super) fn explain(error: &Error) -> String {
     let reason = match error {
-        // The signature is bad, too, if an authority of the same name has another key.
+        // A CA with the same name but a different key shows up as a bad signature.
         Error::InvalidCertificate(
             CertificateError::UnknownIssuer
             | CertificateError::BadSignature

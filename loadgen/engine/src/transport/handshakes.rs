@@ -1,9 +1,9 @@
-//! Counts handshakes, of whatever transport.
+//! Handshake statistics for all transports.
 
 use loadgen_report::{Histogram, Tally, histogram};
 use wire_message::Instant;
 
-/// Those since the last sample.
+/// Handshakes since the last sample.
 pub(crate) struct Handshakes {
     took: Histogram,
     full: u64,
@@ -30,7 +30,7 @@ impl Handshakes {
         self.resumed += u64::from(is_resumed == Some(true));
     }
 
-    /// Moves them into `tally`.
+    /// Moves the statistics since the last sample into `tally`.
     pub(crate) fn fill(&mut self, tally: &mut Tally) {
         core::mem::swap(&mut tally.handshake, &mut self.took);
         tally.connections.tls_full = core::mem::take(&mut self.full);

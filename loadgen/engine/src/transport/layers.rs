@@ -1,4 +1,4 @@
-//! What stands between TCP and MQTT on one connection.
+//! The TLS and WebSocket layers of one connection.
 
 use loadgen_work::ClientNumber;
 use wire_framing::{CloseCode, WebSocketClient};
@@ -12,13 +12,13 @@ use super::tls::TlsClient;
 /// TLS, WebSocket, or WebSocket in TLS.
 pub(super) struct Layers {
     tls: Option<Box<TlsClient>>,
-    /// In TLS it begins when that is there.
+    /// With TLS, this is created after the TLS handshake.
     web_socket: Option<Box<WebSocketClient>>,
     began: Instant,
     is_open: bool,
 }
 
-/// Buffers that all connections use in turn, for what is between TLS and WebSocket.
+/// Shared buffers for the data between the TLS and WebSocket layers.
 #[derive(Default)]
 pub(super) struct Scratch {
     received: Vec<u8>,
@@ -101,7 +101,7 @@ impl Layers {
         }
     }
 
-    /// Says goodbye on all layers.
+    /// Writes the WebSocket close frame and the TLS `close_notify`, as applicable.
     pub(super) fn close(&mut self, scratch: &mut Scratch, wire: &mut Vec<u8>) {
         scratch.sent.clear();
         if let Some(web_socket) = &mut self.web_socket {
@@ -117,7 +117,7 @@ impl Layers {
         }
     }
 
-    /// What must stand in front of the bytes that arrive next.
+    /// The partial TLS record that must precede the next input.
     pub(super) fn held(&self) -> &[u8] {
         self.tls.as_ref().map_or(&[], |tls| tls.held())
     }
@@ -131,14 +131,14 @@ impl Layers {
         self.tls.as_ref().map(|tls| tls.is_resumed())
     }
 
-    /// Whether TLS is not there yet.
-    pub(super) fn is_shaking_hands(&self) -> bool {
+    /// Whether the TLS handshake is in progress.
+    pub(super) fn is_tls_handshaking(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.is_handshaking())
     }
 
-    /// What must be done before MQTT can begin, if anything.
+    /// The name of the pending handshake step, if any.
     pub(super) fn waits_for(&self) -> Option<&'static str> {
-        if self.is_shaking_hands() {
+        if self.is_tls_handshaking() {
             return Some("TLS handshake");
         }
         // A WebSocket that is closing was open before.

@@ -1,4 +1,4 @@
-//! Sessions that clients may resume, on their way between rustls and the client that each belongs to.
+//! Per-client TLS session resumption.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -13,48 +13,48 @@ pub(crate) enum Session {
     V13(Tls13ClientSessionValue),
 }
 
-/// Where rustls looks for a session and leaves one, during a call for a certain client.
+/// A rustls session store that holds the session of the client being processed.
 ///
-/// rustls stores sessions by server, and all clients here go to the same one: they would resume what
-/// others have begun, which devices can't. So the caller lays a client's own session down before a
-/// call, and picks up what is there after it. The lock is never waited for: there is one thread.
+/// rustls keys sessions by server, so clients would resume each other's sessions, unlike real
+/// devices. The caller therefore installs a client's session before a call and retrieves it
+/// afterwards. Only one thread takes the lock.
 #[derive(Debug, Default)]
-pub(crate) struct Exchange(Mutex<Laid>);
+pub(crate) struct SessionStore(Mutex<StoreState>);
 
 #[derive(Debug, Default)]
-struct Laid {
+struct StoreState {
     session: Option<Box<Session>>,
     /// The key exchange that the broker chose last.
     group: Option<NamedGroup>,
-    /// Whether the broker showed its certificate, as it does unless a session is resumed.
-    shown: bool,
+    /// Whether the broker presented a certificate, which happens only in a full handshake.
+    certificate_seen: bool,
 }
 
-impl Exchange {
-    pub(crate) fn lay(&self, session: Option<Box<Session>>) {
+impl SessionStore {
+    pub(crate) fn install(&self, session: Option<Box<Session>>) {
         self.lock().session = session;
     }
 
-    pub(crate) fn pick_up(&self) -> Option<Box<Session>> {
+    pub(crate) fn retrieve(&self) -> Option<Box<Session>> {
         self.lock().session.take()
     }
 
     /// Notes that the broker showed its certificate.
-    pub(crate) fn show(&self) {
-        self.lock().shown = true;
+    pub(crate) fn note_certificate(&self) {
+        self.lock().certificate_seen = true;
     }
 
-    /// Whether it has since the last time.
-    pub(crate) fn was_shown(&self) -> bool {
-        core::mem::take(&mut self.lock().shown)
+    /// Returns and clears the flag for a presented certificate.
+    pub(crate) fn take_certificate_seen(&self) -> bool {
+        core::mem::take(&mut self.lock().certificate_seen)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Laid> {
+    fn lock(&self) -> MutexGuard<'_, StoreState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl ClientSessionStore for Exchange {
+impl ClientSessionStore for SessionStore {
     fn set_kx_hint(&self, _: ServerName<'static>, group: NamedGroup) {
         self.lock().group = Some(group);
     }
@@ -64,7 +64,7 @@ impl ClientSessionStore for Exchange {
     }
 
     fn set_tls12_session(&self, _: ServerName<'static>, value: Tls12ClientSessionValue) {
-        self.lay(Some(Box::new(Session::V12(value))));
+        self.install(Some(Box::new(Session::V12(value))));
     }
 
     fn tls12_session(&self, _: &ServerName<'_>) -> Option<Tls12ClientSessionValue> {
@@ -81,13 +81,13 @@ impl ClientSessionStore for Exchange {
     }
 
     fn insert_tls13_ticket(&self, _: ServerName<'static>, value: Tls13ClientSessionValue) {
-        // Of several tickets a client needs one: it has one connection at a time.
-        self.lay(Some(Box::new(Session::V13(value))));
+        // One ticket is enough, because a client has one connection at a time.
+        self.install(Some(Box::new(Session::V13(value))));
     }
 
     fn take_tls13_ticket(&self, _: &ServerName<'static>) -> Option<Tls13ClientSessionValue> {
-        let mut laid = self.lock();
-        let session = laid
+        let mut state = self.lock();
+        let session = state
             .session
             .take_if(|session| matches!(**session, Session::V13(_)));
         match session.map(|session| *session) {

@@ -1,4 +1,4 @@
-//! What all connections of a worker have in common: certificates, names, the upgrade request.
+//! TLS and WebSocket configuration, shared by the connections of a worker.
 
 pub(crate) mod certificates;
 
@@ -14,27 +14,27 @@ use wire_message::Instant;
 
 use super::error::{TransportError, explain};
 use super::layers::Layers;
-use super::session::{Exchange, Session};
+use super::session::{Session, SessionStore};
 use super::tls::TlsClient;
 
 /// The settings of a worker's connections.
 pub(super) struct Settings {
     tls: Option<TlsSettings>,
     web_socket: Option<WebSocketSettings>,
-    /// Brokers, which clients take in turn.
+    /// Number of brokers; clients are assigned round-robin.
     brokers: usize,
 }
 
 struct TlsSettings {
     config: Arc<ClientConfig>,
-    exchange: Arc<Exchange>,
-    /// Whom the certificate must name, by broker.
+    session_store: Arc<SessionStore>,
+    /// TLS server name of each broker.
     names: Vec<ServerName<'static>>,
 }
 
 struct WebSocketSettings {
     path: String,
-    /// What requests call the broker, by broker.
+    /// The `Host` header for each broker.
     hosts: Vec<String>,
     /// Differs from connection to connection.
     seed: u64,
@@ -46,15 +46,15 @@ impl Settings {
         let names = names.iter().zip(&target.brokers).collect::<Vec<_>>();
         let transport = &target.transport;
         let tls = transport.tls.as_ref().map(|tls| {
-            let exchange = Arc::new(Exchange::default());
-            let config = certificates::config(tls, &exchange)?;
+            let session_store = Arc::new(SessionStore::default());
+            let config = certificates::config(tls, &session_store)?;
             let names = names.iter().map(|(name, _)| {
                 let parsed = ServerName::try_from((*name).clone());
                 parsed.map_err(|_| TransportError::Name((*name).clone()))
             });
             Ok::<_, TransportError>(TlsSettings {
                 config: Arc::new(config),
-                exchange,
+                session_store,
                 names: names.collect::<Result<_, _>>()?,
             })
         });
@@ -77,7 +77,8 @@ impl Settings {
         })
     }
 
-    /// Begins a connection of `client`, which may resume `session`; gives back what is left of that.
+    /// Starts a handshake, offering `session` for resumption. Returns the session too if it is
+    /// still usable.
     pub(super) fn open(
         &mut self,
         client: ClientNumber,
@@ -89,10 +90,10 @@ impl Settings {
             let web_socket = self.upgrade(client, wire);
             return Ok((Layers::new(None, web_socket, now), None));
         };
-        tls.exchange.lay(session);
+        tls.session_store.install(session);
         let name = tls.names[client.0 as usize % self.brokers].clone();
         let connection = TlsClient::new(&tls.config, name, wire);
-        let session = tls.exchange.pick_up();
+        let session = tls.session_store.retrieve();
         let connection = connection.map_err(|error| explain(&error))?;
         Ok((Layers::new(Some(connection), None, now), session))
     }
@@ -102,7 +103,7 @@ impl Settings {
         self.web_socket.is_some()
     }
 
-    /// Asks for a WebSocket, if there is to be one.
+    /// Writes the upgrade request if WebSocket is configured.
     pub(super) fn upgrade(
         &mut self,
         client: ClientNumber,
@@ -120,13 +121,13 @@ impl Settings {
         Some(WebSocketClient::connect(&request, seed, out))
     }
 
-    /// The session that the last call for a client has brought.
+    /// Takes the session left by the last rustls call.
     pub(super) fn take_session(&self) -> Option<Box<Session>> {
-        self.tls.as_ref()?.exchange.pick_up()
+        self.tls.as_ref()?.session_store.retrieve()
     }
 }
 
-/// What the brokers are called, in their order.
+/// The host name of each broker, or else its IP address.
 pub(crate) fn broker_names(target: &Target) -> Vec<String> {
     let brokers = target.brokers.iter().enumerate();
     let name = |(at, address): (usize, &SocketAddr)| {
@@ -136,7 +137,7 @@ pub(crate) fn broker_names(target: &Target) -> Vec<String> {
     brokers.map(name).collect()
 }
 
-/// An address of IPv6 as it stands in requests.
+/// Encloses an IPv6 address in brackets.
 fn bracketed(name: &str) -> String {
     if name.contains(':') {
         return format!("[{name}]");

@@ -7,24 +7,22 @@ use rustls::pki_types::ServerName;
 use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus};
 use rustls::{ClientConfig, Error, HandshakeKind};
 
-/// Bytes that a record needs beside its content, at most; a guess may be low, not wrong.
+/// Estimated overhead per record. An underestimate only causes a retry.
 const RECORD_OVERHEAD: usize = 64;
 
-/// Bytes of content that a record has at most.
+/// Maximum plaintext size of a record.
 const RECORD_CONTENT: usize = 16 * 1024;
 
-/// One connection.
 pub(super) struct TlsClient {
     connection: UnbufferedClientConnection,
-    /// The beginning of a record whose end has not come. The library goes by its place: it must stand in
-    /// front of what arrives next, and be there whatever is asked meanwhile.
+    /// A partial record. rustls keeps offsets into it, so it must start the input of every call.
     held: Vec<u8>,
-    /// It ended with an error, after which the library must not be asked again.
+    /// Set after an error; rustls must not be called again.
     is_broken: bool,
 }
 
 impl TlsClient {
-    /// Says hello, in `wire`.
+    /// Creates a connection and writes the `ClientHello` to `wire`.
     pub(super) fn new(
         config: &Arc<ClientConfig>,
         name: ServerName<'static>,
@@ -39,13 +37,13 @@ impl TlsClient {
         Ok(client)
     }
 
-    /// What must stand in front of the bytes that arrive next.
+    /// The partial TLS record that must precede the next input.
     pub(super) fn held(&self) -> &[u8] {
         &self.held
     }
 
-    /// Takes bytes, those that were held included; appends what they carry to `plain` and what must be
-    /// answered to `wire`. Returns whether the broker has said that no more follows.
+    /// Decrypts `bytes`, which start with any partial record, into `plain`, and appends replies to
+    /// `wire`. Returns whether the broker sent `close_notify`.
     pub(super) fn receive(
         &mut self,
         bytes: &mut [u8],
@@ -75,7 +73,7 @@ impl TlsClient {
                 Ok(ConnectionState::PeerClosed) => is_over = true,
                 Ok(_) => break,
                 Err(error) => {
-                    self.tell_why(&mut bytes[taken..], wire);
+                    self.send_alert(&mut bytes[taken..], wire);
                     self.is_broken = true;
                     return Err(error);
                 }
@@ -92,7 +90,7 @@ impl TlsClient {
         self.write(wire, room, |traffic, room| traffic.encrypt(plain, room));
     }
 
-    /// Appends to `wire` that no more follows.
+    /// Appends `close_notify` to `wire`.
     pub(super) fn close(&mut self, wire: &mut Vec<u8>) {
         self.write(wire, RECORD_OVERHEAD, |traffic, room| {
             traffic.queue_close_notify(room)
@@ -131,7 +129,7 @@ impl TlsClient {
                     });
                 }
                 Ok(ConnectionState::TransmitTlsData(data)) => data.done(),
-                // The broker may close and still be told something.
+                // A half-closed connection is still writable.
                 Ok(ConnectionState::PeerClosed) => {}
                 Ok(_) | Err(_) => break,
             }
@@ -139,9 +137,9 @@ impl TlsClient {
         self.held.drain(..taken);
     }
 
-    /// Appends the alert that explains an error to the broker; `rest` is what was not taken.
-    fn tell_why(&mut self, rest: &mut [u8], wire: &mut Vec<u8>) {
-        // Without anything to say the library would go on reading where it failed.
+    /// Appends the alert for an error to `wire`. `rest` is the unconsumed input.
+    fn send_alert(&mut self, rest: &mut [u8], wire: &mut Vec<u8>) {
+        // Without pending output, rustls would parse the failed input again.
         while self.connection.wants_write()
             && let Ok(ConnectionState::EncodeTlsData(mut data)) =
                 self.connection.process_tls_records(rest).state
@@ -155,8 +153,8 @@ impl TlsClient {
 
 type WriteTraffic<'a> = rustls::unbuffered::WriteTraffic<'a, rustls::client::ClientConnectionData>;
 
-/// Appends to `wire` what `write` writes, which says how much room it needs if there is too little, or
-/// that it can't.
+/// Appends the output of `write` to `wire`. Retries with more space on `Err(Some(size))`, and gives
+/// up on `Err(None)`.
 fn append(
     wire: &mut Vec<u8>,
     mut room: usize,

@@ -1,4 +1,4 @@
-//! Clients whose MQTT goes through QUIC: the sockets that they share, and what happens to each.
+//! Drives QUIC clients over shared UDP sockets.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,8 +11,8 @@ use wire_message::Instant;
 
 use super::Worker;
 use crate::limits::{QUIC_ARRIVALS_PER_TURN_MAX, QUIC_RECEIVE_BYTES, QUIC_SOCKETS};
-use crate::quic::{News, Quic, Reading};
-use crate::sockets::Line;
+use crate::quic::{PendingEvents, Quic, Reading};
+use crate::sockets::ClientSlot;
 
 /// QUIC, and the sockets under it.
 pub(crate) struct Datagrams {
@@ -35,9 +35,9 @@ impl Datagrams {
         self.quic.next_timeout()
     }
 
-    /// Whether clients are to be told something in the next turn.
-    pub(super) fn has_news(&self) -> bool {
-        self.quic.news() > 0
+    /// Whether connection events are pending.
+    pub(super) fn has_events(&self) -> bool {
+        self.quic.pending_events() > 0
     }
 
     /// Sends `packets` of a client.
@@ -45,12 +45,12 @@ impl Datagrams {
         self.quic.write(client, packets);
     }
 
-    /// Moves what was counted since the last time into `tally`.
+    /// Moves the statistics since the last sample into `tally`.
     pub(super) fn fill(&mut self, tally: &mut Tally) {
         self.quic.fill(tally);
     }
 
-    /// The socket of `client` for `broker`, from `local` if that matters.
+    /// Selects the socket of `client`, bound to `local` if given.
     fn socket(
         &mut self,
         client: ClientNumber,
@@ -87,7 +87,7 @@ impl Datagrams {
 }
 
 impl Worker {
-    /// Takes what the sockets received and what is due, and tells the clients.
+    /// Processes received datagrams and timers, then dispatches connection events.
     pub(super) fn take_datagrams(&mut self) {
         let Some(datagrams) = &mut self.state.datagrams else {
             return;
@@ -101,39 +101,39 @@ impl Worker {
                 });
         }
         quic.handle_timeout(now);
-        // What the clients do about it makes more news; those are for the next turn.
-        for _ in 0..quic.news() {
-            if let Some((client, news)) = self.quic().next_news() {
-                self.tell_news(client, news);
+        // Handling events can raise new ones; leave those for the next turn.
+        for _ in 0..quic.pending_events() {
+            if let Some((client, pending_events)) = self.quic().next_events() {
+                self.dispatch_events(client, pending_events);
             }
         }
     }
 
-    fn tell_news(&mut self, client: ClientNumber, news: News) {
-        if news.opened {
+    fn dispatch_events(&mut self, client: ClientNumber, pending_events: PendingEvents) {
+        if pending_events.opened {
             self.state.opened += 1;
-            self.tell(Input::Connected(client));
+            self.dispatch(Input::Connected(client));
         }
-        if news.wrote {
+        if pending_events.wrote {
             let left = self.quic().unsent(client);
-            self.tell(Input::Writable { client, left });
+            self.dispatch(Input::Writable { client, left });
         }
-        if news.readable {
+        if pending_events.readable {
             self.readable(client, false);
         }
-        let Some(reason) = news.lost else {
+        let Some(reason) = pending_events.lost else {
             return;
         };
-        if !self.quic().has_begun(client) {
+        if !self.quic().is_established(client) {
             self.state.troubles.count(reason.into());
             let now = self.state.now;
             self.quic().end(client, 0, now);
-            return self.tell(Input::ConnectFailed(client));
+            return self.dispatch(Input::ConnectFailed(client));
         }
-        // What it said before it went.
-        while self.quic().has_begun(client) && self.serve_stream(client) {}
-        if self.quic().has_begun(client) {
-            self.gone(client, Some(&reason));
+        // Drain the data received before the close.
+        while self.quic().is_established(client) && self.serve_stream(client) {}
+        if self.quic().is_established(client) {
+            self.handle_closed(client, Some(&reason));
         }
     }
 
@@ -154,10 +154,10 @@ impl Worker {
         };
         match result {
             Ok(()) => {
-                let former = self.state.sockets.line(client);
-                *former = Line {
+                let former = self.state.sockets.slot(client);
+                *former = ClientSlot {
                     queued: former.queued,
-                    ..Line::default()
+                    ..ClientSlot::default()
                 };
             }
             Err(reason) => {
@@ -167,28 +167,27 @@ impl Worker {
         }
     }
 
-    /// Abruptly: breaks the connection. Otherwise the client has said goodbye, and the broker closes.
+    /// Aborts the connection if `abrupt`; otherwise waits for the broker to close it.
     pub(super) fn close_quic(&mut self, client: ClientNumber, abrupt: bool) {
         let now = self.state.now;
         if !abrupt {
-            self.state.sockets.line(client).closing = true;
+            self.state.sockets.slot(client).closing = true;
             return self.quic().close(client, now);
         }
         self.quic().end(client, 1, now);
         self.state.closed.push(client);
     }
 
-    /// Has the client go on from another socket: the broker sees another port, as it does when a gateway on
-    /// the way has forgotten the former one.
-    pub(super) fn move_on(&mut self, client: ClientNumber) {
+    /// Simulates NAT rebinding by moving the client to a socket with another port.
+    pub(super) fn rebind(&mut self, client: ClientNumber) {
         let now = self.state.now;
-        self.quic().move_on(client, now, |socket| {
+        self.quic().rebind(client, now, |socket| {
             let (address, place) = (socket / QUIC_SOCKETS, socket % QUIC_SOCKETS);
             address * QUIC_SOCKETS + (place + 1) % QUIC_SOCKETS
         });
     }
 
-    /// Feeds what the client's stream has, as far as the read buffer goes; whether there may be more.
+    /// Passes one buffer of stream data to the pool. Returns whether more may be available.
     pub(super) fn serve_stream(&mut self, client: ClientNumber) -> bool {
         let Some(datagrams) = &mut self.state.datagrams else {
             return false;
@@ -196,22 +195,22 @@ impl Worker {
         let bytes = match datagrams.quic.read(client, &mut self.state.buffer) {
             Reading::Bytes(bytes) => bytes,
             Reading::Finished => {
-                self.gone(client, None);
+                self.handle_closed(client, None);
                 return false;
             }
             Reading::Broken(reason) => {
-                self.gone(client, Some(reason));
+                self.handle_closed(client, Some(reason));
                 return false;
             }
         };
         let is_full = bytes == self.state.buffer.len();
-        if bytes > 0 && !self.state.sockets.line(client).closing {
+        if bytes > 0 && !self.state.sockets.slot(client).closing {
             self.feed(client, bytes);
         }
         is_full
     }
 
-    /// Sends what connections have to say at once, not with the end of the turn.
+    /// Submits pending datagrams without waiting for the end of the turn.
     pub(super) fn send_datagrams_now(&mut self) {
         if self.state.datagrams.is_some() {
             self.send_datagrams();
@@ -220,7 +219,7 @@ impl Worker {
         }
     }
 
-    /// Queues what connections have to say for the kernel, as much as that takes.
+    /// Queues pending datagrams until the driver's send queue is full.
     pub(super) fn send_datagrams(&mut self) {
         let Some(datagrams) = &mut self.state.datagrams else {
             return;
@@ -234,7 +233,7 @@ impl Worker {
                 was_asked = true;
                 quic.transmit(segments_max, now, buffer)
             });
-            // What is under way completes first, which ends the worker's sleep.
+            // The send queue is full. A completion will wake the worker.
             if !was_asked {
                 return;
             }
@@ -243,6 +242,6 @@ impl Worker {
 
     pub(super) fn quic(&mut self) -> &mut Quic {
         let datagrams = self.state.datagrams.as_mut();
-        &mut datagrams.expect("only QUIC asks for it").quic
+        &mut datagrams.expect("the transport is QUIC").quic
     }
 }

@@ -1,4 +1,4 @@
-//! What the driver reports.
+//! Handles I/O driver events.
 
 use loadgen_work::{ClientNumber, Input};
 use shard_uring::{Event, SocketKey};
@@ -7,12 +7,12 @@ use super::Worker;
 
 impl Worker {
     pub(super) fn take_events(&mut self) {
-        // What the crew does about these may fail or close again: that is for the next turn.
+        // The pool may react with further failures or closes; those wait for the next turn.
         for client in core::mem::take(&mut self.state.unconnected) {
-            self.tell(Input::ConnectFailed(client));
+            self.dispatch(Input::ConnectFailed(client));
         }
         for client in core::mem::take(&mut self.state.closed) {
-            self.tell(Input::Closed(client));
+            self.dispatch(Input::Closed(client));
         }
         let mut events = core::mem::take(&mut self.state.events);
         self.driver.reap(&mut events);
@@ -32,10 +32,10 @@ impl Worker {
             }
             Event::ConnectFailed { socket, tag, error } => {
                 if let Some(client) = self.owner(tag, socket) {
-                    self.state.sockets.line(client).socket = None;
+                    self.state.sockets.slot(client).socket = None;
                     self.state.troubles.count(format!("connect: {error}"));
                     self.driver.close(socket);
-                    self.tell(Input::ConnectFailed(client));
+                    self.dispatch(Input::ConnectFailed(client));
                 }
             }
             Event::Readable { socket, tag, ended } => {
@@ -53,10 +53,11 @@ impl Worker {
                 socket, tag, left, ..
             } => {
                 if let Some(client) = self.owner(tag, socket) {
-                    self.tell(Input::Writable { client, left });
+                    self.dispatch(Input::Writable { client, left });
                 }
             }
-            // Nobody listens here; a closed socket was let go before; a wake is its own message.
+            // There is no listener, closed sockets are already released, and a wakeup needs no
+            // action.
             Event::Accepted { .. }
             | Event::AcceptFailed { .. }
             | Event::Closed { .. }
@@ -69,10 +70,10 @@ impl Worker {
     }
 
     pub(super) fn readable(&mut self, client: ClientNumber, ended: bool) {
-        let line = self.state.sockets.line(client);
-        line.readable = true;
-        line.ended |= ended;
-        if !line.paused || line.closing {
+        let slot = self.state.sockets.slot(client);
+        slot.readable = true;
+        slot.ended |= ended;
+        if !slot.paused || slot.closing {
             self.queue(client);
         }
     }

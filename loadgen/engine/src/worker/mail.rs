@@ -1,4 +1,4 @@
-//! What the leader wants, and what peers have to say.
+//! Handles commands from the coordinator and credits from other workers.
 
 use loadgen_work::Input;
 use wire_message::Instant;
@@ -14,7 +14,7 @@ impl Worker {
         for _ in 0..MAIL_PER_TURN_MAX {
             match self.mailbox.take() {
                 None => return,
-                Some(Mail::Credits(credits)) => self.tell(Input::Credits(&credits)),
+                Some(Mail::Credits(credits)) => self.dispatch(Input::Credits(&credits)),
                 Some(Mail::Command(command)) => self.take_command(command),
             }
         }
@@ -23,34 +23,34 @@ impl Worker {
     fn take_command(&mut self, command: Command) {
         match command {
             Command::Account(uncertain) => {
-                let refusals = self.crew.refusals();
+                let refusals = self.pool.refusals();
                 let mut troubles = self.state.troubles.list();
                 troubles.extend(refusals.map(|(refusal, times)| (refusal.to_string(), times)));
                 let accounted = Accounted {
-                    account: self.crew.account(&uncertain, self.state.now),
+                    account: self.pool.account(&uncertain, self.state.now),
                     troubles,
                     opened: self.state.opened,
                 };
-                self.tell_leader(Notice::Accounted(Box::new(accounted)));
+                self.notify_coordinator(Notice::Accounted(Box::new(accounted)));
             }
             Command::Begin { at_ns, .. } | Command::Sample { at_ns } => {
                 let at = Instant::from_nanos(at_ns);
                 self.state.planned.push_back((at, command));
             }
             Command::End => self.state.over = true,
-            Command::Progress => self.tell_leader(Notice::Progressed(self.crew.progress())),
-            Command::Uncertain => self.tell_leader(Notice::Uncertain(self.crew.uncertain())),
+            Command::Progress => self.notify_coordinator(Notice::Progressed(self.pool.progress())),
+            Command::Uncertain => self.notify_coordinator(Notice::Uncertain(self.pool.uncertain())),
         }
     }
 
-    /// Does what was planned for now.
+    /// Executes the scheduled commands that are due.
     pub(super) fn run_planned(&mut self) {
         let now = self.state.now;
         while let Some((at, command)) = self.state.planned.pop_front_if(|(at, _)| *at <= now) {
             if let Command::Begin { stage, .. } = command {
                 self.state.unsettled = self.settles(stage).then_some(stage);
                 let out = &mut self.state.out;
-                self.crew.handle_input(Input::Begin(stage.into()), at, out);
+                self.pool.handle_input(Input::Begin(stage.into()), at, out);
                 self.perform();
             } else {
                 self.sample();
@@ -59,7 +59,7 @@ impl Worker {
     }
 
     fn sample(&mut self) {
-        let mut sample = self.crew.sample();
+        let mut sample = self.pool.sample();
         core::mem::swap(&mut sample.tally.turn, &mut self.state.turns);
         self.state.transport.fill(&mut sample.tally);
         if let Some(datagrams) = &mut self.state.datagrams {
@@ -73,6 +73,6 @@ impl Worker {
             waited_ns: waited_ns.saturating_sub(self.state.waited_ns),
         };
         (self.state.cpu_ns, self.state.waited_ns) = (cpu_ns, waited_ns);
-        self.tell_leader(Notice::Sampled(Box::new(sampled)));
+        self.notify_coordinator(Notice::Sampled(Box::new(sampled)));
     }
 }

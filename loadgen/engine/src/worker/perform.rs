@@ -1,4 +1,4 @@
-//! Doing what the crew wants done.
+//! Executes the actions of the client pool.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -7,14 +7,14 @@ use loadgen_work::{Action, ClientNumber, Credit};
 use super::Worker;
 use crate::limits::LINGER;
 use crate::mailbox::Mail;
-use crate::sockets::Line;
+use crate::sockets::ClientSlot;
 
 impl Worker {
     /// Performs all actions in order and empties them.
     pub(super) fn perform(&mut self) {
         match self.state.out.actions.as_slice() {
             [] => return,
-            // Most often, and the bytes need not be copied.
+            // Fast path: a single send can take the buffer without copying.
             &[Action::Send { client, bytes }] if bytes == self.state.out.bytes.len() => {
                 self.state.out.actions.clear();
                 self.send_all(client);
@@ -33,9 +33,9 @@ impl Worker {
                     broker,
                     local,
                 } => self.connect(client, broker, local),
-                Action::Credits { worker, credit } => self.owe(worker, credit),
-                Action::Move(client) => self.move_on(client),
-                Action::Pause(client) => self.state.sockets.line(client).paused = true,
+                Action::Credits { worker, credit } => self.queue_credit(worker, credit),
+                Action::Move(client) => self.rebind(client),
+                Action::Pause(client) => self.state.sockets.slot(client).paused = true,
                 Action::Resume(client) => self.resume(client),
                 Action::Send { client, bytes } => {
                     let range = sent..sent + bytes;
@@ -55,13 +55,13 @@ impl Worker {
         let local = local.map(|address| SocketAddr::new(address, 0));
         match self.driver.connect(broker, local, u64::from(client.0)) {
             Ok(socket) => {
-                let former = self.state.sockets.line(client);
+                let former = self.state.sockets.slot(client);
                 assert!(former.socket.is_none(), "a client has one connection");
-                // It may still stand in the list of clients to serve, for its former connection.
-                *former = Line {
+                // The client may still be in the ready queue from its previous connection.
+                *former = ClientSlot {
                     socket: Some(socket),
                     queued: former.queued,
-                    ..Line::default()
+                    ..ClientSlot::default()
                 };
             }
             Err(error) => {
@@ -73,12 +73,12 @@ impl Worker {
 
     fn send(&mut self, client: ClientNumber, range: core::ops::Range<usize>) {
         if !self.state.transport.is_plain() {
-            return self.send_through(client, range);
+            return self.send_layered(client, range);
         }
         if let Some(datagrams) = &mut self.state.datagrams {
             return datagrams.write(client, &self.state.out.bytes[range]);
         }
-        let Some(socket) = self.state.sockets.line(client).socket else {
+        let Some(socket) = self.state.sockets.slot(client).socket else {
             return;
         };
         if let Some(outbox) = self.driver.outbox(socket, range.len()) {
@@ -86,10 +86,10 @@ impl Worker {
         }
     }
 
-    /// Sends all bytes that there are.
+    /// Sends the whole output buffer.
     fn send_all(&mut self, client: ClientNumber) {
         if !self.state.transport.is_plain() {
-            self.send_through(client, 0..self.state.out.bytes.len());
+            self.send_layered(client, 0..self.state.out.bytes.len());
             return self.state.out.bytes.clear();
         }
         let bytes = &mut self.state.out.bytes;
@@ -97,7 +97,7 @@ impl Worker {
             datagrams.write(client, bytes);
             return bytes.clear();
         }
-        if let Some(socket) = self.state.sockets.line(client).socket
+        if let Some(socket) = self.state.sockets.slot(client).socket
             && let Some(outbox) = self.driver.outbox(socket, bytes.len())
         {
             outbox.push_vec(bytes);
@@ -105,24 +105,24 @@ impl Worker {
         bytes.clear();
     }
 
-    /// Abruptly: breaks the connection. Otherwise the client has said goodbye, and the broker closes.
+    /// Aborts the connection if `abrupt`; otherwise waits for the broker to close it.
     fn close(&mut self, client: ClientNumber, abrupt: bool) {
         if self.state.datagrams.is_some() {
             return self.close_quic(client, abrupt);
         }
-        let line = self.state.sockets.line(client);
-        let Some(socket) = line.socket else {
+        let slot = self.state.sockets.slot(client);
+        let Some(socket) = slot.socket else {
             return;
         };
         if abrupt {
-            line.socket = None;
+            slot.socket = None;
             self.state.transport.forget(client);
             self.driver.reset(socket);
             self.state.closed.push(client);
             return;
         }
-        line.closing = true;
-        let readable = line.readable;
+        slot.closing = true;
+        let readable = slot.readable;
         let deadline = self.state.now + LINGER;
         self.state.closing.push_back((deadline, client, socket));
         self.state.transport.close(client);
@@ -133,15 +133,15 @@ impl Worker {
     }
 
     fn resume(&mut self, client: ClientNumber) {
-        let line = self.state.sockets.line(client);
-        line.paused = false;
-        if line.readable {
+        let slot = self.state.sockets.slot(client);
+        slot.paused = false;
+        if slot.readable {
             self.queue(client);
         }
     }
 
     /// Keeps a credit for another worker until the end of the turn.
-    fn owe(&mut self, worker: u16, credit: Credit) {
+    fn queue_credit(&mut self, worker: u16, credit: Credit) {
         let peer = usize::from(worker.wrapping_sub(self.first_peer));
         let credits = self.state.credits.get_mut(peer);
         credits
@@ -149,8 +149,8 @@ impl Worker {
             .push(credit);
     }
 
-    /// Hands the turn's credits over.
-    pub(super) fn give_credits(&mut self) {
+    /// Sends the pending credits to their workers.
+    pub(super) fn send_credits(&mut self) {
         for (peer, credits) in self.peers.iter().zip(&mut self.state.credits) {
             if !credits.is_empty() {
                 peer.send(Mail::Credits(core::mem::take(credits)));

@@ -1,4 +1,4 @@
-//! From sockets into the crew, one share per client and turn.
+//! Reads from sockets into the pool, one buffer per client and turn.
 
 use loadgen_work::{ClientNumber, Input};
 use shard_uring::ReceiveError;
@@ -8,14 +8,14 @@ use crate::clock;
 use crate::limits::HANDSHAKES_PER_TURN_MAX;
 
 impl Worker {
-    /// Serves every client that is ready once, but few of those that shake hands. What they leave is served in the next
+    /// Reads once from each ready client, limiting TLS handshakes. The rest waits for the next
     /// turn.
     pub(super) fn serve_ready(&mut self) {
         let mut serving = core::mem::take(&mut self.state.serving);
         core::mem::swap(&mut serving, &mut self.state.ready);
         let mut handshakes = 0;
         for client in serving.drain(..) {
-            if self.state.transport.is_shaking_hands(client) {
+            if self.state.transport.is_tls_handshaking(client) {
                 if handshakes == HANDSHAKES_PER_TURN_MAX {
                     self.state.ready.push(client);
                     continue;
@@ -29,19 +29,19 @@ impl Worker {
     }
 
     fn serve(&mut self, client: ClientNumber) {
-        let line = self.state.sockets.line(client);
-        line.queued = false;
-        let silent = line.paused && !line.closing;
+        let slot = self.state.sockets.slot(client);
+        slot.queued = false;
+        let silent = slot.paused && !slot.closing;
         if self.state.datagrams.is_some() {
-            if line.readable && !silent {
-                line.readable = false;
+            if slot.readable && !silent {
+                slot.readable = false;
                 if self.serve_stream(client) {
                     self.readable(client, false);
                 }
             }
             return;
         }
-        let Some(socket) = line.socket.filter(|_| line.readable && !silent) else {
+        let Some(socket) = slot.socket.filter(|_| slot.readable && !silent) else {
             return;
         };
         let buffer = &mut self.state.buffer;
@@ -49,8 +49,8 @@ impl Worker {
         match self.driver.receive(socket, &mut buffer[held..]) {
             Ok(received) => {
                 let bytes = held + received;
-                line.readable = line.ended || bytes == self.state.buffer.len();
-                let (more, closing) = (line.readable, line.closing);
+                slot.readable = slot.ended || bytes == self.state.buffer.len();
+                let (more, closing) = (slot.readable, slot.closing);
                 if more {
                     self.queue(client);
                 }
@@ -58,27 +58,27 @@ impl Worker {
                     self.feed(client, bytes);
                 }
             }
-            Err(ReceiveError::Empty) if !line.ended => line.readable = false,
-            Err(ReceiveError::Empty | ReceiveError::Finished) => self.gone(client, None),
-            Err(ReceiveError::Broken(errno)) => self.gone(client, Some(errno.desc())),
+            Err(ReceiveError::Empty) if !slot.ended => slot.readable = false,
+            Err(ReceiveError::Empty | ReceiveError::Finished) => self.handle_closed(client, None),
+            Err(ReceiveError::Broken(errno)) => self.handle_closed(client, Some(errno.desc())),
         }
     }
 
-    /// Feeds the first `bytes` of the read buffer, straight from it.
+    /// Passes the first `bytes` of the read buffer to the pool without copying.
     pub(super) fn feed(&mut self, client: ClientNumber, bytes: usize) {
         if !self.state.transport.is_plain() {
-            return self.feed_through(client, bytes);
+            return self.feed_layered(client, bytes);
         }
         let state = &mut self.state;
         state.now = clock::now();
         let input = Input::Bytes(client, &state.buffer[..bytes]);
-        self.crew.handle_input(input, state.now, &mut state.out);
+        self.pool.handle_input(input, state.now, &mut state.out);
         self.perform();
     }
 
-    /// The other end of a connection is gone.
-    pub(super) fn gone(&mut self, client: ClientNumber, reason: Option<&str>) {
-        if !self.state.sockets.line(client).closing {
+    /// Handles a connection that failed or was closed by the broker.
+    pub(super) fn handle_closed(&mut self, client: ClientNumber, reason: Option<&str>) {
+        if !self.state.sockets.slot(client).closing {
             let reason = reason.unwrap_or("closed by the broker");
             let trouble = match self.state.transport.waits_for(client) {
                 Some(step) => format!("{step}: {reason}"),
@@ -90,9 +90,9 @@ impl Worker {
         self.finish(client);
     }
 
-    /// Closes the socket of a client and says so.
+    /// Closes a client's socket and notifies the pool.
     pub(super) fn finish(&mut self, client: ClientNumber) {
-        if let Some(socket) = self.state.sockets.line(client).socket.take() {
+        if let Some(socket) = self.state.sockets.slot(client).socket.take() {
             self.driver.close(socket);
         }
         self.state.transport.forget(client);
@@ -100,15 +100,15 @@ impl Worker {
             let now = self.state.now;
             self.quic().end(client, 0, now);
         }
-        self.tell(Input::Closed(client));
+        self.dispatch(Input::Closed(client));
     }
 
-    /// Sends what has become due while others were served, without waiting for the end of the turn: it
-    /// is on time, and its bytes are still in the processor's nearest cache.
+    /// Sends messages that fall due in the middle of a turn, so that they leave on time and while
+    /// still in the CPU cache.
     fn keep_schedule(&mut self) {
         let now = self.state.now;
-        if self.crew.next_timeout().is_some_and(|due| due <= now) {
-            self.run_crew();
+        if self.pool.next_timeout().is_some_and(|due| due <= now) {
+            self.run_pool();
             self.send_datagrams_now();
             self.driver.flush();
         }

@@ -1,14 +1,14 @@
-//! Sets of numbers that mostly stand in a row.
+//! Run-length encoded sets of stream or client numbers.
 
-/// Numbers in increasing order, as runs.
+/// A sorted set of numbers, stored as contiguous runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamSet {
-    /// The first run stands here, because mostly it is the only one.
+    /// Stored inline, because most sets have a single run.
     first: Run,
     more: Vec<Run>,
 }
 
-/// Numbers in a row.
+/// A contiguous range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Run {
     start: u32,
@@ -18,7 +18,7 @@ struct Run {
 }
 
 impl StreamSet {
-    /// Adds `len` numbers from `start` on; whether none of them is below one that was added.
+    /// Appends `start..start + len`. Returns `false` unless it lies above all existing numbers.
     #[must_use]
     pub(crate) fn push(&mut self, start: u32, len: u32) -> bool {
         let last = self.more.last_mut().unwrap_or(&mut self.first);

@@ -5,7 +5,7 @@ use wire_message::{FilterTarget, Qos, TopicRef};
 
 use super::*;
 use crate::scenario;
-use crate::{Group, Options, Place, Target, Template};
+use crate::{Group, Options, Target, Template, TemplateContext};
 
 fn options() -> Options {
     Options {
@@ -86,7 +86,7 @@ proptest! {
         for stream in 0..plan.streams() {
             let (group, index) = plan.find_stream(stream).expect("it exists");
             let group = &plan.groups[usize::from(group)];
-            let place = |first: u32, index| Place {
+            let place = |first: u32, index| TemplateContext {
                 index,
                 number: first + index,
                 run: RunId(5),
@@ -228,5 +228,5 @@ fn wills_are_promised_to_those_who_stay_and_once_to_each() {
     let audience = Audience::new(&plan, RunId(1)).expect("nothing overlaps");
     let copies = (10..15).map(|client| audience.will_copies(client));
     assert_eq!(copies.collect::<Vec<_>>(), [4, 4, 3, 3, 0]);
-    assert_eq!(audience.will_watchers(), [0, 1]);
+    assert_eq!(audience.will_subscribers(), [0, 1]);
 }

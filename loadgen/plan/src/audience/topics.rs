@@ -1,19 +1,19 @@
-//! The topics of all streams, sorted, so that a filter looks only at those that begin like it.
+//! A sorted topic index, so that a filter scans only the topics with its literal prefix.
 
 use core::ops::Bound;
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::{FilterRef, TopicName};
 
-use super::{StreamSet, topic_mark};
+use super::{StreamSet, topic_hash};
 use crate::{Plan, PlanError, RunId};
 
 /// Topics and the streams that use them.
 #[derive(Default)]
 pub(super) struct Topics {
     streams: BTreeMap<Box<str>, (TopicName, StreamSet)>,
-    /// By stream; zero where each message has a topic of its own.
-    marks: Vec<u32>,
+    /// Topic hash per stream; zero if the topic contains the sequence number.
+    hashes: Vec<u32>,
 }
 
 impl Topics {
@@ -27,8 +27,8 @@ impl Topics {
             for place in group.places(run, plan.seed) {
                 let text = publishing.topic.text(&place);
                 let is_one = !publishing.topic.has_sequence();
-                topics.marks.push(if is_one {
-                    topic_mark(text.as_bytes())
+                topics.hashes.push(if is_one {
+                    topic_hash(text.as_bytes())
                 } else {
                     0
                 });
@@ -39,12 +39,11 @@ impl Topics {
         Ok(topics)
     }
 
-    /// The topics of wills that are published when their clients vanish; their streams are the numbers
-    /// of these clients.
+    /// Indexes the will topics, using client numbers as stream numbers.
     pub(super) fn of_wills(plan: &Plan, run: RunId) -> Result<Self, PlanError> {
         let mut topics = Self::default();
         for group in &plan.groups {
-            // A client that comes back in time takes a will with a delay back.
+            // A delayed will is cancelled if its client reconnects in time.
             let will = group.connect.will.as_ref().filter(|will| will.delay_s == 0);
             let Some(will) = will else {
                 continue;
@@ -56,7 +55,7 @@ impl Topics {
         Ok(topics)
     }
 
-    /// Adds the topic of `stream`, which is above all before it.
+    /// Adds the topic of `stream`. Streams must be added in ascending order.
     fn add(&mut self, text: String, stream: u32) -> Result<(), PlanError> {
         let topic = TopicName::try_from(text.as_str()).map_err(|error| PlanError::Topic {
             topic: text.clone(),
@@ -68,9 +67,9 @@ impl Topics {
         Ok(())
     }
 
-    /// The marks of all streams' topics.
-    pub(super) fn into_marks(self) -> Vec<u32> {
-        self.marks
+    /// The topic hash of each stream.
+    pub(super) fn into_hashes(self) -> Vec<u32> {
+        self.hashes
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -79,7 +78,7 @@ impl Topics {
 
     /// The streams whose topics match `filter`.
     ///
-    /// A topic with `${s}` stands here with sequence number 0: no filter should name numbers.
+    /// Topics with `${s}` are indexed with sequence number 0, so filters must not depend on it.
     pub(super) fn matching(&self, filter: FilterRef<'_>) -> StreamSet {
         if !filter.is_wildcard() {
             let found = self.streams.get(filter.as_str());
@@ -91,7 +90,7 @@ impl Topics {
             .range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         let near = from.take_while(|(topic, _)| topic.starts_with(prefix));
         let matching = near.filter(|(_, (topic, _))| filter.matches(topic.as_ref()));
-        // Topics in order of their text are not in order of their streams.
+        // Topic order differs from stream order, so sort the runs.
         let runs = matching.flat_map(|(_, (_, set))| set.runs());
         let mut all = StreamSet::default();
         for (start, len) in runs.collect::<BTreeSet<_>>() {

@@ -1,22 +1,23 @@
-//! Who must get the wills of clients that vanish.
+//! Computes the expected deliveries of wills.
 
 use wire_message::FilterTarget;
 
 use super::topics::Topics;
 use crate::{Group, Plan, PlanError, Reading, RunId, Subscription};
 
-/// Deliveries that wills cause, as far as they can be promised.
+/// The will deliveries that a broker must make.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Wills {
     /// By client; empty if there are no wills.
     copies: Vec<u32>,
-    /// The groups that get them, by their places in the plan.
-    watchers: Vec<u16>,
+    /// Indices of the groups that must receive wills.
+    subscribers: Vec<u16>,
 }
 
 impl Wills {
-    /// Leaves out whom nobody can promise anything: groups that come and go or read slowly, and shared ones. Of
-    /// several subscriptions of a client one counts, as brokers may deliver once or twice.
+    /// Excludes churning groups, slow readers and shared subscriptions, where delivery is not
+    /// guaranteed. Overlapping subscriptions count once, because a broker may deliver one copy or
+    /// two.
     pub(super) fn new(plan: &Plan, run: RunId) -> Result<Self, PlanError> {
         let topics = Topics::of_wills(plan, run)?;
         let mut wills = Self::default();
@@ -36,7 +37,7 @@ impl Wills {
                 }
             }
             if most.iter().any(|copies| *copies > 0) {
-                wills.watchers.push(at);
+                wills.subscribers.push(at);
             }
             for (all, own) in wills.copies.iter_mut().zip(most) {
                 *all += own;
@@ -49,8 +50,8 @@ impl Wills {
         self.copies.get(client as usize).copied().unwrap_or(0)
     }
 
-    pub(super) fn watchers(&self) -> &[u16] {
-        &self.watchers
+    pub(super) fn subscribers(&self) -> &[u16] {
+        &self.subscribers
     }
 }
 
@@ -63,7 +64,7 @@ fn copies(
     run: RunId,
 ) -> Vec<u32> {
     let mut copies = vec![0; plan.clients() as usize];
-    // The same for all of them if all ask for the same.
+    // A constant filter is evaluated once for the whole group.
     let (each, places) = if subscription.filter.is_constant() {
         (group.clients, 1)
     } else {

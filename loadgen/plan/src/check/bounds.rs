@@ -6,9 +6,9 @@ use wire_message::{TopicError, TopicName};
 
 use super::PlanError;
 use crate::limits::{HEAD_BYTES_MAX, RATE_MAX, RATE_MIN, TEXT_BYTES_MAX, TIME_MAX};
-use crate::{Group, Place, Publishing, RunId, Template, Verb};
+use crate::{Group, Publishing, RunId, Template, TemplateContext, Verb};
 
-/// Refuses rates that no generator keeps, and those that are no numbers.
+/// Rejects NaN and rates outside the supported range.
 pub(super) fn check_rate(
     of: impl Fn() -> String,
     what: &'static str,
@@ -21,8 +21,8 @@ pub(super) fn check_rate(
     Err(PlanError::Rate { of, what, rate })
 }
 
-/// Refuses times that nobody waits for.
-pub(super) fn check_long(of: impl Fn() -> String, time: Duration) -> Result<(), PlanError> {
+/// Rejects durations above the limit.
+pub(super) fn check_duration(of: impl Fn() -> String, time: Duration) -> Result<(), PlanError> {
     if time <= TIME_MAX {
         return Ok(());
     }
@@ -46,7 +46,7 @@ pub(super) fn check_verb(of: impl Fn() -> String, verb: Verb) -> Result<(), Plan
     }
 }
 
-/// Refuses texts that do not fit their fields, whatever stands for their variables.
+/// Rejects strings whose longest expansion would not fit their protocol field.
 pub(super) fn check_texts(group: &Group) -> Result<(), PlanError> {
     let connect = &group.connect;
     let will = connect.will.as_ref().map(|will| &will.topic);
@@ -83,10 +83,10 @@ pub(super) fn check_texts(group: &Group) -> Result<(), PlanError> {
         .map_or(Ok(()), |publishing| check_head(group, publishing))
 }
 
-/// Checks what stands before the payload of a message.
+/// Validates the topic and properties of a PUBLISH.
 fn check_head(group: &Group, publishing: &Publishing) -> Result<(), PlanError> {
     let pairs = publishing.user_properties.iter();
-    // Each has a kind and two lengths.
+    // One identifier byte and two length prefixes.
     let pairs = pairs.map(|(name, value)| 5 + name.len() + value.len());
     let response = publishing.response.as_ref();
     let bytes = publishing.topic.bytes_max()
@@ -105,12 +105,12 @@ fn check_head(group: &Group, publishing: &Publishing) -> Result<(), PlanError> {
     check_topic(group, response)
 }
 
-/// Checks a topic that is not among those of the audience.
+/// Validates a will or response topic.
 fn check_topic(group: &Group, template: Option<&Template>) -> Result<(), PlanError> {
     let Some(template) = template else {
         return Ok(());
     };
-    let place = Place {
+    let place = TemplateContext {
         index: 0,
         number: group.first,
         run: RunId(0),

@@ -8,7 +8,7 @@ use crate::{
     Template, Will,
 };
 
-/// Bytes of a will if the file does not say.
+/// Default will payload size.
 const WILL_BYTES: u16 = 64;
 
 impl written::Group {

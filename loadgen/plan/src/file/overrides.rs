@@ -1,4 +1,4 @@
-//! What stands above a scenario file.
+//! Command-line overrides for scenario files.
 
 use core::time::Duration;
 
@@ -8,7 +8,7 @@ use wire_mqtt::Version;
 use super::FileError;
 use crate::{Group, Options, Size, Template};
 
-/// What holds whatever the file says, for all of its groups; `None` leaves it to the file.
+/// Settings that override the file for all groups; `None` keeps the file's value.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Overrides {
     /// The protocol version of all clients.
@@ -17,33 +17,33 @@ pub struct Overrides {
     pub username: Option<Template>,
     /// Password of all clients.
     pub password: Option<String>,
-    /// Seconds of keep alive; zero for none.
+    /// Keep-alive interval in seconds; zero disables it.
     pub keep_alive_s: Option<u16>,
-    /// Whether clients start without a former session.
+    /// The Clean Start flag (Clean Session before MQTT 5.0).
     pub clean_start: Option<bool>,
-    /// Seconds that sessions last; 5.0 only.
+    /// Session expiry interval in seconds; MQTT 5.0 only.
     pub session_expiry_s: Option<u32>,
     /// Connections per second, zero for all at once; only for files without stages.
     pub connect_rate: Option<f64>,
-    /// Quality of service of messages, wills and subscriptions; answers have 1 at most.
+    /// QoS of messages, wills and subscriptions. Responses use at most QoS 1.
     pub qos: Option<Qos>,
-    /// Bytes of payloads.
+    /// Payload size.
     pub size: Option<Size>,
     /// Time before the measured stage; only for files without stages.
     pub warm_up: Option<Duration>,
     /// Time of the measured stage; only for files without stages.
     pub duration: Option<Duration>,
-    /// Time after it for what is under way, at most; only for files without stages.
+    /// Maximum wait for in-flight messages afterwards; only for files without stages.
     pub drain: Option<Duration>,
-    /// Makes random choices repeatable.
+    /// Random seed.
     pub seed: Option<u64>,
 }
 
 impl Overrides {
-    /// `options`, where the file has had its say, with what stands above it.
+    /// Applies the run-level overrides to `options`, which already include the file's settings.
     pub(super) fn over(&self, mut options: Options) -> Options {
         if let Some(rate) = self.connect_rate {
-            // Anything but a rate is refused by the plan's check.
+            // Plan validation rejects invalid rates.
             options.connect_rate = Some(rate).filter(|rate| *rate != 0.0);
         }
         options.warm_up = self.warm_up.unwrap_or(options.warm_up);
@@ -53,7 +53,7 @@ impl Overrides {
         options
     }
 
-    /// Changes a group as the file has it.
+    /// Applies the overrides to one group.
     pub(super) fn change(&self, group: &mut Group) {
         let connect = &mut group.connect;
         connect.version = self.version.unwrap_or(connect.version);
@@ -84,7 +84,7 @@ impl Overrides {
         }
     }
 
-    /// Refuses what the file has no place for: nothing is passed over in silence.
+    /// Rejects overrides that would have no effect on this file.
     pub(super) fn check(&self, groups: &[Group], has_stages: bool) -> Result<(), FileError> {
         let of_stages = [
             ("--connect-rate", self.connect_rate.is_some()),
@@ -106,7 +106,7 @@ impl Overrides {
         if has_stages && let Some((option, _)) = of_stages.into_iter().find(|(_, given)| *given) {
             return refuse(option, "the stages of the file say that themselves");
         }
-        if let Some((option, _)) = of_messages.into_iter().find(|(_, vain)| *vain) {
+        if let Some((option, _)) = of_messages.into_iter().find(|(_, unused)| *unused) {
             return refuse(option, "no group of the file has a use for it");
         }
         Ok(())

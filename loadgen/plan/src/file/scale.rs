@@ -1,11 +1,11 @@
 //! The factor that makes a scenario fit a small machine.
 
-/// A rate, scaled; one per second at least, unless it was less before.
+/// Scales a rate without reducing it below 1 per second.
 pub(super) fn scaled(rate: f64, scale: f64) -> f64 {
     (rate * scale).max(rate.min(1.0))
 }
 
-/// A number of clients, scaled; one at least, unless there were none before.
+/// Scales a client count without reducing it below 1.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,

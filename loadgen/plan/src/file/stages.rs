@@ -1,4 +1,4 @@
-//! Stages of a scenario file, and those of a file that names none.
+//! Builds the explicit or default stages of a scenario file.
 
 use core::time::Duration;
 
@@ -8,10 +8,10 @@ use super::written::{self, Verb as WrittenVerb};
 use crate::scenario::stages::{connect, disconnect, publish};
 use crate::{Action, Group, Options, Stage, Until, Verb, parse_duration};
 
-/// How long a stage may take that ends by itself, if the file does not say.
-const AT_MOST: Duration = Duration::from_mins(10);
+/// Default timeout of a stage that runs until completion.
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// Subscribers connect, then the others; publishers publish, and clients come and go; all leave.
+/// The default stages: connect subscribers, connect the rest, publish with churn, disconnect.
 pub(super) fn standard(options: &Options, groups: &[Group]) -> Vec<Stage> {
     let which = |wanted: &dyn Fn(&Group) -> bool| {
         let numbered = (0..).zip(groups).filter(|(_, group)| wanted(group));
@@ -37,7 +37,7 @@ pub(super) fn standard(options: &Options, groups: &[Group]) -> Vec<Stage> {
         stages.push(connect(options, "connect others", &others, clients));
     }
     let mut working = publish(options, &publishers);
-    // From the first to the last stage in which messages are sent.
+    // Churn lasts as long as publishing.
     if let Some(first) = working.first_mut() {
         let churn = churning.iter().map(|&group| Action {
             group,
@@ -74,7 +74,7 @@ fn build(stage: &written::Stage, groups: &[Group], scale: f64) -> Result<Stage, 
         stage: stage.name.clone(),
         rule,
     };
-    let at_most = stage.at_most.map_or(AT_MOST, |time| time.0);
+    let at_most = stage.at_most.map_or(DEFAULT_TIMEOUT, |time| time.0);
     let until = match stage.until.as_str() {
         "sent" => Until::Sent { at_most },
         "settled" => Until::Settled { at_most },

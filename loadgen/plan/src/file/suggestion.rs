@@ -1,4 +1,4 @@
-//! What was meant by a key that does not exist.
+//! Suggests corrections for misspelled keys.
 
 use strsim::levenshtein as distance;
 
@@ -12,7 +12,7 @@ pub(super) fn explain(message: &str) -> String {
         let mut quoted = list.split('`').step_by(2);
         let given = quoted.next()?;
         let nearest = quoted.map(|known| (distance(given, known), known)).min()?;
-        // More than half of the letters changed is a different word.
+        // Suggest nothing if more than half of the letters differ.
         (nearest.0 * 2 <= given.len()).then_some(nearest.1)
     });
     match meant {

@@ -26,7 +26,7 @@ fn group(rest: &str) -> String {
 
 #[test]
 fn the_shipped_files_are_fine_at_every_scale() {
-    for (name, text) in SHIPPED {
+    for (name, text) in BUILT_IN {
         assert!(
             description(text).expect("it is read").ends_with('.'),
             "{name}"
@@ -334,7 +334,7 @@ fn a_file_may_say_what_stands_below_mqtt() {
     let text = group("[transport]\nws = true\ntls_version = \"tlsv1.3\"");
     let transport = transport(&text).expect("it is read").decide();
     let transport = transport.expect("it makes sense");
-    assert_eq!(transport.usual_port(), 8084);
+    assert_eq!(transport.default_port(), 8084);
     let error = super::transport(&group("[transport]\ncafille = \"a\"")).unwrap_err();
     assert!(
         error.to_string().contains("did you mean `cafile`?"),

@@ -1,4 +1,4 @@
-//! What stands in a scenario file, as it is written.
+//! The serde schema of scenario files.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,7 +57,7 @@ enum Allowed {
 pub(super) struct Group {
     pub(super) name: String,
     pub(super) clients: u32,
-    /// Whether the number of clients stays as it is.
+    /// Whether the group is exempt from scaling.
     #[serde(default)]
     pub(super) fixed: bool,
     pub(super) version: Option<WrittenVersion>,
@@ -205,7 +205,7 @@ impl<'de> Deserialize<'de> for Time {
 pub(super) struct WrittenVersion(#[serde(with = "protocol::version")] pub(super) Version);
 
 impl File {
-    /// Refuses names that stand for two things, and what would be passed over.
+    /// Rejects duplicate names and keys that would be ignored.
     pub(super) fn check(&self) -> Result<(), FileError> {
         check_groups(self.group.len())?;
         let mut names = BTreeSet::new();
@@ -224,13 +224,13 @@ impl File {
                 return Err(FileError::Stage { stage, rule });
             }
         }
-        let vain = self.run.of_stages().filter(|_| !self.stage.is_empty());
-        vain.map_or(Ok(()), |key| Err(FileError::Run { key }))
+        let unused = self.run.of_stages().filter(|_| !self.stage.is_empty());
+        unused.map_or(Ok(()), |key| Err(FileError::Run { key }))
     }
 }
 
 impl Run {
-    /// A key that says how the stages go that a file without any has.
+    /// The first key present that configures the default stages.
     fn of_stages(&self) -> Option<&'static str> {
         let keys = [
             ("connect_rate", self.connect_rate.is_some()),
@@ -242,7 +242,7 @@ impl Run {
         given.map(|(key, _)| key)
     }
 
-    /// `options` with what the file says instead.
+    /// Returns `options` with the file's settings applied.
     pub(super) fn over(&self, options: &Options, scale: f64) -> Options {
         let mut over = options.clone();
         if let Some(rate) = self.connect_rate {

@@ -1,13 +1,13 @@
-//! The pieces that scenarios have in common: groups by options, and a plan of them.
+//! Group and plan builders shared by the scenarios.
 
 use crate::{Group, Options, Plan, PlanError, Publishing, Reading, Stage, Subscription, Template};
 
-/// A template of this text, which a scenario has written.
+/// Parses a template that is known to be valid.
 pub(super) fn template(text: &str) -> Template {
     text.parse().expect("the scenario's text is a template")
 }
 
-/// A checked plan that is called what its scenario is called.
+/// Builds a validated plan named after its scenario.
 pub(super) fn plan(
     scenario: &str,
     options: &Options,
@@ -17,7 +17,7 @@ pub(super) fn plan(
     named_plan(scenario, scenario, options, groups, stages)
 }
 
-/// A checked plan, for the target and by the rules of the options.
+/// Builds a validated plan with the target, seed and tolerated faults of `options`.
 pub(crate) fn named_plan(
     name: &str,
     scenario: &str,
@@ -107,15 +107,18 @@ pub(super) fn wildcard(options: &Options, filter: &str) -> String {
     levels.collect::<Vec<_>>().join("/")
 }
 
-/// Refuses a topic of the options where the scenario could not be the same with it.
-pub(super) fn keeps_topics(scenario: &'static str, options: &Options) -> Result<(), PlanError> {
+/// Rejects a topic override for a scenario that needs its own topics.
+pub(super) fn reject_topic_override(
+    scenario: &'static str,
+    options: &Options,
+) -> Result<(), PlanError> {
     if options.topic.is_some() {
         return Err(PlanError::OwnTopics(scenario));
     }
     Ok(())
 }
 
-/// Refuses numbers of clients and the like with which there would be nothing to do.
+/// Rejects a count below `least`.
 pub(super) fn at_least(
     what: &'static str,
     of: &'static str,

@@ -1,4 +1,4 @@
-//! Connections for their own sake.
+//! Connection-only scenarios.
 
 use core::time::Duration;
 
@@ -6,7 +6,7 @@ use super::stages::{sent_within, stage};
 use super::{build, stages};
 use crate::{Action, Options, Plan, PlanError, Until, Verb};
 
-/// How clients come.
+/// The connection pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConnectMode {
     /// At the options' rate.
@@ -14,15 +14,15 @@ pub enum ConnectMode {
     Ramp,
     /// All at once.
     Storm,
-    /// At the options' rate; then all are lost, and come again at once.
+    /// At the configured rate; then all clients drop their connections and reconnect at once.
     ReconnectStorm,
     /// Each connects, disconnects when it is accepted, and begins anew.
     Cycle,
 }
 
-/// `clients` connect, stay for `hold`, and go.
+/// Connects `clients`, holds the connections for `hold`, and disconnects.
 ///
-/// With [`ConnectMode::Cycle`] they come and go for the options' duration instead.
+/// With [`ConnectMode::Cycle`], they reconnect repeatedly for the configured duration instead.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! Few to many, many to few, and many to groups that share.
+//! Fan-out, fan-in and shared subscription scenarios.
 
 use super::{build, stages};
 use crate::{Options, Plan, PlanError};

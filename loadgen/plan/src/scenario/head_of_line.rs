@@ -1,4 +1,4 @@
-//! What a lost datagram holds up: everything behind it in its stream, and nothing in others.
+//! Head-of-line blocking: a lost packet delays only the data behind it in its own stream.
 
 use super::{build, stages};
 use crate::{Options, Plan, PlanError};
@@ -11,7 +11,7 @@ use crate::{Options, Plan, PlanError};
 /// [`PlanError`].
 pub fn head_of_line(options: &Options, topics: u32) -> Result<Plan, PlanError> {
     build::at_least("head-of-line", "topics", 2, topics)?;
-    build::keeps_topics("head-of-line", options)?;
+    build::reject_topic_override("head-of-line", options)?;
     let mut subscriber = build::group(options, "subscriber", 1);
     let filters = (0..topics).map(|topic| format!("head-of-line/${{r}}/{topic}"));
     subscriber.subscribe = filters

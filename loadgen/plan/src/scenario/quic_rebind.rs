@@ -1,13 +1,14 @@
-//! Clients whose addresses change while messages go on.
+//! The QUIC NAT rebinding scenario.
 
 use core::time::Duration;
 
 use super::{build, stages};
 use crate::{Action, Churn, Options, Plan, PlanError, Verb};
 
-/// `pairs` publishers, each with one subscriber of its own, of which `moves_per_s` change their address
-/// each second, as behind a gateway that forgets: nothing may be lost, and how long it takes until the
-/// broker answers at the new address is measured.
+/// Runs `pairs` publisher and subscriber pairs, while `moves_per_s` clients change address per
+/// second.
+///
+/// No message may be lost. The time until the broker responds at the new address is measured.
 ///
 /// # Errors
 ///

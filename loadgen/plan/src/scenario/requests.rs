@@ -1,11 +1,10 @@
-//! Requests and their answers.
+//! The request and response scenario.
 
 use super::{build, stages};
 use crate::{Options, Plan, PlanError, Responding, Subscription};
 use wire_message::Qos;
 
-/// `requesters` ask `responders` in turn, and each answer is awaited; the latency is that of the
-/// round trip.
+/// Measures the round-trip time from `requesters` to `responders`, assigned round-robin.
 ///
 /// # Errors
 ///
@@ -18,7 +17,7 @@ pub fn request_response(
 ) -> Result<Plan, PlanError> {
     build::at_least("request-response", "requesters", 1, requesters)?;
     build::at_least("request-response", "responders", 1, responders)?;
-    build::keeps_topics("request-response", options)?;
+    build::reject_topic_override("request-response", options)?;
     let mut answering = build::subscribers(options, "responders", responders, "request/${r}/${i}");
     let qos = options.qos.min(Qos::AtLeastOnce);
     answering.respond = Some(Responding { qos });

@@ -1,4 +1,4 @@
-//! Retained messages: stored, then fetched by those who come later.
+//! The retained message scenario.
 
 use core::time::Duration;
 
@@ -6,7 +6,7 @@ use super::stages::stage;
 use super::{build, stages};
 use crate::{Action, Options, Plan, PlanError, Until, Verb};
 
-/// Publishers, if the messages can be divided among them.
+/// Number of publishers, if it divides the message count.
 const PUBLISHERS: u32 = 10;
 
 /// `messages` are stored under topics of their own; then `subscribers` fetch all of them by a
@@ -20,7 +20,7 @@ const PUBLISHERS: u32 = 10;
 pub fn retained(options: &Options, messages: u32, subscribers: u32) -> Result<Plan, PlanError> {
     build::at_least("retained", "messages", 1, messages)?;
     build::at_least("retained", "subscribers", 1, subscribers)?;
-    build::keeps_topics("retained", options)?;
+    build::reject_topic_override("retained", options)?;
     let clients = if messages.is_multiple_of(PUBLISHERS) {
         PUBLISHERS
     } else {
@@ -37,8 +37,8 @@ pub fn retained(options: &Options, messages: u32, subscribers: u32) -> Result<Pl
     for subscription in &mut fetchers.subscribe {
         subscription.retained = true;
     }
-    let at_most = stages::patience(options, messages);
-    let patient = Until::Sent { at_most };
+    let at_most = stages::publish_timeout(options, messages);
+    let timeout = Until::Sent { at_most };
     let publish = vec![Action {
         group: 0,
         verb: Verb::Publish,
@@ -60,9 +60,9 @@ pub fn retained(options: &Options, messages: u32, subscribers: u32) -> Result<Pl
     };
     let all = vec![
         stages::connect(options, "connect publishers", &[0], clients),
-        stage("store", publish, patient, true),
+        stage("store", publish, timeout, true),
         fetch,
-        stage("clear", clear, patient, false),
+        stage("clear", clear, timeout, false),
         stages::disconnect(2),
     ];
     build::plan("retained", options, vec![publishers, fetchers], all)

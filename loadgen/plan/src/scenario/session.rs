@@ -7,13 +7,13 @@ use super::stages::stage;
 use super::{build, stages};
 use crate::{Action, Options, Plan, PlanError, Until, Verb};
 
-/// Seconds that sessions last without a connection, unless the options say something else.
+/// Default session expiry interval in seconds.
 const EXPIRY_S: u32 = 3600;
 
-/// `clients` subscribe and go away; `messages` queue for each of them; they come back at the
-/// options' rate and get them.
+/// Queues `messages` for each of `clients` offline sessions, then reconnects them at the configured
+/// rate.
 ///
-/// In a closed loop the broker's acknowledgements open the window, since nobody is there to receive.
+/// A closed loop is paced by acknowledgements, because the subscribers are offline.
 ///
 /// # Errors
 ///
@@ -38,7 +38,7 @@ pub fn session(options: &Options, clients: u32, messages: u32) -> Result<Plan, P
         publishing.limit = Some(messages.into());
         publishing.load = publishing.load.without_receivers();
     }
-    let patient = stages::patience(options, messages);
+    let timeout = stages::publish_timeout(options, messages);
     let leave = vec![Action {
         group: 0,
         verb: Verb::Disconnect { forget: false },
@@ -54,10 +54,10 @@ pub fn session(options: &Options, clients: u32, messages: u32) -> Result<Plan, P
     let resume = vec![Action { group: 0, verb }];
     let all = vec![
         stages::connect(options, "subscribe", &[0], clients),
-        stage("leave", leave, Until::Sent { at_most: patient }, false),
+        stage("leave", leave, Until::Sent { at_most: timeout }, false),
         stages::connect(options, "connect publisher", &[1], 1),
-        stage("queue", queue, Until::Sent { at_most: patient }, true),
-        stage("resume", resume, Until::Settled { at_most: patient }, true),
+        stage("queue", queue, Until::Sent { at_most: timeout }, true),
+        stage("resume", resume, Until::Settled { at_most: timeout }, true),
         stages::disconnect(2),
     ];
     build::plan("session", options, vec![sessions, publishers], all)

@@ -1,4 +1,4 @@
-//! Consumers that read slowly, and others beside them.
+//! The slow consumer scenario.
 
 use super::{build, stages};
 use crate::{Options, Plan, PlanError, Reading};

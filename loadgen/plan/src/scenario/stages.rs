@@ -4,11 +4,11 @@ use core::time::Duration;
 
 use crate::{Action, Load, Options, Stage, Until, Verb};
 
-/// How long clients may take to connect, beside the time that their rate needs.
-const CONNECT_SPARE: Duration = Duration::from_mins(1);
+/// Connect timeout, in addition to the time that the rate requires.
+const CONNECT_MARGIN: Duration = Duration::from_mins(1);
 
-/// How long goodbyes may take.
-const GOODBYE: Duration = Duration::from_secs(10);
+/// Timeout of the disconnect stage.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Clients connect at the options' rate, and subscribe.
 pub(crate) fn connect(options: &Options, name: &str, groups: &[u16], clients: u32) -> Stage {
@@ -25,17 +25,17 @@ pub(crate) fn connect(options: &Options, name: &str, groups: &[u16], clients: u3
     )
 }
 
-/// All is connected or has failed, at the latest when a time is over that depends on the rate.
+/// End condition of a connect stage, with a timeout that allows for the rate.
 pub(crate) fn sent_within(rate_per_s: Option<f64>, clients: u32) -> Until {
     let seconds = rate_per_s.map_or(0.0, |rate| f64::from(clients) / rate);
     let paced = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX / 2);
     Until::Sent {
-        at_most: paced.saturating_add(CONNECT_SPARE),
+        at_most: paced.saturating_add(CONNECT_MARGIN),
     }
 }
 
-/// How long `messages` may take at the options' rate, beside what anything may take.
-pub(crate) fn patience(options: &Options, messages: u32) -> Duration {
+/// Timeout for publishing `messages`: the time that the rate requires, plus ten minutes.
+pub(crate) fn publish_timeout(options: &Options, messages: u32) -> Duration {
     let seconds = match options.load {
         Load::Rate { per_s, .. } => f64::from(messages) / per_s,
         Load::Unacknowledged(_) | Load::Window(_) => 0.0,
@@ -44,7 +44,7 @@ pub(crate) fn patience(options: &Options, messages: u32) -> Duration {
     paced.saturating_add(Duration::from_mins(10))
 }
 
-/// `groups` publish: first for the warm-up, if there is one, then measured; then all arrives.
+/// The publishing stages: optional warm-up, measurement and drain.
 pub(crate) fn publish(options: &Options, groups: &[u16]) -> Vec<Stage> {
     let mut stages = Vec::new();
     let all = |verb| {
@@ -66,14 +66,16 @@ pub(crate) fn publish(options: &Options, groups: &[u16]) -> Vec<Stage> {
     stages
 }
 
-/// Everybody says goodbye.
+/// A stage that disconnects all groups.
 pub(crate) fn disconnect(groups: u16) -> Stage {
     let verb = Verb::Disconnect { forget: true };
     let actions = (0..groups).map(|group| Action { group, verb }).collect();
     stage(
         "disconnect",
         actions,
-        Until::Sent { at_most: GOODBYE },
+        Until::Sent {
+            at_most: DISCONNECT_TIMEOUT,
+        },
         false,
     )
 }

@@ -1,17 +1,16 @@
-//! Handshakes at a rate, beside messages that must not suffer.
+//! Message latency during a storm of TLS handshakes.
 
 use core::time::Duration;
 
 use super::{build, stages};
 use crate::{Action, Churn, Options, Plan, PlanError, Verb};
 
-/// How long a client is away between two connections: no longer than it takes to notice it.
-const AWAY: Duration = Duration::from_millis(1);
+/// Reconnect delay; just long enough to observe the close.
+const RECONNECT_DELAY: Duration = Duration::from_millis(1);
 
-/// `pairs` publishers, each with one subscriber of its own, whose latency is measured while of
-/// `clients` others `handshakes_per_s` leave each second and come back at once.
+/// Measures the latency of `pairs` while `clients` other clients reconnect at `handshakes_per_s`.
 ///
-/// By the target's choice they resume their TLS sessions or not.
+/// The target's TLS settings determine whether sessions are resumed.
 ///
 /// # Errors
 ///
@@ -33,7 +32,7 @@ pub fn tls_storm(
     storm.churn = Some(Churn {
         per_s: handshakes_per_s,
         abrupt: false,
-        offline: AWAY,
+        offline: RECONNECT_DELAY,
         moves: false,
     });
     let groups = vec![

@@ -1,27 +1,27 @@
-//! An axis: from values to places between 0 and 1, and the marks that people read.
+//! Axis scaling and tick generation.
 
 use crate::limits;
 use crate::units::Unit;
 
-/// How values stand along an axis.
+/// The mapping from values to positions.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Scale {
-    /// Equal differences take equal room.
+    /// A linear scale.
     Linear,
-    /// Equal ratios take equal room; what is not positive stands at the low end.
+    /// A logarithmic scale; values that are not positive are drawn at the low end.
     Logarithmic,
-    /// Quantiles from 0 to 0.99999, each nine more taking equal room.
+    /// Quantiles from 0 to 0.99999, with equal space for each additional nine.
     Percentile,
 }
 
-/// What an axis shows.
+/// The label, unit and scale of an axis.
 #[derive(Clone, Debug)]
 pub struct Axis {
-    /// What the values are, in words.
+    /// The axis label.
     pub label: String,
-    /// What they count.
+    /// The unit of the values.
     pub unit: Unit,
-    /// How they stand.
+    /// The mapping from values to positions.
     pub scale: Scale,
 }
 
@@ -34,12 +34,12 @@ pub(crate) struct Layout {
     high: f64,
 }
 
-/// A mark of an axis.
+/// An axis tick.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Mark {
-    /// Place between 0 and 1.
-    pub place: f64,
-    /// What stands beside it; a line without text divides further.
+pub(crate) struct Tick {
+    /// Position from 0 to 1.
+    pub position: f64,
+    /// The label; `None` for a minor tick.
     pub text: Option<String>,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Mark {
 const NINES: f64 = 5.0;
 
 impl Axis {
-    /// An axis of equal differences.
+    /// A linear axis.
     #[must_use]
     pub fn linear(label: &str, unit: Unit) -> Self {
         let label = label.to_owned();
@@ -58,7 +58,7 @@ impl Axis {
         }
     }
 
-    /// An axis of equal ratios.
+    /// A logarithmic axis.
     #[must_use]
     pub fn logarithmic(label: &str, unit: Unit) -> Self {
         let label = label.to_owned();
@@ -79,8 +79,8 @@ impl Axis {
         }
     }
 
-    /// Lays the axis out for `values`; those that are no numbers count for nothing. With `tight` it
-    /// ends at the values, else at the next round number, and a linear one includes zero.
+    /// Fits the axis to the finite `values`. A linear axis ends exactly at them if `tight`;
+    /// otherwise it includes zero and ends at round numbers.
     pub(crate) fn layout(&self, values: impl Iterator<Item = f64>, tight: bool) -> Layout {
         let logarithmic = self.scale == Scale::Logarithmic;
         let counts = |value: &f64| value.is_finite() && (!logarithmic || *value > 0.0);
@@ -126,51 +126,51 @@ impl Axis {
 }
 
 impl Layout {
-    /// Where `value` stands, 0 at the low end and 1 at the high end, never outside.
-    pub(crate) fn place(&self, value: f64) -> f64 {
+    /// The position of `value`, clamped to the range from 0 to 1.
+    pub(crate) fn position(&self, value: f64) -> f64 {
         let between = |value: f64| (value - self.low) / (self.high - self.low);
-        let place = match self.scale {
+        let position = match self.scale {
             Scale::Linear => between(value),
             Scale::Logarithmic if value <= self.low => 0.0,
             Scale::Logarithmic => (value / self.low).ln() / (self.high / self.low).ln(),
             Scale::Percentile => between(-(1.0 - value).max(1e-12).log10()),
         };
-        place.clamp(0.0, 1.0)
+        position.clamp(0.0, 1.0)
     }
 
-    /// The marks from the low end to the high end.
-    pub(crate) fn marks(&self) -> Vec<Mark> {
+    /// The ticks in ascending order.
+    pub(crate) fn ticks(&self) -> Vec<Tick> {
         match self.scale {
-            Scale::Linear => self.linear_marks(),
-            Scale::Logarithmic => self.logarithmic_marks(),
-            Scale::Percentile => self.percentile_marks(),
+            Scale::Linear => self.linear_ticks(),
+            Scale::Logarithmic => self.logarithmic_ticks(),
+            Scale::Percentile => self.percentile_ticks(),
         }
     }
 
-    fn linear_marks(&self) -> Vec<Mark> {
+    fn linear_ticks(&self) -> Vec<Tick> {
         let step = step(self.high - self.low, self.unit);
-        let mut marks = Vec::new();
+        let mut ticks = Vec::new();
         let mut value = (self.low / step - 1e-9).ceil() * step;
-        while value <= self.high + step * 1e-9 && marks.len() < limits::MARKS {
+        while value <= self.high + step * 1e-9 && ticks.len() < limits::TICKS {
             let exact = if value.abs() < step * 1e-9 {
                 0.0
             } else {
                 value
             };
-            marks.push(Mark {
-                place: self.place(exact),
+            ticks.push(Tick {
+                position: self.position(exact),
                 text: Some(self.unit.mark(exact)),
             });
             value += step;
         }
-        marks
+        ticks
     }
 
-    fn logarithmic_marks(&self) -> Vec<Mark> {
+    fn logarithmic_ticks(&self) -> Vec<Tick> {
         let decades = (self.high / self.low).log10();
-        let mut marks = Vec::new();
+        let mut ticks = Vec::new();
         let mut decade = 10_f64.powf(self.low.log10().floor());
-        while decade <= self.high * 1.000_001 && marks.len() < limits::MARKS {
+        while decade <= self.high * 1.000_001 && ticks.len() < limits::TICKS {
             for digit in 1..=9_u8 {
                 let value = decade * f64::from(digit);
                 if value < self.low * 0.999_999 || value > self.high * 1.000_001 {
@@ -184,19 +184,19 @@ impl Layout {
                 let drawn = named || decades <= 5.1;
                 let text = named.then(|| self.unit.mark(value));
                 if drawn {
-                    marks.push(Mark {
-                        place: self.place(value),
+                    ticks.push(Tick {
+                        position: self.position(value),
                         text,
                     });
                 }
             }
             decade *= 10.0;
         }
-        marks
+        ticks
     }
 
-    fn percentile_marks(&self) -> Vec<Mark> {
-        let marks = [
+    fn percentile_ticks(&self) -> Vec<Tick> {
+        let ticks = [
             (0.0, "0"),
             (0.5, "50"),
             (0.9, "90"),
@@ -205,11 +205,11 @@ impl Layout {
             (0.9999, "99.99"),
             (0.99999, "99.999 %"),
         ];
-        let mark = |(quantile, text): (f64, &str)| Mark {
-            place: self.place(quantile),
+        let mark = |(quantile, text): (f64, &str)| Tick {
+            position: self.position(quantile),
             text: Some(text.to_owned()),
         };
-        marks.into_iter().map(mark).collect()
+        ticks.into_iter().map(mark).collect()
     }
 }
 
@@ -227,11 +227,11 @@ fn round_up(value: f64) -> f64 {
     decade * [1.0, 2.0, 5.0].iter().find(fits).unwrap_or(&10.0)
 }
 
-/// A round step that parts `range` into about five.
+/// A round step that divides `range` into about five parts.
 fn step(range: f64, unit: Unit) -> f64 {
     let rough = range / 5.0;
     let base = unit.base();
-    // The next smaller power of the base; 1,024 takes more steps on its way to the next.
+    // Round down to a power of the base. Base 1,024 needs more candidate multipliers.
     let power = base.powf(rough.log(base).floor());
     let digits: &[f64] = if base > 10.0 {
         &[1.0, 2.0, 5.0, 10.0, 20.0, 50.0, 100.0, 200.0, 500.0, 1024.0]
@@ -248,7 +248,7 @@ mod tests {
 
     fn texts(layout: &Layout) -> Vec<String> {
         layout
-            .marks()
+            .ticks()
             .into_iter()
             .filter_map(|mark| mark.text)
             .collect()
@@ -261,7 +261,7 @@ mod tests {
             texts(&layout),
             ["0/s", "2,000/s", "4,000/s", "6,000/s", "8,000/s", "10 k/s"]
         );
-        assert!((layout.place(5_000.0) - 0.5).abs() < 1e-9);
+        assert!((layout.position(5_000.0) - 0.5).abs() < 1e-9);
     }
 
     #[test]
@@ -280,7 +280,7 @@ mod tests {
         let layout = axis.layout([43_000.0, 1.1e9, f64::NAN, 0.0].into_iter(), false);
         assert_eq!(texts(&layout), ["100 µs", "1 ms", "10 ms", "100 ms", "1 s"]);
         assert!((layout.low - 20_000.0).abs() < 1e-6 && (layout.high - 2e9).abs() < 1.0);
-        assert!(layout.place(0.0) <= 0.0 && layout.place(1e12) >= 1.0);
+        assert!(layout.position(0.0) <= 0.0 && layout.position(1e12) >= 1.0);
         let narrow = axis.layout([110.0, 900.0].into_iter(), false);
         assert_eq!(texts(&narrow), ["100 ns", "200 ns", "500 ns", "1 µs"]);
     }
@@ -288,14 +288,17 @@ mod tests {
     #[test]
     fn each_nine_takes_a_fifth_of_the_percentile_axis() {
         let layout = Axis::percentile().layout(std::iter::empty(), true);
-        for (quantile, place) in [
+        for (quantile, position) in [
             (0.0, 0.0),
             (0.9, 0.2),
             (0.999, 0.6),
             (0.99999, 1.0),
             (1.0, 1.0),
         ] {
-            assert!((layout.place(quantile) - place).abs() < 1e-6, "{quantile}");
+            assert!(
+                (layout.position(quantile) - position).abs() < 1e-6,
+                "{quantile}"
+            );
         }
     }
 
@@ -317,12 +320,16 @@ mod tests {
                         scale,
                     };
                     let layout = axis.layout(values.iter().copied(), tight);
-                    let marks = layout.marks();
+                    let ticks = layout.ticks();
                     assert!(
-                        !marks.is_empty() && marks.len() < 200,
+                        !ticks.is_empty() && ticks.len() < 200,
                         "{scale:?} {values:?}"
                     );
-                    assert!(marks.iter().all(|mark| (0.0..=1.0).contains(&mark.place)));
+                    assert!(
+                        ticks
+                            .iter()
+                            .all(|mark| (0.0..=1.0).contains(&mark.position))
+                    );
                 }
             }
         }

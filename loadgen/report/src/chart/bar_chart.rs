@@ -1,16 +1,16 @@
-//! A chart of bars that lie: groups one below the other, with names, values and spreads.
+//! Grouped horizontal bar charts with labels and whiskers.
 
-use crate::chart::axis::{Axis, Layout, Mark};
+use crate::chart::axis::{Axis, Layout, Tick};
 use crate::chart::drawing::{Anchor, Drawing, WIDTH, text_width};
 use crate::limits;
 use crate::page::escape;
 
-/// A chart of bars that lie, all over one axis.
+/// A horizontal bar chart with one value axis.
 #[derive(Clone, Debug)]
 pub struct BarChart {
-    /// What it shows.
+    /// The caption.
     pub title: String,
-    /// One more sentence for those who read closely; may be empty.
+    /// A note after the caption; may be empty.
     pub note: String,
     /// The axis of the values. On a logarithmic one bars begin at a round number below all values.
     pub axis: Axis,
@@ -21,7 +21,7 @@ pub struct BarChart {
 /// Bars that belong together.
 #[derive(Clone, Debug)]
 pub struct BarGroup {
-    /// What stands above the bars; nothing if it is empty.
+    /// The group heading; may be empty.
     pub name: String,
     /// The bars from top to bottom.
     pub bars: Vec<Bar>,
@@ -30,15 +30,15 @@ pub struct BarGroup {
 /// A bar.
 #[derive(Clone, Debug)]
 pub struct Bar {
-    /// What stands beside it.
+    /// The label.
     pub name: String,
     /// Its colour by number; after six they repeat.
     pub colour: usize,
     /// Its value; NaN for none, which is written and not drawn.
     pub value: f64,
-    /// The least and the most that were measured, drawn as a whisker.
+    /// Minimum and maximum, drawn as a whisker.
     pub spread: Option<(f64, f64)>,
-    /// What stands behind it instead of its value.
+    /// Text shown instead of the formatted value.
     pub text: Option<String>,
 }
 
@@ -66,21 +66,21 @@ impl BarChart {
             self.axis.label
         );
         let mut drawing = Drawing::new(id, &self.title, &description, bottom + 40.0);
-        let marks = layout.marks();
+        let ticks = layout.ticks();
         let mut y = TOP;
         for group in &self.groups {
             if !group.name.is_empty() {
                 drawing.text("label strong", Anchor::Start, (4.0, y + 15.0), &group.name);
                 y += GROUP;
             }
-            // The lines of the axis stand behind bars only, not behind names.
+            // Keep grid lines out of the group headings.
             let end = group.bars.iter().fold(y, |end, _| end + STEP);
-            for Mark { place, text } in &marks {
+            for Tick { position, text } in &ticks {
                 let class = if text.is_some() { "grid" } else { "grid fine" };
                 drawing.line(
                     class,
-                    (across(left, *place), y),
-                    (across(left, *place), end),
+                    (x_position(left, *position), y),
+                    (x_position(left, *position), end),
                 );
             }
             drawing.line("axis", (left, y), (left, end));
@@ -89,7 +89,7 @@ impl BarChart {
                 y += STEP;
             }
         }
-        self.draw_marks(&mut drawing, marks, left, bottom);
+        self.draw_ticks(&mut drawing, ticks, left, bottom);
         let note = match self.note.as_str() {
             "" => String::new(),
             note => format!(" <span class=\"note\">{}</span>", escape(note)),
@@ -110,11 +110,11 @@ impl BarChart {
         self.groups.iter().map(height).sum()
     }
 
-    fn draw_marks(&self, drawing: &mut Drawing, marks: Vec<Mark>, left: f64, bottom: f64) {
+    fn draw_ticks(&self, drawing: &mut Drawing, ticks: Vec<Tick>, left: f64, bottom: f64) {
         let mut free_from = f64::NEG_INFINITY;
-        for Mark { place, text } in marks {
+        for Tick { position, text } in ticks {
             let Some(text) = text else { continue };
-            let (x, half) = (across(left, place), text_width(&text) / 2.0);
+            let (x, half) = (x_position(left, position), text_width(&text) / 2.0);
             if x - half > free_from {
                 drawing.text("mark", Anchor::Middle, (x, bottom + 16.0), &text);
                 free_from = x + half + 4.0;
@@ -135,14 +135,14 @@ impl BarChart {
         drawing.text("mark", Anchor::End, (left - 6.0, y + 12.5), &name);
         let mut end = left;
         if bar.value.is_finite() {
-            end = across(left, layout.place(bar.value));
+            end = x_position(left, layout.position(bar.value));
             let class = format!("bar c{}", bar.colour % 6);
             drawing.rectangle(&class, (left, y), ((end - left).max(1.0), BAR));
         }
         if let Some((low, high)) = bar.spread {
             let (from, to) = (
-                across(left, layout.place(low)),
-                across(left, layout.place(high)),
+                x_position(left, layout.position(low)),
+                x_position(left, layout.position(high)),
             );
             let middle = y + BAR / 2.0;
             drawing.line("whisker", (from, middle), (to, middle));
@@ -156,7 +156,7 @@ impl BarChart {
     }
 }
 
-/// As much of `text` as has room, with dots where it was cut.
+/// Truncates `text` with an ellipsis to fit the width `room`.
 fn clip(text: &str, room: f64) -> String {
     if text_width(text) <= room {
         return text.to_owned();
@@ -171,8 +171,8 @@ fn clip(text: &str, room: f64) -> String {
     clipped + "..."
 }
 
-fn across(left: f64, place: f64) -> f64 {
-    left + place * (WIDTH - VALUE - left)
+fn x_position(left: f64, position: f64) -> f64 {
+    left + position * (WIDTH - VALUE - left)
 }
 
 #[cfg(test)]

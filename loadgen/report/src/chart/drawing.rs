@@ -1,4 +1,4 @@
-//! The pieces of SVG that all charts are made of.
+//! SVG drawing primitives.
 
 use std::fmt::{self, Write as _};
 
@@ -11,7 +11,7 @@ pub(super) const WIDTH: f64 = 640.0;
 /// Room between two entries of a legend.
 pub(super) const LEGEND_GAP: f64 = 16.0;
 
-/// How a text stands at its place.
+/// Horizontal text alignment.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Anchor {
     Start,
@@ -19,14 +19,14 @@ pub(super) enum Anchor {
     End,
 }
 
-/// A growing SVG.
+/// An SVG builder.
 #[derive(Debug)]
 pub(super) struct Drawing {
     text: String,
 }
 
 impl Drawing {
-    /// A drawing of `height` with a title and, for those who can't see it, a description.
+    /// Starts an SVG with a title and a description for screen readers.
     pub(super) fn new(id: &str, title: &str, description: &str, height: f64) -> Self {
         let (id, title, description) = (escape(id), escape(title), escape(description));
         let text = format!(
@@ -40,7 +40,7 @@ impl Drawing {
     pub(super) fn put(&mut self, arguments: fmt::Arguments<'_>) {
         self.text
             .write_fmt(arguments)
-            .expect("a string takes all text");
+            .expect("writing to a string cannot fail");
         self.text.push('\n');
     }
 
@@ -101,7 +101,7 @@ pub(super) fn line_class(colour: usize, stroke: Stroke) -> String {
     format!("line c{}{stroke}", colour % 6)
 }
 
-/// Room that an entry of a legend takes, with the gap to the next.
+/// Width of a legend entry, including the gap after it.
 pub(super) fn legend_width(name: &str) -> f64 {
     27.0 + text_width(name) + LEGEND_GAP
 }

@@ -2,38 +2,38 @@
 
 use std::fmt::Write as _;
 
-use crate::chart::axis::{Axis, Layout, Mark, Scale};
+use crate::chart::axis::{Axis, Layout, Scale, Tick};
+use crate::chart::downsample::downsample;
 use crate::chart::drawing::{
     Anchor, Drawing, LEGEND_GAP, WIDTH, legend_width, line_class, text_width,
 };
-use crate::chart::thin::thin;
 use crate::limits;
 use crate::page::escape;
 
 /// A chart of lines over a common axis.
 #[derive(Clone, Debug)]
 pub struct LineChart {
-    /// What it shows.
+    /// The caption.
     pub title: String,
-    /// One more sentence for those who read closely; may be empty.
+    /// A note after the caption; may be empty.
     pub note: String,
-    /// The common axis.
+    /// The horizontal axis.
     pub x: Axis,
     /// The axis of the values.
     pub y: Axis,
     /// The lines in the order of the legend.
     pub lines: Vec<Line>,
-    /// The stretches of the common axis whose values the pointer shows, those in their middle. If
-    /// there are none, the surroundings of each point are.
+    /// Tooltip ranges on the x axis, each showing the values at its midpoint. If empty, they are
+    /// derived from the points.
     pub columns: Vec<(f64, f64)>,
-    /// Stretches of the common axis that have names.
+    /// Labelled ranges of the x axis.
     pub bands: Vec<Band>,
 }
 
 /// A line of a chart.
 #[derive(Clone, Debug)]
 pub struct Line {
-    /// What it shows.
+    /// The name in the legend.
     pub name: String,
     /// Its colour by number; after six they repeat, dashed.
     pub colour: usize,
@@ -48,22 +48,22 @@ pub struct Line {
 pub enum Stroke {
     /// Pale and wide, below all others.
     Wide,
-    /// As lines are.
+    /// A normal line.
     Solid,
     /// In dashes, above all others.
     Dashed,
 }
 
-/// A stretch of the common axis with a name.
+/// A labelled range of the x axis.
 #[derive(Clone, Debug)]
 pub struct Band {
-    /// What stands above it.
+    /// The label.
     pub name: String,
     /// Where it begins.
     pub from: f64,
     /// Where it ends.
     pub to: f64,
-    /// Whether it is drawn pale, as something beside the matter.
+    /// Whether it is shaded to mark it as secondary.
     pub pale: bool,
 }
 
@@ -72,7 +72,7 @@ const LEFT: f64 = 62.0;
 const RIGHT: f64 = WIDTH - 14.0;
 const BOTTOM: f64 = HEIGHT - 40.0;
 
-/// Where the legend's first row stands, and the distance between its rows.
+/// Baseline of the first legend row; `ROW` is the row height.
 const LEGEND: f64 = 14.0;
 const ROW: f64 = 18.0;
 
@@ -115,7 +115,7 @@ impl LineChart {
             let width = row.iter().map(|line| legend_width(&line.name)).sum::<f64>() - LEGEND_GAP;
             drawing.legend((RIGHT - width).max(LEFT), y, row);
         }
-        self.draw_tips(&mut drawing, &frame);
+        self.draw_tooltips(&mut drawing, &frame);
         let note = match self.note.as_str() {
             "" => String::new(),
             note => format!(" <span class=\"note\">{}</span>", escape(note)),
@@ -127,7 +127,7 @@ impl LineChart {
         )
     }
 
-    /// The lines as they stand above the chart; the first row shares its room with the axis' name.
+    /// Wraps the legend into rows. The first row shares its width with the y-axis label.
     fn legend_rows(&self) -> Vec<Vec<&Line>> {
         let mut rows = vec![Vec::new()];
         let (mut width, mut room) = (0.0, RIGHT - 4.0 - text_width(&self.y.label) - LEGEND_GAP);
@@ -147,7 +147,7 @@ impl LineChart {
 
     fn draw_bands(&self, drawing: &mut Drawing, frame: &Frame) {
         for band in &self.bands {
-            let (from, to) = (frame.across(band.from), frame.across(band.to));
+            let (from, to) = (frame.x_position(band.from), frame.x_position(band.to));
             if band.pale {
                 drawing.rectangle("pale", (from, frame.top), (to - from, BOTTOM - frame.top));
             }
@@ -160,20 +160,20 @@ impl LineChart {
     }
 
     fn draw_axes(&self, drawing: &mut Drawing, frame: &Frame) {
-        for Mark { place, text } in frame.y.marks() {
-            let y = frame.height(place);
+        for Tick { position, text } in frame.y.ticks() {
+            let y = frame.height(position);
             let class = if text.is_some() { "grid" } else { "grid fine" };
             drawing.line(class, (LEFT, y), (RIGHT, y));
             if let Some(text) = text {
                 drawing.text("mark", Anchor::End, (LEFT - 6.0, y + 4.0), &text);
             }
         }
-        for Mark { place, text } in frame.x.marks() {
-            let x = LEFT + place * (RIGHT - LEFT);
+        for Tick { position, text } in frame.x.ticks() {
+            let x = LEFT + position * (RIGHT - LEFT);
             let class = if text.is_some() { "grid" } else { "grid fine" };
             drawing.line(class, (x, frame.top), (x, BOTTOM));
             let Some(text) = text else { continue };
-            // A text at the edge ends there, not beyond.
+            // Right-align a label that would overflow the chart.
             if x + text_width(&text) / 2.0 > WIDTH {
                 drawing.text("mark", Anchor::End, (WIDTH, BOTTOM + 16.0), &text);
             } else {
@@ -187,19 +187,19 @@ impl LineChart {
         drawing.text("label", Anchor::Start, (4.0, LEGEND), &self.y.label);
     }
 
-    /// A column for each stretch that says all values there: a tooltip even without a script.
-    fn draw_tips(&self, drawing: &mut Drawing, frame: &Frame) {
+    /// Draws one hover area per column, with a tooltip that works without JavaScript.
+    fn draw_tooltips(&self, drawing: &mut Drawing, frame: &Frame) {
         let columns = match self.columns.as_slice() {
-            [] => self.surroundings(frame),
+            [] => self.default_columns(frame),
             columns => {
                 let column = |(from, to): &(f64, f64)| {
                     (
-                        frame.across(*from),
+                        frame.x_position(*from),
                         f64::midpoint(*from, *to),
-                        frame.across(*to),
+                        frame.x_position(*to),
                     )
                 };
-                let every = columns.len().div_ceil(limits::TIPS).max(1);
+                let every = columns.len().div_ceil(limits::TOOLTIPS).max(1);
                 columns.iter().step_by(every).map(column).collect()
             }
         };
@@ -215,15 +215,15 @@ impl LineChart {
         }
     }
 
-    /// For each x of a point where its column begins, the x, and where the column ends.
-    fn surroundings(&self, frame: &Frame) -> Vec<(f64, f64, f64)> {
+    /// The default tooltip columns, as left edge, x value and right edge.
+    fn default_columns(&self, frame: &Frame) -> Vec<(f64, f64, f64)> {
         let points = self.lines.iter().flat_map(|line| &line.points);
         let mut values = points.map(|point| point.0).collect::<Vec<_>>();
         values.sort_by(f64::total_cmp);
         values.dedup_by(|a, b| (*a - *b).abs() < 1e-12);
-        let every = values.len().div_ceil(limits::TIPS).max(1);
+        let every = values.len().div_ceil(limits::TOOLTIPS).max(1);
         let values = values.into_iter().step_by(every).collect::<Vec<_>>();
-        let middle = |a: f64, b: f64| f64::midpoint(frame.across(a), frame.across(b));
+        let middle = |a: f64, b: f64| f64::midpoint(frame.x_position(a), frame.x_position(b));
         let mut columns = Vec::with_capacity(values.len());
         let mut from = LEFT;
         for (index, value) in values.iter().enumerate() {
@@ -251,7 +251,7 @@ impl LineChart {
 }
 
 impl Line {
-    /// The value at `x`, on the straight between its neighbours; `None` outside and in gaps.
+    /// Interpolates linearly at `x`; `None` outside the line or in a gap.
     fn at(&self, x: f64) -> Option<f64> {
         let after = self.points.partition_point(|point| point.0 < x - 1e-12);
         let right = self.points.get(after)?;
@@ -273,28 +273,31 @@ struct Frame {
 }
 
 impl Frame {
-    fn across(&self, value: f64) -> f64 {
-        LEFT + self.x.place(value) * (RIGHT - LEFT)
+    fn x_position(&self, value: f64) -> f64 {
+        LEFT + self.x.position(value) * (RIGHT - LEFT)
     }
 
-    fn height(&self, place: f64) -> f64 {
-        BOTTOM - place * (BOTTOM - self.top)
+    fn height(&self, position: f64) -> f64 {
+        BOTTOM - position * (BOTTOM - self.top)
     }
 
     fn draw_line(&self, drawing: &mut Drawing, line: &Line) {
         let mut path = String::new();
         let mut inside = false;
-        let thinned = thin(&line.points, limits::POINTS);
-        let mut points = thinned.iter().peekable();
+        let downsampled = downsample(&line.points, limits::POINTS);
+        let mut points = downsampled.iter().peekable();
         while let Some(point) = points.next() {
             if point.1.is_nan() {
                 inside = false;
                 continue;
             }
-            let (x, y) = (self.across(point.0), self.height(self.y.place(point.1)));
+            let (x, y) = (
+                self.x_position(point.0),
+                self.height(self.y.position(point.1)),
+            );
             let command = if inside { 'L' } else { 'M' };
             let _ = write!(path, "{command}{x:.1} {y:.1}");
-            // A point between two gaps would not be seen: a short stroke with round ends is a dot.
+            // Draw an isolated point as a short round-capped stroke, so that it is visible.
             if !inside && points.peek().is_none_or(|next| next.1.is_nan()) {
                 path.push_str("h0.1");
             }
@@ -307,7 +310,7 @@ impl Frame {
     }
 }
 
-/// A quantile in percent with the digits that tell it from 100.
+/// Formats a quantile as a percentage with up to four decimals.
 fn percentile(quantile: f64) -> String {
     let text = format!("{:.4}", quantile * 100.0);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()

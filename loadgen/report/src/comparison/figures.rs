@@ -16,21 +16,21 @@ pub(super) struct Figure {
 }
 
 impl Figure {
-    /// The value of run `index` in terms of the first run's.
+    /// The ratio of run `index` to the baseline.
     pub(super) fn ratio(&self, index: usize) -> Option<f64> {
         let first = self.values.first().copied().flatten()?;
         let value = self.values.get(index).copied().flatten()?;
         (first.abs() > 0.0).then(|| value / first)
     }
 
-    /// The value of run `index` as people read it.
+    /// The formatted value of run `index`.
     pub(super) fn text(&self, index: usize) -> String {
         let value = self.values.get(index).copied().flatten();
         value.map_or("-".to_owned(), |value| self.unit.format(value))
     }
 }
 
-/// A figure to be taken: name, unit, whether more is better, and its value in a stage.
+/// A metric definition: name, unit, whether higher is better, and accessor.
 type Row = (&'static str, Unit, Option<bool>, fn(&Stage) -> Option<f64>);
 
 const ROWS: [Row; 26] = [

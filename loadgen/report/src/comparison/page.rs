@@ -21,11 +21,11 @@ const SHOWN: [&str; 6] = [
     "broker memory, max",
 ];
 
-/// The largest ratio that bars show beside that of the first run; above it their axis is logarithmic.
+/// Ratio to the baseline above which the bar chart uses a logarithmic axis.
 const RATIO: f64 = 20.0;
 
 /// Which latency of a stage a chart shows.
-type Chosen = fn(&Stage) -> Option<&Latency>;
+type LatencySelector = fn(&Stage) -> Option<&Latency>;
 
 impl Comparison<'_> {
     /// The figures side by side and the curves over each other, as a self-contained page.
@@ -43,7 +43,7 @@ impl Comparison<'_> {
         for (index, paired) in self.stages.iter().take(limits::STAGES).enumerate() {
             page.heading(paired.name);
             let mut figures = Vec::new();
-            let curves: [(&str, &str, Chosen); 4] = [
+            let curves: [(&str, &str, LatencySelector); 4] = [
                 ("intended", "Latency from intended", |of| {
                     of.latency.intended.as_ref()
                 }),
@@ -67,7 +67,13 @@ impl Comparison<'_> {
     }
 
     /// The percentile curves of all runs over each other, `None` if no run has that latency.
-    fn curves(&self, paired: &Paired<'_>, id: &str, title: &str, chosen: Chosen) -> Option<String> {
+    fn curves(
+        &self,
+        paired: &Paired<'_>,
+        id: &str,
+        title: &str,
+        chosen: LatencySelector,
+    ) -> Option<String> {
         let mut lines = Vec::new();
         for (index, (name, stage)) in self.names.iter().zip(&paired.stages).enumerate() {
             let latency = stage.and_then(chosen);
@@ -84,7 +90,7 @@ impl Comparison<'_> {
         (!lines.is_empty()).then(|| percentile_chart(title, "", lines).figure(id))
     }
 
-    /// The figures in terms of the first run's, as bars.
+    /// A bar chart of the ratios to the baseline.
     fn bars(&self, paired: &Paired<'_>, id: &str) -> Option<String> {
         let group = |figure: &Figure| BarGroup {
             name: match figure.more {
@@ -145,7 +151,7 @@ impl Comparison<'_> {
         table
     }
 
-    /// What was run, and what became of the messages.
+    /// Adds the tables of delivery checks and run details.
     fn push_runs(&self, page: &mut Page) {
         page.heading("The runs");
         let mut head = vec![""];

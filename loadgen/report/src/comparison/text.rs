@@ -43,7 +43,7 @@ impl Comparison<'_> {
         lines.join("\n")
     }
 
-    /// What became of the messages, and the verdict, for each run.
+    /// The verdict and fault counts of each run.
     pub(super) fn checks(&self) -> Vec<(&'static str, Vec<String>)> {
         let all = |value: fn(&crate::report::Report) -> String| {
             self.reports
@@ -75,7 +75,7 @@ impl Comparison<'_> {
         ]
     }
 
-    /// The heads of the columns: the runs, and between them those of the ratios.
+    /// The header row: run names and ratio columns.
     fn head(&self, first: &str) -> Vec<String> {
         let mut head = vec![first.to_owned()];
         for (index, name) in self.names.iter().enumerate() {

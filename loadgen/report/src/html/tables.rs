@@ -186,7 +186,7 @@ fn push_broker(page: &mut Page, broker: &Broker, seconds: f64) {
     page.table(&table);
 }
 
-/// What became of the messages.
+/// Adds the table of delivery checks.
 pub(super) fn push_checks(page: &mut Page, of: &Checks) {
     if of.expected + of.delivered + of.stray + of.disconnected == 0 {
         return;
@@ -288,8 +288,8 @@ pub(super) fn push_run(page: &mut Page, report: &Report) {
     page.html("</div>\n");
 }
 
-/// The numbers behind the charts over time.
-pub(super) fn push_course(page: &mut Page, report: &Report) {
+/// Adds the time series as a table.
+pub(super) fn push_time_series(page: &mut Page, report: &Report) {
     let head = [
         "second",
         "stage",

@@ -1,6 +1,6 @@
 //! The `HdrHistogram` log that other tools are tried on (`test_hdr_log.py`) is what is written today.
 
-use loadgen_report::{HdrLogs, LogPiece, Tally, histogram};
+use loadgen_report::{HdrLogs, LogChunk, Tally, histogram};
 
 /// A log of three seconds: a thousand values of 1 to 1,000 us, a single one of a second, and none.
 fn logs() -> HdrLogs {
@@ -20,7 +20,7 @@ fn logs() -> HdrLogs {
 #[test]
 fn the_kept_log_is_as_written_today() {
     let pieces = logs().take();
-    let LogPiece { name, text, .. } = pieces.first().expect("there is one log");
+    let LogChunk { name, text, .. } = pieces.first().expect("there is one log");
     assert_eq!(name, "measure.intended.hlog");
     let kept = include_str!("golden/measure.intended.hlog");
     assert_eq!(kept.lines().count(), text.lines().count());

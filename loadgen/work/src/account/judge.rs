@@ -1,4 +1,4 @@
-//! What the account of a run says about the broker.
+//! Derives the correctness checks of a run from its totals.
 
 use core::ops::Range;
 
@@ -8,24 +8,24 @@ use loadgen_report::Checks;
 use super::{Account, EntryCount, StreamCount};
 use crate::Uncertain;
 
-/// Sums over streams while a judgment is made.
+/// Running totals over all streams.
 #[derive(Debug, Default)]
 struct Sums {
     expected: u64,
     delivered: u64,
     lost: u64,
-    /// Duplicates that members of a shared group in different crews got.
+    /// Duplicates between members of a shared group in different pools.
     surplus: u64,
     surplus_allowed: u64,
     example: Option<String>,
 }
 
 impl Account {
-    /// What the merged accounts of all crews say about the broker; `uncertain` is what they were made with.
+    /// Evaluates the merged totals of all pools, which must have been built with `uncertain`.
     ///
-    /// A message is lost if it did not arrive although its publisher is certain that the broker
-    /// has it and the receiver was there or had a session that keeps it. A corrupt message counts
-    /// as lost, too, because nobody can say which one it was.
+    /// A message is lost if it certainly reached the broker, the subscriber was online or had a
+    /// persistent session, and it did not arrive. A corrupt message cannot be identified, so it
+    /// also counts as lost.
     #[must_use]
     pub fn judge(&self, plan: &Plan, audience: &Audience, uncertain: &Uncertain) -> Checks {
         let mut sums = Sums::default();
@@ -59,7 +59,7 @@ impl Account {
         checks
     }
 
-    /// Judges entries whose messages have no order: shared groups, and those who fetch.
+    /// Adds the unordered entries: shared subscriptions and retained messages.
     fn add_entries(
         &self,
         sums: &mut Sums,
@@ -76,7 +76,7 @@ impl Account {
             } else {
                 entry.clients.len().into()
             };
-            let is_loose = self.loose_entries.binary_search(&id.0).is_ok();
+            let is_best_effort = self.loose_entries.binary_search(&id.0).is_ok();
             for stream in entry.streams.iter() {
                 let key = (id.0, stream);
                 let found = self
@@ -89,12 +89,20 @@ impl Account {
                 };
                 let count = found.map_or(&none, |at| &self.entries[at]);
                 let excused = if entry.shared {
-                    uncertain.of(stream).map(|run| count.lacks(run)).sum()
+                    uncertain
+                        .of(stream)
+                        .map(|run| count.count_missing(run))
+                        .sum()
                 } else {
                     count.excused
                 };
-                let owed = copies * self.stream(stream).sent;
-                sums.add_entry(count, owed.saturating_sub(excused), is_loose, plan);
+                let required = copies * self.stream(stream).sent;
+                sums.add_entry(
+                    count,
+                    required.saturating_sub(excused),
+                    is_best_effort,
+                    plan,
+                );
             }
         }
     }
@@ -108,8 +116,8 @@ impl Account {
 }
 
 impl EntryCount {
-    /// How many messages of a run no member of a shared group got.
-    fn lacks(&self, run: Range<u32>) -> u64 {
+    /// Counts the messages in `run` that no member of the shared group received.
+    fn count_missing(&self, run: Range<u32>) -> u64 {
         let has = |sequence: u32| {
             let word = self.words.get(sequence as usize / 64);
             word.is_some_and(|word| word >> (sequence % 64) & 1 == 1)
@@ -118,7 +126,7 @@ impl EntryCount {
     }
 }
 
-/// What was found and is not allowed, in sentences; what may be the reason for the rest comes first.
+/// Describes each fault that `allow` does not permit, likely root causes first.
 fn violations(of: &Checks, allow: Allow) -> Vec<String> {
     let messages = ["message was", "messages were"];
     let rows = [
@@ -174,7 +182,7 @@ fn violations(of: &Checks, allow: Allow) -> Vec<String> {
 }
 
 impl Sums {
-    /// Judges the pairs of a stream and a client that have an order, and the answers.
+    /// Adds the ordered deliveries and the responses of a stream.
     fn add_stream(&mut self, count: &StreamCount, plan: &Plan, audience: &Audience) {
         let ids = audience.of_stream(count.stream).iter();
         let ordered = ids.map(|id| audience.entry(*id));
@@ -182,17 +190,17 @@ impl Sums {
         let clients = ordered
             .map(|entry| u64::from(entry.clients.len()))
             .sum::<u64>();
-        let firm = clients.saturating_sub(count.loose_clients.into());
-        let owed = (firm * count.sent).saturating_sub(count.excused);
-        let mut lost = owed.saturating_sub(count.received) + count.loose_missed;
+        let strict = clients.saturating_sub(count.loose_clients.into());
+        let required = (strict * count.sent).saturating_sub(count.excused);
+        let mut lost = required.saturating_sub(count.received) + count.loose_missed;
         self.delivered += count.received + count.loose_received;
-        self.expected += owed.max(count.received);
+        self.expected += required.max(count.received);
         self.expected += count.loose_received + count.loose_missed;
-        if asks(plan, count.stream) {
+        if sends_requests(plan, count.stream) {
             let answers = u64::from(audience.copies(count.stream)) * count.sent;
-            let owed = answers.saturating_sub(count.unanswered);
-            lost += owed.saturating_sub(count.answers);
-            self.expected += owed.max(count.answers);
+            let required = answers.saturating_sub(count.unanswered);
+            lost += required.saturating_sub(count.answers);
+            self.expected += required.max(count.answers);
             self.delivered += count.answers;
         }
         self.lost += lost;
@@ -210,15 +218,17 @@ impl Sums {
         }
     }
 
-    /// Judges what an entry without order received of a stream, of which it was `owed` so much.
-    fn add_entry(&mut self, count: &EntryCount, owed: u64, is_loose: bool, plan: &Plan) {
+    /// Adds the deliveries of one stream to an unordered entry.
+    fn add_entry(&mut self, count: &EntryCount, required: u64, is_best_effort: bool, plan: &Plan) {
         self.delivered += count.received;
         let surplus = count.again;
-        let mut missing = owed.saturating_sub(count.received);
-        if is_loose {
+        let mut missing = required.saturating_sub(count.received);
+        if is_best_effort {
             missing = 0;
         }
-        self.expected += count.received.max(if is_loose { 0 } else { owed });
+        self.expected += count
+            .received
+            .max(if is_best_effort { 0 } else { required });
         self.lost += missing;
         if missing > 0 && self.example.is_none() {
             let text = format!(
@@ -241,7 +251,7 @@ impl Sums {
 }
 
 /// Whether the messages of `stream` are requests.
-fn asks(plan: &Plan, stream: u32) -> bool {
+fn sends_requests(plan: &Plan, stream: u32) -> bool {
     let group = plan
         .find_stream(stream)
         .and_then(|(at, _)| plan.groups.get(usize::from(at)));

@@ -30,7 +30,7 @@ fn stream(sent: u64, received: u64) -> StreamCount {
 }
 
 #[test]
-fn what_publisher_and_subscribers_say_in_different_crews_comes_together() {
+fn what_publisher_and_subscribers_say_in_different_pools_comes_together() {
     let plan = scenario::fan_out(&options(), 1, 3).expect("the plan is fine");
     let mut account = Account::default();
     for count in [stream(10, 0), stream(0, 10), stream(0, 19)] {

@@ -1,4 +1,4 @@
-//! Messages that were left out so far.
+//! Sequence gaps that late deliveries may still fill.
 
 use core::ops::Range;
 use std::collections::BTreeMap;
@@ -8,12 +8,12 @@ use crate::limits::GAPS_MAX;
 /// Gaps in the sequences of all records.
 #[derive(Debug, Default)]
 pub(super) struct Missing {
-    /// By record and first sequence number: the number after the last one.
+    /// Maps record index and gap start to the exclusive gap end.
     gaps: BTreeMap<(u32, u32), u32>,
 }
 
 impl Missing {
-    /// Remembers that `record` lacks the messages from `start` to before `end`; whether it could.
+    /// Stores the gap `start..end` of `record`. Returns `false` if the table is full.
     #[must_use]
     pub(super) fn insert(&mut self, record: u32, start: u32, end: u32) -> bool {
         if self.gaps.len() >= GAPS_MAX {
@@ -23,7 +23,7 @@ impl Missing {
         true
     }
 
-    /// Takes message `sequence` of `record` out, if it was missing.
+    /// Removes `sequence` from the gaps of `record`. Returns whether it was missing.
     #[must_use]
     pub(super) fn take(&mut self, record: u32, sequence: u32) -> bool {
         let mut before = self.gaps.range((record, 0)..=(record, sequence));
@@ -66,7 +66,7 @@ impl Missing {
         gaps.map(|(start, end)| u64::from(end - start)).sum()
     }
 
-    /// The gaps of `record`: first number, and the one after the last.
+    /// The gaps of `record`, as start and exclusive end.
     pub(super) fn gaps(&self, record: u32) -> impl Iterator<Item = (u32, u32)> + '_ {
         let gaps = self.gaps.range((record, 0)..=(record, u32::MAX));
         gaps.map(|(&(_, start), &end)| (start, end))

@@ -1,46 +1,46 @@
-//! What arrived by the end, as the account needs it.
+//! End-of-run queries on the checker.
 
 use core::ops::Range;
 
 use loadgen_plan::{Audience, EntryId};
 
-use super::{Checker, Watch};
+use super::{Checker, Tracker};
 use crate::{EntryCount, Uncertain};
 
-/// What a client received of a stream, at the end.
+/// Final delivery counts for one stream at one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Received {
     pub(crate) stream: u32,
-    /// Messages, each once.
+    /// Unique deliveries.
     pub(crate) messages: u64,
-    /// Messages that are missing among them although the broker must have them.
+    /// Skipped messages that certainly reached the broker.
     pub(crate) missed: u64,
-    /// The first of those.
+    /// Sequence number of the first skipped message.
     pub(crate) first_missed: Option<u32>,
-    /// Messages that did not arrive, and that the broker may never have got.
+    /// Missing messages that may not have reached the broker.
     pub(crate) excused: u64,
 }
 
 impl Checker {
-    /// What a client received by a subscription, stream by stream; nothing for counts.
+    /// Counts per stream for an ordered subscription; empty for an unordered one.
     pub(crate) fn received<'a>(
         &'a self,
-        watch: Watch,
+        tracker: Tracker,
         audience: &'a Audience,
         uncertain: &'a Uncertain,
     ) -> impl Iterator<Item = Received> + 'a {
-        let streams = audience.entry(watch.entry).streams.iter();
-        let streams = streams.filter(move |_| !watch.is_count);
-        let lanes = watch.lanes;
+        let streams = audience.entry(tracker.entry).streams.iter();
+        let streams = streams.filter(move |_| !tracker.is_unordered);
+        let lanes = tracker.lanes;
         (0..).zip(streams).map(move |(rank, stream)| {
-            let first = watch.base + rank * lanes;
+            let first = tracker.base + rank * lanes;
             let all = first..first + lanes;
             let missing = (0..).zip(all.clone()).filter_map(|(lane, at)| {
                 let numbers = self.missing.gaps(at).flat_map(|(start, end)| start..end);
                 let mut sequences = numbers.map(|number| number * lanes + lane);
                 sequences.find(|sequence| !uncertain.has(stream, *sequence))
             });
-            let (between, behind) = self.lacks(first, lanes, uncertain.of(stream));
+            let (between, behind) = self.count_missing(first, lanes, uncertain.of(stream));
             Received {
                 stream,
                 first_missed: missing.min(),
@@ -51,9 +51,14 @@ impl Checker {
         })
     }
 
-    /// How many messages of these runs did not arrive, by the records of their stream from `first` on:
-    /// some are missing between others, some behind the last one.
-    fn lacks(&self, first: u32, lanes: u32, runs: impl Iterator<Item = Range<u32>>) -> (u64, u64) {
+    /// Counts the missing messages in `runs`: those in gaps, and those after the last delivery.
+    /// `first` is the stream's first record.
+    fn count_missing(
+        &self,
+        first: u32,
+        lanes: u32,
+        runs: impl Iterator<Item = Range<u32>>,
+    ) -> (u64, u64) {
         let (mut between, mut behind) = (0, 0);
         for run in runs {
             for lane in 0..lanes {
@@ -68,24 +73,24 @@ impl Checker {
         (between, behind)
     }
 
-    /// How many of these messages have no answer, by the record at this place.
+    /// Counts the requests in `runs` that have no response in record `at`.
     pub(crate) fn unanswered(&self, at: u32, runs: impl Iterator<Item = Range<u32>>) -> u64 {
-        let (between, behind) = self.lacks(at, 1, runs);
+        let (between, behind) = self.count_missing(at, 1, runs);
         between + behind
     }
 
-    /// How many messages arrived, each once, by the record at this place.
+    /// Unique deliveries in record `at`.
     pub(crate) fn messages(&self, at: u32) -> u64 {
         let record = &self.records[at as usize];
         u64::from(record.next) - u64::from(record.excused) - self.missed(at)
     }
 
-    /// How many messages are missing in the record at this place.
+    /// Skipped messages in record `at`.
     fn missed(&self, at: u32) -> u64 {
-        self.missing.count(at) + u64::from(self.records[at as usize].gone)
+        self.missing.count(at) + u64::from(self.records[at as usize].untracked)
     }
 
-    /// The counts of an entry whose place is `base`; streams without a message are left out.
+    /// Totals of the entry whose bitmaps start at `base`, omitting empty streams.
     pub(crate) fn counted<'a>(
         &'a self,
         id: EntryId,
@@ -99,7 +104,7 @@ impl Checker {
             .map(|(at, stream)| (stream, &self.counts[at as usize]));
         counts.filter_map(move |(stream, bits)| {
             let received = bits.len();
-            // Of a shared group others may have them.
+            // Members of a shared group in other pools may have received them.
             let runs = uncertain.of(stream).filter(|_| !entry.shared);
             let lacked = runs.flatten().filter(|sequence| !bits.has(*sequence));
             let excused = lacked.count() as u64;
@@ -109,7 +114,7 @@ impl Checker {
                 received,
                 excused,
                 again: 0,
-                // Others of a shared group may have got the same ones.
+                // Needed to detect duplicates across pools.
                 words: if entry.shared {
                     bits.words()
                 } else {

@@ -23,8 +23,8 @@ fn plan(publishers: u32) -> (Plan, Arc<Audience>) {
     (plan, audience)
 }
 
-fn sighting(stream: u32, sequence: u32) -> Sighting {
-    Sighting {
+fn observation(stream: u32, sequence: u32) -> Observation {
+    Observation {
         client: ClientNumber(0),
         stream,
         sequence,
@@ -33,7 +33,7 @@ fn sighting(stream: u32, sequence: u32) -> Sighting {
         may_repeat: false,
         dup: false,
         ordered: true,
-        forgetful: false,
+        may_skip: false,
     }
 }
 
@@ -41,7 +41,7 @@ fn sighting(stream: u32, sequence: u32) -> Sighting {
 struct Fixture {
     checker: Checker,
     audience: Arc<Audience>,
-    watch: Watch,
+    tracker: Tracker,
 }
 
 impl Fixture {
@@ -53,24 +53,24 @@ impl Fixture {
         let (_, audience) = plan(publishers);
         let mut checker = Checker::new(lanes);
         let id = audience.of_client(0)[0];
-        let watch = checker.watch(&audience, id, 0);
+        let tracker = checker.track(&audience, id, 0);
         Self {
             checker,
             audience,
-            watch,
+            tracker,
         }
     }
 
-    fn see(&mut self, sighting: &Sighting) -> bool {
-        let found = Checker::find(&[self.watch], sighting.stream, &self.audience);
-        let (watch, at) = found.expect("the client subscribes to all streams");
-        let (at, number) = watch.place(at, sighting.sequence);
-        let sighting = Sighting {
+    fn see(&mut self, observation: &Observation) -> bool {
+        let found = Checker::find(&[self.tracker], observation.stream, &self.audience);
+        let (tracker, at) = found.expect("the client subscribes to all streams");
+        let (at, number) = tracker.place(at, observation.sequence);
+        let observation = Observation {
             number,
-            ..*sighting
+            ..*observation
         };
-        self.checker.is_next(at, number, sighting.epoch)
-            || self.checker.check_unusual(at, &sighting)
+        self.checker.try_advance(at, number, observation.epoch)
+            || self.checker.check_out_of_sequence(at, &observation)
     }
 
     fn received(&self, stream: u32) -> Received {
@@ -78,7 +78,9 @@ impl Fixture {
     }
 
     fn received_but(&self, stream: u32, uncertain: &Uncertain) -> Received {
-        let mut all = self.checker.received(self.watch, &self.audience, uncertain);
+        let mut all = self
+            .checker
+            .received(self.tracker, &self.audience, uncertain);
         all.find(|received| received.stream == stream)
             .expect("the client subscribes to it")
     }
@@ -137,7 +139,7 @@ proptest! {
             *highest = (*highest).max(Some(sequence));
             duplicates += u64::from(!is_new);
             reordered += u64::from(is_new && is_late);
-            prop_assert_eq!(fixture.see(&sighting(stream, sequence)), is_new);
+            prop_assert_eq!(fixture.see(&observation(stream, sequence)), is_new);
         }
         prop_assert_eq!(fixture.checker.faults.duplicates, duplicates);
         prop_assert_eq!(fixture.checker.faults.reordered, reordered);
@@ -158,10 +160,10 @@ proptest! {
 #[test]
 fn a_message_that_comes_again_is_fine_if_the_quality_allows_it() {
     let mut fixture = Fixture::new(1);
-    let twice = Sighting {
+    let twice = Observation {
         may_repeat: true,
         dup: true,
-        ..sighting(0, 0)
+        ..observation(0, 0)
     };
     assert!(fixture.see(&twice) && !fixture.see(&twice));
     let faults = &fixture.checker.faults;
@@ -171,10 +173,10 @@ fn a_message_that_comes_again_is_fine_if_the_quality_allows_it() {
 #[test]
 fn what_is_sent_again_after_others_is_not_out_of_order() {
     let mut fixture = Fixture::new(1);
-    assert!(fixture.see(&sighting(0, 1)));
-    assert!(fixture.see(&Sighting {
+    assert!(fixture.see(&observation(0, 1)));
+    assert!(fixture.see(&Observation {
         dup: true,
-        ..sighting(0, 0)
+        ..observation(0, 0)
     }));
     assert_eq!(fixture.checker.faults.reordered, 0);
     assert_eq!(fixture.received(0).missed, 0);
@@ -182,25 +184,25 @@ fn what_is_sent_again_after_others_is_not_out_of_order() {
 
 #[test]
 fn a_new_connection_excuses_a_gap_only_without_a_session() {
-    for forgetful in [false, true] {
+    for may_skip in [false, true] {
         let mut fixture = Fixture::new(1);
-        assert!(fixture.see(&sighting(0, 0)));
-        let next = Sighting {
+        assert!(fixture.see(&observation(0, 0)));
+        let next = Observation {
             epoch: 1,
-            forgetful,
-            ..sighting(0, 5)
+            may_skip,
+            ..observation(0, 5)
         };
         assert!(fixture.see(&next));
         // The same connection is not excused twice.
-        let later = Sighting {
+        let later = Observation {
             epoch: 1,
-            forgetful,
-            ..sighting(0, 8)
+            may_skip,
+            ..observation(0, 8)
         };
         assert!(fixture.see(&later));
         let received = fixture.received(0);
         assert_eq!(received.messages, 3);
-        assert_eq!(received.missed, if forgetful { 2 } else { 6 });
+        assert_eq!(received.missed, if may_skip { 2 } else { 6 });
     }
 }
 
@@ -210,18 +212,18 @@ fn messages_of_several_quic_streams_may_overtake_each_other_but_not_their_own_ki
     // Of both publishers the second stream is ahead, and the third one stands still at first.
     for stream in [0, 1] {
         for sequence in [1, 4, 7, 0, 3, 2, 6] {
-            assert!(fixture.see(&sighting(stream, sequence)));
+            assert!(fixture.see(&observation(stream, sequence)));
         }
-        assert!(!fixture.see(&sighting(stream, 4)), "it came before");
+        assert!(!fixture.see(&observation(stream, 4)), "it came before");
     }
     let faults = &fixture.checker.faults;
     assert_eq!((faults.reordered, faults.duplicates), (0, 2));
     // Message 5 is overtaken by 8, which goes the same way.
-    assert!(fixture.see(&sighting(1, 8)));
+    assert!(fixture.see(&observation(1, 8)));
     let received = fixture.received(1);
     assert_eq!((received.messages, received.missed), (8, 1));
     assert_eq!(received.first_missed, Some(5));
-    assert!(fixture.see(&sighting(1, 5)));
+    assert!(fixture.see(&observation(1, 5)));
     assert_eq!(fixture.checker.faults.reordered, 1);
     let received = [0, 1].map(|stream| fixture.received(stream));
     assert_eq!(received.map(|received| received.messages), [7, 9]);
@@ -231,7 +233,7 @@ fn messages_of_several_quic_streams_may_overtake_each_other_but_not_their_own_ki
 #[test]
 fn a_stream_that_is_not_watched_is_not_found() {
     let fixture = Fixture::new(2);
-    assert!(Checker::find(&[fixture.watch], 2, &fixture.audience).is_none());
+    assert!(Checker::find(&[fixture.tracker], 2, &fixture.audience).is_none());
     assert!(Checker::find(&[], 0, &fixture.audience).is_none());
 }
 
@@ -266,7 +268,7 @@ fn messages_that_the_broker_may_never_have_got_are_told_from_those_that_it_lost(
         let mut fixture = Fixture::with_lanes(1, lanes);
         // 8 and 9 came after all.
         for sequence in [0, 1, 2, 4, 6, 7, 8, 9] {
-            assert!(fixture.see(&sighting(0, sequence)));
+            assert!(fixture.see(&observation(0, sequence)));
         }
         let received = fixture.received_but(0, &uncertain);
         assert_eq!((received.messages, received.excused), (8, 3), "{lanes}");

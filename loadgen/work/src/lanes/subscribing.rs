@@ -1,37 +1,37 @@
-//! A client's filters, spread over its lanes: messages come where their filter went.
+//! Splits a SUBSCRIBE across lanes; messages arrive on the lane that subscribed.
 
 use wire_mqtt::{
     FilterRequest, FilterRequests, Packet, PacketId, ReasonCode, ReasonCodes, ReasonProperties,
     Side, Suback, Subscribe, SubscribeProperties, UserProperties,
 };
 
-use super::{BrokenLane, Lanes};
+use super::{LaneError, Lanes};
 
-/// By this a SUBSCRIBE asks Skein to open a stream for its messages.
-const WISH: (&str, &str) = ("quic-stream", "own");
+/// User property that asks Skein to open a stream for a subscription.
+const OWN_STREAM_PROPERTY: (&str, &str) = ("quic-stream", "own");
 
-/// A SUBSCRIBE whose parts are not all answered.
+/// A split SUBSCRIBE that is not fully acknowledged.
 #[derive(Debug)]
 pub(super) struct Subscribing {
     packet_id: PacketId,
     /// One for each filter.
     codes: Vec<ReasonCode>,
-    /// Parts without an answer.
+    /// Number of outstanding SUBACK packets.
     left: usize,
 }
 
 impl Lanes {
-    /// Sends each of the client's lanes its part of the filters.
+    /// Distributes the filters round-robin over the data lanes.
     pub(super) fn subscribe(&mut self, packet: &[u8]) {
         let Ok(Packet::Subscribe(subscribe)) = Packet::decode(packet, self.version, Side::Server)
         else {
             return self.push(0, packet);
         };
-        let wishes = [WISH];
+        let own_stream = [OWN_STREAM_PROPERTY];
         let mut properties = subscribe.properties;
-        if self.asks {
+        if self.requests_broker_lanes {
             properties = SubscribeProperties {
-                user_properties: UserProperties::new(&wishes),
+                user_properties: UserProperties::new(&own_stream),
                 ..properties
             };
         }
@@ -48,7 +48,7 @@ impl Lanes {
             let lane = &mut self.all[1 + part];
             lane.is_used = true;
             let encoded = part_of_it.encode(self.version, &mut lane.unsent);
-            encoded.expect("it is not longer than the whole, but for one property");
+            encoded.expect("a part exceeds the original by at most one property");
         }
         self.subscribing = Some(Subscribing {
             packet_id: subscribe.packet_id,
@@ -57,14 +57,14 @@ impl Lanes {
         });
     }
 
-    /// Takes the answer to a part; the client gets one answer when all are there.
-    pub(super) fn take_suback(&mut self, lane: usize, packet: &[u8]) -> Result<(), BrokenLane> {
+    /// Collects the SUBACK of one lane, and emits a merged SUBACK after the last.
+    pub(super) fn handle_suback(&mut self, lane: usize, packet: &[u8]) -> Result<(), LaneError> {
         let decoded = Packet::decode(packet, self.version, Side::Client);
         let (Ok(Packet::Suback(suback)), Some(subscribing)) = (decoded, &mut self.subscribing)
         else {
-            return Err(BrokenLane);
+            return Err(LaneError);
         };
-        let part = lane.checked_sub(1).ok_or(BrokenLane)?;
+        let part = lane.checked_sub(1).ok_or(LaneError)?;
         let places = subscribing.codes.iter_mut().skip(part);
         for (place, code) in places.step_by(self.own as usize).zip(suback.codes.iter()) {
             *place = code;

@@ -163,8 +163,8 @@ fn filters_are_spread_and_answered_at_once() {
         };
         let own = sent.requests.iter().map(|request| request.filter);
         assert_eq!(own.collect::<Vec<_>>(), filters);
-        let wishes = sent.properties.user_properties.iter();
-        assert_eq!(wishes.collect::<Vec<_>>(), [("quic-stream", "own")]);
+        let own_stream = sent.properties.user_properties.iter();
+        assert_eq!(own_stream.collect::<Vec<_>>(), [("quic-stream", "own")]);
     }
     let [granted, less] = [ReasonCode::GrantedQos1, ReasonCode::Success];
     assert!(bring(&mut lanes, 2, &answer(&[less])).is_empty());
@@ -176,7 +176,7 @@ fn filters_are_spread_and_answered_at_once() {
     assert_eq!(whole, answer(&[granted, less, ReasonCode::NotAuthorized]));
     assert_eq!(
         lanes.receive(1, &answer(&[less])),
-        Err(BrokenLane),
+        Err(LaneError),
         "nobody asked"
     );
 }
@@ -198,15 +198,15 @@ fn goodbye_waits_until_the_broker_has_read_everything() {
     let finished = [0, 1, 2, 3].map(|lane| lanes.is_finished(lane));
     assert_eq!(finished, [false, true, true, false]);
     lanes.end(1);
-    assert!(lanes.is_parting() && lanes.unsent(0).is_empty());
+    assert!(lanes.is_disconnecting() && lanes.unsent(0).is_empty());
     assert_eq!(lanes.left(), goodbye.len());
     lanes.end(2);
     assert_eq!(take(&mut lanes, 0), goodbye);
-    assert!(!lanes.is_parting() && lanes.is_finished(0));
+    assert!(!lanes.is_disconnecting() && lanes.is_finished(0));
 }
 
 #[test]
 fn what_is_no_packet_breaks_the_connection() {
     let mut lanes = lanes(1, false);
-    assert_eq!(lanes.receive(1, &[0, 0]), Err(BrokenLane));
+    assert_eq!(lanes.receive(1, &[0, 0]), Err(LaneError));
 }

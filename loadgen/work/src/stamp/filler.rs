@@ -1,35 +1,35 @@
-//! Payloads: a stamp, and a piece of a table behind it.
+//! Builds and verifies payloads: a stamp followed by a slice of a pseudorandom table.
 
 use super::{LONG, Series, Stamp, check, parse, read_short, words, write_short};
 use crate::mix::mix;
 
-/// Places of the table at which a filler may begin.
-const BEGINNINGS: usize = 1024;
+/// Number of possible filler offsets in the table.
+const OFFSETS: usize = 1024;
 
 /// Writes and reads payloads.
 #[derive(Debug)]
 pub struct Filler {
     table: Box<[u8]>,
-    /// For the sizes that come most.
+    /// Precomputed checksums for the most frequent sizes.
     prepared: Vec<Prepared>,
 }
 
-/// What is known beforehand of payloads of one size.
+/// Precomputed checksums for one payload size.
 #[derive(Debug)]
 struct Prepared {
     /// Bytes of a payload.
     bytes: usize,
-    /// Sums of the fillers, by where they begin.
+    /// CRC of the filler at each offset.
     sums: Box<[u32]>,
 }
 
 impl Filler {
-    /// For payloads of at most `payload_bytes_max`; `sizes` are those that come most.
+    /// Builds the table for payloads up to `payload_bytes_max`, precomputing checksums for `sizes`.
     ///
-    /// All processes of a run must have the same `seed`.
+    /// All processes of a run must use the same `seed`.
     #[must_use]
     pub fn new(seed: u64, payload_bytes_max: u32, sizes: &[u32]) -> Self {
-        let size = (payload_bytes_max as usize + BEGINNINGS).next_multiple_of(8);
+        let size = (payload_bytes_max as usize + OFFSETS).next_multiple_of(8);
         let words = (0..size as u64 / 8).map(|at| mix(seed ^ mix(at)));
         let table = words.flat_map(u64::to_le_bytes).collect::<Box<[u8]>>();
         let mut sizes = sizes.iter().map(|&size| size as usize).collect::<Vec<_>>();
@@ -38,7 +38,7 @@ impl Filler {
         sizes.dedup();
         let prepared = sizes.into_iter().map(|bytes| {
             let filler = bytes - LONG;
-            let sums = (0..BEGINNINGS).map(|place| crc32c::crc32c(&table[place..place + filler]));
+            let sums = (0..OFFSETS).map(|offset| crc32c::crc32c(&table[offset..offset + filler]));
             Prepared {
                 bytes,
                 sums: sums.collect(),
@@ -60,24 +60,24 @@ impl Filler {
             self.append_short(bytes, stamp, out);
             return;
         }
-        let place = place(stamp.stream, stamp.sequence);
-        let filler = &self.table[place..place + bytes - LONG];
+        let offset = offset(stamp.stream, stamp.sequence);
+        let filler = &self.table[offset..offset + bytes - LONG];
         let mut words = words(stamp);
-        words[0] |= u64::from(check(&words, self.sum(bytes, place, filler)));
+        words[0] |= u64::from(check(&words, self.sum(bytes, offset, filler)));
         out.extend_from_slice(&super::bytes(&words));
         out.extend_from_slice(filler);
     }
 
     #[cold]
     fn append_short(&self, bytes: usize, stamp: &Stamp, out: &mut Vec<u8>) {
-        let (start, place) = (out.len(), place(stamp.stream, stamp.sequence));
-        out.extend_from_slice(&self.table[place..place + bytes]);
+        let (start, offset) = (out.len(), offset(stamp.stream, stamp.sequence));
+        out.extend_from_slice(&self.table[offset..offset + bytes]);
         write_short(&mut out[start..], stamp);
     }
 
-    /// Reads the stamp of a message; `None` if its bytes are not those that were sent.
+    /// Decodes the stamp of a payload; `None` if the payload is corrupt.
     ///
-    /// `run` is the reader's: the short form does not say which run it belongs to.
+    /// `run` is the receiver's run id, which the short form does not carry.
     #[must_use]
     #[inline]
     pub fn read(&self, payload: &[u8], run: u32) -> Option<Stamp> {
@@ -85,17 +85,18 @@ impl Filler {
             return read_short(payload, run);
         };
         let (stamp, given) = parse(head);
-        let place = place(stamp.stream, stamp.sequence);
-        let own = self.table.get(place..place + filler.len());
+        let offset = offset(stamp.stream, stamp.sequence);
+        let own = self.table.get(offset..offset + filler.len());
         let sum = if own == Some(filler) {
-            self.sum(payload.len(), place, filler)
+            self.sum(payload.len(), offset, filler)
         } else {
             crc32c::crc32c(filler)
         };
         (check(&words(&stamp), sum) == given).then_some(stamp)
     }
 
-    /// Payloads of `bytes` with the stamp's stream, run and times; `None` if nothing is known beforehand of that size.
+    /// A series with the stream, run and timestamps of `stamp`; `None` if `bytes` is not a
+    /// precomputed size.
     #[inline]
     pub(crate) fn series(&self, bytes: usize, stamp: &Stamp) -> Option<Series<'_>> {
         let mut prepared = self.prepared.iter();
@@ -108,12 +109,12 @@ impl Filler {
         ))
     }
 
-    /// The sum of the piece of the table at `place`, in a payload of `bytes`.
+    /// CRC of the filler at a table offset, for a payload of `bytes`.
     #[inline]
-    fn sum(&self, bytes: usize, place: usize, filler: &[u8]) -> u32 {
+    fn sum(&self, bytes: usize, offset: usize, filler: &[u8]) -> u32 {
         let mut prepared = self.prepared.iter();
         match prepared.find(|prepared| prepared.bytes == bytes) {
-            Some(prepared) => prepared.sums[place],
+            Some(prepared) => prepared.sums[offset],
             None => crc32c::crc32c(filler),
         }
     }
@@ -121,8 +122,8 @@ impl Filler {
 
 /// Where the filler of a message begins in the table.
 #[inline]
-pub(super) const fn place(stream: u32, sequence: u32) -> usize {
-    // Odd factors, so that neighbours in stream and sequence begin elsewhere.
+pub(super) const fn offset(stream: u32, sequence: u32) -> usize {
+    // Odd factors give adjacent streams and sequence numbers different offsets.
     let mixed = stream.wrapping_mul(0x9e37_79b1) ^ sequence.wrapping_mul(0x85eb_ca6b);
-    (mixed >> 20) as usize % BEGINNINGS
+    (mixed >> 20) as usize % OFFSETS
 }

@@ -1,23 +1,23 @@
-//! Payloads of messages that follow each other in one stream and went out at the same time.
+//! Payloads of consecutive messages of one stream that share their timestamps.
 
 use core::ops::Range;
 
 use super::{LONG, Stamp, bytes, finish, term, words};
 
-/// Bytes of what stands before the payload in a usual packet, at the most.
+/// Largest header that takes the fixed-size copy.
 const SHORT_HEAD: usize = 48;
 
-/// What such payloads have in common, worked out once. They differ in their number, their check and their filler.
+/// Precomputed state for payloads that differ only in sequence number, checksum and filler.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Series<'a> {
-    /// Where fillers come from, and the sums of the pieces, by where they begin.
+    /// The filler table; `sums` holds the CRC at each offset.
     pub(super) table: &'a [u8],
     pub(super) sums: &'a [u32],
     /// Bytes of a filler.
     pub(super) filler: usize,
-    /// The stamp without number and check.
+    /// The stamp without sequence number and checksum.
     words: [u64; 4],
-    /// What the words that do not change add to the check.
+    /// Sum of the checksum terms of the constant words.
     common: u64,
     stream: u32,
 }
@@ -40,26 +40,26 @@ impl<'a> Series<'a> {
         }
     }
 
-    /// The payload of message `sequence`: the words of its stamp, and what stands behind it.
+    /// The stamp words and filler of message `sequence`.
     #[expect(
         clippy::inline_always,
-        reason = "a stamp that is returned in memory is read back before it is written, which takes longer than the rest"
+        reason = "returning the stamp through memory stalls store forwarding, which dominates the cost"
     )]
     #[inline(always)]
     fn parts(&self, sequence: u32) -> ([u64; 4], &'a [u8]) {
-        let place = super::filler::place(self.stream, sequence);
+        let offset = super::filler::offset(self.stream, sequence);
         let mut words = self.words;
         words[1] |= u64::from(sequence);
         let sum = self.common.wrapping_add(term(1, words[1]));
-        words[0] |= u64::from(finish(sum, self.sums[place]));
-        (words, &self.table[place..place + self.filler])
+        words[0] |= u64::from(finish(sum, self.sums[offset]));
+        (words, &self.table[offset..offset + self.filler])
     }
 
     /// Appends the packets with these `sequences`, each a `head` and a payload.
     #[inline]
     pub(crate) fn append(&self, head: &[u8], sequences: Range<u32>, out: &mut Vec<u8>) {
         out.reserve(sequences.len() * (head.len() + LONG + self.filler) + SHORT_HEAD);
-        // A copy of a fixed length takes no call.
+        // A fixed-size copy avoids a call to `memcpy`.
         let mut short = [0; SHORT_HEAD];
         let spare = SHORT_HEAD.checked_sub(head.len());
         if spare.is_some() {
@@ -85,7 +85,8 @@ impl<'a> Series<'a> {
         payload
             .split_first_chunk::<LONG>()
             .is_some_and(|(head, behind)| {
-                // Word by word: put together in memory, they would be read back before they are written.
+                // Compare word by word: assembling the stamp in memory would stall store
+                // forwarding.
                 let given = head
                     .as_chunks()
                     .0

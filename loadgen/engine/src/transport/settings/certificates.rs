@@ -1,4 +1,4 @@
-//! Whom clients trust, and what they show of themselves.
+//! Trust anchors, certificate verification and client certificates.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,14 +15,17 @@ use rustls::{
 };
 
 use super::super::error::TransportError;
-use super::super::session::Exchange;
+use super::super::session::SessionStore;
 
 const V12: &[&SupportedProtocolVersion] = &[&version::TLS12];
 const V13: &[&SupportedProtocolVersion] = &[&version::TLS13];
 const BOTH: &[&SupportedProtocolVersion] = &[&version::TLS13, &version::TLS12];
 
-/// The configuration that `tls` asks for, with the files that it names read.
-pub(crate) fn config(tls: &Tls, exchange: &Arc<Exchange>) -> Result<ClientConfig, TransportError> {
+/// Builds the rustls configuration, loading the files named in `tls`.
+pub(crate) fn config(
+    tls: &Tls,
+    session_store: &Arc<SessionStore>,
+) -> Result<ClientConfig, TransportError> {
     let provider = Arc::new(provider());
     let versions = match tls.version {
         Some(TlsVersion::V12) => V12,
@@ -39,7 +42,7 @@ pub(crate) fn config(tls: &Tls, exchange: &Arc<Exchange>) -> Result<ClientConfig
             .build()
             .map_err(|error| Error::General(error.to_string()))?
     };
-    let verifier = Arc::new(Noticed(verifier, Arc::clone(exchange)));
+    let verifier = Arc::new(RecordingVerifier(verifier, Arc::clone(session_store)));
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)?
         .dangerous()
@@ -59,7 +62,7 @@ pub(crate) fn config(tls: &Tls, exchange: &Arc<Exchange>) -> Result<ClientConfig
         }
     };
     config.resumption = if tls.resumption {
-        Resumption::store(Arc::clone(exchange) as _)
+        Resumption::store(Arc::clone(session_store) as _)
     } else {
         Resumption::disabled()
     };
@@ -73,8 +76,8 @@ pub(crate) fn config(tls: &Tls, exchange: &Arc<Exchange>) -> Result<ClientConfig
 )]
 fn provider() -> CryptoProvider {
     CryptoProvider {
-        // As other clients have them. rustls begins with P-384, which takes ten times as long, and which most
-        // brokers answer by asking for another one.
+        // Use the order of typical clients. The default starts with P-384, which is ten times
+        // slower and makes most brokers request another group.
         kx_groups: vec![
             ring::kx_group::X25519,
             ring::kx_group::SECP256R1,
@@ -84,7 +87,7 @@ fn provider() -> CryptoProvider {
     }
 }
 
-/// Those who may vouch for a broker: whom the file names, or whom the machine trusts.
+/// Loads CA certificates from `file`, or else from the system trust store.
 fn authorities(file: Option<&Path>) -> Result<RootCertStore, TransportError> {
     let mut store = RootCertStore::empty();
     if let Some(path) = file {
@@ -97,7 +100,7 @@ fn authorities(file: Option<&Path>) -> Result<RootCertStore, TransportError> {
             })?;
         }
     } else {
-        // Machines have some that nobody can read; the others do.
+        // System stores may contain unparsable certificates; skip them.
         store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
     if store.is_empty() {
@@ -127,11 +130,11 @@ fn unread(what: &'static str, path: &Path, error: pem::Error) -> TransportError 
     TransportError::Read { what, path, error }
 }
 
-/// Notes that a certificate was shown, and leaves it to another to judge it.
+/// Records that a certificate was presented, and delegates its verification.
 #[derive(Debug)]
-struct Noticed(Arc<dyn ServerCertVerifier>, Arc<Exchange>);
+struct RecordingVerifier(Arc<dyn ServerCertVerifier>, Arc<SessionStore>);
 
-impl ServerCertVerifier for Noticed {
+impl ServerCertVerifier for RecordingVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -140,7 +143,7 @@ impl ServerCertVerifier for Noticed {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.1.show();
+        self.1.note_certificate();
         self.0
             .verify_server_cert(certificate, others, name, ocsp, now)
     }
@@ -170,8 +173,8 @@ impl ServerCertVerifier for Noticed {
     }
 }
 
-/// Takes any certificate. Its owner must still prove to have the key, so that a handshake costs both
-/// sides what it usually does.
+/// Accepts any certificate. Handshake signatures are still verified, so that the cost stays
+/// realistic.
 #[derive(Debug)]
 struct AnyCertificate(Arc<CryptoProvider>);
 

@@ -6,7 +6,7 @@ use wire_message::Qos;
 use wire_mqtt::Version;
 
 use super::*;
-use crate::file::parse_below;
+use crate::file::parse_with_overrides;
 use crate::{Plan, Target, Until, Verb};
 
 fn read(text: &str, overrides: &Overrides) -> Result<Plan, FileError> {
@@ -18,7 +18,7 @@ fn read(text: &str, overrides: &Overrides) -> Result<Plan, FileError> {
         ..Options::default()
     };
     // What stands above a file is not scaled.
-    parse_below(text, &options, overrides, 0.5)
+    parse_with_overrides(text, &options, overrides, 0.5)
 }
 
 fn none() -> Overrides {

@@ -1,0 +1,313 @@
+//! The coordinator, which takes the workers through the stages of a run.
+
+mod recorder;
+mod stage;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use loadgen_plan::{Audience, Plan, RunId, Verb};
+use loadgen_report::{Checks, Report, Run, Stage, Tally};
+use loadgen_work::{Account, Progress, Uncertain};
+use wire_message::Instant;
+
+use crate::capacity;
+use crate::clock;
+use crate::error_counts::ErrorCounts;
+use crate::execution::{Execution, IntervalUpdate};
+use crate::limits::{REPLY_TIMEOUT, START_DELAY};
+use crate::message::{Command, Notice, Setup};
+use crate::monitor::{Memory, ProcessMonitor, Usage};
+use crate::packet_drops::packet_drops;
+use crate::run_error::RunError;
+use crate::worker_set::WorkerSet;
+
+/// Executes a validated plan and returns its report.
+///
+/// `observe` is called after each interval. Setting `stop` ends the run early: in-flight messages
+/// may still arrive, and the report notes the interruption. [`Report::judge`] adds the warnings
+/// derived from the measurements.
+///
+/// # Errors
+///
+/// [`RunError`] if there is nothing to report. All workers have ended by then.
+pub fn execute(
+    plan: Plan,
+    id: RunId,
+    run: Run,
+    execution: &Execution,
+    stop: &AtomicBool,
+    observe: &mut dyn FnMut(&IntervalUpdate<'_>),
+) -> Result<Report, RunError> {
+    capacity::check(&plan, execution.processes)?;
+    let audience = Arc::new(Audience::new(&plan, id)?);
+    audience.check_loops(&plan, execution.threads, execution.processes)?;
+    let plan = Arc::new(plan);
+    let setup = Setup {
+        plan: Arc::clone(&plan),
+        run: id,
+        threads: execution.threads,
+        first: 0,
+        workers: execution.threads * execution.processes,
+        cpus: execution.cpus.clone(),
+        io: execution.io,
+    };
+    let monitor = ProcessMonitor::new(&execution.broker_pids)
+        .map_err(|(pid, error)| RunError::Watch { pid, error })?;
+    let worker_set = WorkerSet::start(&setup, &audience, execution.processes)?;
+    let mut coordinator = Coordinator {
+        plan,
+        audience,
+        worker_set,
+        monitor,
+        execution,
+        stop,
+        observe,
+        start: clock::now() + START_DELAY,
+        usage: Usage::default(),
+        settled: 0,
+        interrupted: None,
+        stalls: 0,
+        unfinished: Vec::new(),
+        ended: BTreeSet::new(),
+        drops: packet_drops(),
+        late: BTreeMap::new(),
+        cpu_ns: 0,
+    };
+    let report = coordinator.run_stages(run);
+    coordinator.worker_set.end();
+    report
+}
+
+/// State of a run in progress.
+struct Coordinator<'a> {
+    plan: Arc<Plan>,
+    audience: Arc<Audience>,
+    worker_set: WorkerSet,
+    monitor: ProcessMonitor,
+    execution: &'a Execution,
+    stop: &'a AtomicBool,
+    observe: &'a mut dyn FnMut(&IntervalUpdate<'_>),
+    start: Instant,
+    /// The broker's resource usage at the last reading.
+    usage: Usage,
+    /// Number of workers without pending operations in this stage.
+    settled: u16,
+    /// When the run was interrupted.
+    interrupted: Option<Instant>,
+    /// Number of closed-loop stalls.
+    stalls: u64,
+    /// Warnings about stages that timed out and broker processes that exited.
+    unfinished: Vec<String>,
+    /// Broker processes whose exit has been reported.
+    ended: BTreeSet<u32>,
+    /// Packets that the machine had dropped when the run began.
+    drops: u64,
+    /// Latencies of messages that arrived after the stage in which they were due, by stage index.
+    late: BTreeMap<u16, Tally>,
+    /// CPU time that all workers have used.
+    cpu_ns: u64,
+}
+
+/// The merged final results of all workers.
+#[derive(Debug, Default)]
+struct FinalResults {
+    account: Account,
+    uncertain: Arc<Uncertain>,
+    troubles: ErrorCounts,
+    /// Transport connections established, regardless of the MQTT outcome.
+    opened: u64,
+}
+
+impl Coordinator<'_> {
+    fn run_stages(&mut self, run: Run) -> Result<Report, RunError> {
+        let mut report = Report::new(run);
+        let mut begin = self.start;
+        self.usage = self.monitor.read(Memory::Exact);
+        let mut places = Vec::new();
+        for index in 0..self.plan.stages.len() {
+            if self.interrupted.is_some() && !self.stops(index) && !self.has_stopped(index) {
+                continue;
+            }
+            let (stage, end) = self.run_stage(index, begin)?;
+            report.stages.push(stage);
+            places.push(index);
+            begin = end;
+            self.check_connections(&report)?;
+        }
+        for (stage, place) in report.stages.iter_mut().zip(places) {
+            let place = u16::try_from(place).expect("plans have few stages");
+            if let Some(late) = self.late.get(&place) {
+                let added = stage.add_late(late);
+                added.expect("the stage's own histograms can be read");
+            }
+        }
+        let FinalResults {
+            mut account,
+            uncertain,
+            troubles,
+            ..
+        } = self.account()?;
+        if self.interrupted.is_some() {
+            account.mark_interrupted();
+        }
+        report.checks = account.judge(&self.plan, &self.audience, &uncertain);
+        self.add_warnings(&mut report, &troubles);
+        Ok(report)
+    }
+
+    /// Whether this stage stops publishing. An interrupted run skips ahead to it.
+    fn stops(&self, index: usize) -> bool {
+        let mut actions = self.plan.stages[index].actions.iter();
+        actions.any(|action| matches!(action.verb, Verb::Stop))
+    }
+
+    /// Whether an earlier stage stops publishing.
+    fn has_stopped(&self, index: usize) -> bool {
+        (0..index).any(|before| self.stops(before))
+    }
+
+    fn is_stopped(&mut self) -> bool {
+        let stopped = self.interrupted.is_none() && self.stop.load(Ordering::Relaxed);
+        if stopped {
+            self.interrupted = Some(clock::now());
+        }
+        stopped
+    }
+
+    /// Fails with the most frequent error if every connection attempt failed.
+    fn check_connections(&mut self, report: &Report) -> Result<(), RunError> {
+        let sum = |of: fn(&Stage) -> u64| report.stages.iter().map(of).sum::<u64>();
+        let attempted = sum(|stage| stage.connections.attempted);
+        if attempted == 0 || sum(|stage| stage.connections.connected) > 0 {
+            return Ok(());
+        }
+        let FinalResults {
+            troubles, opened, ..
+        } = self.account()?;
+        let reason = if let Some(most_frequent) = troubles.most_frequent() {
+            most_frequent.to_owned()
+        } else {
+            let seconds = report.stages.iter().map(|stage| stage.seconds).sum::<f64>();
+            format!(
+                "no answer in {seconds:.1} s to {attempted} attempts, {opened} of which TCP opened"
+            )
+        };
+        let dropped = match self.dropped() {
+            0 => String::new(),
+            drops => format!(", while this machine dropped {drops} packets of its own queue"),
+        };
+        let broker = self.plan.target.brokers.first();
+        Err(RunError::NoConnection {
+            broker: broker.map_or_else(String::new, ToString::to_string),
+            reason: reason + &dropped,
+        })
+    }
+
+    /// Packets that the machine has dropped since the run began.
+    fn dropped(&self) -> u64 {
+        packet_drops().saturating_sub(self.drops)
+    }
+
+    fn account(&mut self) -> Result<FinalResults, RunError> {
+        let answers = self.query(&Command::Uncertain, |notice| {
+            if let Notice::Uncertain(uncertain) = notice {
+                return Ok(uncertain);
+            }
+            Err(notice)
+        })?;
+        let mut uncertain = Uncertain::default();
+        for answer in &answers {
+            uncertain.merge(answer);
+        }
+        let uncertain = Arc::new(uncertain);
+        let answers = self.query(&Command::Account(Arc::clone(&uncertain)), |notice| {
+            if let Notice::Accounted(accounted) = notice {
+                return Ok(*accounted);
+            }
+            Err(notice)
+        })?;
+        let mut sum = FinalResults {
+            uncertain,
+            ..FinalResults::default()
+        };
+        for answer in answers {
+            sum.account.merge(&answer.account);
+            for (text, times) in answer.troubles {
+                sum.troubles.add(text, times);
+            }
+            sum.opened += answer.opened;
+        }
+        Ok(sum)
+    }
+
+    fn progress(&mut self) -> Result<Progress, RunError> {
+        let answers = self.query(&Command::Progress, |notice| {
+            if let Notice::Progressed(progress) = notice {
+                return Ok(progress);
+            }
+            Err(notice)
+        })?;
+        let mut sum = Progress::default();
+        for progress in answers {
+            sum.add(progress);
+        }
+        Ok(sum)
+    }
+
+    /// Broadcasts a command and collects one reply per worker.
+    fn query<T>(
+        &mut self,
+        command: &Command,
+        pick: impl Fn(Notice) -> Result<T, Notice>,
+    ) -> Result<Vec<T>, RunError> {
+        self.worker_set.broadcast(command)?;
+        let deadline = clock::now() + REPLY_TIMEOUT;
+        let mut answers = Vec::new();
+        while answers.len() < usize::from(self.worker_set.workers()) {
+            let Some((worker, notice)) = self.worker_set.next_notice(deadline)? else {
+                let missing = format!("no answer to {command:?} in {REPLY_TIMEOUT:?}");
+                return Err(RunError::Worker(missing));
+            };
+            match pick(notice) {
+                Ok(answer) => answers.push(answer),
+                Err(Notice::Settled { .. }) => self.settled += 1,
+                Err(other) => {
+                    let unexpected = format!("worker {worker} said {other:?} to {command:?}");
+                    return Err(RunError::Worker(unexpected));
+                }
+            }
+        }
+        Ok(answers)
+    }
+
+    /// Adds the warnings that cannot be derived from the report's figures.
+    fn add_warnings(&self, report: &mut Report, troubles: &ErrorCounts) {
+        let Checks { lost, .. } = report.checks;
+        report.warnings.extend(self.unfinished.iter().cloned());
+        let drops = self.dropped();
+        if drops > 0 {
+            report.generator_limited = true;
+            report.warnings.push(format!(
+                "this machine dropped {drops} packets of its own queue, which stops connections for \
+                 200 ms or more: raise net.core.netdev_max_backlog"
+            ));
+        }
+        for (text, times) in troubles.list() {
+            report.warnings.push(format!("{text} ({times} times)"));
+        }
+        if self.stalls > 0 {
+            report.warnings.push(format!(
+                "a closed loop stood still for a second {} times, {lost} deliveries were lost",
+                self.stalls
+            ));
+        }
+        if let Some(at) = self.interrupted {
+            let after = at.since(self.start).as_secs_f64();
+            report
+                .warnings
+                .push(format!("interrupted after {after:.1} s"));
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Link emulation for any transport: a TUN device that reflects packets with delay and loss.
+//!
+//! A packet to the far address returns to the near one with source and destination swapped, so both
+//! ends are on this machine. The swap leaves checksums valid.
+
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::net::Ipv4Addr;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+
+use shard_uring::open_tunnel;
+
+use super::link::{Link, LinkSettings};
+use crate::clock;
+use crate::limits::HEARTBEAT;
+use crate::run_error::RunError;
+
+/// Device name and addresses of an emulated link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LinkEmulator {
+    /// The device's name, 15 bytes at most.
+    pub device: String,
+    /// This machine's address on it.
+    pub near: Ipv4Addr,
+    /// The address under which this machine is reached through the link.
+    pub far: Ipv4Addr,
+}
+
+/// Position of the source and destination address in an IPv4 header.
+const ADDRESSES: core::ops::Range<usize> = 12..20;
+
+/// The largest IP packet.
+const PACKET_BYTES_MAX: usize = 65_535;
+
+impl LinkEmulator {
+    /// Creates the device, calls `ready`, and forwards packets until `stop` is set. Returns the
+    /// numbers of forwarded and dropped packets.
+    ///
+    /// # Errors
+    ///
+    /// [`RunError::Machine`], usually for lack of `CAP_NET_ADMIN`.
+    pub fn carry(
+        &self,
+        settings: LinkSettings,
+        stop: &AtomicBool,
+        ready: impl FnOnce(),
+    ) -> Result<(u64, u64), RunError> {
+        let failed = |what: &str, error: String| RunError::Machine(format!("{what}: {error}"));
+        let device = open_tunnel(&self.device);
+        let device = device.map_err(|error| failed("make a network device", error.to_string()))?;
+        let (near, far) = (self.near.to_string(), self.far.to_string());
+        configure(&["address", "add", &near, "peer", &far, "dev", &self.device])?;
+        configure(&["link", "set", &self.device, "up"])?;
+        let reader = device.try_clone();
+        let reader = reader.map_err(|error| failed("open it twice", error.to_string()))?;
+        let (packets, arriving) = mpsc::channel();
+        // It ends with the device, or with the process.
+        thread::spawn(move || read(reader, &packets));
+        ready();
+        let mut link = Link::<Vec<u8>>::new(settings);
+        let (mut passed, mut lost) = (0, 0);
+        let mut device = device;
+        while !stop.load(Ordering::Relaxed) {
+            let now = clock::now();
+            while let Some(packet) = link.arrive(now) {
+                // The kernel rejects only malformed packets.
+                passed += u64::from(device.write_all(&packet).is_ok());
+            }
+            let next = link.next_arrival();
+            let rest = next.map_or(HEARTBEAT, |at| at.since(clock::now()).min(HEARTBEAT));
+            match arriving.recv_timeout(rest) {
+                Ok(packet) => lost += u64::from(!link.send(swap_addresses(packet), clock::now())),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+        }
+        Ok((passed, lost))
+    }
+}
+
+/// Runs `ip` with the given arguments.
+fn configure(words: &[&str]) -> Result<(), RunError> {
+    let done = Command::new("ip").args(words).output();
+    let refusal = match done {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        Err(error) => error.to_string(),
+    };
+    let words = words.join(" ");
+    Err(RunError::Machine(format!("ip {words}: {refusal}")))
+}
+
+/// Passes on what is routed to the device.
+fn read(mut device: File, packets: &mpsc::Sender<Vec<u8>>) {
+    let mut buffer = vec![0; PACKET_BYTES_MAX];
+    while let Ok(bytes) = device.read(&mut buffer) {
+        // Anything but IPv4 is the kernel's neighbour discovery.
+        let is_wanted = bytes >= ADDRESSES.end && buffer[0] >> 4 == 4;
+        if is_wanted && packets.send(buffer[..bytes].to_vec()).is_err() {
+            return;
+        }
+    }
+}
+
+/// Swaps the source and destination address.
+fn swap_addresses(mut packet: Vec<u8>) -> Vec<u8> {
+    packet[ADDRESSES].rotate_left(4);
+    packet
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sender_and_receiver_change_places_and_nothing_else() {
+        let packet = (0..40).collect::<Vec<u8>>();
+        let swap_addresses = swap_addresses(packet.clone());
+        assert_eq!(swap_addresses[12..20], [16, 17, 18, 19, 12, 13, 14, 15]);
+        assert_eq!(
+            (&swap_addresses[..12], &swap_addresses[20..]),
+            (&packet[..12], &packet[20..])
+        );
+    }
+}

@@ -1,0 +1,216 @@
+//! Outgoing in-flight QoS 1 and 2 messages.
+//!
+//! Payloads are not stored, because they can be rebuilt from sequence number and timestamps.
+
+use std::collections::VecDeque;
+
+use wire_message::Instant;
+use wire_mqtt::PacketId;
+
+/// Lowest packet id for PUBLISH. Id 1 is reserved for the connection's single SUBSCRIBE.
+const FIRST: u16 = 2;
+
+/// Number of usable packet ids.
+const IDS: u16 = u16::MAX - FIRST + 1;
+
+/// The in-flight messages of one publisher, oldest first.
+#[derive(Debug)]
+pub(crate) struct Inflight {
+    sent: VecDeque<Sent>,
+    next_id: u16,
+    /// Number of unacknowledged messages.
+    open: u16,
+}
+
+/// An in-flight message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Sent {
+    pub(crate) sequence: u32,
+    packet_id: u16,
+    pub(crate) waits_for: WaitsFor,
+    pub(crate) intended: Instant,
+    pub(crate) at: Instant,
+}
+
+/// The acknowledgement expected next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WaitsFor {
+    Puback,
+    Pubrec,
+    Pubcomp,
+    /// Complete, but still queued behind older messages.
+    Nothing,
+}
+
+impl Default for Inflight {
+    fn default() -> Self {
+        Self {
+            sent: VecDeque::new(),
+            next_id: FIRST,
+            open: 0,
+        }
+    }
+}
+
+impl Sent {
+    pub(crate) fn packet_id(&self) -> PacketId {
+        PacketId::new(self.packet_id).expect("packet ids begin above zero")
+    }
+}
+
+impl Inflight {
+    /// Number of unacknowledged messages.
+    #[inline]
+    pub(crate) fn open(&self) -> u16 {
+        self.open
+    }
+
+    /// Whether `receive_maximum` and the free packet ids allow another message.
+    #[inline]
+    pub(crate) fn has_room(&self, receive_maximum: u16) -> bool {
+        self.room(receive_maximum) > 0
+    }
+
+    /// How many more messages `receive_maximum` and the free packet ids allow.
+    #[inline]
+    pub(crate) fn room(&self, receive_maximum: u16) -> u32 {
+        let known = u32::try_from(self.sent.len()).unwrap_or(u32::MAX);
+        let ids = u32::from(IDS).saturating_sub(known);
+        ids.min(receive_maximum.saturating_sub(self.open).into())
+    }
+
+    /// Registers an in-flight message and allocates its packet id.
+    pub(crate) fn push(
+        &mut self,
+        sequence: u32,
+        waits_for: WaitsFor,
+        intended: Instant,
+        at: Instant,
+    ) -> PacketId {
+        let packet_id = self.next_id;
+        self.next_id = if packet_id == u16::MAX {
+            FIRST
+        } else {
+            packet_id + 1
+        };
+        let sent = Sent {
+            sequence,
+            packet_id,
+            waits_for,
+            intended,
+            at,
+        };
+        self.sent.push_back(sent);
+        self.open += 1;
+        sent.packet_id()
+    }
+
+    /// Handles PUBREC. Returns whether it was expected.
+    pub(crate) fn received(&mut self, packet_id: PacketId) -> bool {
+        let sent = self.find(packet_id, WaitsFor::Pubrec);
+        if let Some(sent) = sent {
+            sent.waits_for = WaitsFor::Pubcomp;
+            return true;
+        }
+        false
+    }
+
+    /// Completes a message and returns it.
+    pub(crate) fn finish(&mut self, packet_id: PacketId, waits_for: WaitsFor) -> Option<Sent> {
+        let sent = self.find(packet_id, waits_for)?;
+        let done = *sent;
+        sent.waits_for = WaitsFor::Nothing;
+        self.open -= 1;
+        while self
+            .sent
+            .front()
+            .is_some_and(|sent| sent.waits_for == WaitsFor::Nothing)
+        {
+            self.sent.pop_front();
+        }
+        Some(done)
+    }
+
+    /// Completes the oldest message, for peers that do not echo packet ids.
+    pub(crate) fn finish_oldest(&mut self) -> Option<Sent> {
+        let oldest = self.sent.front()?;
+        self.finish(oldest.packet_id(), oldest.waits_for)
+    }
+
+    /// The unacknowledged messages, oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Sent> + '_ {
+        let open = |sent: &&Sent| sent.waits_for != WaitsFor::Nothing;
+        self.sent.iter().filter(open).copied()
+    }
+
+    /// Ids are sequential, so the queue index can be computed from the id.
+    fn find(&mut self, packet_id: PacketId, waits_for: WaitsFor) -> Option<&mut Sent> {
+        let oldest = usize::from(self.sent.front()?.packet_id);
+        let id = packet_id.value();
+        let behind = usize::from(id).checked_sub(oldest);
+        let at = behind.unwrap_or_else(|| usize::from(IDS) + usize::from(id) - oldest);
+        let sent = self.sent.get_mut(at)?;
+        (sent.packet_id == id && sent.waits_for == waits_for).then_some(sent)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn push(inflight: &mut Inflight, sequence: u32) -> PacketId {
+        inflight.push(sequence, WaitsFor::Puback, Instant::ZERO, Instant::ZERO)
+    }
+
+    #[test]
+    fn messages_are_found_by_their_ids_also_around_the_end_of_the_numbers() {
+        let mut inflight = Inflight::default();
+        for sequence in 0..100_000_u32 {
+            let id = push(&mut inflight, sequence);
+            assert!(id.value() >= FIRST);
+            if sequence >= 5 {
+                // The newest but one before the oldest.
+                let ids = inflight
+                    .iter()
+                    .map(|sent| sent.packet_id())
+                    .collect::<Vec<_>>();
+                let done = inflight.finish(ids[ids.len() - 2], WaitsFor::Puback);
+                assert_eq!(done.map(|sent| sent.sequence), Some(sequence - 1));
+                assert_eq!(inflight.finish(ids[ids.len() - 2], WaitsFor::Puback), None);
+                let oldest = inflight
+                    .finish(ids[0], WaitsFor::Puback)
+                    .expect("it is open");
+                assert!(oldest.sequence < sequence);
+                push(&mut inflight, sequence);
+            }
+        }
+        assert_eq!(usize::from(inflight.open()), inflight.iter().count());
+    }
+
+    #[test]
+    fn a_message_of_qos_2_goes_through_both_steps() {
+        let mut inflight = Inflight::default();
+        let id = inflight.push(7, WaitsFor::Pubrec, Instant::ZERO, Instant::ZERO);
+        assert_eq!(inflight.finish(id, WaitsFor::Pubcomp), None);
+        assert!(inflight.received(id) && !inflight.received(id));
+        assert_eq!(
+            inflight
+                .finish(id, WaitsFor::Pubcomp)
+                .map(|sent| sent.sequence),
+            Some(7)
+        );
+        assert_eq!(inflight.open(), 0);
+    }
+
+    #[test]
+    fn the_receive_maximum_is_kept() {
+        let mut inflight = Inflight::default();
+        let first = push(&mut inflight, 0);
+        push(&mut inflight, 1);
+        assert!(!inflight.has_room(2) && inflight.has_room(3));
+        inflight.finish(first, WaitsFor::Puback);
+        assert!(inflight.has_room(2));
+        assert_eq!(inflight.finish_oldest().map(|sent| sent.sequence), Some(1));
+        assert_eq!(inflight.finish_oldest(), None);
+    }
+}

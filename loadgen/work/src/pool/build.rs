@@ -1,0 +1,153 @@
+//! Setting up a pool.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use loadgen_plan::{Audience, Group, Load, Plan, RunId, TemplateContext, Worker, topic_hash};
+use wire_message::Instant;
+
+use super::group::{GroupState, Source};
+use super::header::PublishHeader;
+use super::keep_alive::Scan;
+use super::member::{Flags, Member};
+use super::publisher::Publisher;
+use super::slow::SlowReaders;
+use super::{ClientPool, Counters};
+use crate::checker::Checker;
+use crate::stamp::Filler;
+
+/// Number of payload sizes with precomputed checksums; small because the lookup is linear.
+const SIZES_PREPARED: usize = 4;
+
+/// Bytes of the largest will.
+const WILL_BYTES_MAX: u32 = 65_535;
+
+pub(super) fn pool(
+    plan: Arc<Plan>,
+    audience: Arc<Audience>,
+    worker: Worker,
+    run: RunId,
+) -> ClientPool {
+    let mut checker = Checker::new(plan.target.transport.lanes());
+    let entries = audience.entries().iter();
+    let counts = entries.map(|entry| {
+        let streams = if entry.shared { entry.streams.len() } else { 0 };
+        checker.allocate_bitmaps(streams)
+    });
+    let bitmap_bases = counts.collect();
+    let sizes = plan.groups.iter().map(payload_bytes_max);
+    let publishing = plan
+        .groups
+        .iter()
+        .filter_map(|group| group.publish.as_ref());
+    let common = publishing
+        .map(|publishing| publishing.size.max())
+        .take(SIZES_PREPARED);
+    let common = common.collect::<Vec<_>>();
+    let filler = Filler::new(plan.seed, sizes.max().unwrap_or(0), &common);
+    let scan = Scan::new(&plan);
+    let mut pool = ClientPool {
+        plan,
+        audience,
+        worker,
+        run,
+        groups: Vec::new(),
+        members: Vec::new(),
+        publishers: Vec::new(),
+        sources: Vec::new(),
+        trackers: Vec::new(),
+        bitmap_bases,
+        checker,
+        filler,
+        pending_connects: Vec::new(),
+        reconnects: VecDeque::new(),
+        send_queue: Vec::new(),
+        slow: SlowReaders::default(),
+        scan,
+        stall_check_at: Instant::ZERO,
+        remote_credits: BTreeMap::new(),
+        has_published: false,
+        has_disconnected: false,
+        has_resent: false,
+        awaits_wills: false,
+        counters: Counters::default(),
+    };
+    let plan = Arc::clone(&pool.plan);
+    let members = plan
+        .groups
+        .iter()
+        .map(|group| worker.share(group.clients) as usize)
+        .sum();
+    pool.members.reserve_exact(members);
+    for (at, group) in (0..).zip(&plan.groups) {
+        add_group(&mut pool, at, group);
+    }
+    pool.trackers.shrink_to_fit();
+    pool
+}
+
+/// Whether the group runs a closed loop that waits for deliveries.
+fn waits_for_deliveries(group: &Group) -> bool {
+    let publishing = group.publish.as_ref();
+    publishing.is_some_and(|publishing| matches!(publishing.load, Load::Window(_)))
+}
+
+fn payload_bytes_max(group: &Group) -> u32 {
+    let published = group
+        .publish
+        .as_ref()
+        .map_or(0, |publishing| publishing.size.max());
+    let will = group.connect.will.as_ref().map_or(0, |_| WILL_BYTES_MAX);
+    published.max(will)
+}
+
+fn add_group(pool: &mut ClientPool, at: u16, group: &Group) {
+    let place = |length: usize| u32::try_from(length).expect("a plan's clients are limited");
+    let (members, publishers) = (place(pool.members.len()), place(pool.publishers.len()));
+    let worker = pool.worker;
+    let state = GroupState::new(&pool.plan, at, group, worker, members, publishers);
+    let audience = Arc::clone(&pool.audience);
+    for local in 0..state.share {
+        let index = worker.index(local);
+        let number = group.first + index;
+        for id in audience.of_client(number) {
+            let bitmap_base = pool.bitmap_bases[id.0 as usize];
+            pool.trackers
+                .push(pool.checker.track(&audience, *id, bitmap_base));
+        }
+        let publisher = group.publish.as_ref().map(|publishing| {
+            let stream = state.first_stream + index;
+            let place = TemplateContext {
+                index,
+                number,
+                run: pool.run,
+                seed: pool.plan.seed,
+                sequence: 0,
+            };
+            let head = PublishHeader::new(publishing, &place, state.version);
+            let copies = audience.copies(stream);
+            let mut publisher = Publisher::new(members + local, stream, at, copies, head);
+            if let Some(response) = &publishing.response {
+                publisher.response_topic_hash = topic_hash(response.text(&place).as_bytes());
+                // Duplicates cannot be detected if a request has several responders.
+                publisher.response_record = (copies == 1).then(|| pool.checker.answers());
+            }
+            pool.publishers.push(publisher);
+            publishers + local
+        });
+        let mut member = Member::new(at, publisher, place(pool.trackers.len()));
+        member.flags.set(Flags::MEASURED, state.is_measured);
+        pool.members.push(member);
+    }
+    if let Some(settings) = &state.settings {
+        pool.sources.push(Source {
+            first_stream: state.first_stream,
+            clients: state.clients,
+            publishers,
+            group: at,
+            is_closed_loop: waits_for_deliveries(group),
+            qos: settings.qos,
+        });
+    }
+    pool.groups.push(state);
+}

@@ -1,0 +1,269 @@
+//! Frames the bytes from the broker and dispatches packets by type.
+
+use wire_message::{Instant, Qos};
+use wire_mqtt::{
+    AckKind, Frame, PLAIN_ACK_BYTES, Packet, PacketId, PlainPublish, Publish, ReasonCode, Side,
+    Version, encode_ack, frame, plain_ack,
+};
+
+use super::ClientPool;
+use super::batch::Batch;
+use super::connect::Accepted;
+use super::deliver::Delivery;
+use super::member::{Flags, Phase};
+use super::raw::ACCEPTED;
+use crate::Out;
+use crate::limits::PACKET_BYTES_MAX;
+
+/// A protocol violation by the broker; the connection must be closed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ProtocolViolation;
+
+impl ClientPool {
+    pub(super) fn receive(&mut self, local: u32, bytes: &[u8], now: Instant, out: &mut Out) {
+        let member = &mut self.members[local as usize];
+        if matches!(
+            member.phase,
+            Phase::Offline | Phase::Opening | Phase::Closing
+        ) {
+            return;
+        }
+        let pending = core::mem::take(&mut member.pending);
+        let slow = !self.slow.is_empty() || !self.group_of(local).is_measured;
+        if slow {
+            self.read_slowly(local, bytes.len(), now, out);
+        }
+        let result = if pending.is_empty() {
+            let taken = self.take(local, bytes, now, out);
+            taken.map(|taken| bytes[taken..].to_vec())
+        } else {
+            self.handle_partial(local, pending, bytes, now, out)
+        };
+        let Ok(rest) = result else {
+            out.discard();
+            self.lost(local, out);
+            return;
+        };
+        let member = self.member(local);
+        if member.phase != Phase::Closing {
+            member.pending = rest;
+        }
+        self.assign(local, now, out);
+    }
+
+    /// Appends `bytes` to a partial packet, processes the result and returns the remainder.
+    fn handle_partial(
+        &mut self,
+        local: u32,
+        mut pending: Vec<u8>,
+        bytes: &[u8],
+        now: Instant,
+        out: &mut Out,
+    ) -> Result<Vec<u8>, ProtocolViolation> {
+        pending.extend_from_slice(bytes);
+        let taken = self.take(local, &pending, now, out)?;
+        if taken == pending.len() {
+            return Ok(Vec::new());
+        }
+        pending.drain(..taken);
+        Ok(pending)
+    }
+
+    /// Processes the complete packets in `bytes` and returns the number of bytes consumed.
+    fn take(
+        &mut self,
+        local: u32,
+        bytes: &[u8],
+        now: Instant,
+        out: &mut Out,
+    ) -> Result<usize, ProtocolViolation> {
+        let mut batch = Batch::default();
+        let taken = self.handle_packets(local, bytes, &mut batch, now, out);
+        self.end_batch(&mut batch, now);
+        taken
+    }
+
+    fn handle_packets<'a>(
+        &mut self,
+        local: u32,
+        bytes: &'a [u8],
+        batch: &mut Batch<'a>,
+        now: Instant,
+        out: &mut Out,
+    ) -> Result<usize, ProtocolViolation> {
+        let version = self.group_of(local).version;
+        let mut rest = bytes;
+        while !rest.is_empty() {
+            match self.members[local as usize].phase {
+                Phase::Subscribing | Phase::Ready => {
+                    if let Some((plain, size)) = PlainPublish::parse(rest, version) {
+                        let (packet, behind) = rest.split_at(size as usize);
+                        rest = behind;
+                        let is_first = plain.packet_id.is_none_or(|(_, id)| {
+                            self.is_first(local, plain.qos, id, false, version, out)
+                        });
+                        if is_first {
+                            self.deliver(local, &Delivery::plain(&plain, size), batch, now);
+                        }
+                        if plain.packet_id.is_none() {
+                            let last = (packet, plain.payload);
+                            rest = &rest[self.extend_batch_from_bytes(batch, last, behind)..];
+                        }
+                        continue;
+                    }
+                    if let Some((kind, packet_id)) = plain_ack(rest) {
+                        rest = &rest[PLAIN_ACK_BYTES as usize..];
+                        let reason = ReasonCode::Success;
+                        self.acknowledged(local, kind, packet_id, reason, now, out);
+                        continue;
+                    }
+                }
+                Phase::Connecting if self.plan.target.raw => {
+                    if rest[0] != ACCEPTED {
+                        return Err(ProtocolViolation);
+                    }
+                    rest = &rest[1..];
+                    self.accepted(local, Accepted::RAW, now, out);
+                    continue;
+                }
+                Phase::Connecting => {}
+                // Discard input after the connection is closed.
+                Phase::Closing | Phase::Offline | Phase::Opening => return Ok(bytes.len()),
+            }
+            let Frame::Whole { size } =
+                frame(rest, PACKET_BYTES_MAX).map_err(|_| ProtocolViolation)?
+            else {
+                break;
+            };
+            let (packet, behind) = rest.split_at(size as usize);
+            rest = behind;
+            self.handle_packet(local, packet, batch, now, out)?;
+        }
+        Ok(bytes.len() - rest.len())
+    }
+
+    fn handle_packet<'a>(
+        &mut self,
+        local: u32,
+        packet: &'a [u8],
+        batch: &mut Batch<'a>,
+        now: Instant,
+        out: &mut Out,
+    ) -> Result<(), ProtocolViolation> {
+        let version = self.group_of(local).version;
+        if !self.members[local as usize].phase.is_connected() {
+            return if self.handle_control(local, packet, now, out) {
+                Ok(())
+            } else {
+                Err(ProtocolViolation)
+            };
+        }
+        if packet[0] >> 4 == 3 {
+            let publish =
+                Publish::decode(packet, version, Side::Client).map_err(|_| ProtocolViolation)?;
+            let size = u32::try_from(packet.len()).unwrap_or(u32::MAX);
+            return self.handle_publish(local, size, &publish, batch, now, out);
+        }
+        if matches!(packet[0] >> 4, 4..=7) {
+            let packet =
+                Packet::decode(packet, version, Side::Client).map_err(|_| ProtocolViolation)?;
+            let (kind, ack) = match packet {
+                Packet::Puback(ack) => (AckKind::Puback, ack),
+                Packet::Pubrec(ack) => (AckKind::Pubrec, ack),
+                Packet::Pubrel(ack) => (AckKind::Pubrel, ack),
+                Packet::Pubcomp(ack) => (AckKind::Pubcomp, ack),
+                Packet::Connect(_)
+                | Packet::Connack(_)
+                | Packet::Publish(_)
+                | Packet::Subscribe(_)
+                | Packet::Suback(_)
+                | Packet::Unsubscribe(_)
+                | Packet::Unsuback(_)
+                | Packet::Pingreq
+                | Packet::Pingresp
+                | Packet::Disconnect(_)
+                | Packet::Auth(_) => return Err(ProtocolViolation),
+            };
+            self.acknowledged(local, kind, ack.packet_id, ack.reason, now, out);
+            return Ok(());
+        }
+        if self.handle_control(local, packet, now, out) {
+            Ok(())
+        } else {
+            Err(ProtocolViolation)
+        }
+    }
+
+    /// Acknowledges a QoS 1 or 2 message. Returns `false` for a QoS 2 retransmission.
+    fn is_first(
+        &mut self,
+        local: u32,
+        qos: Qos,
+        packet_id: PacketId,
+        dup: bool,
+        version: Version,
+        out: &mut Out,
+    ) -> bool {
+        if self.plan.target.raw {
+            return true;
+        }
+        let (kind, is_first) = if qos == Qos::ExactlyOnce {
+            let member = self.member(local);
+            let is_first = member.unreleased.insert(packet_id);
+            if !is_first {
+                // A broker may retransmit only after a reconnect [v5 4.4.0-1].
+                let may_repeat = dup && member.epoch > u16::from(member.flags.has(Flags::LATE));
+                let (client, _) = self.number(local);
+                self.checker.record_retransmission(client, may_repeat);
+            }
+            (AckKind::Pubrec, is_first)
+        } else {
+            (AckKind::Puback, true)
+        };
+        encode_ack(
+            kind,
+            packet_id,
+            ReasonCode::Success,
+            version,
+            &mut out.bytes,
+        );
+        is_first
+    }
+
+    /// Handles a PUBLISH that needs the full decoder.
+    fn handle_publish<'a>(
+        &mut self,
+        local: u32,
+        bytes: u32,
+        publish: &Publish<'a>,
+        batch: &mut Batch<'a>,
+        now: Instant,
+        out: &mut Out,
+    ) -> Result<(), ProtocolViolation> {
+        // CONNECT did not allow topic aliases.
+        let topic = publish
+            .topic
+            .filter(|_| publish.properties.topic_alias.is_none());
+        let topic = topic.ok_or(ProtocolViolation)?;
+        let version = self.group_of(local).version;
+        let is_first = publish
+            .packet_id
+            .is_none_or(|id| self.is_first(local, publish.qos, id, publish.dup, version, out));
+        if is_first {
+            let delivery = Delivery {
+                topic: topic.as_str().as_bytes(),
+                payload: publish.payload,
+                bytes,
+                qos: publish.qos,
+                dup: publish.dup,
+                retain: publish.retain,
+                correlation: publish.properties.correlation_data,
+            };
+            let is_whole = self.deliver(local, &delivery, batch, now);
+            if is_whole {
+                self.respond(local, publish, out);
+            }
+        }
+        Ok(())
+    }
+}

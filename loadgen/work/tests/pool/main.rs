@@ -1,0 +1,10 @@
+//! Whole pools against a small broker in memory, in virtual time.
+
+mod broker;
+mod faults;
+mod lanes;
+mod loops;
+mod raw;
+mod scenarios;
+mod sessions;
+mod world;
