@@ -1,5 +1,6 @@
 import react from "@vitejs/plugin-react";
-import { defineConfig } from "vitest/config";
+import { readFileSync } from "node:fs";
+import { defineConfig, type Plugin } from "vitest/config";
 
 // `npm run dev` forwards the API to this broker.
 const broker = process.env.SKEIN_API ?? "http://127.0.0.1:18083";
@@ -13,9 +14,29 @@ const libraries = {
   canvas: /node_modules\/@xyflow\//,
 };
 
+/**
+ * `index.html` names its script and style sheet by relative addresses, so that it works below any path. A page such as
+ * `rules/editor` therefore requests them from `rules/assets/`, where one-line files import the real ones.
+ */
+const nestedPages: Plugin = {
+  name: "nested-pages",
+  enforce: "post",
+  generateBundle(_, bundle) {
+    const routes = readFileSync("src/app/routes.ts", "utf8").matchAll(/"\/([\w-]+)\/[\w-]+":/g);
+    const entries = Object.keys(bundle).filter((name) => name.startsWith("assets/index-"));
+    for (const folder of new Set([...routes].map(([, folder]) => folder)))
+      for (const name of entries) {
+        const source = `${name.endsWith(".css") ? "@" : ""}import "../../${name}";\n`;
+        this.emitFile({ type: "asset", fileName: `${folder}/${name}`, source });
+      }
+  },
+};
+
 export default defineConfig({
-  plugins: [react()],
+  base: "./",
+  plugins: [react(), nestedPages],
   build: {
+    modulePreload: { resolveDependencies: (_, files, { hostType }) => (hostType === "html" ? [] : files) },
     outDir: "../dist",
     emptyOutDir: true,
     assetsInlineLimit: 0,

@@ -1,24 +1,12 @@
 import { expect } from "@playwright/test";
-import { join } from "node:path";
-import { freePorts, type Broker } from "./broker";
-import { button, expectAccessible, fill, setUp, test } from "./fixtures";
+import { createServer } from "node:net";
+import { startCluster, type Broker } from "./broker";
+import { answer, button, expectAccessible, field, fill, listen, open, save, setUp, test } from "./fixtures";
 
 test("authentication is turned on, and a new user can connect to another node of three", async ({ page, brokers }) => {
   const nodes = [brokers(), brokers(), brokers()];
   const [first, , third] = nodes;
-  first.command("cluster", "keygen", "cluster.key");
-  let seed;
-  for (const [index, node] of nodes.entries()) {
-    const bind = `127.0.0.1:${(await freePorts(1))[0]}`;
-    seed ??= bind;
-    await node.start({
-      "node.name": `n${index}`,
-      "cluster.key_file": join(first.folder, "cluster.key"),
-      "cluster.bind": bind,
-      "cluster.seeds": seed,
-    });
-  }
-  await expect.poll(async () => (await third.api("GET", "/cluster")).nodes.length).toBe(3);
+  await startCluster(nodes);
   const outcome = (node: Broker, login = {}) =>
     node.connect(login).then(
       () => "accepted",
@@ -32,6 +20,7 @@ test("authentication is turned on, and a new user can connect to another node of
   await page.getByRole("button", { name: "Built-in database" }).click();
   await expectAccessible(page);
   await button(page, "Save").click();
+await answer(page, "Apply", "Sessions at risk: 1.");
   await expect.poll(() => outcome(third)).toBe("refused");
 
   const alice = { username: "alice", password: "wonderland" };
@@ -49,7 +38,9 @@ test("the tester follows a new ACL rule", async ({ page, broker }) => {
   await page.goto(`${broker.url}/authorization`);
   await button(page, "Add source").click();
   await page.getByRole("button", { name: "Built-in database" }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
+  await page.getByRole("dialog").getByLabel("Default decision").selectOption("deny");
+await save(page);
+await answer(page, "Apply", "denied at once");
   await page.getByRole("link", { name: "Rules", exact: true }).click();
   await page.getByText("By client ID").click();
   await button(page, "Add rule").click();
@@ -66,4 +57,92 @@ test("the tester follows a new ACL rule", async ({ page, broker }) => {
     await button(page, "Check").click();
     await expect(page.locator(".banner")).toContainText(verdict);
   }
+});
+
+test("the first ACL source cuts off nothing until the revoked subscriptions were shown", async ({ page, broker }) => {
+  const client = await broker.connect({ clientId: "meter" });
+  await client.subscribeAsync(["open/1", "closed/1"]);
+  const topics = async () => (await broker.api("GET", "/subscriptions")).data.map(({ topic }) => topic).sort();
+  await open(page, broker, "/authorization");
+  await button(page, "Add source").click();
+  await page.getByRole("button", { name: /^File/ }).click();
+  await save(page);
+  await answer(page, "Apply", /denied at once.*Subscriptions at risk: 2/, "Cancel");
+  await button(page, "Cancel").click();
+
+  await button(page, "Add source").click();
+  await page.getByRole("button", { name: "Built-in database" }).click();
+  await save(page);
+  await expect(page.getByText("Everything that no rule denies is allowed.")).toBeVisible();
+  await client.publishAsync("closed/1", "", { qos: 1 });
+  await broker.api("POST", "/authorization/sources/built_in_database/rules/all", { rules: [{ permission: "allow", action: "all", topic: "open/#" }] });
+  await field(page, "Default decision").selectOption("deny");
+  await button(page, "Save").click();
+  await answer(page, "Deny by default", /would be revoked1.*stay1Not checked0.*meterclosed\/1/, "Cancel");
+  expect(await topics()).toEqual(["closed/1", "open/1"]);
+  await button(page, "Deny by default").click();
+  await answer(page, "Deny by default", "closed/1");
+  await expect.poll(topics).toEqual(["open/1"]);
+  await button(page, "Delete").click();
+  await answer(page, "Delete", "Every client may then publish");
+  await expect(page.getByText("There is no ACL source")).toBeVisible();
+
+  await broker.api("POST", "/authentication", { mechanism: "jwt", secret: "s".repeat(32) });
+  await button(page, "Add source").click();
+  await page.getByRole("button", { name: "Built-in database" }).click();
+  await save(page);
+  await answer(page, "Apply", "widens the access", "Cancel");
+  expect(await broker.api("GET", "/authorization/settings")).toMatchObject({ no_match: "deny" });
+});
+
+test("a database that refuses the password is never shown as connected", async ({ page, broker }) => {
+  const refusal = Buffer.from("E....SFATAL\0C28P01\0Mpassword authentication failed\0\0");
+  refusal.writeInt32BE(refusal.length - 1, 1);
+  const Server = await listen(createServer((socket) => socket.on("error", () => null).once("data", () => socket.end(refusal))));
+  await open(page, broker, "/authentication");
+  await button(page, "Add authenticator").click();
+  await page.getByRole("button", { name: "PostgreSQL" }).click();
+  await fill(page, { Server, Database: "mqtt", Username: "skein", Password: "wrong" });
+  await button(page, "Test connection").click();
+  await expect(page.getByText("password authentication failed")).toBeVisible();
+  await save(page);
+  await expect(button(page, "Save anyway")).toBeVisible();
+  await page.keyboard.press("Escape");
+  await save(page);
+  await answer(page, "Save anyway", "password authentication failed");
+  await expect(page.locator(".status")).toHaveText("No requests yet");
+  await expect(broker.connect({ username: "a", password: "b" })).rejects.toThrow();
+  await expect(page.locator(".status.bad")).toBeVisible();
+});
+
+test("an import refuses GBK, and asks before it replaces a user", async ({ page, broker }) => {
+  await broker.api("POST", "/authentication", { mechanism: "password_based", backend: "built_in_database" });
+  await broker.api("POST", "/authentication/password_based:built_in_database/users", { user_id: "alice", password: "old" });
+  await open(page, broker, "/authentication/users");
+  await button(page, "Import").click();
+  const choose = (buffer: Buffer) => page.locator("input[type=file]").setInputFiles({ name: "users.csv", mimeType: "text/csv", buffer });
+  await choose(Buffer.from("user_id,password\n\xb1\xb1\xbe\xa9,x\n", "latin1"));
+  await expect(page.getByText("not UTF-8")).toBeVisible();
+  await choose(Buffer.from("\ufeffuser_id,password\nalice,new\n北京,x\n", "utf16le"));
+  await expect(page.getByText("not UTF-8")).toHaveCount(0);
+  await button(page, "Preview").click();
+  await answer(page, "Import", "New users: 1北京Replaced users: 1alice", "Cancel");
+  await broker.connect({ username: "alice", password: "old" });
+  await button(page, "Preview").click();
+  await answer(page, "Import", "Replaced users");
+  await expect(page.getByRole("cell", { name: "北京" })).toBeVisible();
+  await broker.connect({ username: "alice", password: "new" });
+});
+
+test("a ban names its author, and replaces another only after asking", async ({ page, broker }) => {
+  await broker.api("POST", "/banned", { as: "clientid", who: ".." });
+  await open(page, broker, "/bans");
+  await button(page, "Add ban").click();
+  await fill(page, { Value: ".." });
+  await save(page);
+  await answer(page, "Replace", "already banned");
+  await expect(page.getByRole("cell", { name: "admin" })).toBeVisible();
+  await button(page, "Delete").click();
+  await answer(page, "Delete", "cannot be undone");
+  await expect(page.getByText("Use the command line.")).toBeVisible();
 });

@@ -25,7 +25,7 @@ export class Broker {
   readonly folder = mkdtempSync(join(tmpdir(), "skein-dashboard-"));
   url = "";
   log = "";
-  private mqttUrl = "";
+  mqttUrl = "";
   private process?: ChildProcess;
   private clients: MqttClient[] = [];
 
@@ -76,9 +76,26 @@ export class Broker {
     return client;
   }
 
+  /** Ends the process as a crash would. */
+  async kill() {
+    if (this.process?.kill("SIGKILL")) await once(this.process, "exit");
+  }
+
   async stop() {
     for (const client of this.clients) client.end(true);
-    if (this.process?.kill("SIGKILL")) await once(this.process, "exit");
+await this.kill();
     rmSync(this.folder, { recursive: true, force: true });
   }
+}
+
+/** Starts these brokers as the nodes `n0`, `n1` and so on of one cluster. */
+export async function startCluster(nodes: Broker[]) {
+  nodes[0].command("cluster", "keygen", "cluster.key");
+  let seed;
+  for (const [index, node] of nodes.entries()) {
+    const bind = `127.0.0.1:${(await freePorts(1))[0]}`;
+    seed ??= bind;
+    await node.start({ "node.name": `n${index}`, "cluster.key_file": join(nodes[0].folder, "cluster.key"), "cluster.bind": bind, "cluster.seeds": seed });
+  }
+  for (const node of nodes) await expect.poll(async () => (await node.api("GET", "/cluster")).nodes.length).toBe(nodes.length);
 }

@@ -1,5 +1,6 @@
 import { expect } from "@playwright/test";
-import { button, field, fill, setUp, test } from "./fixtures";
+import { startCluster } from "./broker";
+import { answer, button, field, fill, open, setUp, test } from "./fixtures";
 
 test("a client ID with markup stays text, and the client can be kicked", async ({ page, broker }) => {
   const clientId = '<img src=x onerror="alert(1)">/../%2F?#';
@@ -31,4 +32,51 @@ test("the MQTT client receives what it publishes", async ({ page, broker }) => {
   await fill(page, { Payload: "<i>hello</i>" });
   await button(page, "Publish").click();
   await expect(page.getByRole("row", { name: /Received demo\/1 0 <i>hello<\/i>/ })).toBeVisible();
+});
+
+test("a queue on disk is not called empty, and a refused client leads to its reason", async ({ page, broker }) => {
+  const away = await broker.connect({ clientId: "away", clean: false, properties: { sessionExpiryInterval: 3600 } });
+  await away.subscribeAsync("t", { qos: 1 });
+  await away.endAsync();
+  await expect.poll(async () => (await broker.api("GET", "/clients/away")).connected).toBe(false);
+  await broker.api("POST", "/publish/bulk", Array(300).fill({ topic: "t", payload: "x", qos: 1 }));
+  await broker.api("POST", "/banned", { as: "clientid", who: "intruder" });
+  await expect(broker.connect({ clientId: "intruder" })).rejects.toThrow();
+  await open(page, broker, "/clients/detail?id=away&tab=mqueue");
+  await expect(page.getByText(/Messages that are not listed: [1-9]/)).toBeVisible();
+  await page.getByRole("link", { name: "Sessions" }).click();
+  await fill(page, { "Client ID": "intruder" });
+  await page.getByRole("link", { name: "See whether intruder was refused" }).click();
+  await expect(page.getByRole("cell", { name: "Connection refused" })).toBeVisible();
+});
+
+test("the retained tree counts and searches all topics, also in a narrow window", async ({ page, broker }) => {
+  const client = await broker.connect();
+  for (let n = 0; n < 1500; n += 1) client.publish(`devices/${n}`, "x", { retain: true });
+  for (const topic of ["site/北京/温度", ".."]) await client.publishAsync(topic, "x", { retain: true, qos: 1 });
+  await expect.poll(async () => (await broker.api("GET", "/mqtt/retainer/messages?limit=2000")).data.length).toBe(1502);
+  await page.setViewportSize({ width: 390, height: 800 });
+  await open(page, broker, "/retained");
+  await expect(page.locator("summary")).toHaveText(["devices/ 1,500", "site/ 1"]);
+  expect((await page.getByRole("heading", { level: 1 }).boundingBox())?.height).toBeLessThan(40);
+  await button(page, "..").click();
+  await button(page, "Delete").click();
+  await answer(page, "Delete", "cannot be undone");
+  await expect(button(page, "..")).toHaveCount(0);
+  await fill(page, { "Text or topic filter": "北京" });
+  await expect(button(page, "site/北京/温度")).toBeVisible();
+});
+
+test("with a node down, its clients are unknown and not absent", async ({ page, brokers }) => {
+  const nodes = [brokers(), brokers(), brokers()];
+  await startCluster(nodes);
+  await open(page, nodes[0], "/api-keys");
+  await nodes[2].kill();
+  await expect.poll(async () => (await nodes[0].api("GET", "/cluster")).nodes.length).toBe(2);
+  await page.goto(nodes[0].url);
+  await expect(page.getByText("2 of 3 nodes are up")).toBeVisible();
+  await expect(page.getByRole("row", { name: /^n2/ })).toContainText("Unreachable");
+  await expect(page.locator(".banner", { hasText: "n2" })).toHaveCount(1);
+  await page.goto(`${nodes[0].url}/clients/detail?id=meter`);
+  await expect(page.getByText("The state of this client is unknown")).toBeVisible();
 });

@@ -1,5 +1,7 @@
 import AxeBuilder from "@axe-core/playwright";
 import { test as base, expect, type Page } from "@playwright/test";
+import { once } from "node:events";
+import type { AddressInfo, Server } from "node:net";
 import { Broker } from "./broker";
 
 export const PASSWORD = "correct horse battery";
@@ -61,6 +63,32 @@ export async function setUp(page: Page, broker: Broker) {
   await fill(page, { Username: "admin", Password: PASSWORD, "Repeat the password": PASSWORD });
   await button(page, "Create and log in").click();
   await expect(page.getByRole("heading", { name: "Overview" })).toBeVisible();
+}
+
+/** Opens a page as the administrator, without the way through the login form. */
+export async function open(page: Page, broker: Broker, path: string) {
+  const login = { username: "admin", password: PASSWORD };
+  await broker.api("POST", "/users", { ...login, role: "administrator" });
+  const session = { ...(await broker.api("POST", "/login", login)), username: login.username };
+  await page.addInitScript((text) => location.host && localStorage.setItem("skein.session", text), JSON.stringify(session));
+  await page.goto(broker.url + path);
+  return session.token as string;
+}
+
+/** Answers the question whose title is `verb`, after checking what it says. */
+export async function answer(page: Page, verb: string, text: string | RegExp, choice = verb) {
+  const question = page.getByRole("dialog", { name: verb, exact: true }).filter({ hasText: text });
+  await question.getByRole("button", { name: choice, exact: true }).click();
+  await expect(question).toHaveCount(0);
+}
+
+/** Saves the form in the dialog. */
+export const save = (page: Page) => page.getByRole("dialog").getByRole("button", { name: "Save", exact: true }).click();
+
+/** Returns the address on loopback. The server does not keep the process alive. */
+export async function listen(server: Server) {
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
 export async function expectAccessible(page: Page) {

@@ -48,3 +48,9 @@ export function useGet<P extends GetPath>(path: P, params?: Params<P>, options: 
 export function useDocument<T>(path: string, options: Options = {}) {
   return useQuery<T>({ queryKey: [path], queryFn: () => send<T>("GET", path), ...settings(options) });
 }
+
+/** The members of the cluster that this node cannot reach. */
+export function useDownNodes() {
+  const members = useGet("/cluster", undefined, { every: SLOW }).data?.members ?? [];
+  return members.filter(({ state }) => state !== "up").map(({ name }) => name);
+}

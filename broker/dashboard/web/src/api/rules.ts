@@ -28,6 +28,7 @@ export interface Resource extends Json {
   enable?: boolean;
   status?: string;
   status_reason?: string;
+  last_failure?: string;
   connector?: string;
 }
 
@@ -35,8 +36,8 @@ export const idOf = ({ type, name }: Resource) => `${type}:${name}`;
 
 export const useRules = () => useDocument<{ data: Rule[] }>("/rules?limit=10000");
 export const useEvents = () => useDocument<RuleEvent[]>("/rule_events").data ?? [];
-export const useResourceIds = (kind: "actions" | "sources") =>
-  useDocument<Resource[]>(`/${kind}`).data?.map(idOf) ?? [];
+export const useResources = (kind: string) => useDocument<Resource[]>(`/${kind}`, { every: LIVE });
+export const useResourceIds = (kind: "actions" | "sources") => useResources(kind).data?.map(idOf) ?? [];
 
 export function saveRule(
   { id, name, sql, actions, enable, description, metadata }: Omit<Rule, "from">,
@@ -62,11 +63,28 @@ export const checkSql = (sql: string) => testSql(sql, { event_type: "message_pub
 export interface Counts {
   total: Record<string, number>;
   rate: Record<string, number>;
+  /** Of an action: messages have failed or were dropped, and none has succeeded since. */
+  isFailing: boolean;
 }
 
-/** The counters of these rules, and their rates since the previous poll; at first, estimated from the broker's. */
-export function useRuleCounts(ids: string[]): Map<string, Counts> | undefined {
-  const queryKey = ["rule counts", ids];
+/** Rates are those since the previous poll; at first, they are estimated from the broker's. */
+export function nextCounts(total: Counts["total"], before: Counts | undefined, elapsedMs: number): Counts {
+  const growth = (name: string) => (total[name] ?? 0) - (before?.total[name] ?? 0);
+  const rateOf = (name: string) =>
+    before
+      ? (Math.max(0, growth(name)) * 1000) / Math.max(1, elapsedMs)
+      : ((total["matched.rate"] ?? total.rate ?? 0) * growth(name)) / Math.max(1, total.matched ?? 0);
+  const lost = growth("failed") + growth("dropped");
+  return {
+    total,
+    rate: Object.fromEntries(Object.keys(total).map((name) => [name, rateOf(name)])),
+    isFailing: growth("success") === 0 && (lost > 0 || (lost === 0 && before?.isFailing === true)),
+  };
+}
+
+/** Counters by ID. Those that could not be read are absent, not zero and not the last known ones. */
+export function useCounts(kind: string, ids: string[]): Map<string, Counts> | undefined {
+  const queryKey = ["counts", kind, ids];
   return useQuery({
     queryKey,
     refetchInterval: Math.max(LIVE, ids.length * 100),
@@ -74,21 +92,15 @@ export function useRuleCounts(ids: string[]): Map<string, Counts> | undefined {
       const before = queries.getQueryData<{ at: number; counts: Map<string, Counts> }>(queryKey);
       const counts = new Map<string, Counts>();
       const at = Date.now();
-      await Promise.all(
+      await Promise.allSettled(
         ids.map(async (id) => {
-          const { metrics: total } = await send<{ metrics: Counts["total"] }>("GET", url`/rules/${id}/metrics`);
-          const rateOf = (name: string, value: number) =>
-            before
-              ? (Math.max(0, value - (before.counts.get(id)?.total[name] ?? value)) * 1000) /
-                Math.max(1, at - before.at)
-              : ((total["matched.rate"] ?? 0) * value) / Math.max(1, total.matched ?? 0);
-          counts.set(id, {
-            total,
-            rate: Object.fromEntries(Object.entries(total).map(([name, value]) => [name, rateOf(name, value)])),
-          });
+          const { metrics } = await send<{ metrics: Counts["total"] }>("GET", url`/${kind}/${id}/metrics`);
+          counts.set(id, nextCounts(metrics, before?.counts.get(id), at - (before?.at ?? at)));
         }),
       );
       return { at, counts };
     },
   }).data?.counts;
 }
+
+export const useRuleCounts = (ids: string[]) => useCounts("rules", ids);

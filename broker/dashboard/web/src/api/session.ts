@@ -1,4 +1,6 @@
+import { BASE_PATH } from "../base";
 import { createStore } from "../ui/store";
+import { hasDraft } from "../ui/unsaved";
 
 export interface Session {
   token: string;
@@ -7,7 +9,8 @@ export interface Session {
   version: string;
 }
 
-const STORAGE_KEY = "skein.session";
+// Brokers behind one proxy share an origin, but not their logins.
+const STORAGE_KEY = `skein.session${BASE_PATH}`;
 
 function stored(): Session | null {
   try {
@@ -19,10 +22,22 @@ function stored(): Session | null {
 
 export const session = createStore(stored());
 
+/** Whether the broker has refused the token of the last login. */
+export const expired = createStore(false);
+
 export function setSession(next: Session | null) {
   if (next) localStorage.setItem(STORAGE_KEY, JSON.stringify(next));
   else localStorage.removeItem(STORAGE_KEY);
   session.set(next);
+  expired.set(false);
+}
+
+/** With unsaved changes the page stays mounted, behind a login form for the same user. */
+export function expireSession() {
+  // Another tab may have logged in again.
+  if (stored()?.token === session.get()?.token) localStorage.removeItem(STORAGE_KEY);
+  if (!hasDraft()) session.set(null);
+  expired.set(true);
 }
 
 /** Whether the user may change anything. A viewer is shown no control that would be refused. */

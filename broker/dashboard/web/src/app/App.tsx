@@ -4,6 +4,7 @@ import { useEffect } from "react";
 import { BrowserRouter, useLocation } from "react-router";
 import { queries } from "../api/queries";
 import { session } from "../api/session";
+import { BASE_PATH } from "../base";
 import { Login } from "./Login";
 import { Shell } from "./Shell";
 
@@ -22,7 +23,7 @@ export function App() {
     <MantineProvider defaultColorScheme="auto" withCssVariables={false} withGlobalClasses={false}>
       <QueryClientProvider client={queries}>
         {/* Filters keep their text in the address, and an input cannot wait for a transition. */}
-        <BrowserRouter useTransitions={false}>
+        <BrowserRouter basename={`${BASE_PATH}/`} useTransitions={false}>
           <Entrance />
         </BrowserRouter>
       </QueryClientProvider>

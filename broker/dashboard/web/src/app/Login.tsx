@@ -1,20 +1,25 @@
 import { Button } from "@mantine/core";
 import { useLocation, useNavigate } from "react-router";
 import { send, type Schemas } from "../api/client";
-import { useDocument } from "../api/queries";
-import { setSession } from "../api/session";
+import { refresh, useDocument } from "../api/queries";
+import { expired, session, setSession } from "../api/session";
+import { LOGO } from "../base";
 import { FieldError, type Field } from "../forms/fields";
 import { Form } from "../forms/Form";
 import { language, switchLanguage, t } from "../locale/translate";
-import { CodeBlock } from "../ui/layout";
+import { Banner, CodeBlock } from "../ui/layout";
+import { mayDiscard } from "../ui/unsaved";
 
 /** The login form, or with `isSetup` the page of the one-time link. */
 export function Login({ isSetup }: { isSetup: boolean }) {
   const navigate = useNavigate();
   const token = new URLSearchParams(useLocation().hash.slice(1)).get("token");
   const isNew = useDocument<{ required: boolean }>("/setup").data?.required;
+  const isExpired = expired.useValue();
+  // Set while a page with unsaved changes waits behind this form.
+  const owner = isSetup ? undefined : session.get()?.username;
   const fields: Field[] = [
-    { name: "username", label: t("Username"), required: true, initial: isSetup ? "admin" : "" },
+    { name: "username", label: t("Username"), required: true, fixed: owner !== undefined, initial: isSetup ? "admin" : owner },
     {
       name: "password",
       label: t("Password"),
@@ -34,6 +39,7 @@ export function Login({ isSetup }: { isSetup: boolean }) {
       isSetup ? { ...login, token } : login,
     );
     setSession({ token: pass.token, role: pass.role, version: pass.version, username: login.username });
+    if (owner) void refresh();
     if (isSetup) await navigate("/", { replace: true });
   }
 
@@ -41,7 +47,7 @@ export function Login({ isSetup }: { isSetup: boolean }) {
     <main className="login">
       <div className="card stack">
         <div className="brand" style={{ paddingBottom: 6 }}>
-          <img src="/favicon.svg" alt="" width={30} height={30} />
+          <img src={LOGO} alt="" width={30} height={30} />
           Skein
           <Button
             ml="auto"
@@ -53,6 +59,7 @@ export function Login({ isSetup }: { isSetup: boolean }) {
           </Button>
         </div>
         <h1>{isSetup ? t("Create the administrator") : t("Log in")}</h1>
+        {isExpired && <Banner tone="warn">{owner ? t("The login has expired. Log in again to continue with your unsaved changes.") : t("The login has expired.")}</Banner>}
         <Form
           key={String(isSetup)}
           single
@@ -60,6 +67,7 @@ export function Login({ isSetup }: { isSetup: boolean }) {
           submit={submit}
           verb={isSetup ? t("Create and log in") : t("Log in")}
         />
+        {owner && <Button variant="default" onClick={() => mayDiscard() && setSession(null)}>{t("Log out")}</Button>}
         {!isSetup && (
           <>
             <p className="muted">

@@ -1,14 +1,17 @@
-import { Menu, useComputedColorScheme, useMantineColorScheme } from "@mantine/core";
+import { Menu, Modal, useComputedColorScheme, useMantineColorScheme } from "@mantine/core";
 import { CircleUser, Moon, Sun } from "lucide-react";
 import { Component, Suspense, type ReactNode } from "react";
 import { Link, NavLink, Route, Routes, useLocation } from "react-router";
 import { api } from "../api/client";
-import { setSession, type Session } from "../api/session";
+import { expired, setSession, type Session } from "../api/session";
+import { LOGO } from "../base";
 import { language, switchLanguage, t } from "../locale/translate";
 import { changePassword } from "../pages/manage/password";
 import { Page } from "../ui/layout";
 import { Overlays } from "../ui/overlays";
 import { Empty, Failure, Loading } from "../ui/states";
+import { mayDiscard } from "../ui/unsaved";
+import { Login } from "./Login";
 import { menu, routes } from "./routes";
 
 /** Keeps the menu usable when a page fails, as when an upgrade has replaced its script. */
@@ -29,7 +32,7 @@ function Account({ user }: { user: Session }) {
   const { setColorScheme } = useMantineColorScheme({ keepTransitions: true });
   const isDark = useComputedColorScheme() === "dark";
   const logOut = () =>
-    void api
+    mayDiscard() && void api
       .POST("/logout")
       .catch(() => null)
       .then(() => setSession(null));
@@ -62,15 +65,16 @@ function Account({ user }: { user: Session }) {
 
 export function Shell({ user }: { user: Session }) {
   const { pathname } = useLocation();
+  const isExpired = expired.useValue();
   const section = `/${pathname.split("/")[1] ?? ""}`;
   return (
-    <div className="shell">
+    <div className="shell" inert={isExpired}>
       <a className="skip" href="#content">
         {t("Skip to content")}
       </a>
       <aside className="sidebar">
         <div className="brand">
-          <img src="/favicon.svg" alt="" width={28} height={28} />
+          <img src={LOGO} alt="" width={28} height={28} />
           Skein<small>{user.version}</small>
         </div>
         <nav>
@@ -117,6 +121,13 @@ export function Shell({ user }: { user: Session }) {
         </Boundary>
       </main>
       <Overlays />
+      {isExpired && (
+        <Modal.Root opened fullScreen zIndex={600} lockScroll={false} onClose={() => null}>
+          <Modal.Content aria-label={t("Log in")}>
+            <Login isSetup={false} />
+          </Modal.Content>
+        </Modal.Root>
+      )}
     </div>
   );
 }

@@ -11,7 +11,7 @@ export function RecentErrors({ id }: { id: string }) {
     <Card flush title={t("Recent errors")}>
       <QueryTable
         query={errors}
-        empty={t("No entries.")}
+        empty={t("No errors in the rule itself. What a target rejects is shown with its action.")}
         columns={[
           [t("Time"), (row) => time(row.at)],
           [t("Reason"), (row) => row.error, "wrap"],

@@ -23,6 +23,7 @@ import { Empty } from "../ui/states";
 import { lookOf } from "./appearance";
 import "./flow.css";
 import { hasInput, linkId, type GraphNode, type Link, type Step } from "./model";
+import { useNotes, type Note } from "./notes";
 import type { Traffic } from "./traffic";
 
 /** `rule` marks a node that stands for a whole rule. */
@@ -37,32 +38,40 @@ export const toNode = ({ id, step, x, y }: GraphNode): StepNode => ({
 export const toEdge = (link: Link): Edge => ({ id: linkId(link), type: "traffic", source: link[0], target: link[1] });
 
 const TrafficContext = createContext<Map<string, Traffic> | undefined>(undefined);
+const NoteContext = createContext(new Map<string, Note | undefined>());
 
-function StepView({ data: { step, rule }, isConnectable }: NodeProps<StepNode>) {
+function StepView({ id, data: { step, rule }, isConnectable }: NodeProps<StepNode>) {
   const { Icon, title, detail, role } = lookOf(step);
+const note = use(NoteContext).get(id);
   return (
-    <div className={`step role-${role} ${rule?.enable === false ? "off" : ""}`} title={detail}>
+    <div className={`step role-${role} ${rule?.enable === false ? "off" : ""}`} data-tone={note?.tone} title={detail}>
       {(rule ?? hasInput(step)) && <Handle type="target" position={Position.Left} isConnectable={isConnectable} />}
       <Icon className="step-icon" />
       <div className="grow">
         <strong className="clip">{rule?.id ?? title}</strong>
         <div className="mono">{detail.trim() || "…"}</div>
       </div>
-      {step.kind !== "sink" && <Handle type="source" position={Position.Right} isConnectable={isConnectable} />}
+      {note && (
+<div className={`note ${note.tone}`} title={note.detail}>
+<div>{note.text}</div>
+{note.detail && <div className="muted clip">{note.detail}</div>}
+</div>)}
+{step.kind !== "sink" && <Handle type="source" position={Position.Right} isConnectable={isConnectable} />}
     </div>
   );
 }
 
 function TrafficEdge(props: EdgeProps) {
   const traffic = use(TrafficContext)?.get(props.id);
-  const [path, x, y] = getBezierPath(props);
+  const isBlocked = use(NoteContext).get(props.target)?.isBlocked;
+const [path, x, y] = getBezierPath(props);
   return (
     <>
-      <BaseEdge path={path} className={traffic?.rate ? "flowing" : undefined} />
+      <BaseEdge path={path} className={isBlocked ? "blocked" : traffic?.rate ? "flowing" : undefined} />
       {traffic && (
         <EdgeLabelRenderer>
           <div className="traffic" style={{ transform: `translate(-50%, -50%) translate(${x}px, ${y}px)` }}>
-            <b>{compact(traffic.rate)}/s</b>
+            {isBlocked ? <b className="bad">{t("Not delivered")}</b> : <b>{compact(traffic.rate)}/s</b>}
             <div className="muted">Σ {compact(traffic.total)}</div>
             {traffic.failed > 0 && <div className="bad">{t("{n} failed", { n: compact(traffic.failed) })}</div>}
           </div>
@@ -82,9 +91,11 @@ export function Canvas({
   ...props
 }: ReactFlowProps<StepNode> & { traffic?: Map<string, Traffic>; hint?: string | false }) {
   const scheme = useComputedColorScheme();
+const nodes = props.nodes ?? props.defaultNodes ?? [];
+const noteOf = useNotes(nodes.map(({ data }) => data.step));
   return (
     <div className="canvas">
-      <TrafficContext value={traffic}>
+      <TrafficContext value={traffic}><NoteContext value={new Map(nodes.map(({ id, data }) => [id, noteOf(data.step)]))}>
         <ReactFlow
           fitView
           fitViewOptions={FIT}
@@ -97,7 +108,7 @@ export function Canvas({
           <Background />
           <Controls showInteractive={false} fitViewOptions={FIT} />
         </ReactFlow>
-      </TrafficContext>
+      </NoteContext></TrafficContext>
       {hint && <Empty icon={<Workflow />}>{hint}</Empty>}
     </div>
   );

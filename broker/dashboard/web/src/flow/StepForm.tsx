@@ -2,12 +2,16 @@
 import { Button, NativeSelect, TextInput } from "@mantine/core";
 import { Plus, X } from "lucide-react";
 import type { ReactNode } from "react";
-import { useEvents, useResourceIds } from "../api/rules";
+import { useActionStates } from "../api/health";
+import { idOf, useEvents, useResourceIds } from "../api/rules";
+import { ActionStatus } from "../editor/ActionStatus";
 import { SqlEditor } from "../editor/SqlEditor";
 import { FieldInput } from "../forms/FieldInput";
 import { toInput, withValue, type Field } from "../forms/fields";
+import { addResource } from "../forms/resources";
 import { t } from "../locale/translate";
-import { IconCommand } from "../ui/controls";
+import { Command, IconCommand } from "../ui/controls";
+import { perform } from "../ui/overlays";
 import { OPERATORS, type Action, type Step } from "./model";
 
 interface Props<T> {
@@ -60,6 +64,15 @@ function Clauses<T>({
   );
 }
 
+function Create({ role, created }: { role: "action" | "source"; created: (id: string) => void }) {
+  const create = () => addResource(role, (resource) => created(idOf(resource)));
+  return (
+    <div>
+      <Command label={role === "action" ? t("New action") : t("New source")} icon={<Plus />} onClick={() => perform(create)} />
+    </div>
+  );
+}
+
 function SourceForm({ value, onChange }: Props<string>) {
   const events = useEvents().filter(({ event }) => event.startsWith("$events/") && !/message.publish$/.test(event));
   const sources = useResourceIds("sources");
@@ -71,20 +84,23 @@ function SourceForm({ value, onChange }: Props<string>) {
       name: "from",
       label: t("Source"),
       options: sources.map((id) => ({ value: `$bridges/${id}`, label: id })),
-      help: t("Sources are created on the page Sources."),
+      
     };
-  return <FieldInput field={field} value={value} onChange={(from) => onChange(String(from))} />;
+  return (<>
+<FieldInput field={field} value={value} onChange={(from) => onChange(String(from))} />
+{value.startsWith("$bridges/") && <Create role="source" created={(id) => onChange(`$bridges/${id}`)} />}
+</>);
 }
 
 export function ActionForm({ value, onChange }: Props<Action>) {
   const options = useResourceIds("actions");
+const states = useActionStates([value]);
   if (typeof value === "string")
     return (
-      <FieldInput
-        field={{ name: "action", label: t("Action"), options, help: t("Actions are created on the page Actions.") }}
-        value={value}
-        onChange={(id) => onChange(String(id))}
-      />
+      <>
+<FieldInput field={{ name: "action", label: t("Action"), options }} value={value} onChange={(id) => onChange(String(id))} />
+{value ? <ActionStatus id={value} state={states.get(value)} /> : <Create role="action" created={onChange} />}
+</>
     );
   if (value.function !== "republish") return <p className="muted">{t("Writes each output to the broker's log.")}</p>;
   const args = value.args ?? {};

@@ -15,11 +15,15 @@ export const trafficOf = (counts: Counts | undefined, counter: string, failures?
   failed: counts?.total[failures ?? ""] ?? 0,
 });
 
+/** A rule counts the failures of all its actions together, so they belong to a link only if there is no other. */
+export const sinkTraffic = (counts: Counts | undefined, sinks: number) => trafficOf(counts, "passed", sinks === 1 ? "actions.failed" : undefined);
+
 /** A link before a route's first filter carries what matched FROM; a later one what passed WHERE. */
 export function routeTraffic(routes: Route[], counts: (Counts | undefined)[]): Map<string, Traffic> {
   const traffic = new Map<string, Traffic>();
   routes.forEach(({ sources, chain, sinks }, index) => {
-    let previous = sources;
+    if (!counts[index]) return;
+let previous = sources;
     let counter = "matched";
     const enter = (node: GraphNode, flow: Traffic, merge: (a: number, b: number) => number) => {
       for (const from of previous) {
@@ -38,7 +42,7 @@ export function routeTraffic(routes: Route[], counts: (Counts | undefined)[]): M
       if (node.step.kind === "filter") counter = "passed";
       previous = [node];
     }
-    for (const sink of sinks) enter(sink, trafficOf(counts[index], "passed", "actions.failed"), (a, b) => a + b);
+    for (const sink of sinks) enter(sink, sinkTraffic(counts[index], sinks.length), (a, b) => a + b);
   });
   return traffic;
 }

@@ -4,6 +4,8 @@ import { t } from "../locale/translate";
 import { IconCommand } from "../ui/controls";
 import { plain } from "../ui/format";
 import type { Field } from "./fields";
+import { PemInput } from "./PemInput";
+import { readText } from "./text";
 
 interface Props {
   field: Field;
@@ -88,8 +90,17 @@ export function FieldInput({ field, value, error, onChange }: Props) {
       );
     case "file":
       return (
-        <FileInput {...frame} placeholder={t("Choose a file")} onChange={(file) => void file?.text().then(onChange)} />
+        <FileInput
+          {...frame}
+          error={value instanceof Error ? value.message : error}
+          placeholder={t("Choose a file")}
+          // So that a corrected file of the same name is read again.
+          fileInputProps={{ onClick: (event) => (event.currentTarget.value = "") }}
+          onChange={(file) => (file ? void readText(file).then(onChange, onChange) : onChange(""))}
+        />
       );
+    case "pem":
+      return <PemInput {...input} set={onChange} />;
     case "code":
     case "json":
       return (

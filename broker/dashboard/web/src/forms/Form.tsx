@@ -3,8 +3,10 @@ import { useState, type ReactNode } from "react";
 import { messageOf, type Json } from "../api/client";
 import { refresh } from "../api/queries";
 import { t } from "../locale/translate";
+import { plain } from "../ui/format";
 import { Banner } from "../ui/layout";
-import { closeDialog, notify, openDialog } from "../ui/overlays";
+import { Cancelled, closeDialog, notify, openDialog } from "../ui/overlays";
+import { useUnsavedWarning, type DraftScope } from "../ui/unsaved";
 import { FieldInput } from "./FieldInput";
 import { blamedField, FieldError, toInput, toRequest, type Field } from "./fields";
 
@@ -18,25 +20,32 @@ interface Props<T> {
   cancel?: () => void;
   readOnly?: boolean;
   single?: boolean;
+  /** Asks before unsaved input is discarded. */
+  draft?: DraftScope;
 }
 
 /** `T` is the request that the fields add up to; the broker validates it. */
-export function Form<T = Json>({ fields, initial = {}, submit, verb, test, cancel, readOnly, single }: Props<T>) {
+export function Form<T = Json>({ fields, initial = {}, submit, verb, test, cancel, readOnly, single, draft }: Props<T>) {
   const [inputs, setInputs] = useState<Json>({});
   const [busy, setBusy] = useState(false);
   const [outcome, setOutcome] = useState<{ message: string; field?: string; good?: boolean }>();
   const document = initial as Json;
   const shown = typeof fields === "function" ? fields({ ...document, ...inputs }) : fields;
 
+  const isEdited = (field: Field) => field.name in inputs && plain(inputs[field.name]) !== plain(toInput(field, document));
+  useUnsavedWarning(draft !== undefined && shown.some(isEdited), draft);
+
   async function run(action: (request: T) => unknown, success?: string) {
     setBusy(true);
     setOutcome(undefined);
     try {
       await action(toRequest(shown, inputs, document) as T);
+      // A form on a page goes on to show what the broker has stored.
+      if (draft === "page") setInputs((now) => (now === inputs ? {} : now));
       if (success) setOutcome({ message: success, good: true });
     } catch (error) {
       const message = messageOf(error);
-      setOutcome({ message, field: error instanceof FieldError ? error.field : blamedField(shown, message) });
+      if (!(error instanceof Cancelled)) setOutcome({ message, field: error instanceof FieldError ? error.field : blamedField(shown, message) });
     }
     setBusy(false);
   }
@@ -54,7 +63,13 @@ export function Form<T = Json>({ fields, initial = {}, submit, verb, test, cance
       ))}
     </div>
   );
-  const advanced = shown.filter((field) => field.advanced);
+  const sectionOf = (field: Field) => field.section ?? (field.advanced ? t("Advanced") : "");
+  const fieldsIn = (section: string) => shown.filter((field) => sectionOf(field) === section);
+  const sections = [...new Set(shown.map(sectionOf))].filter(Boolean);
+  // Never closes a section, as the attribute `open` would once the error is gone.
+  const reveal = (details: HTMLDetailsElement | null) => {
+    if (details?.querySelector("[aria-invalid=true], .mantine-InputWrapper-error")) details.open = true;
+  };
   return (
     <form
       className="stack"
@@ -64,13 +79,13 @@ export function Form<T = Json>({ fields, initial = {}, submit, verb, test, cance
         void run(submit);
       }}
     >
-      {grid(shown.filter((field) => !field.advanced))}
-      {advanced.length > 0 && (
-        <details className="advanced" open={advanced.some((field) => field.name === outcome?.field) || undefined}>
-          <summary>{t("Advanced")}</summary>
-          {grid(advanced)}
+      {grid(fieldsIn(""))}
+      {sections.map((section) => (
+        <details key={section} className="advanced" ref={reveal}>
+          <summary>{section}</summary>
+          {grid(fieldsIn(section))}
         </details>
-      )}
+      ))}
       {outcome && !outcome.field && <Banner tone={outcome.good ? "good" : "bad"}>{outcome.message}</Banner>}
       {!readOnly && (
         <div className="row end">
@@ -114,7 +129,7 @@ export function openForm<T = Json>(
     title,
     <>
       {intro && <p className="muted">{intro}</p>}
-      <Form {...props} submit={submit} cancel={closeDialog} />
+      <Form {...props} draft="dialog" submit={submit} cancel={closeDialog} />
     </>,
     props.single ? 460 : 680,
   );

@@ -2,12 +2,13 @@
 import type { Json } from "../api/client";
 import { t } from "../locale/translate";
 import type { Option } from "../ui/filters";
+import { plain } from "../ui/format";
 
 export interface Field {
   /** A dotted path into the request. */
   name: string;
   label: string;
-  kind?: "text" | "password" | "number" | "switch" | "code" | "json" | "list" | "pairs" | "time" | "file";
+  kind?: "text" | "password" | "number" | "switch" | "code" | "json" | "list" | "pairs" | "time" | "file" | "pem";
   options?: Option[];
   required?: boolean;
   /** Shown, but not editable. */
@@ -17,7 +18,14 @@ export interface Field {
   initial?: unknown;
   wide?: boolean;
   advanced?: boolean;
+  /** The title of a collapsed group other than "Advanced". */
+  section?: string;
+  /** Left as it is in the document, present or not, unless the user edits it. */
+  sparse?: boolean;
 }
+
+/** What the API shows in place of a secret. Sending it back keeps the secret. */
+export const MASK = "******";
 
 export class FieldError extends Error {
   constructor(
@@ -62,6 +70,7 @@ function fromInput(field: Field, input: unknown): unknown {
     const pairs = (input as [string, unknown][]).filter(([name]) => name !== "");
     return pairs.length > 0 ? Object.fromEntries(pairs) : undefined;
   }
+  if (input instanceof Error) throw new FieldError(field.name, input.message);
   const text = String(input);
   if (text === "") {
     if (field.required) throw new FieldError(field.name, t("This field is required."));
@@ -91,11 +100,18 @@ function fromInput(field: Field, input: unknown): unknown {
 
 /** The request for these inputs. What `document` has beside the fields is kept. */
 export function toRequest(fields: Field[], inputs: Json, document: Json): Json {
-  return fields.reduce(
+  return fields.filter(({ name, sparse }) => !sparse || name in inputs).reduce(
     (request, field) =>
       withValue(request, field.name, fromInput(field, inputs[field.name] ?? toInput(field, document))),
     document,
   );
+}
+
+/** The fields whose values differ, by their dotted names; `null` for one that was emptied. */
+export function changedValues(fields: Field[], before: unknown, after: Json): Json {
+  const text = (document: unknown, name: string) => plain(valueAt(document, name) ?? "");
+  const changed = fields.filter(({ name }) => text(before, name) !== text(after, name));
+  return Object.fromEntries(changed.map(({ name }) => [name, valueAt(after, name) ?? null]));
 }
 
 /** The field that an error message of the API quotes or begins with. */

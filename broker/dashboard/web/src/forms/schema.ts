@@ -24,6 +24,7 @@ const typeOf = (schema?: JsonSchema | boolean) =>
 
 function kindOf(name: string, schema: JsonSchema): Field["kind"] {
   if (schema.format === "password") return "password";
+  if (schema.format === "pem") return "pem";
   switch (typeOf(schema)) {
     case "boolean":
       return "switch";
@@ -35,7 +36,7 @@ function kindOf(name: string, schema: JsonSchema): Field["kind"] {
     case "object":
       return typeOf(schema.additionalProperties) === "string" ? "pairs" : "json";
     default:
-      return schema.format === "pem" || MULTILINE.test(name) ? "code" : "text";
+      return MULTILINE.test(name) ? "code" : "text";
   }
 }
 

@@ -1,3 +1,4 @@
+export { ActionDetail } from "./integration/ActionDetail";
 export { Actions, Connectors, Sources } from "./integration/Resources";
 export { Designer } from "./integration/Designer";
 export { Flows } from "./integration/Flows";

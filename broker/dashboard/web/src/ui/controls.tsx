@@ -4,7 +4,7 @@ import { Pencil, Plus, Trash2 } from "lucide-react";
 import type { ReactNode } from "react";
 import { canWrite } from "../api/session";
 import { t } from "../locale/translate";
-import { closeDialog, openDialog, perform } from "./overlays";
+import { approve, openDialog, perform } from "./overlays";
 
 interface Props {
   label: string;
@@ -49,33 +49,16 @@ export const Edit = ({ onClick }: { onClick: () => unknown }) => (
 
 /** Asks before something is destroyed. */
 export function confirm(verb: string, question: string, change: () => unknown) {
-  const proceed = () => {
-    closeDialog();
-    void perform(change, t("Done"));
-  };
-  openDialog(
-    verb,
-    <>
-      <p style={{ overflowWrap: "anywhere" }}>{question}</p>
-      <div className="row end">
-        <Button variant="default" data-autofocus onClick={closeDialog}>
-          {t("Cancel")}
-        </Button>
-        <Button color="red" onClick={proceed}>
-          {verb}
-        </Button>
-      </div>
-    </>,
-    440,
-  );
+  void perform(() => approve(verb, question).then(change), t("Done"));
 }
 
-export function Delete({ name, run }: { name: string; run: () => unknown }) {
+/** `effect` says what else is lost. */
+export function Delete({ name, effect = "", run }: { name: string; effect?: string; run: () => unknown }) {
   return (
     <IconCommand
       label={t("Delete")}
       icon={<Trash2 />}
-      onClick={() => confirm(t("Delete"), t("Delete {name}? This cannot be undone.", { name }), run)}
+      onClick={() => confirm(t("Delete"), `${t("Delete {name}? This cannot be undone.", { name })} ${effect}`, run)}
     />
   );
 }
@@ -98,8 +81,7 @@ export function openChoices(title: string, choices: Choice[]) {
   openDialog(
     title,
     <div className="choices">
-      {choices.map(({ name, about, choose }) => (
-        <button key={name} onClick={() => choose()}>
+      {choices.map(({ name, about, choose }, index) => (<button key={index} onClick={() => choose()}>
           <strong>{name}</strong>
           <span className="muted">{about}</span>
         </button>

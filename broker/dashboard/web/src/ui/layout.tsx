@@ -4,17 +4,19 @@ import { useClipboard } from "@mantine/hooks";
 import { Check, Copy } from "lucide-react";
 import { useEffect, type ReactNode } from "react";
 import { failedNodes } from "../api/failedNodes";
+import { useDownNodes } from "../api/queries";
 import { t } from "../locale/translate";
 import { NONE } from "./format";
 
 function FailedNodes() {
   const reasons = new Map([...failedNodes.useValue().values()].flat().map(({ node, reason }) => [node, reason]));
   useEffect(() => () => failedNodes.set(new Map()), []);
-  return [...reasons].map(([node, reason]) => (
-    <Banner key={node} tone="warn">
-      {t("{node} is left out of this result: {reason}", { node, reason })}
-    </Banner>
-  ));
+  const down = useDownNodes();
+  const warnings = [
+    ...down.map((node) => t("Node {node} is unreachable. Its clients, messages and counters are not shown.", { node })),
+    ...[...reasons].filter(([node]) => !down.includes(node)).map(([node, reason]) => t("{node} is left out of this result: {reason}", { node, reason })),
+  ];
+  return warnings.map((warning) => <Banner key={warning} tone="warn">{warning}</Banner>);
 }
 
 export function Page(props: { title: string; about?: ReactNode; actions?: ReactNode; children: ReactNode }) {
@@ -82,19 +84,34 @@ export const Status = ({ tone, children }: { tone: Tone; children: ReactNode }) 
   <span className={`status ${tone}`}>{children}</span>
 );
 
-/** A state as the API names it. */
-export function Health({ status }: { status?: string }) {
+/** The look of a state. One that could not be read is unknown, never healthy. */
+export function healthOf(status?: string): [Tone, string] {
   const known: Record<string, [Tone, string]> = {
     connected: ["good", t("Connected")],
     running: ["good", t("Running")],
     connecting: ["warn", t("Connecting")],
     waiting: ["warn", t("Waiting")],
     disconnected: ["bad", t("Disconnected")],
+    failing: ["bad", t("Failing")],
+    degraded: ["warn", t("Has failures")],
+    inconsistent: ["warn", t("Differs between nodes")],
+    unreachable: ["bad", t("Unreachable")],
+    untried: ["muted", t("No requests yet")],
+    disabled: ["muted", t("Disabled")],
     stopped: ["muted", t("Stopped")],
     unloaded: ["muted", t("Not configured")],
   };
-  const [tone, label] = known[status ?? ""] ?? ["muted", status ?? NONE];
-  return <Status tone={tone}>{label}</Status>;
+  return known[status ?? ""] ?? ["muted", status ?? t("Unknown")];
+}
+
+export function Health({ status, reason }: { status?: string; reason?: string }) {
+  const [tone, label] = healthOf(status);
+  return (
+    <>
+      <Status tone={tone}>{label}</Status>
+      {reason && <div className="muted">{reason}</div>}
+    </>
+  );
 }
 
 export const Mono = ({ children }: { children?: string | null }) => (

@@ -4,6 +4,7 @@ import { send, url, type Schemas } from "../../api/client";
 import { useDocument, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
+import { keyword, keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { Add, Delete, Edit, IconCommand } from "../../ui/controls";
 import { useTabs } from "../../ui/filters";
@@ -13,6 +14,7 @@ import { perform } from "../../ui/overlays";
 import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { Empty, Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
+import { aclImpact, approveImpact, DefaultAllowWarning } from "./impact";
 
 type Rule = Schemas["RuleRecord"];
 type Owner = Schemas["OwnRules"];
@@ -20,10 +22,13 @@ type Owner = Schemas["OwnRules"];
 const RULES = "/authorization/sources/built_in_database/rules";
 
 const ruleFields = (): Field[] => [
-  { name: "permission", label: t("Permission"), options: ["allow", "deny"] },
-  { name: "action", label: t("Operation"), options: ["all", "publish", "subscribe"] },
+  { name: "permission", label: t("Permission"), options: keywords("allow", "deny") },
+  { name: "action", label: t("Operation"), options: keywords("all", "publish", "subscribe") },
   { name: "topic", label: t("Topic filter"), required: true, placeholder: "devices/${clientid}/#" },
 ];
+
+/** A rule for everyone can cut off every client. */
+const review = (kind: string) => approveImpact(kind === "all" ? aclImpact(1, 1) : undefined);
 
 function addRule(kind: string) {
   const key = kind === "users" ? "username" : "clientid";
@@ -32,12 +37,12 @@ function addRule(kind: string) {
   openForm<Rule & { who?: string }>(t("Add rule"), {
     single: true,
     fields: [...who, ...ruleFields()],
-    submit: ({ who, ...rule }) =>
-      send(
+    submit: async ({ who, ...rule }) => {
+if (rule.permission === "deny") await review(kind);
+await send(
         "POST",
         `${RULES}/${kind}?existing=extend`,
-        kind === "all" ? { rules: [rule] } : [{ [key]: who, rules: [rule] }],
-      ),
+        kind === "all" ? { rules: [rule] } : [{ [key]: who, rules: [rule] }]);},
   });
 }
 
@@ -50,7 +55,8 @@ function RuleTable({ kind }: { kind: string }) {
   const list = useDocument<Partial<Schemas["RulesPage"] & Owner>>(`${RULES}/${kind}${query}`);
   const meta = list.data?.meta;
   const nameOf = (owner: Owner) => owner.username ?? owner.clientid;
-  const replace = (owner: Owner, rules: Rule[]) => {
+  const replace = async (owner: Owner, rules: Rule[]) => {
+await review(kind);
     const path = `${RULES}/${kind}${kind === "all" ? "" : url`/${nameOf(owner) ?? ""}`}`;
     if (rules.length === 0) return send("DELETE", path);
     return kind === "all"
@@ -75,9 +81,9 @@ function RuleTable({ kind }: { kind: string }) {
               [t("Applies to"), ({ owner }) => nameOf(owner) ?? t("Everyone")],
               [
                 t("Permission"),
-                ({ rule }) => <Status tone={rule.permission === "allow" ? "good" : "bad"}>{rule.permission}</Status>,
+                ({ rule }) => <Status tone={rule.permission === "allow" ? "good" : "bad"}>{keyword(rule.permission)}</Status>,
               ],
-              [t("Operation"), ({ rule }) => rule.action],
+              [t("Operation"), ({ rule }) => keyword(rule.action)],
               [t("Topic filter"), ({ rule }) => <Mono>{rule.topic}</Mono>],
               [t("Conditions"), ({ rule }) => <Tags items={conditions(rule)} />],
             ]}
@@ -115,7 +121,7 @@ function RuleTable({ kind }: { kind: string }) {
 export function AclRules() {
   const [kind, tabs] = useTabs({ users: t("By username"), clients: t("By client ID"), all: t("Everyone") });
   const sources = useGet("/authorization/sources");
-  const exists = sources.data?.sources.some(({ type }) => type === "built_in_database");
+  const exists = sources.data?.sources.some(({ type, enable }) => enable && type === "built_in_database");
   return (
     <Page
       title={t("ACL rules")}
@@ -129,14 +135,15 @@ export function AclRules() {
         )
       }
     >
-      <Card flush>
+      <DefaultAllowWarning />
+<Card flush>
         <Loaded query={sources}>
           {() =>
             exists ? (
               <RuleTable kind={kind} />
             ) : (
               <Empty>
-                <Link to="/authorization">{t("Add the built-in database as an ACL source first.")}</Link>
+                <Link to="/authorization">{t("Add or enable the built-in database as an ACL source first.")}</Link>
               </Empty>
             )
           }

@@ -6,15 +6,18 @@ import { Add } from "../../ui/controls";
 import { Card, Page } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
 import { authenticators } from "./backends";
-import { addEntry, Chain } from "./Chain";
+import { addEntry, Chain, enabledIn } from "./Chain";
+import { authenticationImpact } from "./impact";
 
 export function Authenticators() {
-  const add = () =>
+  const chain = useGet("/authentication");
+const enabled = enabledIn(chain.data ?? []);
+const add = () =>
     addEntry(
       t("Add authenticator"),
       "/authentication",
       authenticators(),
-      t("From now on, a client that no authenticator knows is refused."),
+      { intro: t("From now on, a client that no authenticator knows is refused."), impact: () => authenticationImpact(enabled, enabled + 1) },
     );
   return (
     <Page
@@ -23,13 +26,13 @@ export function Authenticators() {
       actions={<Add label={t("Add authenticator")} onClick={add} />}
     >
       <Card flush>
-        <Loaded query={useGet("/authentication")}>
+        <Loaded query={chain}>
           {(entries) => (
             <Chain
               path="/authentication"
               entries={entries}
               backends={authenticators()}
-              orderKey="id"
+              orderKey="id" impact={authenticationImpact}
               counters={{ success: t("Allowed"), failed: t("Denied"), nomatch: t("No match") }}
               empty={t("There is no authenticator. By default, only listeners on loopback accept anonymous clients.")}
               link={(entry) =>

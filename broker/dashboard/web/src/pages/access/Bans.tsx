@@ -1,11 +1,13 @@
 import { api, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
+import { session } from "../../api/session";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Add, Delete } from "../../ui/controls";
 import { Filter, useParam } from "../../ui/filters";
 import { time } from "../../ui/format";
 import { Card, Mono, Page } from "../../ui/layout";
+import { approve } from "../../ui/overlays";
 import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
@@ -21,14 +23,18 @@ const kinds = (): Record<string, string> => ({
 
 export function addBan(who?: string) {
   openForm<Schemas["BanView"]>(t("Add ban"), {
-    initial: { who },
+    initial: { who, by: session.get()?.username },
     fields: [
       { name: "as", label: t("Type"), options: Object.entries(kinds()).map(([value, label]) => ({ value, label })) },
       { name: "who", label: t("Value"), required: true },
       { name: "until", label: t("Expires at"), kind: "time", help: t("Empty: never.") },
       { name: "reason", label: t("Reason") },
     ],
-    submit: (body) => api.POST("/banned", { body }),
+    submit: async (body) => {
+      const old = (await api.GET("/banned")).data?.data.find(({ as, who }) => as === body.as && who === body.who);
+      if (old) await approve(t("Replace"), t("{name} is already banned. Replace that ban?", { name: old.who }));
+      await api.POST("/banned", { body });
+    },
   });
 }
 
@@ -56,7 +62,7 @@ export function Bans() {
           {() => (
             <Table
               rows={matching.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE)}
-              empty={t("No bans.")}
+              empty={search ? t("Nothing matches.") : t("No bans.")}
               columns={[
                 [t("Value"), (row) => <Mono>{row.who}</Mono>],
                 [t("Type"), (row) => kinds()[row.as] ?? row.as],

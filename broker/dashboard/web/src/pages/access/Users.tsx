@@ -1,14 +1,17 @@
 import { Upload } from "lucide-react";
-import { api, type Schemas } from "../../api/client";
+import { api, readPages, url, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Add, Command, Delete, Edit } from "../../ui/controls";
 import { useParam } from "../../ui/filters";
-import { Card, Page } from "../../ui/layout";
+import { count } from "../../ui/format";
+import { Banner, Card, Page, Tags } from "../../ui/layout";
+import { approve } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
+import { userNames } from "./userFile";
 
 const ONE = "/authentication/{id}/users/{user_id}";
 
@@ -16,6 +19,32 @@ function upload(text: string) {
   const form = new FormData();
   form.set("filename", new Blob([text]), text.trimStart().startsWith("[") ? "users.json" : "users.csv");
   return form;
+}
+
+const COMPARED_MAX = 100_000;
+const NAMED_MAX = 20;
+
+/** Shows whom an import adds and whom it replaces. */
+async function approveImport(id: string, file: string) {
+  const names = [...new Set(userNames(file))];
+  const { rows, isComplete } = await readPages<Schemas["UserView"]>(url`/authentication/${id}/users`, COMPARED_MAX);
+  const warning = <Banner tone="warn">{t("An existing user gets the password and the superuser flag from the file.")}</Banner>;
+  if (names.length === 0 || !isComplete)
+    return approve(t("Import"), <>{t("It is not known which users this file replaces.")}{warning}</>);
+  const known = new Set(rows.map(({ user_id }) => user_id));
+  const replaced = names.filter((name) => known.has(name));
+  const added = names.filter((name) => !known.has(name));
+  const list = (title: string, users: string[]) => (
+    <div>
+      <p><b>{title}</b></p>
+      <Tags items={users.length > NAMED_MAX ? [...users.slice(0, NAMED_MAX), "…"] : users} />
+    </div>
+  );
+  await approve(t("Import"), <>
+    {list(t("New users: {n}", { n: count(added.length) }), added)}
+    {list(t("Replaced users: {n}", { n: count(replaced.length) }), replaced)}
+    {replaced.length > 0 && warning}
+  </>);
 }
 
 export function Users() {
@@ -51,7 +80,7 @@ export function Users() {
   const importUsers = () =>
     openForm<{ file: string }>(t("Import"), {
       single: true,
-      verb: t("Import"),
+      verb: t("Preview"),
       fields: [
         {
           name: "file",
@@ -61,8 +90,10 @@ export function Users() {
           help: t("JSON or CSV with user_id, and password or password_hash."),
         },
       ],
-      submit: ({ file }) =>
-        api.POST("/authentication/{id}/import_users", { params, body: [], bodySerializer: () => upload(file) }),
+      submit: async ({ file }) => {
+await approveImport(id, file);
+await api.POST("/authentication/{id}/import_users", { params, body: [], bodySerializer: () => upload(file) });
+},
     });
   return (
     <Page

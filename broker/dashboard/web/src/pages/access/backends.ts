@@ -1,6 +1,8 @@
 /** The settings of each kind of authenticator and ACL source. */
 import type { Json } from "../../api/client";
 import type { Field } from "../../forms/fields";
+import { clientTls } from "../../forms/tls";
+import { keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 
 export interface Backend {
@@ -20,7 +22,7 @@ const hashing = (): Field[] => [
   {
     name: "password_hash_algorithm.salt_position",
     label: t("Salt position"),
-    options: ["prefix", "suffix", "disable"],
+    options: keywords("prefix", "suffix", "disable"),
   },
 ];
 
@@ -34,8 +36,7 @@ const server = (port: number): Field => ({
 const credentials = (): Field[] => [
   { name: "username", label: t("Username") },
   { name: "password", label: t("Password"), kind: "password" },
-  { name: "ssl.enable", label: "TLS", kind: "switch", advanced: true },
-  { name: "ssl.cacertfile", label: t("CA bundle (file)"), advanced: true },
+  ...clientTls(),
 ];
 
 const database = (port: number): Field[] => [
@@ -69,7 +70,8 @@ function external(isAcl: boolean): [string, string, string, Field[]][] {
         { name: "method", label: t("Method"), options: ["post", "get"] },
         { name: "body", label: t("Body"), kind: "pairs", initial: body },
         { name: "headers", label: t("Headers"), kind: "pairs" },
-        { name: "request_timeout", label: t("Timeout"), placeholder: "2s", advanced: true },
+        ...clientTls(false),
+{ name: "request_timeout", label: t("Timeout"), placeholder: "2s", advanced: true },
         { name: "pool_size", label: t("Pool size"), kind: "number", placeholder: "8", advanced: true },
       ],
     ],
@@ -122,10 +124,10 @@ function external(isAcl: boolean): [string, string, string, Field[]][] {
 function jwtFields(inputs: Json): Field[] {
   const key: Field =
     inputs.algorithm === "public-key"
-      ? { name: "public_key", label: t("Public key (PEM)"), kind: "code", required: true }
+      ? { name: "public_key", label: t("Public key (PEM)"), kind: "pem", required: true }
       : { name: "secret", label: t("Secret"), kind: "password", required: true };
   return [
-    { name: "from", label: t("The token is in"), options: ["password", "username"] },
+    { name: "from", label: t("The token is in"), options: keywords("password", "username") },
     { name: "use_jwks", label: t("Fetch keys from a JWKS endpoint"), kind: "switch" },
     ...(inputs.use_jwks
       ? [{ name: "endpoint", label: "URL", required: true, wide: true }]
@@ -139,7 +141,7 @@ export const authenticators = (): Backend[] => [
     name: t("Built-in database"),
     about: t("Keep users in the broker."),
     identity: { mechanism: "password_based", backend: "built_in_database" },
-    fields: () => [{ name: "user_id_type", label: t("Identify users by"), options: ["username", "clientid"] }],
+    fields: () => [{ name: "user_id_type", label: t("Identify users by"), options: keywords("username", "clientid") }],
   },
   { name: "JWT", about: t("Verify signed tokens."), identity: { mechanism: "jwt" }, fields: jwtFields },
   ...external(false).map(([backend, name, about, fields]) => ({

@@ -1,8 +1,9 @@
 import { Activity, Ban, Unplug } from "lucide-react";
 import { useNavigate } from "react-router";
-import { api, url, type Schemas } from "../../api/client";
-import { LIVE, useGet } from "../../api/queries";
+import { api, ApiError, url, type Schemas } from "../../api/client";
+import { LIVE, useDownNodes, useGet } from "../../api/queries";
 import { openForm } from "../../forms/Form";
+import { causeTitle } from "../../locale/causes";
 import { t } from "../../locale/translate";
 import { Command, Delete } from "../../ui/controls";
 import { Filter, useFilters, useParam, useTabs } from "../../ui/filters";
@@ -86,12 +87,16 @@ function ClientSubscriptions({ clientid }: Props) {
   );
 }
 
-function Messages({ clientid, kind }: Props & { kind: "mqueue" | "inflight" }) {
+/** `total` is the session's own count, which includes messages that the API does not list. */
+function Messages({ clientid, kind, total }: Props & { kind: "mqueue" | "inflight"; total: number }) {
+const messages = useGet(`/clients/{clientid}/${kind}_messages`, { path: { clientid } }, { every: LIVE });
+const listed = messages.data?.data.length ?? 0;
+const unlisted = t("Messages that are not listed: {n}. The list has only the next messages in memory, and none on disk.", { n: count(total - listed) });
   return (
     <Card flush>
       <QueryTable
-        query={useGet(`/clients/{clientid}/${kind}_messages`, { path: { clientid } }, { every: LIVE })}
-        empty={t("No messages.")}
+        query={messages}
+        empty={total > 0 ? unlisted : t("No messages.")}
         columns={[
           [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
           ["QoS", (row) => row.qos],
@@ -100,19 +105,24 @@ function Messages({ clientid, kind }: Props & { kind: "mqueue" | "inflight" }) {
           [t("Expires at"), (row) => time(row.expire_at)],
         ]}
       />
+{listed > 0 && total > listed && <div className="pager muted">{unlisted}</div>}
     </Card>
   );
 }
 
+/** A message may end in the name of a reason code, such as `BadUserNameOrPassword`. */
+const inWords = (message: string) => message.replace(/(?<=: )([A-Z][a-z]+){2,}\b/, (name) => name.replace(/\B[A-Z]/g, " $&").toLowerCase());
+
 function Why({ clientid }: Props) {
+const isPartial = useDownNodes().length > 0;
   const why = useGet("/clients/{clientid}/why", { path: { clientid }, query: useFilters("topic") }, { keep: true });
   return (
     <Card flush title={t("Why does a message not arrive?")} actions={<Filter name="topic" label={t("Topic")} />}>
       <Loaded query={why}>
-        {({ now, troubles }) => (
+        {({ node, now, troubles }) => (
           <>
             <div className="body stack">
-              {now.map((finding) => (
+              {(node || !isPartial ? now : []).map((finding) => (
                 <Banner key={finding} tone="muted">
                   {finding}
                 </Banner>
@@ -123,7 +133,7 @@ function Why({ clientid }: Props) {
               empty={t("No refusals or drops are recorded for this client.")}
               columns={[
                 [t("Time"), (row) => time(row.last_at)],
-                [t("Reason"), (row) => row.message, "wrap"],
+                [t("Reason"), (row) => <><b>{causeTitle(row.cause)}</b><div className="muted">{inWords(row.message)}</div></>, "wrap"],
                 [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
                 [t("Count"), (row) => count(row.times), "number"],
               ]}
@@ -139,7 +149,9 @@ export function ClientDetail() {
   const [clientid] = useParam("id");
   const navigate = useNavigate();
   const client = useGet("/clients/{clientid}", { path: { clientid } }, { every: LIVE });
-  const [tab, tabs] = useTabs({
+  const isAbsent = client.error instanceof ApiError && client.error.status === 404;
+const isPartial = useDownNodes().length > 0;
+const [tab, tabs] = useTabs({
     subscriptions: t("Subscriptions"),
     mqueue: t("Queued"),
     inflight: t("In flight"),
@@ -160,12 +172,12 @@ export function ClientDetail() {
         </>
       }
     >
-      <Loaded query={client}>{(data) => <Summary client={data} />}</Loaded>
+      {isAbsent ? <Banner tone="warn">{isPartial ? t("The state of this client is unknown: its session may be on an unreachable node.") : t("This client has no session.")}</Banner> : <Loaded query={client}>{(data) => <Summary client={data} />}</Loaded>}
       {!client.error && tabs}
       {tab === "why" || client.error ? (
         <Why clientid={clientid} />
       ) : tab === "mqueue" || tab === "inflight" ? (
-        <Messages clientid={clientid} kind={tab} />
+        client.data && <Messages clientid={clientid} kind={tab} total={tab === "mqueue" ? client.data.mqueue_len : client.data.inflight_cnt} />
       ) : (
         <ClientSubscriptions clientid={clientid} />
       )}

@@ -1,5 +1,6 @@
 import { RefreshCw, Unplug } from "lucide-react";
-import { api } from "../../api/client";
+import { Link } from "react-router";
+import { api, url } from "../../api/client";
 import { refresh, useGet } from "../../api/queries";
 import { t } from "../../locale/translate";
 import { Command, confirm, IconCommand } from "../../ui/controls";
@@ -61,7 +62,10 @@ export function Clients() {
       <Card flush>
         <QueryTable
           query={clients}
-          empty={Object.keys(filters).length > 0 ? t("Nothing matches.") : t("No client is connected.")}
+          empty={<>
+{Object.keys(filters).length > 0 ? t("Nothing matches.") : t("No client is connected.")}{" "}
+{filters.like_clientid && <Link to={url`/clients/detail?id=${filters.like_clientid}`}>{t("See whether {name} was refused or disconnected.", { name: filters.like_clientid })}</Link>}
+</>}
           columns={[
             [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
             [t("Username"), (row) => row.username],

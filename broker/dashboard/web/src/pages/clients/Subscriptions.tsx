@@ -20,7 +20,7 @@ export function Subscriptions() {
       <Card flush>
         <QueryTable
           query={subscriptions}
-          empty={t("No subscriptions.")}
+          empty={Object.keys(filters).length > 0 ? t("Nothing matches.") : t("No subscriptions.")}
           columns={[
             [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
             [t("Topic filter"), (row) => <Mono>{row.topic}</Mono>],

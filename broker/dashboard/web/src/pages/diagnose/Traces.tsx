@@ -1,7 +1,8 @@
-import { Download, Eye, CircleStop } from "lucide-react";
+import { CircleStop, Download, Eye } from "lucide-react";
 import { api, download, url, type Schemas } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
 import { openForm } from "../../forms/Form";
+import { keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { Add, Delete, IconCommand } from "../../ui/controls";
 import { bytes, time } from "../../ui/format";
@@ -32,7 +33,7 @@ const add = () =>
       { name: "name", label: t("Name"), required: true, wide: true },
       { name: "type", label: t("Type"), options: selectors() },
       { name: "value", label: t("Value"), required: true },
-      { name: "payload_encode", label: t("Payload"), options: ["text", "hex", "hidden"] },
+      { name: "payload_encode", label: t("Payload"), options: keywords("text", "hex", "hidden") },
       { name: "end_at", label: t("Ends at"), kind: "time" },
     ],
     submit: ({ value, ...trace }) => api.POST("/trace", { body: { ...trace, [trace.type]: value } }),

@@ -1,8 +1,8 @@
 import { TextInput } from "@mantine/core";
 import { useHotkeys } from "@mantine/hooks";
-import { ReactFlowProvider, useReactFlow } from "@xyflow/react";
+import { ReactFlowProvider, useReactFlow, useStore } from "@xyflow/react";
 import { CodeXml, Download, FlaskConical, History, Network, Redo2, Undo2, Upload } from "lucide-react";
-import { useState } from "react";
+import { useEffect, useState } from "react";
 import { messageOf, saveFile } from "../../api/client";
 import { refresh } from "../../api/queries";
 import { useRuleCounts, useRules } from "../../api/rules";
@@ -40,6 +40,19 @@ function useTraffic(flow: Flow) {
   }
 }
 
+/** The inspector narrows the canvas. This pans it so that the selected node's output stays in view. */
+function useVisible(id?: string) {
+  const view = useReactFlow();
+  const width = useStore((state) => state.width);
+  useEffect(() => {
+    const node = view.getNode(id ?? "");
+    if (!node?.measured?.width || node.dragging) return;
+    const { x, y, zoom } = view.getViewport();
+    const hidden = x + (node.position.x + node.measured.width) * zoom + 24 - width;
+    if (hidden > 0) void view.setViewport({ x: x - hidden, y, zoom });
+  }, [view, width, id]);
+}
+
 /** `named` is called when a new flow has got its name. */
 function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
   const drawing = useDrawing(flow.graph);
@@ -53,6 +66,7 @@ function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
   const isNew = flow.rules.length === 0;
   const isChanged = JSON.stringify(graph) !== saved;
   useUnsavedWarning(isChanged);
+useVisible(selected?.id);
   useHotkeys([
     ["mod+Z", () => drawing.undo?.()],
     ["mod+shift+Z", () => drawing.redo?.()],
@@ -159,7 +173,8 @@ function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
       }
     >
       {failure && <Banner tone="bad">{failure}</Banner>}
-      {canWrite() && <Palette add={add} />}
+      {[...new Set(flow.rules.flatMap(({ warnings = [] }) => warnings))].map((warning) => <Banner key={warning} tone="warn">{warning}</Banner>)}
+{canWrite() && <Palette add={add} />}
       <div className="designer">
         <Canvas
           {...drawing.canvas}

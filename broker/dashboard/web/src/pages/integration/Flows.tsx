@@ -1,12 +1,13 @@
 import { useNavigate } from "react-router";
 import { url } from "../../api/client";
+import { actionPage } from "../../api/health";
 import { useRuleCounts, useRules, type Rule } from "../../api/rules";
+import { lookOf } from "../../flow/appearance";
 import { Canvas, toEdge, toNode, type StepNode } from "../../flow/Canvas";
 import { arrange } from "../../flow/layout";
 import { linkId, type Link, type Step } from "../../flow/model";
 import { flowIdOf } from "../../flow/storage";
-import { trafficOf, type Traffic } from "../../flow/traffic";
-import { lookOf } from "../../flow/appearance";
+import { sinkTraffic, trafficOf, type Traffic } from "../../flow/traffic";
 import { t } from "../../locale/translate";
 import { Add } from "../../ui/controls";
 import { Filter, useFilters } from "../../ui/filters";
@@ -26,25 +27,26 @@ function Picture({ rules }: { rules: Rule[] }) {
     steps.set(id, { step, rule });
     return id;
   };
-  const connect = (link: Link, flow: Traffic) => {
+  const connect = (link: Link, flow?: Traffic) => {
     links.set(linkId(link), link);
-    traffic.set(linkId(link), flow);
+    if (flow) traffic.set(linkId(link), flow);
   };
   for (const rule of rules) {
     const id = add({ kind: "sql", sql: rule.description || rule.sql }, rule);
     const own = counts?.get(rule.id);
     for (const from of rule.from)
-      connect([add({ kind: "source", from }), id], trafficOf(own, "matched", "failed.exception"));
+      connect([add({ kind: "source", from }), id], own && trafficOf(own, "matched", "failed.exception"));
     for (const action of rule.actions)
-      connect([id, add({ kind: "sink", action })], trafficOf(own, "passed", "actions.failed"));
+      connect([id, add({ kind: "sink", action })], own && sinkTraffic(own, rule.actions.length));
   }
   const placed = arrange(
     [...steps].map(([id, data]) => ({ id, ...data })),
     [...links.values()],
     420,
   );
-  const open = (id?: string) => {
-    const rule = rules.find((rule) => rule.id === id);
+  const open = ({ step, rule: shown }: StepNode["data"]) => {
+if (step.kind === "sink" && typeof step.action === "string") void navigate(actionPage(step.action));
+const rule = rules.find(({ id }) => id === shown?.id);
     if (rule) void navigate(url`/flows/designer?id=${flowIdOf(rule)}`);
   };
   return (
@@ -55,7 +57,7 @@ function Picture({ rules }: { rules: Rule[] }) {
       deleteKeyCode={null}
       defaultNodes={placed.map((node) => ({ ...toNode(node), data: { step: node.step, rule: node.rule } }))}
       defaultEdges={[...links.values()].map(toEdge)}
-      onNodeClick={(_, node) => open(node.data.rule?.id)}
+      onNodeClick={(_, node) => open(node.data)}
       hint={rules.length === 0 && t("A flow takes messages or events, filters and transforms them, and sends them on.")}
     />
   );

@@ -1,155 +1,72 @@
-/** Connectors, actions and sources. Their forms are drawn from the schemas that the broker publishes. */
-import { send, url, type Json } from "../../api/client";
-import { SLOW, useDocument } from "../../api/queries";
-import { idOf, type Resource } from "../../api/rules";
-import type { Field } from "../../forms/fields";
-import { openForm } from "../../forms/Form";
-import { fieldsOf, type JsonSchema } from "../../forms/schema";
+/** The lists of connectors, actions and sources. */
+import { Link } from "react-router";
+import { send, url } from "../../api/client";
+import { actionPage, actionState, connectionState } from "../../api/health";
+import { useDocument } from "../../api/queries";
+import { idOf, useCounts, useResources, type Resource } from "../../api/rules";
+import { addLabel, addResource, editResource, type Kind, type Role } from "../../forms/resources";
 import { t } from "../../locale/translate";
-import { Add, Delete, Edit, openChoices, Toggle } from "../../ui/controls";
+import { Add, Delete, Edit, Toggle } from "../../ui/controls";
 import { count } from "../../ui/format";
 import { Card, Health, Page, Tags } from "../../ui/layout";
-import { notify } from "../../ui/overlays";
+import { perform } from "../../ui/overlays";
 import { QueryTable, type Column } from "../../ui/Table";
 
-type Role = "connector" | "action" | "source";
-type Kind = { type: string; title: string } & Record<Role, JsonSchema | null>;
 
-function Counter({ path, name }: { path: string; name: string }) {
-  return count(
-    useDocument<{ metrics: Record<string, number> }>(`${path}/metrics`, { every: SLOW / 2 }).data?.metrics[name],
-  );
-}
-
-function Resources({
-  role,
-  title,
-  about,
-  addLabel,
-  counters,
-}: {
+interface Props {
   role: Role;
   title: string;
   about: string;
-  addLabel: string;
-  counters: Record<string, string>;
-}) {
-  const base = `/${role}s`;
-  const list = useDocument<Resource[]>(base, { every: SLOW / 2 });
-  const connectors = useDocument<Resource[]>("/connectors").data ?? [];
-  const kinds = useDocument<Kind[]>("/connector_schemas").data?.filter((kind) => kind[role]) ?? [];
-  const pathOf = (resource: Resource) => base + url`/${idOf(resource)}`;
-  const kindOf = (resource: Resource) => kinds.find(({ type }) => type === resource.type);
-  const connectorsOf = (kind: Kind) => connectors.filter(({ type }) => type === kind.type).map(({ name }) => name);
+  counters?: Record<string, string>;
+}
 
-  function configure(kind: Kind, existing?: Resource) {
-    const schema = kind[role] ?? {};
-    const own: Field[] = [{ name: "name", label: t("Name"), required: true, fixed: existing !== undefined }];
-    if (role !== "connector")
-      own.push({ name: "connector", label: t("Connector"), required: true, options: connectorsOf(kind) });
-    openForm<Json>(kind.title, {
-      fields: [...own, ...fieldsOf(schema).filter(({ name }) => name !== "connector" && name !== "enable")],
-      // Without the status, which is not a setting.
-      initial: Object.fromEntries(
-        Object.entries(existing ?? {}).filter(([key]) => key === "name" || key in (schema.properties ?? {})),
-      ),
-      test: (body) => send("POST", `${base}_probe`, { ...body, type: kind.type }),
-      submit: ({ name, ...body }) =>
-        existing ? send("PUT", pathOf(existing), body) : send("POST", base, { ...body, name, type: kind.type }),
-    });
-  }
-  function add() {
-    const usable = kinds.filter((kind) => role === "connector" || connectorsOf(kind).length > 0);
-    if (usable.length === 0) return notify(t("Add a connector of a suitable type first."), true);
-    const uses = (kind: Kind) =>
-      role === "connector"
-        ? [kind.action && t("Actions"), kind.source && t("Sources")].filter(Boolean)
-        : connectorsOf(kind);
-    openChoices(
-      addLabel,
-      usable.map((kind) => ({ name: kind.title, about: uses(kind).join(", "), choose: () => configure(kind) })),
-    );
-  }
+/** The counters that lead to their reasons. */
+const LOSSES = ["failed", "dropped", "dead_letters"];
 
+function Resources({ role, title, about, counters }: Props) {
+  const list = useResources(`${role}s`);
+  const counts = useCounts(`${role}s`, (counters && list.data?.map(idOf)) ?? []);
+  const kinds = useDocument<Kind[]>("/connector_schemas").data;
+  const isAction = role === "action";
+  const pathOf = (row: Resource) => url`/${role}s/${idOf(row)}`;
+  const stateOf = (row: Resource) => (isAction ? actionState(row, counts?.get(idOf(row))) : connectionState(row));
   const users = (row: Resource) =>
     [row.actions, row.sources, row.rules].flatMap((names) => (Array.isArray(names) ? names.map(String) : []));
+  function counter(row: Resource, name: string) {
+    const value = counts?.get(idOf(row))?.total[name];
+    return value && LOSSES.includes(name) ? <Link className="bad" to={actionPage(idOf(row))}>{count(value)}</Link> : count(value);
+  }
   return (
-    <Page title={title} about={about} actions={<Add label={addLabel} onClick={add} />}>
+    <Page title={title} about={about} actions={<Add label={addLabel(role)} onClick={() => perform(() => addResource(role))} />}>
       <Card flush>
         <QueryTable
           query={list}
           empty={t("Nothing is set up yet.")}
           columns={[
-            [t("Name"), (row) => <b>{row.name}</b>],
-            [t("Type"), (row) => kindOf(row)?.title ?? row.type],
-            [
-              t("Status"),
-              (row) => (
-                <>
-                  <Health status={row.status} />
-                  <div className="muted">{row.status_reason}</div>
-                </>
-              ),
-              "wrap",
-            ],
+            [t("Name"), (row) => <b>{isAction ? <Link to={actionPage(idOf(row))}>{row.name}</Link> : row.name}</b>],
+            [t("Type"), (row) => kinds?.find(({ type }) => type === row.type)?.title ?? row.type],
+            [t("Status"), (row) => <Health {...stateOf(row)} />, "wrap"],
             [t("Used by"), (row) => <Tags items={users(row)} />, "wrap"],
-            ...Object.entries(counters).map(([name, label]): Column<Resource> => [
-              label,
-              (row) => <Counter path={pathOf(row)} name={name} />,
-              "number",
-            ]),
-            [
-              t("Enabled"),
-              (row) => (
-                <Toggle
-                  name={row.name}
-                  on={row.enable !== false}
-                  set={(on) => send("PUT", `${pathOf(row)}/enable/${on}`)}
-                />
-              ),
-            ],
+            ...Object.entries(counters ?? {}).map(([name, label]): Column<Resource> => [label, (row) => counter(row, name), "number"]),
+            [t("Enabled"), (row) => <Toggle name={row.name} on={row.enable !== false} set={(on) => send("PUT", `${pathOf(row)}/enable/${on}`)} />],
           ]}
-          controls={(row) => {
-            const kind = kindOf(row);
-            return (
-              <>
-                {kind && <Edit onClick={() => configure(kind, row)} />}
-                <Delete name={row.name} run={() => send("DELETE", pathOf(row))} />
-              </>
-            );
-          }}
+          controls={(row) => (
+            <>
+              <Edit onClick={() => perform(() => editResource(role, row))} />
+              <Delete name={row.name} effect={isAction ? t("Its queued messages and dead letters are deleted too.") : ""} run={() => send("DELETE", pathOf(row))} />
+            </>
+          )}
         />
       </Card>
     </Page>
   );
 }
 
-export const Connectors = () => (
-  <Resources
-    role="connector"
-    title={t("Connectors")}
-    about={t("Connections to other systems, shared by actions and sources.")}
-    addLabel={t("Add connector")}
-    counters={{}}
-  />
-);
+export const Connectors = () => <Resources role="connector" title={t("Connectors")} about={t("Connections to other systems, shared by actions and sources.")} />;
 
 export const Actions = () => (
-  <Resources
-    role="action"
-    title={t("Actions")}
-    about={t("An action sends the output of rules through a connector.")}
-    addLabel={t("Add action")}
-    counters={{ success: t("Sent"), queuing: t("Queued"), failed: t("Failed"), dropped: t("Dropped") }}
-  />
+  <Resources role="action" title={t("Actions")} about={t("An action sends the output of rules through a connector.")}
+    counters={{ success: t("Sent"), queuing: t("Queued"), failed: t("Failed"), dropped: t("Dropped"), dead_letters: t("Dead letters") }} />
 );
 
-export const Sources = () => (
-  <Resources
-    role="source"
-    title={t("Sources")}
-    about={t("A source feeds rules with messages from another system.")}
-    addLabel={t("Add source")}
-    counters={{ received: t("Received") }}
-  />
-);
+export const Sources = () => <Resources role="source" title={t("Sources")} about={t("A source feeds rules with messages from another system.")} counters={{ received: t("Received") }} />;

@@ -1,8 +1,11 @@
 import { Workflow } from "lucide-react";
 import { Link, useNavigate } from "react-router";
 import { send, url } from "../../api/client";
-import { saveRule, useRuleCounts, useRules } from "../../api/rules";
+import { useActionStates } from "../../api/health";
+import { saveRule, useRuleCounts, useRules, type Rule } from "../../api/rules";
+import { ActionStatus } from "../../editor/ActionStatus";
 import { actionName } from "../../flow/appearance";
+import type { Action } from "../../flow/model";
 import { flowIdOf } from "../../flow/storage";
 import { t } from "../../locale/translate";
 import { Add, Delete, IconCommand, Toggle } from "../../ui/controls";
@@ -25,7 +28,14 @@ export function Rules() {
   const shown = matching.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE);
   const counts = useRuleCounts(shown.map(({ id }) => id));
   const total = (id: string, ...names: string[]) =>
-    counts && names.reduce((sum, name) => sum + (counts.get(id)?.total[name] ?? 0), 0);
+    counts?.get(id) && names.reduce((sum, name) => sum + (counts.get(id)?.total[name] ?? 0), 0);
+  const states = useActionStates(shown.flatMap(({ actions }) => actions));
+  const action = (action: Action, index: number) =>
+    typeof action === "string" ? <ActionStatus key={index} id={action} state={{ status: states.get(action)?.status }} /> : <Tags key={index} items={[actionName(action)]} />;
+  function failures({ id }: Rule) {
+    const failed = total(id, "failed.exception", "actions.failed", "actions.discarded");
+    return failed ? <Link className="bad" to={url`/rules/editor?id=${id}`}>{count(failed)}</Link> : count(failed);
+  }
   return (
     <Page
       title={t("Rules")}
@@ -42,14 +52,14 @@ export function Rules() {
           {() => (
             <Table
               rows={shown}
-              empty={t("No rules.")}
+              empty={search ? t("Nothing matches.") : t("No rules.")}
               columns={[
                 [t("Name"), ({ id }) => <Link to={url`/rules/editor?id=${id}`}>{id}</Link>],
                 [t("Input"), (row) => <Mono>{row.from.join(", ")}</Mono>, "wrap"],
-                [t("Actions"), (row) => <Tags items={row.actions.map(actionName)} />, "wrap"],
+                [t("Actions"), (row) => row.actions.map(action), "wrap"],
                 [t("Matched"), ({ id }) => count(total(id, "matched")), "number"],
                 [t("Passed"), ({ id }) => count(total(id, "passed")), "number"],
-                [t("Failed"), ({ id }) => count(total(id, "failed.exception", "actions.failed")), "number"],
+                [t("Failed"), failures, "number"],
                 [
                   t("Enabled"),
                   (row) => (

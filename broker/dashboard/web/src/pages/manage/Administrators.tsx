@@ -4,6 +4,7 @@ import { useDocument } from "../../api/queries";
 import { session } from "../../api/session";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
+import { keyword, keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { Add, Delete, Edit, IconCommand } from "../../ui/controls";
 import { Card, Page, Tags } from "../../ui/layout";
@@ -17,7 +18,7 @@ interface User {
 }
 
 const fields = (): Field[] => [
-  { name: "role", label: t("Role"), options: ["viewer", "administrator"] },
+  { name: "role", label: t("Role"), options: keywords("viewer", "administrator") },
   { name: "description", label: t("Description") },
 ];
 
@@ -53,7 +54,7 @@ export function Administrators() {
           empty={t("No users.")}
           columns={[
             [t("Username"), (row) => row.username],
-            [t("Role"), (row) => <Tags items={[row.role]} />],
+            [t("Role"), (row) => <Tags items={[keyword(row.role)]} />],
             [t("Description"), (row) => row.description, "wrap"],
           ]}
           controls={(row) => (

@@ -1,6 +1,7 @@
 import { send, url } from "../../api/client";
 import { useDocument, useGet } from "../../api/queries";
 import { openForm } from "../../forms/Form";
+import { keyword, keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { Add, Delete, Toggle } from "../../ui/controls";
 import { time } from "../../ui/format";
@@ -36,7 +37,7 @@ export function ApiKeys() {
     openForm(t("Add API key"), {
       fields: [
         { name: "name", label: t("Name"), required: true },
-        { name: "role", label: t("Role"), options: ["viewer", "publisher", "administrator"] },
+        { name: "role", label: t("Role"), options: keywords("viewer", "publisher", "administrator") },
         { name: "desc", label: t("Description") },
         { name: "expired_at", label: t("Expires at"), kind: "time", help: t("Empty: never.") },
         {
@@ -63,7 +64,7 @@ export function ApiKeys() {
           empty={t("No API keys.")}
           columns={[
             [t("Name"), (row) => <Mono>{row.name}</Mono>],
-            [t("Role"), (row) => <Tags items={[row.role]} />],
+            [t("Role"), (row) => <Tags items={[keyword(row.role)]} />],
             [t("Scopes"), (row) => row.scopes?.join(", ") ?? t("All"), "wrap"],
             [t("Description"), (row) => row.desc, "wrap"],
             [t("Expires at"), (row) => <span className={row.expired ? "bad" : undefined}>{time(row.expired_at)}</span>],

@@ -1,6 +1,7 @@
 import { Download } from "lucide-react";
 import { download } from "../../api/client";
 import { useDocument } from "../../api/queries";
+import { BASE_PATH } from "../../base";
 import { t } from "../../locale/translate";
 import { Command } from "../../ui/controls";
 import { Filter, useParam } from "../../ui/filters";
@@ -25,7 +26,7 @@ export function ApiReference() {
       title={t("API reference")}
       about={
         <p>
-          {t("The dashboard uses only these endpoints, below /api/v5.")} <a href="/api-docs">{t("See every field")}</a>
+          {t("The dashboard uses only these endpoints, below /api/v5.")} <a href={`${BASE_PATH}/api-docs`}>{t("See every field")}</a>
         </p>
       }
       actions={

@@ -1,4 +1,5 @@
 import { useGet } from "../../api/queries";
+import { keyword } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { useTabs } from "../../ui/filters";
 import { count, time } from "../../ui/format";
@@ -45,7 +46,7 @@ export function Audit() {
                 columns={[
                   [t("Time"), (row) => time(row.time)],
                   [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
-                  [t("Operation"), (row) => row.action],
+                  [t("Operation"), (row) => keyword(row.action)],
                   [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
                   [t("Reason"), (row) => row.reason, "wrap"],
                   [t("Count"), (row) => count(row.times), "number"],

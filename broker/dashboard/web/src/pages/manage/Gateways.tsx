@@ -3,6 +3,7 @@ import { send, url, type Json } from "../../api/client";
 import { SLOW, useDocument } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
+import { serverTls } from "../../forms/tls";
 import { t } from "../../locale/translate";
 import { Add, Command, confirm, Delete } from "../../ui/controls";
 import { useParam } from "../../ui/filters";
@@ -40,13 +41,10 @@ const titleOf = (name: string) => PROTOCOLS[name]?.title ?? name;
 
 function addListener({ name }: Gateway) {
   const ports = PROTOCOLS[name]?.ports ?? {};
-  const fields = ({ type = Object.keys(ports)[0] }: Json): Field[] => {
+  const fields = (inputs: Json): Field[] => {
+const { type = Object.keys(ports)[0] } = inputs;
     const isDtls = type === "dtls";
-    const options = isDtls ? "dtls_options" : "ssl_options";
-    const certificate: Field[] = [
-      { name: `${options}.certfile`, label: t("Certificate (file)"), required: !isDtls },
-      { name: `${options}.keyfile`, label: t("Private key (file)"), required: !isDtls },
-    ];
+    const certificate = serverTls(inputs, isDtls ? "dtls_options" : "ssl_options");
     return [
       { name: "type", label: t("Type"), options: Object.keys(ports) },
       { name: "name", label: t("Name"), required: true, initial: "default" },
@@ -56,10 +54,14 @@ function addListener({ name }: Gateway) {
       ...(["ssl", "wss", "dtls"].includes(String(type)) ? certificate : []),
     ];
   };
-  // Unlike the route for listeners, this one also loads the gateway.
   openForm(t("Add listener"), {
     fields,
-    submit: (listener) => send("PUT", url`/gateways/${name}`, { listeners: [listener] }),
+    submit: async (listener) => {
+      const gateway = (await send<Gateway[]>("GET", "/gateways")).find((other) => other.name === name);
+      // Only the first route loads a gateway, and only the second refuses a name that is in use.
+      if (gateway?.status === "unloaded") await send("PUT", url`/gateways/${name}`, { listeners: [listener] });
+      else await send("POST", url`/gateways/${name}/listeners`, listener);
+    },
   });
 }
 
@@ -93,7 +95,7 @@ function Authentication({ name }: { name: string }) {
   ) : (
     <Command
       label={t("Add authenticator")}
-      onClick={() => addEntry(t("Add authenticator"), path, authenticators(), intro)}
+      onClick={() => addEntry(t("Add authenticator"), path, authenticators(), { intro })}
     />
   );
   return (

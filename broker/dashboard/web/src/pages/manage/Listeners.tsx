@@ -1,37 +1,58 @@
-import { Play, CircleStop } from "lucide-react";
+import { CircleStop, Play } from "lucide-react";
 import { Link } from "react-router";
-import { api, send, url, type Json } from "../../api/client";
-import { SLOW, useGet } from "../../api/queries";
-import type { Field } from "../../forms/fields";
+import { api, send, url, type Json, type Schemas } from "../../api/client";
+import { SLOW, useDocument, useGet } from "../../api/queries";
+import { changedValues, valueAt, type Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
+import { Certificates } from "../../forms/PemInput";
+import { serverTls } from "../../forms/tls";
 import { t } from "../../locale/translate";
-import { Add, confirm, Delete, IconCommand } from "../../ui/controls";
+import { Add, confirm, Delete, Edit, IconCommand } from "../../ui/controls";
 import { count } from "../../ui/format";
 import { Card, Health, Mono, Page, Tags } from "../../ui/layout";
 import { perform } from "../../ui/overlays";
 import { QueryTable } from "../../ui/Table";
 
-function fields({ type }: Json): Field[] {
-  const tls: Field[] = [
-    { name: "ssl_options.certfile", label: t("Certificate (file)"), required: true },
-    { name: "ssl_options.keyfile", label: t("Private key (file)"), required: true },
-  ];
+type Listener = Schemas["Listener"];
+type Settings = Record<string, Record<string, Json> | undefined>;
+
+const PORTS: Record<string, number> = { tcp: 1884, ssl: 8883, ws: 8083, wss: 8084, quic: 14567 };
+
+function fields(inputs: Json, fixed = false): Field[] {
+  const type = String(inputs.type ?? "tcp");
   return [
-    { name: "type", label: t("Type"), options: ["tcp", "ssl", "ws", "wss", "quic"] },
-    { name: "name", label: t("Name"), required: true },
-    { name: "bind", label: t("Address"), required: true, placeholder: "0.0.0.0:1884" },
-    { name: "max_connections", label: t("Maximum connections"), kind: "number" },
-    ...(["ssl", "wss", "quic"].includes(String(type)) ? tls : []),
+    { name: "type", label: t("Type"), options: Object.keys(PORTS), fixed },
+    { name: "name", label: t("Name"), required: true, fixed },
+    { name: "bind", label: t("Address"), required: true, placeholder: `0.0.0.0:${PORTS[type] ?? 1884}` },
+    { name: "max_connections", label: t("Maximum connections"), placeholder: "infinity" },
+    // An existing listener may use pre-shared keys or SM2 certificates instead.
+    ...(["ssl", "wss", "quic"].includes(type) ? serverTls(inputs) : []).map((field) => (fixed ? { ...field, required: false } : field)),
   ];
 }
 
-const add = () =>
-  openForm<{ type: string; name: string }>(t("Add listener"), {
-    fields,
-    submit: ({ type, name, ...body }) => send("PUT", url`/listeners/${type}:${name}`, body),
+const add = () => openForm(t("Add listener"), { fields, submit: (body) => send("POST", "/listeners", body) });
+
+/** Sends only what has changed, so that a masked key and the settings without a field stay. */
+async function edit({ id, type, name }: Listener) {
+  const initial = { ...(await send<Settings>("GET", "/configs/listeners"))[type]?.[name], type, name };
+  openForm(id, {
+    initial,
+    fields: (inputs) => fields(inputs, true),
+    submit: (request) => {
+      const changes = changedValues(fields(request), initial, request);
+      if (changes.max_connections === null) changes.max_connections = "infinity";
+      const body = Object.entries(changes).map(([key, value]) => [key, value ?? ""]);
+      return body.length > 0 && send("PUT", url`/listeners/${id}`, Object.fromEntries(body));
+    },
   });
+}
 
 export function Listeners() {
+  const settings = useDocument<Settings>("/configs/listeners").data;
+  const certificate = ({ type, name }: Listener) => {
+    const pem = String(valueAt(settings?.[type]?.[name], "ssl_options.certfile") ?? "");
+    return pem.includes("-----BEGIN ") ? <Certificates pem={pem} max={1} /> : pem;
+  };
   return (
     <Page
       title={t("Listeners")}
@@ -46,10 +67,12 @@ export function Listeners() {
             [t("Name"), (row) => <Link to={url`/settings?search=listeners.${row.type}.${row.name}.`}>{row.name}</Link>],
             [t("Type"), (row) => <Tags items={[row.type]} />],
             [t("Address"), (row) => <Mono>{row.bind}</Mono>],
-            [t("Status"), (row) => <Health status={row.status.running ? "running" : "stopped"} />],
+            [t("Certificate"), certificate, "wrap"],
+[t("Status"), (row) => <Health status={row.status.running ? "running" : "stopped"} />],
             [t("Connections"), (row) => count(row.status.current_connections), "number"],
           ]}
-          controls={({ id, status }) => {
+          controls={(row) => {
+const { id, status } = row;
             const params = { path: { id } };
             return (
               <>
@@ -70,7 +93,8 @@ export function Listeners() {
                     onClick={() => perform(() => api.POST("/listeners/{id}/start", { params }))}
                   />
                 )}
-                <Delete name={id} run={() => api.DELETE("/listeners/{id}", { params })} />
+                <Edit onClick={() => perform(() => edit(row))} />
+<Delete name={id} run={() => api.DELETE("/listeners/{id}", { params })} />
               </>
             );
           }}

@@ -2,7 +2,8 @@ import { Download } from "lucide-react";
 import { download, send, type Json } from "../../api/client";
 import { useDocument } from "../../api/queries";
 import { canWrite } from "../../api/session";
-import { valueAt, type Field } from "../../forms/fields";
+import { BASE_PATH } from "../../base";
+import { changedValues, type Field } from "../../forms/fields";
 import { Form } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Command } from "../../ui/controls";
@@ -14,21 +15,19 @@ import { Loaded } from "../../ui/states";
 function Section({ section, fields }: { section: string; fields: Field[] }) {
   const settings = useDocument<Json>(`/configs/${section}`);
   const submit = async (request: Json) => {
-    const changed = fields.filter(
-      ({ name }) => JSON.stringify(valueAt(request, name)) !== JSON.stringify(valueAt(settings.data, name)),
-    );
+    const changed = Object.entries(changedValues(fields, settings.data, request));
     if (changed.length > 0)
       await send(
         "PUT",
         "/configs",
-        Object.fromEntries(changed.map(({ name }) => [`${section}.${name}`, valueAt(request, name) ?? null])),
+        Object.fromEntries(changed.map(([name, value]) => [`${section}.${name}`, value])),
       );
     await settings.refetch();
     notify(t("Saved"));
   };
   return (
     <Loaded stale query={settings}>
-      {(initial) => <Form readOnly={!canWrite()} initial={initial} fields={fields} submit={submit} />}
+      {(initial) => <Form draft="page" readOnly={!canWrite()} initial={initial} fields={fields} submit={submit} />}
     </Loaded>
   );
 }
@@ -36,6 +35,7 @@ function Section({ section, fields }: { section: string; fields: Field[] }) {
 const scrapeConfiguration = () => `scrape_configs:
   - job_name: skein
     scheme: ${location.protocol.slice(0, -1)}
+    metrics_path: ${BASE_PATH}/metrics
     basic_auth: { username: API_KEY, password: API_SECRET }
     static_configs: [{ targets: ["${location.host}"] }]`;
 

@@ -8,6 +8,8 @@ import { canWrite } from "../../api/session";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { fieldsOf, type JsonSchema } from "../../forms/schema";
+import { clientTls } from "../../forms/tls";
+import { keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { Command, Delete, Edit, IconCommand, Toggle } from "../../ui/controls";
 import { count } from "../../ui/format";
@@ -31,7 +33,7 @@ const serverPath = ({ name }: Server) => url`/exhooks/${name}`;
 const failedAction = (): Field => ({
   name: "failed_action",
   label: t("When a call fails"),
-  options: ["deny", "ignore"],
+  options: keywords("deny", "ignore"),
 });
 
 function hooksOf({ hooks, functions }: Plugin): string[] {
@@ -138,7 +140,7 @@ function Installed() {
         [t("Name"), (row) => <b title={row.description}>{row.name}</b>],
         [t("Version"), (row) => row.rel_vsn],
         [t("Hooks"), (row) => <Tags items={hooksOf(row)} />],
-        [t("Status"), (row) => <Health status={row.status} />],
+        [t("Status"), (row) => <Health status={row.status === "running" && row.metrics.failures > 0 ? "degraded" : row.status} reason={row.running_status.find((it) => it.last_failure)?.last_failure ?? undefined} />, "wrap"],
         [t("Calls"), (row) => count(row.metrics.calls), "number"],
         [t("Failed"), (row) => count(row.metrics.failures), "number"],
         [
@@ -172,7 +174,7 @@ function editServer(server?: Server) {
       { name: "url", label: "URL", required: true, placeholder: "http://127.0.0.1:9000" },
       { name: "request_timeout", label: t("Request timeout"), placeholder: "5s" },
       failedAction(),
-      { name: "ssl", label: "TLS", kind: "json", advanced: true },
+      ...clientTls(false),
     ],
     initial: server,
     submit: (body) => (server ? send("PUT", serverPath(server), body) : send("POST", "/exhooks", body)),
@@ -194,10 +196,7 @@ function Servers() {
         [
           t("Status"),
           (row) => (
-            <span title={worst(row)?.reason}>
-              <Health status={worst(row)?.status} />
-            </span>
-          ),
+            <Health status={worst(row)?.status} reason={worst(row)?.reason} />), "wrap",
         ],
         [t("Calls"), (row) => count(row.metrics.succeed + row.metrics.failed), "number"],
         [t("Failed"), (row) => count(row.metrics.failed), "number"],

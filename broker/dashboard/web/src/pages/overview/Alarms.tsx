@@ -1,5 +1,6 @@
 import { api } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
+import { alarmTitle } from "../../locale/alarms";
 import { t } from "../../locale/translate";
 import { Command, confirm } from "../../ui/controls";
 import { useTabs } from "../../ui/filters";
@@ -34,7 +35,7 @@ export function Alarms() {
           query={alarms}
           empty={t("No alarms.")}
           columns={[
-            [t("Name"), (row) => <Status tone={activated ? "warn" : "muted"}>{row.name}</Status>],
+            [t("Name"), (row) => <><Status tone={activated ? "warn" : "muted"}>{alarmTitle(row.name)}</Status><div className="muted mono">{row.name}</div></>],
             [t("Message"), (row) => row.message, "wrap"],
             [t("Node"), (row) => row.node],
             [t("Time"), (row) => time(row.activate_at)],

@@ -9,9 +9,9 @@ interface Props {
   title: string;
   /** Unix seconds. */
   times: number[];
-  series: [label: string, values: number[]][];
+  series: [label: string, values: (number | null)[]][];
   /** For sizes, whose axis is divided in powers of two. */
-  format?: (value?: number) => string;
+  format?: (value?: number | null) => string;
 }
 
 const HEIGHT = 176;
@@ -20,6 +20,12 @@ const POWERS_OF_TWO = Array.from({ length: 44 }, (_, power) => 2 ** power);
 function tick(seconds: number, step: number) {
   const text = time(seconds * 1000);
   return step >= 86_400 ? text.slice(5, 10) : text.slice(11, step < 60 ? 19 : 16);
+}
+
+/** At least a minute: around a single point, uPlot would draw years. */
+function timeRange({ data: [times] }: uPlot): uPlot.Range.MinMax {
+  const end = times?.[times.length - 1] ?? Date.now() / 1000;
+  return [Math.min(times?.[0] ?? end, end - 60), end];
 }
 
 function options(lines: number, format: Props["format"], hover: (index: number | null) => void): uPlot.Options {
@@ -32,7 +38,7 @@ function options(lines: number, format: Props["format"], hover: (index: number |
     legend: { show: false },
     padding: [8, 20, 0, 0],
     cursor: { y: false, drag: { x: false } },
-    scales: { y: { range: (_, __, max) => [0, Math.max(4, max * 1.15)] } },
+    scales: { x: { range: timeRange }, y: { range: (_, __, max) => [0, Math.max(4, max * 1.15)] } },
     axes: [
       {
         ...axis,
@@ -84,7 +90,7 @@ export function Chart({ title, times, series, format }: Props) {
   const legend = series.map(([label, values], index) => (
     <span key={label} className="legend">
       <i style={{ background: `var(--series-${index + 1})` }} />
-      {label} <b>{(format ?? count)(values.at(hovered ?? -1))}</b>
+      {label} <b>{(format ?? count)(hovered === null ? values.findLast((value) => value !== null) : values[hovered])}</b>
     </span>
   ));
   const hoveredAt = hovered === null ? undefined : times[hovered];

@@ -23,7 +23,7 @@ export function NodeTable() {
             </>
           ),
         ],
-        [t("Status"), (row) => <Health status={row.node_status} />],
+        [t("Status"), (row) => <Health status={row.node_status === "stopped" ? "unreachable" : row.node_status} />],
         [t("Version"), (row) => row.version],
         [t("I/O backend"), (row) => row.io],
         [t("Uptime"), (row) => duration(row.uptime)],
@@ -90,7 +90,7 @@ export function Nodes() {
             columns={[
               [t("Node"), (row) => row.name],
               [t("Address"), (row) => <Mono>{row.address}</Mono>],
-              [t("Status"), (row) => row.state],
+              [t("Status"), (row) => <Health status={row.state === "up" ? "running" : "unreachable"} reason={row.state === "gone" ? t("Its messages are no longer spooled.") : undefined} />],
               [t("Open links"), (row) => `${row.links_open} / ${row.links}`, "number"],
               [t("Weight"), (row) => row.weight, "number"],
             ]}

@@ -1,5 +1,6 @@
 import { Link } from "react-router";
-import { LIVE, SLOW, useGet } from "../../api/queries";
+import { LIVE, SLOW, useDownNodes, useGet } from "../../api/queries";
+import { alarmTitle } from "../../locale/alarms";
 import { t } from "../../locale/translate";
 import { useTabs } from "../../ui/filters";
 import { bytes, count, duration } from "../../ui/format";
@@ -76,16 +77,22 @@ export function Overview() {
   );
   const current = useGet("/monitor_current", {}, { every: LIVE });
   const history = useGet("/monitor", { query: { latest: parseInt(range) * 3600 } }, { every: SLOW, keep: true });
-  const alarms = useGet("/alarms", {}, { every: SLOW }).data?.data ?? [];
+  const { data: active, error } = useGet("/alarms", {}, { every: SLOW });
+  const down = useDownNodes();
+  // Several nodes raise the same alarm, and every page has its own warning about an unreachable node.
+  const alarms = new Map(active?.data.map((alarm) => [alarm.name, alarm]));
+  for (const name of down) alarms.delete(`node_down/${name}`);
   const { self: node, nodes = [] } = useGet("/cluster").data ?? {};
+  const size = nodes.length + down.length;
   const about =
     node && current.data && t("{node}, up for {time}", { node, time: duration(current.data.node_uptime * 1000) });
   return (
-    <Page title={t("Overview")} about={nodes.length > 1 ? t("{n} nodes", { n: nodes.length }) : about} actions={ranges}>
-      {alarms.map((alarm) => (
-        <Banner key={alarm.node + alarm.name} tone="warn">
+    <Page title={t("Overview")} about={size > 1 ? t("{n} of {size} nodes are up", { n: nodes.length, size }) : about} actions={ranges}>
+      {error && !current.error && <Banner tone="warn">{t("The alarms are unknown: {reason}", { reason: error.message })}</Banner>}
+{[...alarms.values()].map((alarm) => (
+        <Banner key={alarm.name} tone="warn">
           <Link to="/alarms">
-            <b>{alarm.name}</b>
+            <b>{alarmTitle(alarm.name)}</b>
           </Link>
           {` · ${alarm.message}`}
         </Banner>

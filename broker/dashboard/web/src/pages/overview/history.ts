@@ -17,9 +17,11 @@ export function resample(steps: Step[]) {
     groups.set(start, [...(groups.get(start) ?? []), step]);
   }
   const sum = (group: Step[], name: string) => group.reduce((total, step) => total + (step[name] ?? 0), 0);
+  // The newest step has only begun, so its counts over its full length would be too low a rate.
+  const finished = [...groups.values()].map((group) => group.filter((step) => step !== steps.at(-1)));
   return {
     times: [...groups.keys()].map((start) => start / 1000),
-    rate: (name: string) => [...groups.values()].map((group) => sum(group, name) / Math.max(1, sum(group, "interval"))),
+    rate: (name: string) => finished.map((group) => group.length > 0 ? sum(group, name) / Math.max(1, sum(group, "interval")) : null),
     peak: (name: string) => [...groups.values()].map((group) => Math.max(...group.map((step) => step[name] ?? 0))),
   };
 }

@@ -1,0 +1,59 @@
+import { expect } from "@playwright/test";
+import mqtt from "mqtt";
+import { execFileSync } from "node:child_process";
+import { X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { freePorts } from "./broker";
+import { answer, button, field, fill, open, save, test } from "./fixtures";
+
+/** A certificate for loopback, or without `issuer` that of a CA. */
+function issue(folder: string, name: string, issuer?: string) {
+  const own = `req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=${name} -keyout ${name}.key -out ${name}.pem`;
+  const signed = `${own} -CA ${issuer}.pem -CAkey ${issuer}.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1`;
+  execFileSync("openssl", (issuer ? signed : own).split(" "), { cwd: folder, stdio: "pipe" });
+  const [cert, key] = ["pem", "key"].map((ending) => readFileSync(join(folder, `${name}.${ending}`), "utf8"));
+  return { cert, key };
+}
+
+test("a listener gets certificates by upload and paste, then mutual TLS, and its name is not reused", async ({ page, broker }) => {
+  const ca = issue(broker.folder, "ca").cert;
+  const [server, device] = ["server", "device"].map((name) => issue(broker.folder, name, "ca"));
+  const [Address, other] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+  const connect = async (identity = {}) => (await mqtt.connectAsync(`mqtts://${Address}`, { ca, reconnectPeriod: 0, ...identity }, false)).endAsync();
+  await open(page, broker, "/listeners");
+  await button(page, "Add listener").click();
+  await fill(page, { Name: "default", Address: other });
+  await save(page);
+  await expect(page.getByText("This name is already in use.")).toBeVisible();
+
+  await field(page, "Type").selectOption("ssl");
+  await fill(page, { Name: "secure", Address, "Private key": server.key });
+  await page.locator("input[type=file]").first().setInputFiles(join(broker.folder, "server.pem"));
+  const summary = `CN=server, valid until ${new Date(new X509Certificate(server.cert).validTo).toLocaleDateString("sv")}`;
+  await expect(page.getByText(summary)).toBeVisible();
+  await save(page);
+  const row = page.getByRole("row", { name: /^secure/ });
+  await expect(row).toContainText(summary);
+  await connect();
+
+  await row.getByRole("button", { name: "Edit" }).click();
+  await expect(field(page, "Private key")).toHaveValue("******");
+  await field(page, "Mutual TLS").selectOption("verify_peer");
+  await fill(page, { "CA bundle": ca });
+  await save(page);
+  await expect(page.getByRole("dialog")).toHaveCount(0);
+  await expect(connect()).rejects.toThrow();
+  await connect(device);
+  expect(broker.log).not.toContain(server.key.split("\n")[1]);
+});
+
+test("a setting that waits for a restart is marked, and can be discarded", async ({ page, broker }) => {
+  await broker.api("PUT", "/configs", { "mqtt.max_packet_size": "4MB" });
+  await open(page, broker, "/settings?origin=pending");
+  await expect(page.getByRole("row", { name: /^mqtt.max_packet_size/ })).toContainText("1MBRestart pending");
+  await button(page, "Discard").click();
+  await answer(page, "Discard", "mqtt.max_packet_size");
+  await expect(page.getByText("Nothing matches.")).toBeVisible();
+  expect((await broker.api("PUT", "/config/reload")).message).not.toContain("next start");
+});
