@@ -109,7 +109,7 @@ export function DefaultAllowWarning() {
 /** Even without any source, the default decision binds a client whose authenticator gives it rules. */
 async function ownRulesImpact() {
   const values = await send<Schemas["ConfigValue"][]>("GET", "/configs");
-  const mayGiveRules = values.some(({ key, value }) => /authentication.*\.(mechanism|backend)$/.test(key) && ["jwt", "http", "ldap"].includes(String(value)));
+  const mayGiveRules = values.some(({ key, value }) => /authentication.*\.(mechanism|backend)$/.test(key) && !["password_based", "scram", "cinfo", "file", "built_in_database"].includes(String(value)));
   return mayGiveRules ? t("Allow also widens the access of clients that get rules from a token or an authentication backend: what these rules do not match is no longer denied.") : undefined;
 }
 
