@@ -20,7 +20,7 @@ test("authentication is turned on, and a new user can connect to another node of
   await page.getByRole("button", { name: "Built-in database" }).click();
   await expectAccessible(page);
   await button(page, "Save").click();
-await answer(page, "Apply", "Sessions at risk: 1.");
+  await answer(page, "Apply", "Sessions at risk: 1.");
   await expect.poll(() => outcome(third)).toBe("refused");
 
   const alice = { username: "alice", password: "wonderland" };
@@ -39,8 +39,8 @@ test("the tester follows a new ACL rule", async ({ page, broker }) => {
   await button(page, "Add source").click();
   await page.getByRole("button", { name: "Built-in database" }).click();
   await page.getByRole("dialog").getByLabel("Default decision").selectOption("deny");
-await save(page);
-await answer(page, "Apply", "denied at once");
+  await save(page);
+  await answer(page, "Apply", "denied at once");
   await page.getByRole("link", { name: "Rules", exact: true }).click();
   await page.getByText("By client ID").click();
   await button(page, "Add rule").click();
@@ -75,7 +75,9 @@ test("the first ACL source cuts off nothing until the revoked subscriptions were
   await save(page);
   await expect(page.getByText("Everything that no rule denies is allowed.")).toBeVisible();
   await client.publishAsync("closed/1", "", { qos: 1 });
-  await broker.api("POST", "/authorization/sources/built_in_database/rules/all", { rules: [{ permission: "allow", action: "all", topic: "open/#" }] });
+  await broker.api("POST", "/authorization/sources/built_in_database/rules/all", {
+    rules: [{ permission: "allow", action: "all", topic: "open/#" }],
+  });
   await field(page, "Default decision").selectOption("deny");
   await button(page, "Save").click();
   await answer(page, "Deny by default", /would be revoked1.*stay1Not checked0.*meterclosed\/1/, "Cancel");
@@ -98,7 +100,9 @@ test("the first ACL source cuts off nothing until the revoked subscriptions were
 test("a database that refuses the password is never shown as connected", async ({ page, broker }) => {
   const refusal = Buffer.from("E....SFATAL\0C28P01\0Mpassword authentication failed\0\0");
   refusal.writeInt32BE(refusal.length - 1, 1);
-  const Server = await listen(createServer((socket) => socket.on("error", () => null).once("data", () => socket.end(refusal))));
+  const Server = await listen(
+    createServer((socket) => socket.on("error", () => null).once("data", () => socket.end(refusal))),
+  );
   await open(page, broker, "/authentication");
   await button(page, "Add authenticator").click();
   await page.getByRole("button", { name: "PostgreSQL" }).click();
@@ -117,10 +121,14 @@ test("a database that refuses the password is never shown as connected", async (
 
 test("an import refuses GBK, and asks before it replaces a user", async ({ page, broker }) => {
   await broker.api("POST", "/authentication", { mechanism: "password_based", backend: "built_in_database" });
-  await broker.api("POST", "/authentication/password_based:built_in_database/users", { user_id: "alice", password: "old" });
+  await broker.api("POST", "/authentication/password_based:built_in_database/users", {
+    user_id: "alice",
+    password: "old",
+  });
   await open(page, broker, "/authentication/users");
   await button(page, "Import").click();
-  const choose = (buffer: Buffer) => page.locator("input[type=file]").setInputFiles({ name: "users.csv", mimeType: "text/csv", buffer });
+  const choose = (buffer: Buffer) =>
+    page.locator("input[type=file]").setInputFiles({ name: "users.csv", mimeType: "text/csv", buffer });
   await choose(Buffer.from("user_id,password\n\xb1\xb1\xbe\xa9,x\n", "latin1"));
   await expect(page.getByText("not UTF-8")).toBeVisible();
   await choose(Buffer.from("\ufeffuser_id,password\nalice,new\n北京,x\n", "utf16le"));

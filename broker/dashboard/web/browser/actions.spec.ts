@@ -9,16 +9,28 @@ import { answer, button, expectAccessible, field, fill, listen, open, save, test
 test("a rejecting target shows everywhere, and its dead letters are replayed and purged", async ({ page, broker }) => {
   let status = 400;
   const accepted: unknown[] = [];
-  const address = await listen(createServer(async (request, response) => {
-    const body = await text(request);
-    if (request.url !== "/bad") return response.end();
-    if (status === 200) accepted.push(JSON.parse(body));
-    response.writeHead(status).end("temp is not a number");
-  }));
+  const address = await listen(
+    createServer(async (request, response) => {
+      const body = await text(request);
+      if (request.url !== "/bad") return response.end();
+      if (status === 200) accepted.push(JSON.parse(body));
+      response.writeHead(status).end("temp is not a number");
+    }),
+  );
   await broker.api("POST", "/connectors", { type: "http", name: "web", url: `http://${address}` });
   for (const name of ["good", "bad"])
-    await broker.api("POST", "/actions", { type: "http", name, connector: "web", parameters: { path: `/${name}` }, resource_opts: { hold_after_rejections: 0, reject_after: "infinity" } });
-  await broker.api("POST", "/rules", { id: "heat", sql: 'SELECT payload FROM "t"', actions: ["http:good", "http:bad"] });
+    await broker.api("POST", "/actions", {
+      type: "http",
+      name,
+      connector: "web",
+      parameters: { path: `/${name}` },
+      resource_opts: { hold_after_rejections: 0, reject_after: "infinity" },
+    });
+  await broker.api("POST", "/rules", {
+    id: "heat",
+    sql: 'SELECT payload FROM "t"',
+    actions: ["http:good", "http:bad"],
+  });
   const client = await broker.connect();
   const publish = (payload: string) => client.publishAsync("t", payload, { qos: 1 });
   await publish("hot");
@@ -86,6 +98,14 @@ test("every field of every connector has a label, and its help has a translation
   const labels = fieldLabels();
   const zh = JSON.parse(readFileSync("src/locale/zh-connectors.json", "utf8"));
   expect(fields.length).toBeGreaterThan(100);
-  expect.soft(fields.map(({ name }) => labelKey(name)).filter((key) => !labels.has(key)), "src/forms/labels.ts").toEqual([]);
-  expect(fields.map(({ help }) => help).filter((help) => isHelpful(help) && !zh[help]), "src/locale/zh-connectors.json").toEqual([]);
+  expect
+    .soft(
+      fields.map(({ name }) => labelKey(name)).filter((key) => !labels.has(key)),
+      "src/forms/labels.ts",
+    )
+    .toEqual([]);
+  expect(
+    fields.map(({ help }) => help).filter((help) => isHelpful(help) && !zh[help]),
+    "src/locale/zh-connectors.json",
+  ).toEqual([]);
 });

@@ -83,7 +83,7 @@ export class Broker {
 
   async stop() {
     for (const client of this.clients) client.end(true);
-await this.kill();
+    await this.kill();
     rmSync(this.folder, { recursive: true, force: true });
   }
 }
@@ -95,7 +95,13 @@ export async function startCluster(nodes: Broker[]) {
   for (const [index, node] of nodes.entries()) {
     const bind = `127.0.0.1:${(await freePorts(1))[0]}`;
     seed ??= bind;
-    await node.start({ "node.name": `n${index}`, "cluster.key_file": join(nodes[0].folder, "cluster.key"), "cluster.bind": bind, "cluster.seeds": seed });
+    await node.start({
+      "node.name": `n${index}`,
+      "cluster.key_file": join(nodes[0].folder, "cluster.key"),
+      "cluster.bind": bind,
+      "cluster.seeds": seed,
+    });
   }
-  for (const node of nodes) await expect.poll(async () => (await node.api("GET", "/cluster")).nodes.length).toBe(nodes.length);
+  for (const node of nodes)
+    await expect.poll(async () => (await node.api("GET", "/cluster")).nodes.length).toBe(nodes.length);
 }

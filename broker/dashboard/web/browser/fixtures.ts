@@ -70,7 +70,10 @@ export async function open(page: Page, broker: Broker, path: string) {
   const login = { username: "admin", password: PASSWORD };
   await broker.api("POST", "/users", { ...login, role: "administrator" });
   const session = { ...(await broker.api("POST", "/login", login)), username: login.username };
-  await page.addInitScript((text) => location.host && localStorage.setItem("skein.session", text), JSON.stringify(session));
+  await page.addInitScript(
+    (text) => location.host && localStorage.setItem("skein.session", text),
+    JSON.stringify(session),
+  );
   await page.goto(broker.url + path);
   return session.token as string;
 }

@@ -43,7 +43,7 @@ test("a flow built by dragging delivers a message, and its edges count it", asyn
   await expect(page.getByRole("cell", { name: "web", exact: true })).toBeVisible();
   await page.getByRole("link", { name: "Actions" }).click();
   await button(page, "Add action").click();
-await page.getByRole("button", { name: /^HTTP.*web/ }).click();
+  await page.getByRole("button", { name: /^HTTP.*web/ }).click();
   await fill(page, { Name: "hook" });
   await button(page, "Save").click();
   await expect(page.getByRole("cell", { name: "hook", exact: true })).toBeVisible();

@@ -15,12 +15,12 @@ test("a gateway is started, shows its client, and is stopped", async ({ page, br
   await expect(page.getByText("No client is connected.")).toBeVisible();
 
   await button(page, "Add listener").click();
-await fill(page, { Address: "127.0.0.1:0" });
-await button(page, "Save").click();
-await expect(page.getByText("This name is already in use.")).toBeVisible();
-await button(page, "Cancel").click();
+  await fill(page, { Address: "127.0.0.1:0" });
+  await button(page, "Save").click();
+  await expect(page.getByText("This name is already in use.")).toBeVisible();
+  await button(page, "Cancel").click();
 
-const device = connect(Number(port), "127.0.0.1");
+  const device = connect(Number(port), "127.0.0.1");
   device.write("CONNECT\naccept-version:1.2\nclient-id:meter\n\n\0");
   expect(String(await once(device, "data"))).toMatch(/^CONNECTED/);
   const closed = once(device.resume(), "close");

@@ -2,20 +2,29 @@ import { expect } from "@playwright/test";
 import { createServer, request } from "node:http";
 import { button, fill, listen, PASSWORD, test } from "./fixtures";
 
-test("the dashboard works below a proxy's path, and names the setting for a refused origin", async ({ page, broker }) => {
+test("the dashboard works below a proxy's path, and names the setting for a refused origin", async ({
+  page,
+  broker,
+}) => {
   await page.unrouteAll();
   let rewritten: object = { host: new URL(broker.url).host };
   const outside: string[] = [];
-  const proxy = await listen(createServer((incoming, response) => {
-    const { url = "", method, headers } = incoming;
-    if (!url.startsWith("/mqtt/")) {
-      outside.push(url);
-      return response.writeHead(404).end();
-    }
-    const forwarded = request(broker.url + url.slice("/mqtt".length), { method, headers: { ...headers, ...rewritten }, agent: false });
-    forwarded.on("response", (answer) => answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)));
-    incoming.pipe(forwarded.on("error", () => response.destroy()));
-  }));
+  const proxy = await listen(
+    createServer((incoming, response) => {
+      const { url = "", method, headers } = incoming;
+      if (!url.startsWith("/mqtt/")) {
+        outside.push(url);
+        return response.writeHead(404).end();
+      }
+      const forwarded = request(broker.url + url.slice("/mqtt".length), {
+        method,
+        headers: { ...headers, ...rewritten },
+        agent: false,
+      });
+      forwarded.on("response", (answer) => answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)));
+      incoming.pipe(forwarded.on("error", () => response.destroy()));
+    }),
+  );
   await broker.api("POST", "/users", { username: "admin", password: PASSWORD, role: "administrator" });
   await broker.connect({ clientId: "meter" });
   await page.goto(`http://${proxy}/mqtt/`);

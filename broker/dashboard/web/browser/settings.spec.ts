@@ -16,11 +16,15 @@ function issue(folder: string, name: string, issuer?: string) {
   return { cert, key };
 }
 
-test("a listener gets certificates by upload and paste, then mutual TLS, and its name is not reused", async ({ page, broker }) => {
+test("a listener gets certificates by upload and paste, then mutual TLS, and its name is not reused", async ({
+  page,
+  broker,
+}) => {
   const ca = issue(broker.folder, "ca").cert;
   const [server, device] = ["server", "device"].map((name) => issue(broker.folder, name, "ca"));
   const [Address, other] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
-  const connect = async (identity = {}) => (await mqtt.connectAsync(`mqtts://${Address}`, { ca, reconnectPeriod: 0, ...identity }, false)).endAsync();
+  const connect = async (identity = {}) =>
+    (await mqtt.connectAsync(`mqtts://${Address}`, { ca, reconnectPeriod: 0, ...identity }, false)).endAsync();
   await open(page, broker, "/listeners");
   await button(page, "Add listener").click();
   await fill(page, { Name: "default", Address: other });

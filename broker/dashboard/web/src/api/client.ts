@@ -50,7 +50,10 @@ async function checkedFetch(request: Request): Promise<Response> {
   noteFailedNodes(request, response);
   if (response.ok) return response;
   if (response.status === 403 && (await response.clone().text()).startsWith("this origin is not allowed"))
-    throw new ApiError(403, t("The broker refuses pages from {origin}. Add it to api.allowed_origins.", { origin: location.origin }));
+    throw new ApiError(
+      403,
+      t("The broker refuses pages from {origin}. Add it to api.allowed_origins.", { origin: location.origin }),
+    );
   const body = (await response.json().catch(() => ({}))) as Partial<Schemas["Error"]>;
   // A wrong password in a form does not end the session.
   if (response.status === 401 && body.code !== "BAD_USERNAME_OR_PWD" && !isLogin) {

@@ -3,7 +3,6 @@ import type { Action } from "../flow/model";
 import { url } from "./client";
 import { idOf, useCounts, useResources, type Counts, type Resource } from "./rules";
 
-
 export interface State {
   /** For `Health`; undefined if it is unknown. */
   status?: string;

@@ -19,7 +19,13 @@ export function Login({ isSetup }: { isSetup: boolean }) {
   // Set while a page with unsaved changes waits behind this form.
   const owner = isSetup ? undefined : session.get()?.username;
   const fields: Field[] = [
-    { name: "username", label: t("Username"), required: true, fixed: owner !== undefined, initial: isSetup ? "admin" : owner },
+    {
+      name: "username",
+      label: t("Username"),
+      required: true,
+      fixed: owner !== undefined,
+      initial: isSetup ? "admin" : owner,
+    },
     {
       name: "password",
       label: t("Password"),
@@ -59,7 +65,13 @@ export function Login({ isSetup }: { isSetup: boolean }) {
           </Button>
         </div>
         <h1>{isSetup ? t("Create the administrator") : t("Log in")}</h1>
-        {isExpired && <Banner tone="warn">{owner ? t("The login has expired. Log in again to continue with your unsaved changes.") : t("The login has expired.")}</Banner>}
+        {isExpired && (
+          <Banner tone="warn">
+            {owner
+              ? t("The login has expired. Log in again to continue with your unsaved changes.")
+              : t("The login has expired.")}
+          </Banner>
+        )}
         <Form
           key={String(isSetup)}
           single
@@ -67,7 +79,11 @@ export function Login({ isSetup }: { isSetup: boolean }) {
           submit={submit}
           verb={isSetup ? t("Create and log in") : t("Log in")}
         />
-        {owner && <Button variant="default" onClick={() => mayDiscard() && setSession(null)}>{t("Log out")}</Button>}
+        {owner && (
+          <Button variant="default" onClick={() => mayDiscard() && setSession(null)}>
+            {t("Log out")}
+          </Button>
+        )}
         {!isSetup && (
           <>
             <p className="muted">

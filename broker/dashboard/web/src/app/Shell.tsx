@@ -32,7 +32,8 @@ function Account({ user }: { user: Session }) {
   const { setColorScheme } = useMantineColorScheme({ keepTransitions: true });
   const isDark = useComputedColorScheme() === "dark";
   const logOut = () =>
-    mayDiscard() && void api
+    mayDiscard() &&
+    void api
       .POST("/logout")
       .catch(() => null)
       .then(() => setSession(null));

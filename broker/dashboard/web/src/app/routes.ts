@@ -44,7 +44,7 @@ export const routes: Pages = {
     "/rules/editor": "RuleEditor",
     "/connectors": "Connectors",
     "/actions": "Actions",
-"/actions/detail": "ActionDetail",
+    "/actions/detail": "ActionDetail",
     "/sources": "Sources",
     "/schemas": "Schemas",
   }),

@@ -42,7 +42,7 @@ const NoteContext = createContext(new Map<string, Note | undefined>());
 
 function StepView({ id, data: { step, rule }, isConnectable }: NodeProps<StepNode>) {
   const { Icon, title, detail, role } = lookOf(step);
-const note = use(NoteContext).get(id);
+  const note = use(NoteContext).get(id);
   return (
     <div className={`step role-${role} ${rule?.enable === false ? "off" : ""}`} data-tone={note?.tone} title={detail}>
       {(rule ?? hasInput(step)) && <Handle type="target" position={Position.Left} isConnectable={isConnectable} />}
@@ -52,11 +52,12 @@ const note = use(NoteContext).get(id);
         <div className="mono">{detail.trim() || "…"}</div>
       </div>
       {note && (
-<div className={`note ${note.tone}`} title={note.detail}>
-<div>{note.text}</div>
-{note.detail && <div className="muted clip">{note.detail}</div>}
-</div>)}
-{step.kind !== "sink" && <Handle type="source" position={Position.Right} isConnectable={isConnectable} />}
+        <div className={`note ${note.tone}`} title={note.detail}>
+          <div>{note.text}</div>
+          {note.detail && <div className="muted clip">{note.detail}</div>}
+        </div>
+      )}
+      {step.kind !== "sink" && <Handle type="source" position={Position.Right} isConnectable={isConnectable} />}
     </div>
   );
 }
@@ -64,7 +65,7 @@ const note = use(NoteContext).get(id);
 function TrafficEdge(props: EdgeProps) {
   const traffic = use(TrafficContext)?.get(props.id);
   const isBlocked = use(NoteContext).get(props.target)?.isBlocked;
-const [path, x, y] = getBezierPath(props);
+  const [path, x, y] = getBezierPath(props);
   return (
     <>
       <BaseEdge path={path} className={isBlocked ? "blocked" : traffic?.rate ? "flowing" : undefined} />
@@ -91,24 +92,26 @@ export function Canvas({
   ...props
 }: ReactFlowProps<StepNode> & { traffic?: Map<string, Traffic>; hint?: string | false }) {
   const scheme = useComputedColorScheme();
-const nodes = props.nodes ?? props.defaultNodes ?? [];
-const noteOf = useNotes(nodes.map(({ data }) => data.step));
+  const nodes = props.nodes ?? props.defaultNodes ?? [];
+  const noteOf = useNotes(nodes.map(({ data }) => data.step));
   return (
     <div className="canvas">
-      <TrafficContext value={traffic}><NoteContext value={new Map(nodes.map(({ id, data }) => [id, noteOf(data.step)]))}>
-        <ReactFlow
-          fitView
-          fitViewOptions={FIT}
-          minZoom={0.2}
-          forceColorMode={scheme}
-          nodeTypes={nodeTypes}
-          edgeTypes={edgeTypes}
-          {...props}
-        >
-          <Background />
-          <Controls showInteractive={false} fitViewOptions={FIT} />
-        </ReactFlow>
-      </NoteContext></TrafficContext>
+      <TrafficContext value={traffic}>
+        <NoteContext value={new Map(nodes.map(({ id, data }) => [id, noteOf(data.step)]))}>
+          <ReactFlow
+            fitView
+            fitViewOptions={FIT}
+            minZoom={0.2}
+            forceColorMode={scheme}
+            nodeTypes={nodeTypes}
+            edgeTypes={edgeTypes}
+            {...props}
+          >
+            <Background />
+            <Controls showInteractive={false} fitViewOptions={FIT} />
+          </ReactFlow>
+        </NoteContext>
+      </TrafficContext>
       {hint && <Empty icon={<Workflow />}>{hint}</Empty>}
     </div>
   );

@@ -22,7 +22,8 @@ export function Inspector({
     .filter((other) => mayLink(graph, [id, other.id]))
     .map((other) => ({ value: other.id, label: `${lookOf(other.step).title} ${lookOf(other.step).detail}` }));
   const [word] = useUnquoted(graph.nodes.map(({ step }) => step))(step);
-  const quote = (condition: Condition) => (condition.right.trim() === word ? { ...condition, right: `'${word}'` } : condition);
+  const quote = (condition: Condition) =>
+    condition.right.trim() === word ? { ...condition, right: `'${word}'` } : condition;
   const remove = () =>
     drawing.replace({
       nodes: graph.nodes.filter((node) => node.id !== id),
@@ -40,11 +41,15 @@ export function Inspector({
     >
       <StepForm key={id} value={step} onChange={(changed) => drawing.edit(id, changed)} />
       {word && step.kind === "filter" && (
-<>
-<Banner tone="warn">{t("{name} is not a column.", { name: word })}</Banner>
-<Command label={t("Compare with the text '{name}'", { name: word })} onClick={() => drawing.edit(id, { ...step, conditions: step.conditions.map(quote) })} />
-</>)}
-{targets.length > 0 && (
+        <>
+          <Banner tone="warn">{t("{name} is not a column.", { name: word })}</Banner>
+          <Command
+            label={t("Compare with the text '{name}'", { name: word })}
+            onClick={() => drawing.edit(id, { ...step, conditions: step.conditions.map(quote) })}
+          />
+        </>
+      )}
+      {targets.length > 0 && (
         <NativeSelect
           label={t("Connect to")}
           value=""

@@ -68,7 +68,11 @@ function Create({ role, created }: { role: "action" | "source"; created: (id: st
   const create = () => addResource(role, (resource) => created(idOf(resource)));
   return (
     <div>
-      <Command label={role === "action" ? t("New action") : t("New source")} icon={<Plus />} onClick={() => perform(create)} />
+      <Command
+        label={role === "action" ? t("New action") : t("New source")}
+        icon={<Plus />}
+        onClick={() => perform(create)}
+      />
     </div>
   );
 }
@@ -84,23 +88,28 @@ function SourceForm({ value, onChange }: Props<string>) {
       name: "from",
       label: t("Source"),
       options: sources.map((id) => ({ value: `$bridges/${id}`, label: id })),
-      
     };
-  return (<>
-<FieldInput field={field} value={value} onChange={(from) => onChange(String(from))} />
-{value.startsWith("$bridges/") && <Create role="source" created={(id) => onChange(`$bridges/${id}`)} />}
-</>);
+  return (
+    <>
+      <FieldInput field={field} value={value} onChange={(from) => onChange(String(from))} />
+      {value.startsWith("$bridges/") && <Create role="source" created={(id) => onChange(`$bridges/${id}`)} />}
+    </>
+  );
 }
 
 export function ActionForm({ value, onChange }: Props<Action>) {
   const options = useResourceIds("actions");
-const states = useActionStates([value]);
+  const states = useActionStates([value]);
   if (typeof value === "string")
     return (
       <>
-<FieldInput field={{ name: "action", label: t("Action"), options }} value={value} onChange={(id) => onChange(String(id))} />
-{value ? <ActionStatus id={value} state={states.get(value)} /> : <Create role="action" created={onChange} />}
-</>
+        <FieldInput
+          field={{ name: "action", label: t("Action"), options }}
+          value={value}
+          onChange={(id) => onChange(String(id))}
+        />
+        {value ? <ActionStatus id={value} state={states.get(value)} /> : <Create role="action" created={onChange} />}
+      </>
     );
   if (value.function !== "republish") return <p className="muted">{t("Writes each output to the broker's log.")}</p>;
   const args = value.args ?? {};

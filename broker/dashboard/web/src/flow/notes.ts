@@ -2,11 +2,10 @@
 import { connectionState, useActionStates, type State } from "../api/health";
 import { idOf, useResources } from "../api/rules";
 import { t } from "../locale/translate";
-import type { Step } from "../pages/overview/history";
 import { compact } from "../ui/format";
 import { healthOf, type Tone } from "../ui/layout";
+import type { Step } from "./model";
 import { useUnquoted } from "./warnings";
-
 
 export interface Note {
   tone: Tone;
@@ -25,7 +24,12 @@ function noteOf({ status, reason, total = {} }: State): Note {
     failed && t("{n} failed", { n: compact(failed) }),
     dropped && t("{n} dropped", { n: compact(dropped) }),
   ];
-  return { tone, text: parts.filter(Boolean).join(" · "), detail: reason, isBlocked: tone === "bad" || status === "disabled" };
+  return {
+    tone,
+    text: parts.filter(Boolean).join(" · "),
+    detail: reason,
+    isBlocked: tone === "bad" || status === "disabled",
+  };
 }
 
 export function useNotes(steps: Step[]): (step: Step) => Note | undefined {

@@ -16,14 +16,15 @@ export const trafficOf = (counts: Counts | undefined, counter: string, failures?
 });
 
 /** A rule counts the failures of all its actions together, so they belong to a link only if there is no other. */
-export const sinkTraffic = (counts: Counts | undefined, sinks: number) => trafficOf(counts, "passed", sinks === 1 ? "actions.failed" : undefined);
+export const sinkTraffic = (counts: Counts | undefined, sinks: number) =>
+  trafficOf(counts, "passed", sinks === 1 ? "actions.failed" : undefined);
 
 /** A link before a route's first filter carries what matched FROM; a later one what passed WHERE. */
 export function routeTraffic(routes: Route[], counts: (Counts | undefined)[]): Map<string, Traffic> {
   const traffic = new Map<string, Traffic>();
   routes.forEach(({ sources, chain, sinks }, index) => {
     if (!counts[index]) return;
-let previous = sources;
+    let previous = sources;
     let counter = "matched";
     const enter = (node: GraphNode, flow: Traffic, merge: (a: number, b: number) => number) => {
       for (const from of previous) {

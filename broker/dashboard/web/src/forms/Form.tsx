@@ -25,14 +25,25 @@ interface Props<T> {
 }
 
 /** `T` is the request that the fields add up to; the broker validates it. */
-export function Form<T = Json>({ fields, initial = {}, submit, verb, test, cancel, readOnly, single, draft }: Props<T>) {
+export function Form<T = Json>({
+  fields,
+  initial = {},
+  submit,
+  verb,
+  test,
+  cancel,
+  readOnly,
+  single,
+  draft,
+}: Props<T>) {
   const [inputs, setInputs] = useState<Json>({});
   const [busy, setBusy] = useState(false);
   const [outcome, setOutcome] = useState<{ message: string; field?: string; good?: boolean }>();
   const document = initial as Json;
   const shown = typeof fields === "function" ? fields({ ...document, ...inputs }) : fields;
 
-  const isEdited = (field: Field) => field.name in inputs && plain(inputs[field.name]) !== plain(toInput(field, document));
+  const isEdited = (field: Field) =>
+    field.name in inputs && plain(inputs[field.name]) !== plain(toInput(field, document));
   useUnsavedWarning(draft !== undefined && shown.some(isEdited), draft);
 
   async function run(action: (request: T) => unknown, success?: string) {
@@ -45,7 +56,8 @@ export function Form<T = Json>({ fields, initial = {}, submit, verb, test, cance
       if (success) setOutcome({ message: success, good: true });
     } catch (error) {
       const message = messageOf(error);
-      if (!(error instanceof Cancelled)) setOutcome({ message, field: error instanceof FieldError ? error.field : blamedField(shown, message) });
+      if (!(error instanceof Cancelled))
+        setOutcome({ message, field: error instanceof FieldError ? error.field : blamedField(shown, message) });
     }
     setBusy(false);
   }

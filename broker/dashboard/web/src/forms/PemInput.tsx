@@ -13,20 +13,30 @@ const SHOWN_MAX = 3;
 const WARNING_MS = 14 * 86_400_000;
 
 export function Certificates({ pem, max = SHOWN_MAX }: { pem: string; max?: number }) {
-  return certificatesIn(pem).slice(0, max).map((certificate, index) => {
-    if (!certificate) return <div key={index} className="bad">{t("This certificate is damaged.")}</div>;
-    const left = certificate.expires - Date.now();
-    const facts = { subject: certificate.subject, date: time(certificate.expires).slice(0, 10) };
-    return (
-      <div key={index} className={left < 0 ? "bad" : left < WARNING_MS ? "warn" : undefined}>
-        {left < 0 ? t("{subject}, expired on {date}", facts) : t("{subject}, valid until {date}", facts)}
-      </div>
-    );
-  });
+  return certificatesIn(pem)
+    .slice(0, max)
+    .map((certificate, index) => {
+      if (!certificate)
+        return (
+          <div key={index} className="bad">
+            {t("This certificate is damaged.")}
+          </div>
+        );
+      const left = certificate.expires - Date.now();
+      const facts = { subject: certificate.subject, date: time(certificate.expires).slice(0, 10) };
+      return (
+        <div key={index} className={left < 0 ? "bad" : left < WARNING_MS ? "warn" : undefined}>
+          {left < 0 ? t("{subject}, expired on {date}", facts) : t("{subject}, valid until {date}", facts)}
+        </div>
+      );
+    });
 }
 
 /** A certificate or key: pasted, read from a local file, or named by its path on the broker's machine. */
-export function PemInput({ set, ...input }: TextareaProps & { label: string; value: string; set: (text: string) => void }) {
+export function PemInput({
+  set,
+  ...input
+}: TextareaProps & { label: string; value: string; set: (text: string) => void }) {
   const reset = useRef<() => void>(null);
   async function load(file: File | null) {
     if (!file) return;
@@ -37,10 +47,25 @@ export function PemInput({ set, ...input }: TextareaProps & { label: string; val
   }
   return (
     <div className="pem stack wide">
-      <Textarea {...input} classNames={{ input: "mono" }} spellCheck={false} autoComplete="off" resize="vertical" rows={2} placeholder={t("Paste PEM text, or enter a path on the broker's machine")} />
+      <Textarea
+        {...input}
+        classNames={{ input: "mono" }}
+        spellCheck={false}
+        autoComplete="off"
+        resize="vertical"
+        rows={2}
+        placeholder={t("Paste PEM text, or enter a path on the broker's machine")}
+      />
       <FileButton resetRef={reset} onChange={(file) => void load(file)}>
         {(props) => (
-          <Button {...props} variant="subtle" size="compact-xs" leftSection={<Upload />} disabled={input.disabled} aria-label={`${t("Upload")}: ${input.label}`}>
+          <Button
+            {...props}
+            variant="subtle"
+            size="compact-xs"
+            leftSection={<Upload />}
+            disabled={input.disabled}
+            aria-label={`${t("Upload")}: ${input.label}`}
+          >
             {t("Upload")}
           </Button>
         )}

@@ -29,11 +29,13 @@ function parse(base64: string): Certificate | undefined {
   const text = (bytes?: Uint8Array) => new TextDecoder().decode(bytes);
   try {
     const [, , , validity, name] = values(values(values(fromBase64(base64))[0])[0]);
-    const subject = values(name).flatMap((set) => values(set)).flatMap((pair) => {
-      const [id, value] = values(pair);
-      const attribute = ATTRIBUTES[String(id)];
-      return attribute ? `${attribute}=${text(value)}` : [];
-    });
+    const subject = values(name)
+      .flatMap((set) => values(set))
+      .flatMap((pair) => {
+        const [id, value] = values(pair);
+        const attribute = ATTRIBUTES[String(id)];
+        return attribute ? `${attribute}=${text(value)}` : [];
+      });
     const end = text(values(validity)[1]);
     const century = end.length > 13 ? "" : end < "50" ? "20" : "19";
     const expires = Date.parse((century + end).replace(/^(....)(..)(..)(..)(..)/, "$1-$2-$3T$4:$5:"));

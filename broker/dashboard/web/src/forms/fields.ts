@@ -100,11 +100,13 @@ function fromInput(field: Field, input: unknown): unknown {
 
 /** The request for these inputs. What `document` has beside the fields is kept. */
 export function toRequest(fields: Field[], inputs: Json, document: Json): Json {
-  return fields.filter(({ name, sparse }) => !sparse || name in inputs).reduce(
-    (request, field) =>
-      withValue(request, field.name, fromInput(field, inputs[field.name] ?? toInput(field, document))),
-    document,
-  );
+  return fields
+    .filter(({ name, sparse }) => !sparse || name in inputs)
+    .reduce(
+      (request, field) =>
+        withValue(request, field.name, fromInput(field, inputs[field.name] ?? toInput(field, document))),
+      document,
+    );
 }
 
 /** The fields whose values differ, by their dotted names; `null` for one that was emptied. */

@@ -8,11 +8,11 @@ import type { Field } from "./fields";
 import { openForm } from "./Form";
 import type { JsonSchema } from "./schema";
 
-
 export type Role = "connector" | "action" | "source";
 export type Kind = { type: string; title: string } & Record<Role, JsonSchema | null>;
 
-export const addLabel = (role: Role) => ({ connector: t("Add connector"), action: t("Add action"), source: t("Add source") })[role];
+export const addLabel = (role: Role) =>
+  ({ connector: t("Add connector"), action: t("Add action"), source: t("Add source") })[role];
 
 interface Options {
   existing?: Resource;
@@ -22,7 +22,8 @@ interface Options {
   saved?: (resource: Resource) => void;
 }
 
-const namesOf = (connectors: Resource[], kind: Kind) => connectors.filter(({ type }) => type === kind.type).map(({ name }) => name);
+const namesOf = (connectors: Resource[], kind: Kind) =>
+  connectors.filter(({ type }) => type === kind.type).map(({ name }) => name);
 
 function configure(role: Role, kind: Kind, { existing, connectors, intro, saved }: Options) {
   const schema = kind[role] ?? {};
@@ -32,10 +33,14 @@ function configure(role: Role, kind: Kind, { existing, connectors, intro, saved 
     intro,
     fields: [...own, ...connectorFields(schema)],
     // Without the status, which is not a setting.
-    initial: Object.fromEntries(Object.entries(existing ?? {}).filter(([key]) => key === "name" || key in (schema.properties ?? {}))),
+    initial: Object.fromEntries(
+      Object.entries(existing ?? {}).filter(([key]) => key === "name" || key in (schema.properties ?? {})),
+    ),
     test: (body) => send("POST", `/${role}s_probe`, { ...body, type: kind.type }),
     submit: ({ name, ...body }) =>
-      existing ? send("PUT", url`/${role}s/${idOf(existing)}`, body) : send("POST", `/${role}s`, { ...body, name, type: kind.type }),
+      existing
+        ? send("PUT", url`/${role}s/${idOf(existing)}`, body)
+        : send("POST", `/${role}s`, { ...body, name, type: kind.type }),
     after: (resource) => saved?.(resource as Resource),
   });
 }
@@ -65,7 +70,14 @@ export async function addResource(role: Role, saved?: Options["saved"]) {
   const withNew = (kind: Kind): Choice => ({
     name: kind.title,
     about: t("With a new connector"),
-    choose: () => configure("connector", kind, { intro: t("Step 1 of 2: the connection to the other system."), saved: ({ name }) => finish(kind, [name]) }),
+    choose: () =>
+      configure("connector", kind, {
+        intro: t("Step 1 of 2: the connection to the other system."),
+        saved: ({ name }) => finish(kind, [name]),
+      }),
   });
-  openChoices(addLabel(role), role === "connector" ? kinds.map(alone) : [...kinds.flatMap(withExisting), ...kinds.map(withNew)]);
+  openChoices(
+    addLabel(role),
+    role === "connector" ? kinds.map(alone) : [...kinds.flatMap(withExisting), ...kinds.map(withNew)],
+  );
 }

@@ -3,13 +3,18 @@ import type { Json } from "../api/client";
 import { t } from "../locale/translate";
 import { valueAt, type Field } from "./fields";
 
-
 /** `options` is the listener's key for them. A DTLS listener may have pre-shared keys in place of a certificate. */
 export function serverTls(inputs: Json, options = "ssl_options"): Field[] {
   const required = options === "ssl_options";
   const verify = `${options}.verify`;
   const identity: Field[] = [
-    { name: `${options}.certfile`, label: t("Certificate"), kind: "pem", required, help: t("The server's certificate, followed by its intermediate CAs.") },
+    {
+      name: `${options}.certfile`,
+      label: t("Certificate"),
+      kind: "pem",
+      required,
+      help: t("The server's certificate, followed by its intermediate CAs."),
+    },
     { name: `${options}.keyfile`, label: t("Private key"), kind: "pem", required },
     {
       name: verify,
@@ -24,8 +29,20 @@ export function serverTls(inputs: Json, options = "ssl_options"): Field[] {
   if ((inputs[verify] ?? valueAt(inputs, verify)) !== "verify_peer") return identity;
   return [
     ...identity,
-    { name: `${options}.fail_if_no_peer_cert`, label: t("Refuse clients without a certificate"), kind: "switch", initial: true, sparse: true },
-    { name: `${options}.cacertfile`, label: t("CA bundle"), kind: "pem", required: true, help: t("Used to verify client certificates.") },
+    {
+      name: `${options}.fail_if_no_peer_cert`,
+      label: t("Refuse clients without a certificate"),
+      kind: "switch",
+      initial: true,
+      sparse: true,
+    },
+    {
+      name: `${options}.cacertfile`,
+      label: t("CA bundle"),
+      kind: "pem",
+      required: true,
+      help: t("Used to verify client certificates."),
+    },
   ];
 }
 
@@ -33,7 +50,12 @@ export function serverTls(inputs: Json, options = "ssl_options"): Field[] {
 export function clientTls(hasSwitch = true): Field[] {
   const fields: Field[] = [
     { name: "ssl.enable", label: t("Enable TLS"), kind: "switch" },
-    { name: "ssl.cacertfile", label: t("CA bundle"), kind: "pem", help: t("Used to verify the server. Empty: the system's CAs.") },
+    {
+      name: "ssl.cacertfile",
+      label: t("CA bundle"),
+      kind: "pem",
+      help: t("Used to verify the server. Empty: the system's CAs."),
+    },
     { name: "ssl.certfile", label: t("Client certificate"), kind: "pem", help: t("Only for mutual TLS.") },
     { name: "ssl.keyfile", label: t("Private key"), kind: "pem" },
   ];

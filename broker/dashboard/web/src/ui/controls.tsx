@@ -81,7 +81,8 @@ export function openChoices(title: string, choices: Choice[]) {
   openDialog(
     title,
     <div className="choices">
-      {choices.map(({ name, about, choose }, index) => (<button key={index} onClick={() => choose()}>
+      {choices.map(({ name, about, choose }, index) => (
+        <button key={index} onClick={() => choose()}>
           <strong>{name}</strong>
           <span className="muted">{about}</span>
         </button>

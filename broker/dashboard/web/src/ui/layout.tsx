@@ -14,9 +14,15 @@ function FailedNodes() {
   const down = useDownNodes();
   const warnings = [
     ...down.map((node) => t("Node {node} is unreachable. Its clients, messages and counters are not shown.", { node })),
-    ...[...reasons].filter(([node]) => !down.includes(node)).map(([node, reason]) => t("{node} is left out of this result: {reason}", { node, reason })),
+    ...[...reasons]
+      .filter(([node]) => !down.includes(node))
+      .map(([node, reason]) => t("{node} is left out of this result: {reason}", { node, reason })),
   ];
-  return warnings.map((warning) => <Banner key={warning} tone="warn">{warning}</Banner>);
+  return warnings.map((warning) => (
+    <Banner key={warning} tone="warn">
+      {warning}
+    </Banner>
+  ));
 }
 
 export function Page(props: { title: string; about?: ReactNode; actions?: ReactNode; children: ReactNode }) {

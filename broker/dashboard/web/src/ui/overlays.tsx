@@ -53,10 +53,13 @@ export function Overlays() {
   const { pathname } = useLocation();
   const asked = question.useValue();
   const isExpired = expired.useValue();
-  useEffect(() => () => {
-    question.get()?.answer(false);
-    closeDialog();
-  }, [pathname]);
+  useEffect(
+    () => () => {
+      question.get()?.answer(false);
+      closeDialog();
+    },
+    [pathname],
+  );
   useEffect(() => {
     if (!message || message.failed) return;
     const timer = setTimeout(() => toast.set(null), 4000);
@@ -77,17 +80,34 @@ export function Overlays() {
   });
   return (
     <>
-      <Modal {...modal(!asked && !isExpired)} opened={shown !== null} onClose={() => mayDiscard("dialog") && closeDialog()} title={shown?.title} size={shown?.width}>
+      <Modal
+        {...modal(!asked && !isExpired)}
+        opened={shown !== null}
+        onClose={() => mayDiscard("dialog") && closeDialog()}
+        title={shown?.title}
+        size={shown?.width}
+      >
         <div key={shown?.id} className="stack">
           {shown?.content}
         </div>
       </Modal>
-      <Modal {...modal(!isExpired)} opened={asked !== null} onClose={() => asked?.answer(false)} title={asked?.verb} size={500} zIndex={400}>
+      <Modal
+        {...modal(!isExpired)}
+        opened={asked !== null}
+        onClose={() => asked?.answer(false)}
+        title={asked?.verb}
+        size={500}
+        zIndex={400}
+      >
         <div className="stack" style={{ overflowWrap: "anywhere" }}>
           {asked?.content}
           <div className="row end">
-            <Button variant="default" data-autofocus onClick={() => asked?.answer(false)}>{t("Cancel")}</Button>
-            <Button color="red" onClick={() => asked?.answer(true)}>{asked?.verb}</Button>
+            <Button variant="default" data-autofocus onClick={() => asked?.answer(false)}>
+              {t("Cancel")}
+            </Button>
+            <Button color="red" onClick={() => asked?.answer(true)}>
+              {asked?.verb}
+            </Button>
           </div>
         </div>
       </Modal>

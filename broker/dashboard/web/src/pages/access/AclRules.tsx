@@ -38,11 +38,13 @@ function addRule(kind: string) {
     single: true,
     fields: [...who, ...ruleFields()],
     submit: async ({ who, ...rule }) => {
-if (rule.permission === "deny") await review(kind);
-await send(
+      if (rule.permission === "deny") await review(kind);
+      await send(
         "POST",
         `${RULES}/${kind}?existing=extend`,
-        kind === "all" ? { rules: [rule] } : [{ [key]: who, rules: [rule] }]);},
+        kind === "all" ? { rules: [rule] } : [{ [key]: who, rules: [rule] }],
+      );
+    },
   });
 }
 
@@ -56,7 +58,7 @@ function RuleTable({ kind }: { kind: string }) {
   const meta = list.data?.meta;
   const nameOf = (owner: Owner) => owner.username ?? owner.clientid;
   const replace = async (owner: Owner, rules: Rule[]) => {
-await review(kind);
+    await review(kind);
     const path = `${RULES}/${kind}${kind === "all" ? "" : url`/${nameOf(owner) ?? ""}`}`;
     if (rules.length === 0) return send("DELETE", path);
     return kind === "all"
@@ -81,7 +83,9 @@ await review(kind);
               [t("Applies to"), ({ owner }) => nameOf(owner) ?? t("Everyone")],
               [
                 t("Permission"),
-                ({ rule }) => <Status tone={rule.permission === "allow" ? "good" : "bad"}>{keyword(rule.permission)}</Status>,
+                ({ rule }) => (
+                  <Status tone={rule.permission === "allow" ? "good" : "bad"}>{keyword(rule.permission)}</Status>
+                ),
               ],
               [t("Operation"), ({ rule }) => keyword(rule.action)],
               [t("Topic filter"), ({ rule }) => <Mono>{rule.topic}</Mono>],
@@ -136,7 +140,7 @@ export function AclRules() {
       }
     >
       <DefaultAllowWarning />
-<Card flush>
+      <Card flush>
         <Loaded query={sources}>
           {() =>
             exists ? (

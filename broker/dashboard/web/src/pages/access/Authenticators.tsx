@@ -11,14 +11,12 @@ import { authenticationImpact } from "./impact";
 
 export function Authenticators() {
   const chain = useGet("/authentication");
-const enabled = enabledIn(chain.data ?? []);
-const add = () =>
-    addEntry(
-      t("Add authenticator"),
-      "/authentication",
-      authenticators(),
-      { intro: t("From now on, a client that no authenticator knows is refused."), impact: () => authenticationImpact(enabled, enabled + 1) },
-    );
+  const enabled = enabledIn(chain.data ?? []);
+  const add = () =>
+    addEntry(t("Add authenticator"), "/authentication", authenticators(), {
+      intro: t("From now on, a client that no authenticator knows is refused."),
+      impact: () => authenticationImpact(enabled, enabled + 1),
+    });
   return (
     <Page
       title={t("Authentication")}
@@ -32,7 +30,8 @@ const add = () =>
               path="/authentication"
               entries={entries}
               backends={authenticators()}
-              orderKey="id" impact={authenticationImpact}
+              orderKey="id"
+              impact={authenticationImpact}
               counters={{ success: t("Allowed"), failed: t("Denied"), nomatch: t("No match") }}
               empty={t("There is no authenticator. By default, only listeners on loopback accept anonymous clients.")}
               link={(entry) =>

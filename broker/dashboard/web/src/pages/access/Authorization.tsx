@@ -12,9 +12,15 @@ import { notify, perform } from "../../ui/overlays";
 import { Loaded } from "../../ui/states";
 import { aclSources } from "./backends";
 import { addEntry, Chain, enabledIn } from "./Chain";
-import { aclImpact, addFirstDatabase, approveDefaultDeny, DefaultAllowWarning, defaultDecision, SETTINGS, SOURCES } from "./impact";
-
-
+import {
+  aclImpact,
+  addFirstDatabase,
+  approveDefaultDeny,
+  DefaultAllowWarning,
+  defaultDecision,
+  SETTINGS,
+  SOURCES,
+} from "./impact";
 
 interface Verdict {
   result: "allow" | "deny" | "ask";
@@ -87,14 +93,15 @@ export function Authorization() {
       }
     >
       <DefaultAllowWarning />
-<Card flush>
+      <Card flush>
         <Loaded query={list}>
           {({ sources }) => (
             <Chain
               path={SOURCES}
               entries={sources}
               backends={aclSources()}
-              orderKey="type" impact={aclImpact}
+              orderKey="type"
+              impact={aclImpact}
               counters={{ allow: t("Allowed"), deny: t("Denied"), nomatch: t("No match") }}
               empty={t("There is no ACL source, so every client may publish and subscribe to every topic.")}
               link={(entry) => entry.type === "built_in_database" && <Link to="/acl">{t("Rules")}</Link>}
@@ -110,7 +117,8 @@ export function Authorization() {
               <Form
                 readOnly={!canWrite()}
                 initial={settings}
-                draft="page" submit={save}
+                draft="page"
+                submit={save}
                 fields={[
                   { name: "no_match", label: t("Default decision"), options: keywords("deny", "allow") },
                   { name: "deny_action", label: t("On denial"), options: keywords("ignore", "disconnect") },

@@ -25,7 +25,7 @@ interface Props {
   orderKey: string;
   counters: Record<string, string>;
   empty: string;
-impact: Impact;
+  impact: Impact;
   link: (entry: Entry) => ReactNode;
 }
 
@@ -53,7 +53,10 @@ export function addEntry(title: string, path: string, backends: Backend[], { int
       },
     });
   }
-  openChoices(title, backends.map((backend) => ({ ...backend, choose: () => configure(backend) })));
+  openChoices(
+    title,
+    backends.map((backend) => ({ ...backend, choose: () => configure(backend) })),
+  );
 }
 
 interface Measurements {
@@ -67,7 +70,8 @@ function stateOf({ status, resource_metrics: requests }: Measurements) {
   if (status === "stopped") return { status: "disabled" };
   if (!requests) return { status: status === "connected" ? "running" : status };
   const failed = requests.failed + requests.dropped;
-  const reason = failed > 0 ? t("Failed requests: {n}. The broker's log has the cause.", { n: count(failed) }) : undefined;
+  const reason =
+    failed > 0 ? t("Failed requests: {n}. The broker's log has the cause.", { n: count(failed) }) : undefined;
   if (status !== "connected") return { status, reason };
   if (failed > 0) return { status: requests.success > 0 ? "degraded" : "failing", reason };
   return { status: requests.success > 0 ? status : "untried" };
@@ -90,7 +94,13 @@ export function Chain({ path, impact, entries, backends, orderKey, counters, emp
   const review = (added = 0) => approveImpact(impact(enabled, enabled + added));
   async function remove(entry: Entry) {
     const effect = entry.enable ? await impact(enabled, enabled - 1) : undefined;
-    await approve(t("Delete"), <>{t("Delete {name}? This cannot be undone.", { name: entry.id })}{effect && <Banner tone="warn">{effect}</Banner>}</>);
+    await approve(
+      t("Delete"),
+      <>
+        {t("Delete {name}? This cannot be undone.", { name: entry.id })}
+        {effect && <Banner tone="warn">{effect}</Banner>}
+      </>,
+    );
     await send("DELETE", pathOf(entry));
   }
   const move = (from: number, to: number) => {
@@ -137,7 +147,9 @@ export function Chain({ path, impact, entries, backends, orderKey, counters, emp
             <Toggle
               name={entry.id}
               on={entry.enable}
-              set={(enable) => review(enable ? 1 : -1).then(() => send("PUT", pathOf(entry), { ...settingsOf(entry), enable }))}
+              set={(enable) =>
+                review(enable ? 1 : -1).then(() => send("PUT", pathOf(entry), { ...settingsOf(entry), enable }))
+              }
             />
           ),
         ],
@@ -166,7 +178,11 @@ export function Chain({ path, impact, entries, backends, orderKey, counters, emp
               onClick={() => move(index, index + 1)}
             />
             {backend && <Edit onClick={() => edit(entry, backend)} />}
-            <IconCommand label={t("Delete")} icon={<Trash2 />} onClick={() => perform(() => remove(entry), t("Done"))} />
+            <IconCommand
+              label={t("Delete")}
+              icon={<Trash2 />}
+              onClick={() => perform(() => remove(entry), t("Done"))}
+            />
           </>
         );
       }}

@@ -28,23 +28,36 @@ const NAMED_MAX = 20;
 async function approveImport(id: string, file: string) {
   const names = [...new Set(userNames(file))];
   const { rows, isComplete } = await readPages<Schemas["UserView"]>(url`/authentication/${id}/users`, COMPARED_MAX);
-  const warning = <Banner tone="warn">{t("An existing user gets the password and the superuser flag from the file.")}</Banner>;
+  const warning = (
+    <Banner tone="warn">{t("An existing user gets the password and the superuser flag from the file.")}</Banner>
+  );
   if (names.length === 0 || !isComplete)
-    return approve(t("Import"), <>{t("It is not known which users this file replaces.")}{warning}</>);
+    return approve(
+      t("Import"),
+      <>
+        {t("It is not known which users this file replaces.")}
+        {warning}
+      </>,
+    );
   const known = new Set(rows.map(({ user_id }) => user_id));
   const replaced = names.filter((name) => known.has(name));
   const added = names.filter((name) => !known.has(name));
   const list = (title: string, users: string[]) => (
     <div>
-      <p><b>{title}</b></p>
+      <p>
+        <b>{title}</b>
+      </p>
       <Tags items={users.length > NAMED_MAX ? [...users.slice(0, NAMED_MAX), "…"] : users} />
     </div>
   );
-  await approve(t("Import"), <>
-    {list(t("New users: {n}", { n: count(added.length) }), added)}
-    {list(t("Replaced users: {n}", { n: count(replaced.length) }), replaced)}
-    {replaced.length > 0 && warning}
-  </>);
+  await approve(
+    t("Import"),
+    <>
+      {list(t("New users: {n}", { n: count(added.length) }), added)}
+      {list(t("Replaced users: {n}", { n: count(replaced.length) }), replaced)}
+      {replaced.length > 0 && warning}
+    </>,
+  );
 }
 
 export function Users() {
@@ -91,9 +104,9 @@ export function Users() {
         },
       ],
       submit: async ({ file }) => {
-await approveImport(id, file);
-await api.POST("/authentication/{id}/import_users", { params, body: [], bodySerializer: () => upload(file) });
-},
+        await approveImport(id, file);
+        await api.POST("/authentication/{id}/import_users", { params, body: [], bodySerializer: () => upload(file) });
+      },
     });
   return (
     <Page

@@ -71,7 +71,7 @@ function external(isAcl: boolean): [string, string, string, Field[]][] {
         { name: "body", label: t("Body"), kind: "pairs", initial: body },
         { name: "headers", label: t("Headers"), kind: "pairs" },
         ...clientTls(false),
-{ name: "request_timeout", label: t("Timeout"), placeholder: "2s", advanced: true },
+        { name: "request_timeout", label: t("Timeout"), placeholder: "2s", advanced: true },
         { name: "pool_size", label: t("Pool size"), kind: "number", placeholder: "8", advanced: true },
       ],
     ],

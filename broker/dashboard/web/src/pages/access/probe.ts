@@ -4,7 +4,6 @@ import { MASK, valueAt } from "../../forms/fields";
 import { t } from "../../locale/translate";
 import { approve } from "../../ui/overlays";
 
-
 const PROBED = ["postgresql", "mysql", "redis", "mongodb"];
 const typeOf = (entry: Json) => String(entry.backend ?? entry.type);
 
@@ -18,7 +17,9 @@ export async function probe(entry: Json) {
   const { server, database, username, password } = entry;
   const type = typeOf(entry);
   const login = { database, username, password };
-  const ssl = Object.fromEntries(["enable", "cacertfile", "certfile", "keyfile"].map((key) => [key, valueAt(entry.ssl, key) || undefined]));
+  const ssl = Object.fromEntries(
+    ["enable", "cacertfile", "certfile", "keyfile"].map((key) => [key, valueAt(entry.ssl, key) || undefined]),
+  );
   const settings = { redis: { parameters: { server, ...login } }, mongodb: { parameters: { server }, ...login } }[type];
   await send("POST", "/connectors_probe", { type, name: "probe", ssl, ...(settings ?? { server, ...login }) });
 }

@@ -15,7 +15,9 @@ function rowsOf(text: string, delimiter: string): string[][] {
 
 function tableNames(rows: string[][]): string[] | undefined {
   const isName = (title: string) => /^user(id|name)?$/i.test(title.replace(/[\s_-]/g, ""));
-  const header = rows.slice(0, HEADER_LINES).find((row) => row.some(isName) && row.some((title) => /^\s*password/i.test(title)));
+  const header = rows
+    .slice(0, HEADER_LINES)
+    .find((row) => row.some(isName) && row.some((title) => /^\s*password/i.test(title)));
   if (!header) return undefined;
   const column = header.findIndex(isName);
   const isPadded = header.some((title) => title !== title.trim());
@@ -30,7 +32,9 @@ function tableNames(rows: string[][]): string[] | undefined {
 export function userNames(file: string): string[] {
   const text = file.replace(/\r\n?/g, "\n");
   if (/^\s*[[{]/.test(text))
-    return [...text.matchAll(/"user_id"\s*:\s*("(?:[^"\\]|\\.)*")/g)].map(([, name = ""]) => JSON.parse(name) as string);
+    return [...text.matchAll(/"user_id"\s*:\s*("(?:[^"\\]|\\.)*")/g)].map(
+      ([, name = ""]) => JSON.parse(name) as string,
+    );
   for (const delimiter of ",;\t") {
     const names = tableNames(rowsOf(text, delimiter));
     if (names) return names;

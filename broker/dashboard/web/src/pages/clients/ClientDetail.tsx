@@ -89,9 +89,12 @@ function ClientSubscriptions({ clientid }: Props) {
 
 /** `total` is the session's own count, which includes messages that the API does not list. */
 function Messages({ clientid, kind, total }: Props & { kind: "mqueue" | "inflight"; total: number }) {
-const messages = useGet(`/clients/{clientid}/${kind}_messages`, { path: { clientid } }, { every: LIVE });
-const listed = messages.data?.data.length ?? 0;
-const unlisted = t("Messages that are not listed: {n}. The list has only the next messages in memory, and none on disk.", { n: count(total - listed) });
+  const messages = useGet(`/clients/{clientid}/${kind}_messages`, { path: { clientid } }, { every: LIVE });
+  const listed = messages.data?.data.length ?? 0;
+  const unlisted = t(
+    "Messages that are not listed: {n}. The list has only the next messages in memory, and none on disk.",
+    { n: count(total - listed) },
+  );
   return (
     <Card flush>
       <QueryTable
@@ -105,16 +108,17 @@ const unlisted = t("Messages that are not listed: {n}. The list has only the nex
           [t("Expires at"), (row) => time(row.expire_at)],
         ]}
       />
-{listed > 0 && total > listed && <div className="pager muted">{unlisted}</div>}
+      {listed > 0 && total > listed && <div className="pager muted">{unlisted}</div>}
     </Card>
   );
 }
 
 /** A message may end in the name of a reason code, such as `BadUserNameOrPassword`. */
-const inWords = (message: string) => message.replace(/(?<=: )([A-Z][a-z]+){2,}\b/, (name) => name.replace(/\B[A-Z]/g, " $&").toLowerCase());
+const inWords = (message: string) =>
+  message.replace(/(?<=: )([A-Z][a-z]+){2,}\b/, (name) => name.replace(/\B[A-Z]/g, " $&").toLowerCase());
 
 function Why({ clientid }: Props) {
-const isPartial = useDownNodes().length > 0;
+  const isPartial = useDownNodes().length > 0;
   const why = useGet("/clients/{clientid}/why", { path: { clientid }, query: useFilters("topic") }, { keep: true });
   return (
     <Card flush title={t("Why does a message not arrive?")} actions={<Filter name="topic" label={t("Topic")} />}>
@@ -133,7 +137,16 @@ const isPartial = useDownNodes().length > 0;
               empty={t("No refusals or drops are recorded for this client.")}
               columns={[
                 [t("Time"), (row) => time(row.last_at)],
-                [t("Reason"), (row) => <><b>{causeTitle(row.cause)}</b><div className="muted">{inWords(row.message)}</div></>, "wrap"],
+                [
+                  t("Reason"),
+                  (row) => (
+                    <>
+                      <b>{causeTitle(row.cause)}</b>
+                      <div className="muted">{inWords(row.message)}</div>
+                    </>
+                  ),
+                  "wrap",
+                ],
                 [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
                 [t("Count"), (row) => count(row.times), "number"],
               ]}
@@ -150,8 +163,8 @@ export function ClientDetail() {
   const navigate = useNavigate();
   const client = useGet("/clients/{clientid}", { path: { clientid } }, { every: LIVE });
   const isAbsent = client.error instanceof ApiError && client.error.status === 404;
-const isPartial = useDownNodes().length > 0;
-const [tab, tabs] = useTabs({
+  const isPartial = useDownNodes().length > 0;
+  const [tab, tabs] = useTabs({
     subscriptions: t("Subscriptions"),
     mqueue: t("Queued"),
     inflight: t("In flight"),
@@ -172,12 +185,26 @@ const [tab, tabs] = useTabs({
         </>
       }
     >
-      {isAbsent ? <Banner tone="warn">{isPartial ? t("The state of this client is unknown: its session may be on an unreachable node.") : t("This client has no session.")}</Banner> : <Loaded query={client}>{(data) => <Summary client={data} />}</Loaded>}
+      {isAbsent ? (
+        <Banner tone="warn">
+          {isPartial
+            ? t("The state of this client is unknown: its session may be on an unreachable node.")
+            : t("This client has no session.")}
+        </Banner>
+      ) : (
+        <Loaded query={client}>{(data) => <Summary client={data} />}</Loaded>
+      )}
       {!client.error && tabs}
       {tab === "why" || client.error ? (
         <Why clientid={clientid} />
       ) : tab === "mqueue" || tab === "inflight" ? (
-        client.data && <Messages clientid={clientid} kind={tab} total={tab === "mqueue" ? client.data.mqueue_len : client.data.inflight_cnt} />
+        client.data && (
+          <Messages
+            clientid={clientid}
+            kind={tab}
+            total={tab === "mqueue" ? client.data.mqueue_len : client.data.inflight_cnt}
+          />
+        )
       ) : (
         <ClientSubscriptions clientid={clientid} />
       )}

@@ -62,10 +62,16 @@ export function Clients() {
       <Card flush>
         <QueryTable
           query={clients}
-          empty={<>
-{Object.keys(filters).length > 0 ? t("Nothing matches.") : t("No client is connected.")}{" "}
-{filters.like_clientid && <Link to={url`/clients/detail?id=${filters.like_clientid}`}>{t("See whether {name} was refused or disconnected.", { name: filters.like_clientid })}</Link>}
-</>}
+          empty={
+            <>
+              {Object.keys(filters).length > 0 ? t("Nothing matches.") : t("No client is connected.")}{" "}
+              {filters.like_clientid && (
+                <Link to={url`/clients/detail?id=${filters.like_clientid}`}>
+                  {t("See whether {name} was refused or disconnected.", { name: filters.like_clientid })}
+                </Link>
+              )}
+            </>
+          }
           columns={[
             [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
             [t("Username"), (row) => row.username],

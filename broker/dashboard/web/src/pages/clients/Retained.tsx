@@ -12,7 +12,11 @@ import { TopicTree } from "./TopicTree";
 const TOPICS_MAX = 50_000;
 
 async function readTopics(topic: string) {
-  const { rows, isComplete } = await readPages<{ topic: string }>("/mqtt/retainer/messages", TOPICS_MAX, topic ? { topic } : {});
+  const { rows, isComplete } = await readPages<{ topic: string }>(
+    "/mqtt/retainer/messages",
+    TOPICS_MAX,
+    topic ? { topic } : {},
+  );
   return { topics: rows.map(({ topic }) => topic).sort(), isComplete };
 }
 
@@ -23,7 +27,12 @@ function Message({ topic, deleted }: { topic: string; deleted: () => void }) {
       title={topic}
       actions={
         // As a filter, even the topic `..` can be deleted. A wildcard from the address must never get there.
-!/[+#]/.test(topic) && <Delete name={topic} run={() => api.DELETE("/mqtt/retainer/messages", { params: { query: { topic } } }).then(deleted)} />
+        !/[+#]/.test(topic) && (
+          <Delete
+            name={topic}
+            run={() => api.DELETE("/mqtt/retainer/messages", { params: { query: { topic } } }).then(deleted)}
+          />
+        )
       }
     >
       <Loaded query={message}>
@@ -46,22 +55,34 @@ function Message({ topic, deleted }: { topic: string; deleted: () => void }) {
 
 export function Retained() {
   const { topic = "" } = useFilters("topic");
-// The broker applies a topic filter; any other text is searched for here.
-const [filter, text] = /[+#]/.test(topic) ? [topic, ""] : ["", topic];
+  // The broker applies a topic filter; any other text is searched for here.
+  const [filter, text] = /[+#]/.test(topic) ? [topic, ""] : ["", topic];
   const [selected, select] = useParam("selected");
-  const messages = useQuery({ queryKey: ["retained", filter], queryFn: () => readTopics(filter), refetchOnWindowFocus: false });
-const topics = messages.data?.topics.filter((name) => name.includes(text)) ?? [];
+  const messages = useQuery({
+    queryKey: ["retained", filter],
+    queryFn: () => readTopics(filter),
+    refetchOnWindowFocus: false,
+  });
+  const topics = messages.data?.topics.filter((name) => name.includes(text)) ?? [];
   return (
     <Page
       title={t("Retained messages")}
       about={t("The last retained message of each topic, for the whole cluster.")}
       actions={<Filter name="topic" label={t("Text or topic filter")} />}
     >
-      {messages.data?.isComplete === false && <Banner tone="warn">{t("The tree, its counts and the text search cover only the first {n} topics. Enter a topic filter, such as site/#.", { n: count(messages.data.topics.length) })}</Banner>}
-<div className="columns top">
+      {messages.data?.isComplete === false && (
+        <Banner tone="warn">
+          {t(
+            "The tree, its counts and the text search cover only the first {n} topics. Enter a topic filter, such as site/#.",
+            { n: count(messages.data.topics.length) },
+          )}
+        </Banner>
+      )}
+      <div className="columns top">
         <Card flush>
           <Loaded query={messages}>
-            {() => topics.length === 0 ? (
+            {() =>
+              topics.length === 0 ? (
                 <Empty>{topic ? t("Nothing matches.") : t("No messages.")}</Empty>
               ) : (
                 <div className="body tree">
@@ -70,7 +91,6 @@ const topics = messages.data?.topics.filter((name) => name.includes(text)) ?? []
               )
             }
           </Loaded>
-          
         </Card>
         {selected ? (
           <Message topic={selected} deleted={() => select("")} />

@@ -11,14 +11,16 @@ const EXPANDED_MAX = 20;
 interface Props {
   topics: string[];
   depth?: number;
-isExpanded?: boolean;
+  isExpanded?: boolean;
   selected: string;
   select: (topic: string) => void;
 }
 
 /** Levels render when they are opened, so a deep topic costs nothing until then. */
 function Branch({ level, ...props }: Props & { level: string }) {
-  const [isOpen, setOpen] = useState((props.isExpanded === true && (props.depth ?? 0) < 8) || props.topics.includes(props.selected));
+  const [isOpen, setOpen] = useState(
+    (props.isExpanded === true && (props.depth ?? 0) < 8) || props.topics.includes(props.selected),
+  );
   return (
     <details
       open={isOpen}
@@ -37,19 +39,27 @@ function Branch({ level, ...props }: Props & { level: string }) {
 
 export function TopicTree({ topics, depth = 0, isExpanded = topics.length <= EXPANDED_MAX, selected, select }: Props) {
   const [shown, setShown] = useState(STEP);
-const leaves: string[] = [];
+  const leaves: string[] = [];
   const branches = new Map<string, string[]>();
   for (const topic of topics) {
     const levels = topic.split("/");
     const level = levels[depth] ?? "";
     if (levels.length === depth + 1) leaves.push(topic);
     else if (branches.has(level)) branches.get(level)?.push(topic);
-else branches.set(level, [topic]);
+    else branches.set(level, [topic]);
   }
   return (
     <>
       {[...branches].slice(0, shown).map(([level, below]) => (
-        <Branch key={level} level={level} topics={below} depth={depth + 1} isExpanded={isExpanded} selected={selected} select={select} />
+        <Branch
+          key={level}
+          level={level}
+          topics={below}
+          depth={depth + 1}
+          isExpanded={isExpanded}
+          selected={selected}
+          select={select}
+        />
       ))}
       {leaves.slice(0, shown).map((topic) => (
         <button key={topic} aria-label={topic} aria-current={topic === selected} onClick={() => select(topic)}>
@@ -57,7 +67,11 @@ else branches.set(level, [topic]);
           {topic.split("/").at(-1)}
         </button>
       ))}
-{Math.max(branches.size, leaves.length) > shown && <button className="muted" onClick={() => setShown(shown * 2)}>{t("Show more")}</button>}
+      {Math.max(branches.size, leaves.length) > shown && (
+        <button className="muted" onClick={() => setShown(shown * 2)}>
+          {t("Show more")}
+        </button>
+      )}
     </>
   );
 }

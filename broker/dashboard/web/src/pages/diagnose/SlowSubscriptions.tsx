@@ -41,7 +41,11 @@ export function SlowSubscriptions() {
       <Card flush>
         <QueryTable
           query={useGet("/slow_subscriptions", {}, { every: SLOW })}
-          empty={settings?.enable === false ? t("Slow deliveries are not recorded. Turn that on in the settings.") : t("No subscriber is slow.")}
+          empty={
+            settings?.enable === false
+              ? t("Slow deliveries are not recorded. Turn that on in the settings.")
+              : t("No subscriber is slow.")
+          }
           columns={[
             [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
             [t("Topic"), (row) => <Mono>{row.topic}</Mono>],

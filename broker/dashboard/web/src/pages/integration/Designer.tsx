@@ -1,6 +1,6 @@
 import { TextInput } from "@mantine/core";
 import { useHotkeys } from "@mantine/hooks";
-import { ReactFlowProvider, useReactFlow, useStore } from "@xyflow/react";
+import { ReactFlowProvider, useReactFlow, useViewportStore } from "@xyflow/react";
 import { CodeXml, Download, FlaskConical, History, Network, Redo2, Undo2, Upload } from "lucide-react";
 import { useEffect, useState } from "react";
 import { messageOf, saveFile } from "../../api/client";
@@ -43,7 +43,7 @@ function useTraffic(flow: Flow) {
 /** The inspector narrows the canvas. This pans it so that the selected node's output stays in view. */
 function useVisible(id?: string) {
   const view = useReactFlow();
-  const width = useStore((state) => state.width);
+  const width = useViewportStore((state) => state.width);
   useEffect(() => {
     const node = view.getNode(id ?? "");
     if (!node?.measured?.width || node.dragging) return;
@@ -66,7 +66,7 @@ function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
   const isNew = flow.rules.length === 0;
   const isChanged = JSON.stringify(graph) !== saved;
   useUnsavedWarning(isChanged);
-useVisible(selected?.id);
+  useVisible(selected?.id);
   useHotkeys([
     ["mod+Z", () => drawing.undo?.()],
     ["mod+shift+Z", () => drawing.redo?.()],
@@ -173,8 +173,12 @@ useVisible(selected?.id);
       }
     >
       {failure && <Banner tone="bad">{failure}</Banner>}
-      {[...new Set(flow.rules.flatMap(({ warnings = [] }) => warnings))].map((warning) => <Banner key={warning} tone="warn">{warning}</Banner>)}
-{canWrite() && <Palette add={add} />}
+      {[...new Set(flow.rules.flatMap(({ warnings = [] }) => warnings))].map((warning) => (
+        <Banner key={warning} tone="warn">
+          {warning}
+        </Banner>
+      ))}
+      {canWrite() && <Palette add={add} />}
       <div className="designer">
         <Canvas
           {...drawing.canvas}

@@ -45,8 +45,8 @@ function Picture({ rules }: { rules: Rule[] }) {
     420,
   );
   const open = ({ step, rule: shown }: StepNode["data"]) => {
-if (step.kind === "sink" && typeof step.action === "string") void navigate(actionPage(step.action));
-const rule = rules.find(({ id }) => id === shown?.id);
+    if (step.kind === "sink" && typeof step.action === "string") void navigate(actionPage(step.action));
+    const rule = rules.find(({ id }) => id === shown?.id);
     if (rule) void navigate(url`/flows/designer?id=${flowIdOf(rule)}`);
   };
   return (

@@ -12,7 +12,6 @@ import { Card, Health, Page, Tags } from "../../ui/layout";
 import { perform } from "../../ui/overlays";
 import { QueryTable, type Column } from "../../ui/Table";
 
-
 interface Props {
   role: Role;
   title: string;
@@ -34,10 +33,20 @@ function Resources({ role, title, about, counters }: Props) {
     [row.actions, row.sources, row.rules].flatMap((names) => (Array.isArray(names) ? names.map(String) : []));
   function counter(row: Resource, name: string) {
     const value = counts?.get(idOf(row))?.total[name];
-    return value && LOSSES.includes(name) ? <Link className="bad" to={actionPage(idOf(row))}>{count(value)}</Link> : count(value);
+    return value && LOSSES.includes(name) ? (
+      <Link className="bad" to={actionPage(idOf(row))}>
+        {count(value)}
+      </Link>
+    ) : (
+      count(value)
+    );
   }
   return (
-    <Page title={title} about={about} actions={<Add label={addLabel(role)} onClick={() => perform(() => addResource(role))} />}>
+    <Page
+      title={title}
+      about={about}
+      actions={<Add label={addLabel(role)} onClick={() => perform(() => addResource(role))} />}
+    >
       <Card flush>
         <QueryTable
           query={list}
@@ -47,13 +56,30 @@ function Resources({ role, title, about, counters }: Props) {
             [t("Type"), (row) => kinds?.find(({ type }) => type === row.type)?.title ?? row.type],
             [t("Status"), (row) => <Health {...stateOf(row)} />, "wrap"],
             [t("Used by"), (row) => <Tags items={users(row)} />, "wrap"],
-            ...Object.entries(counters ?? {}).map(([name, label]): Column<Resource> => [label, (row) => counter(row, name), "number"]),
-            [t("Enabled"), (row) => <Toggle name={row.name} on={row.enable !== false} set={(on) => send("PUT", `${pathOf(row)}/enable/${on}`)} />],
+            ...Object.entries(counters ?? {}).map(([name, label]): Column<Resource> => [
+              label,
+              (row) => counter(row, name),
+              "number",
+            ]),
+            [
+              t("Enabled"),
+              (row) => (
+                <Toggle
+                  name={row.name}
+                  on={row.enable !== false}
+                  set={(on) => send("PUT", `${pathOf(row)}/enable/${on}`)}
+                />
+              ),
+            ],
           ]}
           controls={(row) => (
             <>
               <Edit onClick={() => perform(() => editResource(role, row))} />
-              <Delete name={row.name} effect={isAction ? t("Its queued messages and dead letters are deleted too.") : ""} run={() => send("DELETE", pathOf(row))} />
+              <Delete
+                name={row.name}
+                effect={isAction ? t("Its queued messages and dead letters are deleted too.") : ""}
+                run={() => send("DELETE", pathOf(row))}
+              />
             </>
           )}
         />
@@ -62,11 +88,34 @@ function Resources({ role, title, about, counters }: Props) {
   );
 }
 
-export const Connectors = () => <Resources role="connector" title={t("Connectors")} about={t("Connections to other systems, shared by actions and sources.")} />;
-
-export const Actions = () => (
-  <Resources role="action" title={t("Actions")} about={t("An action sends the output of rules through a connector.")}
-    counters={{ success: t("Sent"), queuing: t("Queued"), failed: t("Failed"), dropped: t("Dropped"), dead_letters: t("Dead letters") }} />
+export const Connectors = () => (
+  <Resources
+    role="connector"
+    title={t("Connectors")}
+    about={t("Connections to other systems, shared by actions and sources.")}
+  />
 );
 
-export const Sources = () => <Resources role="source" title={t("Sources")} about={t("A source feeds rules with messages from another system.")} counters={{ received: t("Received") }} />;
+export const Actions = () => (
+  <Resources
+    role="action"
+    title={t("Actions")}
+    about={t("An action sends the output of rules through a connector.")}
+    counters={{
+      success: t("Sent"),
+      queuing: t("Queued"),
+      failed: t("Failed"),
+      dropped: t("Dropped"),
+      dead_letters: t("Dead letters"),
+    }}
+  />
+);
+
+export const Sources = () => (
+  <Resources
+    role="source"
+    title={t("Sources")}
+    about={t("A source feeds rules with messages from another system.")}
+    counters={{ received: t("Received") }}
+  />
+);

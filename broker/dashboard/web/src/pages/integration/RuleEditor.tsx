@@ -40,7 +40,7 @@ function Counters({ id }: { id: string }) {
     "failed.exception": t("SQL errors"),
     "actions.success": t("Actions done"),
     "actions.failed": t("Actions failed"),
-"actions.discarded": t("Dropped"),
+    "actions.discarded": t("Dropped"),
   };
   return (
     <Figures

@@ -31,10 +31,20 @@ export function Rules() {
     counts?.get(id) && names.reduce((sum, name) => sum + (counts.get(id)?.total[name] ?? 0), 0);
   const states = useActionStates(shown.flatMap(({ actions }) => actions));
   const action = (action: Action, index: number) =>
-    typeof action === "string" ? <ActionStatus key={index} id={action} state={{ status: states.get(action)?.status }} /> : <Tags key={index} items={[actionName(action)]} />;
+    typeof action === "string" ? (
+      <ActionStatus key={index} id={action} state={{ status: states.get(action)?.status }} />
+    ) : (
+      <Tags key={index} items={[actionName(action)]} />
+    );
   function failures({ id }: Rule) {
     const failed = total(id, "failed.exception", "actions.failed", "actions.discarded");
-    return failed ? <Link className="bad" to={url`/rules/editor?id=${id}`}>{count(failed)}</Link> : count(failed);
+    return failed ? (
+      <Link className="bad" to={url`/rules/editor?id=${id}`}>
+        {count(failed)}
+      </Link>
+    ) : (
+      count(failed)
+    );
   }
   return (
     <Page

@@ -26,7 +26,8 @@ export function ApiReference() {
       title={t("API reference")}
       about={
         <p>
-          {t("The dashboard uses only these endpoints, below /api/v5.")} <a href={`${BASE_PATH}/api-docs`}>{t("See every field")}</a>
+          {t("The dashboard uses only these endpoints, below /api/v5.")}{" "}
+          <a href={`${BASE_PATH}/api-docs`}>{t("See every field")}</a>
         </p>
       }
       actions={

@@ -42,7 +42,7 @@ const titleOf = (name: string) => PROTOCOLS[name]?.title ?? name;
 function addListener({ name }: Gateway) {
   const ports = PROTOCOLS[name]?.ports ?? {};
   const fields = (inputs: Json): Field[] => {
-const { type = Object.keys(ports)[0] } = inputs;
+    const { type = Object.keys(ports)[0] } = inputs;
     const isDtls = type === "dtls";
     const certificate = serverTls(inputs, isDtls ? "dtls_options" : "ssl_options");
     return [

@@ -26,7 +26,9 @@ function fields(inputs: Json, fixed = false): Field[] {
     { name: "bind", label: t("Address"), required: true, placeholder: `0.0.0.0:${PORTS[type] ?? 1884}` },
     { name: "max_connections", label: t("Maximum connections"), placeholder: "infinity" },
     // An existing listener may use pre-shared keys or SM2 certificates instead.
-    ...(["ssl", "wss", "quic"].includes(type) ? serverTls(inputs) : []).map((field) => (fixed ? { ...field, required: false } : field)),
+    ...(["ssl", "wss", "quic"].includes(type) ? serverTls(inputs) : []).map((field) =>
+      fixed ? { ...field, required: false } : field,
+    ),
   ];
 }
 
@@ -68,11 +70,11 @@ export function Listeners() {
             [t("Type"), (row) => <Tags items={[row.type]} />],
             [t("Address"), (row) => <Mono>{row.bind}</Mono>],
             [t("Certificate"), certificate, "wrap"],
-[t("Status"), (row) => <Health status={row.status.running ? "running" : "stopped"} />],
+            [t("Status"), (row) => <Health status={row.status.running ? "running" : "stopped"} />],
             [t("Connections"), (row) => count(row.status.current_connections), "number"],
           ]}
           controls={(row) => {
-const { id, status } = row;
+            const { id, status } = row;
             const params = { path: { id } };
             return (
               <>
@@ -94,7 +96,7 @@ const { id, status } = row;
                   />
                 )}
                 <Edit onClick={() => perform(() => edit(row))} />
-<Delete name={id} run={() => api.DELETE("/listeners/{id}", { params })} />
+                <Delete name={id} run={() => api.DELETE("/listeners/{id}", { params })} />
               </>
             );
           }}

@@ -17,11 +17,7 @@ function Section({ section, fields }: { section: string; fields: Field[] }) {
   const submit = async (request: Json) => {
     const changed = Object.entries(changedValues(fields, settings.data, request));
     if (changed.length > 0)
-      await send(
-        "PUT",
-        "/configs",
-        Object.fromEntries(changed.map(([name, value]) => [`${section}.${name}`, value])),
-      );
+      await send("PUT", "/configs", Object.fromEntries(changed.map(([name, value]) => [`${section}.${name}`, value])));
     await settings.refetch();
     notify(t("Saved"));
   };

@@ -140,7 +140,16 @@ function Installed() {
         [t("Name"), (row) => <b title={row.description}>{row.name}</b>],
         [t("Version"), (row) => row.rel_vsn],
         [t("Hooks"), (row) => <Tags items={hooksOf(row)} />],
-        [t("Status"), (row) => <Health status={row.status === "running" && row.metrics.failures > 0 ? "degraded" : row.status} reason={row.running_status.find((it) => it.last_failure)?.last_failure ?? undefined} />, "wrap"],
+        [
+          t("Status"),
+          (row) => (
+            <Health
+              status={row.status === "running" && row.metrics.failures > 0 ? "degraded" : row.status}
+              reason={row.running_status.find((it) => it.last_failure)?.last_failure ?? undefined}
+            />
+          ),
+          "wrap",
+        ],
         [t("Calls"), (row) => count(row.metrics.calls), "number"],
         [t("Failed"), (row) => count(row.metrics.failures), "number"],
         [
@@ -193,11 +202,7 @@ function Servers() {
         [t("Name"), (row) => <b>{row.name}</b>],
         ["URL", (row) => row.url],
         [t("Hooks"), (row) => <span title={row.hooks.map(({ name }) => name).join(", ")}>{row.hooks.length}</span>],
-        [
-          t("Status"),
-          (row) => (
-            <Health status={worst(row)?.status} reason={worst(row)?.reason} />), "wrap",
-        ],
+        [t("Status"), (row) => <Health status={worst(row)?.status} reason={worst(row)?.reason} />, "wrap"],
         [t("Calls"), (row) => count(row.metrics.succeed + row.metrics.failed), "number"],
         [t("Failed"), (row) => count(row.metrics.failed), "number"],
         [

@@ -53,7 +53,7 @@ const showReport = (report?: Schemas["ConfigReport"]) =>
 
 function edit({ key, value }: Schemas["ConfigValue"]) {
   const isPem = /(cert|key)file$/.test(key);
-const kind = isPem ? "pem" : typeof value === "boolean" ? "switch" : typeof value === "object" ? "json" : "text";
+  const kind = isPem ? "pem" : typeof value === "boolean" ? "switch" : typeof value === "object" ? "json" : "text";
   openForm(key, {
     single: true,
     initial: { value },
@@ -65,13 +65,15 @@ const kind = isPem ? "pem" : typeof value === "boolean" ? "switch" : typeof valu
 
 /** Goes back to the effective value, which may itself be an earlier change. */
 function discard({ key, value, origin }: Schemas["ConfigValue"]) {
-  confirm(t("Discard"), t("Discard the change to {name}?", { name: key }), () => change(key, origin.kind === "change" ? value : null));
+  confirm(t("Discard"), t("Discard the change to {name}?", { name: key }), () =>
+    change(key, origin.kind === "change" ? value : null),
+  );
 }
 
 export function Settings() {
   const settings = useGet("/configs");
   const { data: pending = [], error } = usePendingKeys(settings.data);
-const [search] = useParam("search");
+  const [search] = useParam("search");
   const [section] = useParam("section");
   const [origin] = useParam("origin");
   const sections = [...new Set(settings.data?.map(({ key }) => sectionOf(key)))];
@@ -90,12 +92,29 @@ const [search] = useParam("search");
         />
       }
     >
-      {pending.length > 0 && <Banner tone="warn"><Link to="/settings?origin=pending">{t("Changes that wait for a restart: {keys}", { keys: pending.join(", ") })}</Link></Banner>}
-{error && <Banner tone="warn">{t("It is not known whether changes wait for a restart: {reason}", { reason: error.message })}</Banner>}
-<div className="filters">
+      {pending.length > 0 && (
+        <Banner tone="warn">
+          <Link to="/settings?origin=pending">
+            {t("Changes that wait for a restart: {keys}", { keys: pending.join(", ") })}
+          </Link>
+        </Banner>
+      )}
+      {error && (
+        <Banner tone="warn">
+          {t("It is not known whether changes wait for a restart: {reason}", { reason: error.message })}
+        </Banner>
+      )}
+      <div className="filters">
         <Filter name="search" label={t("Search")} />
         <Filter name="section" label={t("All sections")} options={sections} />
-        <Filter name="origin" label={t("Any origin")} options={[{ value: "set", label: t("Not the default") }, { value: "pending", label: t("Restart pending") }]} />
+        <Filter
+          name="origin"
+          label={t("Any origin")}
+          options={[
+            { value: "set", label: t("Not the default") },
+            { value: "pending", label: t("Restart pending") },
+          ]}
+        />
       </div>
       <Card flush>
         <Loaded query={settings}>
@@ -105,19 +124,40 @@ const [search] = useParam("search");
               empty={t("Nothing matches.")}
               columns={[
                 [t("Key"), (row) => <Mono>{row.key}</Mono>, "wrap"],
-                [t("Value"), (row) => <>{certificatesIn(plain(row.value)).length > 0 ? <Certificates pem={plain(row.value)} /> : <Mono>{plain(row.value)}</Mono>}{pending.includes(row.key) && <div><Status tone="warn">{t("Restart pending")}</Status></div>}</>, "wrap"],
+                [
+                  t("Value"),
+                  (row) => (
+                    <>
+                      {certificatesIn(plain(row.value)).length > 0 ? (
+                        <Certificates pem={plain(row.value)} />
+                      ) : (
+                        <Mono>{plain(row.value)}</Mono>
+                      )}
+                      {pending.includes(row.key) && (
+                        <div>
+                          <Status tone="warn">{t("Restart pending")}</Status>
+                        </div>
+                      )}
+                    </>
+                  ),
+                  "wrap",
+                ],
                 [t("Origin"), (row) => <Origin origin={row.origin} />, "wrap"],
               ]}
               controls={(row) => (
                 <>
-                  {pending.includes(row.key) && !(row.origin.kind === "change" && plain(row.value).includes("***")) && <Command label={t("Discard")} onClick={() => discard(row)} />}
-{row.origin.kind === "change" && (
+                  {pending.includes(row.key) && !(row.origin.kind === "change" && plain(row.value).includes("***")) && (
+                    <Command label={t("Discard")} onClick={() => discard(row)} />
+                  )}
+                  {row.origin.kind === "change" && (
                     <IconCommand
                       label={t("Reset")}
                       icon={<RotateCcw />}
                       onClick={() =>
-                        confirm(t("Reset"), t("Reset {name} to the value in the file, or else to its default?", { name: row.key }), () =>
-                          change(row.key, null),
+                        confirm(
+                          t("Reset"),
+                          t("Reset {name} to the value in the file, or else to its default?", { name: row.key }),
+                          () => change(row.key, null),
                         )
                       }
                     />

@@ -35,7 +35,15 @@ export function Alarms() {
           query={alarms}
           empty={t("No alarms.")}
           columns={[
-            [t("Name"), (row) => <><Status tone={activated ? "warn" : "muted"}>{alarmTitle(row.name)}</Status><div className="muted mono">{row.name}</div></>],
+            [
+              t("Name"),
+              (row) => (
+                <>
+                  <Status tone={activated ? "warn" : "muted"}>{alarmTitle(row.name)}</Status>
+                  <div className="muted mono">{row.name}</div>
+                </>
+              ),
+            ],
             [t("Message"), (row) => row.message, "wrap"],
             [t("Node"), (row) => row.node],
             [t("Time"), (row) => time(row.activate_at)],

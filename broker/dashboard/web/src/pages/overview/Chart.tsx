@@ -90,7 +90,8 @@ export function Chart({ title, times, series, format }: Props) {
   const legend = series.map(([label, values], index) => (
     <span key={label} className="legend">
       <i style={{ background: `var(--series-${index + 1})` }} />
-      {label} <b>{(format ?? count)(hovered === null ? values.findLast((value) => value !== null) : values[hovered])}</b>
+      {label}{" "}
+      <b>{(format ?? count)(hovered === null ? values.findLast((value) => value !== null) : values[hovered])}</b>
     </span>
   ));
   const hoveredAt = hovered === null ? undefined : times[hovered];

@@ -90,7 +90,15 @@ export function Nodes() {
             columns={[
               [t("Node"), (row) => row.name],
               [t("Address"), (row) => <Mono>{row.address}</Mono>],
-              [t("Status"), (row) => <Health status={row.state === "up" ? "running" : "unreachable"} reason={row.state === "gone" ? t("Its messages are no longer spooled.") : undefined} />],
+              [
+                t("Status"),
+                (row) => (
+                  <Health
+                    status={row.state === "up" ? "running" : "unreachable"}
+                    reason={row.state === "gone" ? t("Its messages are no longer spooled.") : undefined}
+                  />
+                ),
+              ],
               [t("Open links"), (row) => `${row.links_open} / ${row.links}`, "number"],
               [t("Weight"), (row) => row.weight, "number"],
             ]}

@@ -87,9 +87,15 @@ export function Overview() {
   const about =
     node && current.data && t("{node}, up for {time}", { node, time: duration(current.data.node_uptime * 1000) });
   return (
-    <Page title={t("Overview")} about={size > 1 ? t("{n} of {size} nodes are up", { n: nodes.length, size }) : about} actions={ranges}>
-      {error && !current.error && <Banner tone="warn">{t("The alarms are unknown: {reason}", { reason: error.message })}</Banner>}
-{[...alarms.values()].map((alarm) => (
+    <Page
+      title={t("Overview")}
+      about={size > 1 ? t("{n} of {size} nodes are up", { n: nodes.length, size }) : about}
+      actions={ranges}
+    >
+      {error && !current.error && (
+        <Banner tone="warn">{t("The alarms are unknown: {reason}", { reason: error.message })}</Banner>
+      )}
+      {[...alarms.values()].map((alarm) => (
         <Banner key={alarm.name} tone="warn">
           <Link to="/alarms">
             <b>{alarmTitle(alarm.name)}</b>

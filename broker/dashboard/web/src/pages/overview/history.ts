@@ -21,7 +21,8 @@ export function resample(steps: Step[]) {
   const finished = [...groups.values()].map((group) => group.filter((step) => step !== steps.at(-1)));
   return {
     times: [...groups.keys()].map((start) => start / 1000),
-    rate: (name: string) => finished.map((group) => group.length > 0 ? sum(group, name) / Math.max(1, sum(group, "interval")) : null),
+    rate: (name: string) =>
+      finished.map((group) => (group.length > 0 ? sum(group, name) / Math.max(1, sum(group, "interval")) : null)),
     peak: (name: string) => [...groups.values()].map((group) => Math.max(...group.map((step) => step[name] ?? 0))),
   };
 }
