@@ -31,6 +31,17 @@ test("authentication is turned on, and a new user can connect to another node of
   await fill(page, { Username: "alice", Password: "wonderland" });
   await button(page, "Save").click();
   await expect.poll(() => outcome(third, alice)).toBe("accepted");
+
+  await test.step("with that node down, its clients are unknown and not absent", async () => {
+    await third.kill();
+    await expect.poll(async () => (await first.api("GET", "/cluster")).nodes.length).toBe(2);
+    await page.goto(first.url);
+    await expect(page.getByText("2 of 3 nodes are up")).toBeVisible();
+    await expect(page.getByRole("row", { name: /^n2/ })).toContainText("Unreachable");
+    await expect(page.locator(".banner", { hasText: "n2" })).toHaveCount(1);
+    await page.goto(`${first.url}/clients/detail?id=meter`);
+    await expect(page.getByText("The state of this client is unknown")).toBeVisible();
+  });
 });
 
 test("the tester follows a new ACL rule", async ({ page, broker }) => {

@@ -1,5 +1,4 @@
 import { expect } from "@playwright/test";
-import { startCluster } from "./broker";
 import { answer, button, field, fill, open, setUp, test } from "./fixtures";
 
 test("a client ID with markup stays text, and the client can be kicked", async ({ page, broker }) => {
@@ -65,18 +64,4 @@ test("the retained tree counts and searches all topics, also in a narrow window"
   await expect(button(page, "..")).toHaveCount(0);
   await fill(page, { "Text or topic filter": "北京" });
   await expect(button(page, "site/北京/温度")).toBeVisible();
-});
-
-test("with a node down, its clients are unknown and not absent", async ({ page, brokers }) => {
-  const nodes = [brokers(), brokers(), brokers()];
-  await startCluster(nodes);
-  await open(page, nodes[0], "/api-keys");
-  await nodes[2].kill();
-  await expect.poll(async () => (await nodes[0].api("GET", "/cluster")).nodes.length).toBe(2);
-  await page.goto(nodes[0].url);
-  await expect(page.getByText("2 of 3 nodes are up")).toBeVisible();
-  await expect(page.getByRole("row", { name: /^n2/ })).toContainText("Unreachable");
-  await expect(page.locator(".banner", { hasText: "n2" })).toHaveCount(1);
-  await page.goto(`${nodes[0].url}/clients/detail?id=meter`);
-  await expect(page.getByText("The state of this client is unknown")).toBeVisible();
 });

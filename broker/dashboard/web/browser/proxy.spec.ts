@@ -36,6 +36,7 @@ test("the dashboard works below a proxy's path, and names the setting for a refu
   await button(page, "Log in").click();
   await page.getByRole("link", { name: "Clients" }).click();
   await page.getByRole("link", { name: "meter" }).click();
+  await expect(page).toHaveURL(/detail/);
   await page.reload();
   await expect(page.getByRole("heading", { name: "meter" })).toBeVisible();
   await expect(page.locator(".shell")).toHaveCSS("display", "grid");

@@ -44,11 +44,12 @@ test("a listener gets certificates by upload and paste, then mutual TLS, and its
   await row.getByRole("button", { name: "Edit" }).click();
   await expect(field(page, "Private key")).toHaveValue("******");
   await field(page, "Mutual TLS").selectOption("verify_peer");
-  await fill(page, { "CA bundle": ca });
+  await fill(page, { "CA bundle": ca, "Maximum connections": "50" });
   await save(page);
   await expect(page.getByRole("dialog")).toHaveCount(0);
   await expect(connect()).rejects.toThrow();
   await connect(device);
+  expect((await broker.api("GET", "/listeners/ssl:secure")).status.max_connections).toBe(50);
   expect(broker.log).not.toContain(server.key.split("\n")[1]);
 });
 

@@ -22,3 +22,14 @@ test("an action is failing from a loss until a success or a reset", () => {
 test("without its counters, a connected action is not called healthy", () => {
   expect(actionState(action).status).toBeUndefined();
 });
+
+test("a target that fails on one node is disconnected", () => {
+  const node_status = [
+    { node: "n0", status: "connected" },
+    { node: "n1", status: "disconnected" },
+  ];
+  expect(actionState({ ...action, status: "inconsistent", status_reason: "HTTP 400", node_status })).toEqual({
+    status: "disconnected",
+    reason: "n1: HTTP 400",
+  });
+});

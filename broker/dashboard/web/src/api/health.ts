@@ -10,8 +10,14 @@ export interface State {
   total?: Counts["total"];
 }
 
-export const connectionState = ({ enable, status, status_reason }: Resource): State =>
-  enable === false ? { status: "disabled" } : { status, reason: status_reason };
+export function connectionState({ enable, status, status_reason, node_status = [] }: Resource): State {
+  if (enable === false) return { status: "disabled" };
+  const down = node_status.filter((node) => node.status === "disconnected").map(({ node }) => node);
+  // A node without traffic stays connected, however broken the target is.
+  if (status === "inconsistent" && down.length > 0)
+    return { status: "disconnected", reason: `${down.join(", ")}: ${status_reason ?? ""}` };
+  return { status, reason: status_reason };
+}
 
 export function actionState(action: Resource, counts?: Counts): State {
   const state = { ...connectionState(action), total: counts?.total };

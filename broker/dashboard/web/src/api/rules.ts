@@ -29,6 +29,7 @@ export interface Resource extends Json {
   status?: string;
   status_reason?: string;
   last_failure?: string;
+  node_status?: { node: string; status: string }[];
   connector?: string;
 }
 

@@ -123,7 +123,7 @@ export function Shell({ user }: { user: Session }) {
       </main>
       <Overlays />
       {isExpired && (
-        <Modal.Root opened fullScreen zIndex={600} lockScroll={false} onClose={() => null}>
+        <Modal.Root className="nokey" opened fullScreen zIndex={600} lockScroll={false} onClose={() => null}>
           <Modal.Content aria-label={t("Log in")}>
             <Login isSetup={false} />
           </Modal.Content>

@@ -63,7 +63,7 @@ export function fieldsOf(schema: JsonSchema, prefix = "", isNeeded = true, examp
         kind,
         required,
         label: labelOf(name),
-        help: member.description?.replaceAll("`", ""),
+        help: member.description?.replaceAll("`", "").replaceAll("\n", " "),
         advanced: !required && ADVANCED.test(name),
         options: options && (required || member.default != null ? options : ["", ...options]),
         initial: kind === "switch" || options ? member.default : undefined,

@@ -67,6 +67,8 @@ export function Overlays() {
   }, [message]);
   const close = { "aria-label": t("Close") };
   const modal = (isOnTop: boolean) => ({
+    // Keeps Backspace from deleting the selected node of a canvas behind it.
+    className: "nokey",
     padding: "lg",
     radius: "md",
     lockScroll: false,

@@ -4,11 +4,11 @@ import { MASK, valueAt } from "../../forms/fields";
 import { t } from "../../locale/translate";
 import { approve } from "../../ui/overlays";
 
-const PROBED = ["postgresql", "mysql", "redis", "mongodb"];
-const typeOf = (entry: Json) => String(entry.backend ?? entry.type);
+const CONNECTORS: Record<string, string> = { postgresql: "pgsql", mysql: "mysql", redis: "redis", mongodb: "mongodb" };
+const typeOf = (entry: Json) => CONNECTORS[String(entry.backend ?? entry.type)] ?? "";
 
 /** Not with a password file, or with a cluster of servers: the form has no fields for these. */
-export const canProbe = (entry: Json) => PROBED.includes(typeOf(entry)) && !entry.password_file && !entry.servers;
+export const canProbe = (entry: Json) => typeOf(entry) !== "" && !entry.password_file && !entry.servers;
 
 const hasMask = (entry: Json) => [entry.password, valueAt(entry, "ssl.keyfile")].includes(MASK);
 

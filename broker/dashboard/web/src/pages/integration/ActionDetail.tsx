@@ -4,7 +4,7 @@ import { Eye } from "lucide-react";
 import { useState } from "react";
 import { Link } from "react-router";
 import { download, send, url, type Schemas } from "../../api/client";
-import { actionState } from "../../api/health";
+import { actionState, connectionState } from "../../api/health";
 import { readLines } from "../../api/lines";
 import { LIVE, useDocument, useGet } from "../../api/queries";
 import { useCounts, type Resource } from "../../api/rules";
@@ -153,7 +153,10 @@ export function ActionDetail() {
             <Card>
               <Facts
                 items={[
-                  [t("Status"), <Health status={actionState(action, counts).status} reason={action.status_reason} />],
+                  [
+                    t("Status"),
+                    <Health status={actionState(action, counts).status} reason={connectionState(action).reason} />,
+                  ],
                   [t("Last failure"), action.last_failure],
                   [t("Dropped at a full buffer"), count(total["dropped.queue_full"])],
                   [t("Dropped as expired"), count(total["dropped.expired"])],

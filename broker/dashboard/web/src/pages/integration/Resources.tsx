@@ -55,7 +55,14 @@ function Resources({ role, title, about, counters }: Props) {
             [t("Name"), (row) => <b>{isAction ? <Link to={actionPage(idOf(row))}>{row.name}</Link> : row.name}</b>],
             [t("Type"), (row) => kinds?.find(({ type }) => type === row.type)?.title ?? row.type],
             [t("Status"), (row) => <Health {...stateOf(row)} />, "wrap"],
-            [t("Used by"), (row) => <Tags items={users(row)} />, "wrap"],
+            [
+              t("Used by"),
+              (row) => (
+                <div className="tags">
+                  <Tags items={users(row)} />
+                </div>
+              ),
+            ],
             ...Object.entries(counters ?? {}).map(([name, label]): Column<Resource> => [
               label,
               (row) => counter(row, name),

@@ -2,6 +2,7 @@ import { RotateCcw } from "lucide-react";
 import { Link } from "react-router";
 import { api, send, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
+import { canWrite } from "../../api/session";
 import { certificatesIn } from "../../forms/certificate";
 import { openForm } from "../../forms/Form";
 import { Certificates } from "../../forms/PemInput";
@@ -72,7 +73,7 @@ function discard({ key, value, origin }: Schemas["ConfigValue"]) {
 
 export function Settings() {
   const settings = useGet("/configs");
-  const { data: pending = [], error } = usePendingKeys(settings.data);
+  const { data: pending = [], error, isLoading } = usePendingKeys(settings.data);
   const [search] = useParam("search");
   const [section] = useParam("section");
   const [origin] = useParam("origin");
@@ -112,7 +113,7 @@ export function Settings() {
           label={t("Any origin")}
           options={[
             { value: "set", label: t("Not the default") },
-            { value: "pending", label: t("Restart pending") },
+            ...(canWrite() ? [{ value: "pending", label: t("Restart pending") }] : []),
           ]}
         />
       </div>
@@ -121,7 +122,7 @@ export function Settings() {
           {(all) => (
             <Table
               rows={all.filter(matches)}
-              empty={t("Nothing matches.")}
+              empty={isLoading ? t("Loading") : t("Nothing matches.")}
               columns={[
                 [t("Key"), (row) => <Mono>{row.key}</Mono>, "wrap"],
                 [

@@ -36,7 +36,7 @@ function options(lines: number, format: Props["format"], hover: (index: number |
     width: 0,
     height: HEIGHT,
     legend: { show: false },
-    padding: [8, 20, 0, 0],
+    padding: [8, 26, 0, 0],
     cursor: { y: false, drag: { x: false } },
     scales: { x: { range: timeRange }, y: { range: (_, __, max) => [0, Math.max(4, max * 1.15)] } },
     axes: [

@@ -1,0 +1,1 @@
+import "../../assets/index-GHv5dCdi.js";
