@@ -94,7 +94,13 @@ fn command(arguments: impl Iterator<Item = String>) -> Vec<String> {
     let mut command = Vec::new();
     for (index, argument) in arguments.enumerate() {
         let long = argument.strip_prefix("--password");
-        let short = argument.strip_prefix("-P");
+        // `-S` takes no value, so it can be combined with `-P`.
+        let flags = if argument.starts_with("-S") {
+            "-SP"
+        } else {
+            "-P"
+        };
+        let short = argument.strip_prefix(flags);
         command.push(if hide {
             hide = false;
             "***".to_owned()
@@ -106,7 +112,7 @@ fn command(arguments: impl Iterator<Item = String>) -> Vec<String> {
         } else if long.is_some_and(|rest| rest.starts_with('=')) {
             "--password=***".to_owned()
         } else if short.is_some() {
-            "-P***".to_owned()
+            format!("{flags}***")
         } else {
             argument
         });
@@ -120,9 +126,10 @@ mod tests {
 
     #[test]
     fn no_form_of_the_password_is_reported() {
-        let words = "x/loadgen p2p -P a --password b -Pc --password=d --port 5";
+        let words = "x/loadgen p2p -P a --password b -Pc --password=d -SP e -SPf --port 5";
         let command = command(words.split(' ').map(str::to_owned));
-        let expected = "loadgen p2p -P *** --password *** -P*** --password=*** --port 5";
+        let expected =
+            "loadgen p2p -P *** --password *** -P*** --password=*** -SP *** -SP*** --port 5";
         assert_eq!(command.join(" "), expected);
     }
 }
