@@ -20,7 +20,7 @@ test("authentication is turned on, and a new user can connect to another node of
   await page.getByRole("button", { name: "Built-in database" }).click();
   await expectAccessible(page);
   await button(page, "Save").click();
-  await answer(page, "Apply", "Sessions at risk: 1.");
+  await answer(page, "Apply", "Connected clients1Refused when they reconnect1");
   await expect.poll(() => outcome(third)).toBe("refused");
 
   const alice = { username: "alice", password: "wonderland" };
@@ -32,7 +32,13 @@ test("authentication is turned on, and a new user can connect to another node of
   await button(page, "Save").click();
   await expect.poll(() => outcome(third, alice)).toBe("accepted");
 
-  await test.step("with that node down, its clients are unknown and not absent", async () => {
+  await test.step("the live topics include those of another node", async () => {
+const client = await third.connect(alice);
+await page.goto(`${first.url}/live-topics`);
+await expect.poll(() => client.publishAsync("far", "1").then(() => button(page, "far").count())).toBe(1);
+});
+
+await test.step("with that node down, its clients are unknown and not absent", async () => {
     await third.kill();
     await expect.poll(async () => (await first.api("GET", "/cluster")).nodes.length).toBe(2);
     await page.goto(first.url);
@@ -41,71 +47,51 @@ test("authentication is turned on, and a new user can connect to another node of
     await expect(page.locator(".banner", { hasText: "n2" })).toHaveCount(1);
     await page.goto(`${first.url}/clients/detail?id=meter`);
     await expect(page.getByText("The state of this client is unknown")).toBeVisible();
+await page.goto(`${first.url}/authentication`);
+await button(page, "Delete").click();
+await answer(page, "Delete", "The counts are lower bounds.", "Cancel");
   });
 });
 
-test("the tester follows a new ACL rule", async ({ page, broker }) => {
-  await setUp(page, broker);
-  await page.goto(`${broker.url}/authorization`);
-  await button(page, "Add source").click();
-  await page.getByRole("button", { name: "Built-in database" }).click();
-  await page.getByRole("dialog").getByLabel("Default decision").selectOption("deny");
-  await save(page);
-  await answer(page, "Apply", "denied at once");
-  await page.getByRole("link", { name: "Rules", exact: true }).click();
-  await page.getByText("By client ID").click();
-  await button(page, "Add rule").click();
-  await fill(page, { "Client ID": "c", "Topic filter": "open/#" });
-  await button(page, "Save").click();
-  await expect(page.getByRole("cell", { name: "open/#" })).toBeVisible();
+test("ACL changes cut off nothing until their effect was shown, and the tester follows them", async ({ page, broker }) => {
+const client = await broker.connect({ clientId: "meter" });
+await client.subscribeAsync(["open/1", "closed/1"]);
+const topics = async () => (await broker.api("GET", "/subscriptions")).data.map(({ topic }) => topic).sort();
+await open(page, broker, "/authorization");
+await button(page, "Add source").click();
+await page.getByRole("button", { name: /^File/ }).click();
+await save(page);
+await answer(page, "Apply", /denied at once.*revoked2 \/ 2/, "Cancel");
+await button(page, "Cancel").click();
 
-  await page.getByRole("link", { name: "Authorization" }).click();
-  for (const [Topic, verdict] of [
-    ["open/1", "Allowed"],
-    ["closed/1", "Denied"],
-  ]) {
-    await fill(page, { "Client ID": "c", Topic });
-    await button(page, "Check").click();
-    await expect(page.locator(".banner")).toContainText(verdict);
-  }
-});
+await page.goto(`${broker.url}/acl?tab=clients`);
+await button(page, "Add rule").click();
+await fill(page, { "Client ID": "meter", "Topic filter": "open/#" });
+await save(page);
+await expect(page.getByRole("cell", { name: "open/#" })).toBeVisible();
+await button(page, "Enable the rules").click();
+await answer(page, "Apply", "revoked1 / 2Clients that would lose one1 / 1", "Cancel");
+await client.publishAsync("closed/1", "", { qos: 1 });
+expect(await topics()).toEqual(["closed/1", "open/1"]);
+await button(page, "Enable the rules").click();
+await answer(page, "Apply", "revoked1 / 2");
+await expect.poll(topics).toEqual(["open/1"]);
+await button(page, "Delete").click();
+await answer(page, "Delete", "revoked1 / 1", "Cancel");
 
-test("the first ACL source cuts off nothing until the revoked subscriptions were shown", async ({ page, broker }) => {
-  const client = await broker.connect({ clientId: "meter" });
-  await client.subscribeAsync(["open/1", "closed/1"]);
-  const topics = async () => (await broker.api("GET", "/subscriptions")).data.map(({ topic }) => topic).sort();
-  await open(page, broker, "/authorization");
-  await button(page, "Add source").click();
-  await page.getByRole("button", { name: /^File/ }).click();
-  await save(page);
-  await answer(page, "Apply", /denied at once.*Subscriptions at risk: 2/, "Cancel");
-  await button(page, "Cancel").click();
-
-  await button(page, "Add source").click();
-  await page.getByRole("button", { name: "Built-in database" }).click();
-  await save(page);
-  await expect(page.getByText("Everything that no rule denies is allowed.")).toBeVisible();
-  await client.publishAsync("closed/1", "", { qos: 1 });
-  await broker.api("POST", "/authorization/sources/built_in_database/rules/all", {
-    rules: [{ permission: "allow", action: "all", topic: "open/#" }],
-  });
-  await field(page, "Default decision").selectOption("deny");
-  await button(page, "Save").click();
-  await answer(page, "Deny by default", /would be revoked1.*stay1Not checked0.*meterclosed\/1/, "Cancel");
-  expect(await topics()).toEqual(["closed/1", "open/1"]);
-  await button(page, "Deny by default").click();
-  await answer(page, "Deny by default", "closed/1");
-  await expect.poll(topics).toEqual(["open/1"]);
-  await button(page, "Delete").click();
-  await answer(page, "Delete", "Every client may then publish");
-  await expect(page.getByText("There is no ACL source")).toBeVisible();
-
-  await broker.api("POST", "/authentication", { mechanism: "jwt", secret: "s".repeat(32) });
-  await button(page, "Add source").click();
-  await page.getByRole("button", { name: "Built-in database" }).click();
-  await save(page);
-  await answer(page, "Apply", "widens the access", "Cancel");
-  expect(await broker.api("GET", "/authorization/settings")).toMatchObject({ no_match: "deny" });
+await page.getByRole("link", { name: "Authorization" }).click();
+for (const [Topic, verdict] of [["open/1", /Allowed.*open\/#.*real identity/], ["closed/1", /Denied/]] as const) {
+await fill(page, { "Client ID": "meter", Topic });
+await button(page, "Check").click();
+await expect(page.locator(".banner")).toContainText(verdict);
+}
+await field(page, "Default decision").selectOption("allow");
+await button(page, "Save").click();
+await answer(page, "Apply", "revoked0 / 1");
+await expect.poll(async () => (await broker.api("GET", "/authorization/settings")).no_match).toBe("allow");
+await button(page, "Delete").click();
+await answer(page, "Delete", "Every client may then publish");
+await expect(page.getByText("There is no ACL source")).toBeVisible();
 });
 
 test("a database that refuses the password is never shown as connected", async ({ page, broker }) => {
@@ -117,7 +103,7 @@ test("a database that refuses the password is never shown as connected", async (
   await open(page, broker, "/authentication");
   await button(page, "Add authenticator").click();
   await page.getByRole("button", { name: "PostgreSQL" }).click();
-  await fill(page, { Server, Database: "mqtt", Username: "skein", Password: "wrong" });
+  await fill(page.getByRole("dialog"), { Server, Database: "mqtt", Username: "skein", Password: "wrong" });
   await button(page, "Test connection").click();
   await expect(page.getByText("password authentication failed")).toBeVisible();
   await save(page);
@@ -125,9 +111,11 @@ test("a database that refuses the password is never shown as connected", async (
   await page.keyboard.press("Escape");
   await save(page);
   await answer(page, "Save anyway", "password authentication failed");
-  await expect(page.locator(".status")).toHaveText("No requests yet");
-  await expect(broker.connect({ username: "a", password: "b" })).rejects.toThrow();
-  await expect(page.locator(".status.bad")).toBeVisible();
+  await answer(page, "Apply", "no authenticator knows");
+await expect(page.getByRole("row", { name: /^PostgreSQL/ })).toContainText(/Disconnected.*password authentication failed/);
+await button(page, "Edit").click();
+await button(page, "Test connection").click();
+await expect(page.getByRole("dialog")).toContainText("password authentication failed");
 });
 
 test("an import refuses GBK, and asks before it replaces a user", async ({ page, broker }) => {
@@ -151,6 +139,15 @@ test("an import refuses GBK, and asks before it replaces a user", async ({ page,
   await answer(page, "Import", "Replaced users");
   await expect(page.getByRole("cell", { name: "北京" })).toBeVisible();
   await broker.connect({ username: "alice", password: "new" });
+
+await test.step("the test of credentials names the authenticator", async () => {
+await page.goto(`${broker.url}/authentication`);
+for (const [Password, verdict] of [["new", "Allowed"], ["old", "Denied"]]) {
+await fill(page, { Username: "alice", Password });
+await button(page, "Check").click();
+await expect(page.locator(".banner")).toContainText(new RegExp(`^${verdict}.*Decided by: password_based:built_in_database`));
+}
+});
 });
 
 test("a ban names its author, and replaces another only after asking", async ({ page, broker }) => {
@@ -163,5 +160,5 @@ test("a ban names its author, and replaces another only after asking", async ({ 
   await expect(page.getByRole("cell", { name: "admin" })).toBeVisible();
   await button(page, "Delete").click();
   await answer(page, "Delete", "cannot be undone");
-  await expect(page.getByText("Use the command line.")).toBeVisible();
+  await expect(page.getByText("No bans.")).toBeVisible();
 });

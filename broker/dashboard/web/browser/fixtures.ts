@@ -1,5 +1,5 @@
 import AxeBuilder from "@axe-core/playwright";
-import { test as base, expect, type Page } from "@playwright/test";
+import { test as base, expect, type Locator, type Page } from "@playwright/test";
 import { once } from "node:events";
 import type { AddressInfo, Server } from "node:net";
 import { Broker } from "./broker";
@@ -51,9 +51,9 @@ export const test = base.extend<{ brokers: () => Broker; broker: Broker }>({
 export const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
 
 /** The label of a required field ends in an asterisk. */
-export const field = (page: Page, label: string) => page.getByLabel(new RegExp(`^${label}( \\*)?$`));
+export const field = (page: Page | Locator, label: string) => page.getByLabel(new RegExp(`^${label}( \\*)?$`));
 
-export async function fill(page: Page, values: Record<string, string>) {
+export async function fill(page: Page | Locator, values: Record<string, string>) {
   for (const [label, value] of Object.entries(values)) await field(page, label).fill(value);
 }
 

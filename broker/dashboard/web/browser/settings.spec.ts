@@ -4,6 +4,7 @@ import { execFileSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { plainDescription } from "../src/pages/manage/keys";
 import { freePorts } from "./broker";
 import { answer, button, field, fill, open, save, test } from "./fixtures";
 
@@ -51,14 +52,39 @@ test("a listener gets certificates by upload and paste, then mutual TLS, and its
   await connect(device);
   expect((await broker.api("GET", "/listeners/ssl:secure")).status.max_connections).toBe(50);
   expect(broker.log).not.toContain(server.key.split("\n")[1]);
+
+await broker.api("PUT", "/listeners/ssl:secure", { "ssl_options.cacertfile": ca + device.cert });
+await page.getByRole("link", { name: "Certificates" }).click();
+await expect(page.getByRole("row", { name: "cacertfile" })).toContainText(/CN=ca, valid.*CN=device, valid/);
 });
 
 test("a setting that waits for a restart is marked, and can be discarded", async ({ page, broker }) => {
   await broker.api("PUT", "/configs", { "mqtt.max_packet_size": "4MB" });
   await open(page, broker, "/settings?origin=pending");
-  await expect(page.getByRole("row", { name: /^mqtt.max_packet_size/ })).toContainText("1MBRestart pending");
+  await expect(page.getByRole("row", { name: /^mqtt.max_packet_size/ })).toContainText(/Maximum size of a packet.*1MBAfter a restart: 4MB/);
   await button(page, "Discard").click();
   await answer(page, "Discard", "mqtt.max_packet_size");
   await expect(page.getByText("Nothing matches.")).toBeVisible();
   expect((await broker.api("PUT", "/config/reload")).message).not.toContain("next start");
+});
+
+test("an enumeration is chosen from a list, and Undo restores the previous value", async ({ page, broker }) => {
+await broker.api("PUT", "/configs", { "slow_subs.stats_type": "internal" });
+await open(page, broker, "/settings?search=slow_subs.stats_type");
+await button(page, "Edit").click();
+await field(page, "Value").selectOption("response");
+await save(page);
+const value = page.locator("td").nth(1);
+await expect(value).toHaveText("response");
+await button(page, "Undo").click();
+await expect(value).toHaveText("internal");
+await button(page, "中文").click();
+await expect(page.getByText("测量哪段延迟")).toBeVisible();
+});
+
+test("every description of a setting has a translation", async ({ broker }) => {
+const zh = JSON.parse(readFileSync("src/locale/zh-settings.json", "utf8"));
+const texts = (await broker.api("GET", "/config/schema")).map(({ description }) => plainDescription(description));
+expect(texts.length).toBeGreaterThan(400);
+expect([...new Set(texts)].filter((text) => !zh[text]), "src/locale/zh-settings.json").toEqual([]);
 });

@@ -1,5 +1,5 @@
 /** HTTP access to the broker. Every function here throws an `ApiError` unless the status is 2xx. */
-import createClient from "openapi-fetch";
+import createClient, { defaultPathSerializer } from "openapi-fetch";
 import { BASE_PATH } from "../base";
 import { t } from "../locale/translate";
 import { noteFailedNodes } from "./failedNodes";
@@ -15,7 +15,8 @@ export class ApiError extends Error {
   constructor(
     readonly status: number,
     message: string,
-  ) {
+/** A node did not answer, so a 404 does not prove absence. */
+readonly isPartial = false,) {
     super(message);
   }
 }
@@ -31,11 +32,10 @@ function explain(status: number, message?: string) {
     .replace(/^Failed to deserialize the JSON body into the target type: (.*?)( at line \d+ column \d+)?$/, "$1");
 }
 
-/** A browser resolves `.` and `..` even if they are percent-encoded, which would address another resource. */
-function checkSegments(segments: unknown[]) {
-  if (segments.includes(".") || segments.includes(".."))
-    throw new ApiError(0, t("A browser cannot request the names . and .. in a path. Use the command line."));
-}
+/** A browser resolves `.` and `..` in a path even if they are percent-encoded. The API removes this prefix again. */
+const segment = (name: unknown) => String(name).replace(/^\uFFFF*\.\.?$/, "\uFFFF$&");
+
+export const isNotFound = (error: unknown): error is ApiError => error instanceof ApiError && error.status === 404;
 
 async function checkedFetch(request: Request): Promise<Response> {
   const token = session.get()?.token;
@@ -60,32 +60,39 @@ async function checkedFetch(request: Request): Promise<Response> {
     if (token && token === session.get()?.token) expireSession();
     throw loggedOut();
   }
-  throw new ApiError(response.status, explain(response.status, body.message));
+  throw new ApiError(response.status, explain(response.status, body.message), response.headers.has("Skein-Failed-Nodes"));
 }
 
 /** The client generated from `openapi.json`. */
-export const api = createClient<paths>({ baseUrl: BASE, fetch: checkedFetch });
-api.use({ onRequest: ({ params }) => checkSegments(Object.values(params.path ?? {})) });
+export const api = createClient<paths>({ baseUrl: BASE, fetch: checkedFetch, pathSerializer: (path, names) => defaultPathSerializer(path, Object.fromEntries(Object.entries(names).map(([key, name]) => [key, segment(name)]))) });
 
 /** A path whose interpolated parts are percent-encoded. */
-export const url = (parts: TemplateStringsArray, ...values: (string | number)[]) =>
-  String.raw(parts, ...values.map(encodeURIComponent));
+export function url(parts: TemplateStringsArray, ...values: (string | number)[]) {
+const isInPath = (index: number) => parts[index]?.endsWith("/");
+return String.raw(parts, ...values.map((value, index) => encodeURIComponent(isInPath(index) ? segment(value) : value)));
+}
 
 export const stream = (path: string, signal?: AbortSignal) => checkedFetch(new Request(BASE + path, { signal }));
 
 /** For documents whose fields depend on their type, such as connectors and authenticators. */
 export async function send<T = unknown>(method: string, path: string, body?: unknown): Promise<T> {
-  checkSegments(path.replace(/\?.*/, "").split("/"));
+  
   const content =
     body === undefined ? {} : { body: JSON.stringify(body), headers: { "Content-Type": "application/json" } };
   const text = await (await checkedFetch(new Request(BASE + path, { method, ...content }))).text();
   return (text ? JSON.parse(text) : null) as T;
 }
 
+/** Reads what may not exist. */
+export const find = <T>(path: string) => send<T>("GET", path).catch((error: unknown) => {
+if (isNotFound(error)) return undefined;
+throw error;
+});
+
 /** Reads the pages of a list until it ends or has `max` rows. */
-export async function readPages<R>(path: string, max: number, filters: Record<string, string> = {}) {
+export async function readPages<R>(path: string, max: number) {
   const rows: R[] = [];
-  const query = new URLSearchParams({ ...filters, limit: String(Math.min(max, 10_000)) });
+  const query = new URLSearchParams({  limit: String(Math.min(max, 10_000)) });
   for (;;) {
     const { data, meta } = await send<{ data: R[]; meta: Schemas["PageMeta"] }>("GET", `${path}?${query}`);
     rows.push(...data);

@@ -45,14 +45,14 @@ function useCapture(filter: string, captured: (message: Json) => void) {
   return { isWaiting: abort !== undefined, failure, toggle: abort ? () => setAbort(undefined) : start };
 }
 
-export function TestPane({ statements }: { statements: string[] }) {
+export function TestPane({ statements, sample }: { statements: string[]; sample?: Json }) {
   const source = firstSource(statements[0]);
   const isEvent = /^\$(events|bridges)\//.test(source);
   const kind = useEvents().find(
     ({ event }) =>
       spelling(event) === spelling(source) || [event, source].every((topic) => topic.startsWith("$bridges/")),
   );
-  const [captured, setCaptured] = useState<Json>();
+  const [captured, setCaptured] = useState(sample);
   const capture = useCapture(source, setCaptured);
   const [results, setResults] = useState<PromiseSettledResult<unknown>[]>([]);
   const fields: Field[] = isEvent

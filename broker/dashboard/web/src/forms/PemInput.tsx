@@ -1,35 +1,20 @@
 import { Button, FileButton, Textarea, type TextareaProps } from "@mantine/core";
+import { useDebouncedValue } from "@mantine/hooks";
+import { useQuery } from "@tanstack/react-query";
 import { Upload } from "lucide-react";
 import { useRef } from "react";
+import { send, type Schemas } from "../api/client";
+import { canWrite } from "../api/session";
 import { t } from "../locale/translate";
-import { time } from "../ui/format";
+import { CertificateList } from "../ui/CertificateList";
 import { notify } from "../ui/overlays";
-import { certificatesIn } from "./certificate";
 import { readText } from "./text";
 
-/** A CA bundle may have hundreds. */
-const SHOWN_MAX = 3;
-/** The broker warns from the same time. */
-const WARNING_MS = 14 * 86_400_000;
-
-export function Certificates({ pem, max = SHOWN_MAX }: { pem: string; max?: number }) {
-  return certificatesIn(pem)
-    .slice(0, max)
-    .map((certificate, index) => {
-      if (!certificate)
-        return (
-          <div key={index} className="bad">
-            {t("This certificate is damaged.")}
-          </div>
-        );
-      const left = certificate.expires - Date.now();
-      const facts = { subject: certificate.subject, date: time(certificate.expires).slice(0, 10) };
-      return (
-        <div key={index} className={left < 0 ? "bad" : left < WARNING_MS ? "warn" : undefined}>
-          {left < 0 ? t("{subject}, expired on {date}", facts) : t("{subject}, valid until {date}", facts)}
-        </div>
-      );
-    });
+/** Sends only the certificates of the text, never a key. The audit log records each request. */
+function Inspection({ text }: { text: string }) {
+const [pem] = useDebouncedValue(text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g)?.join("\n"), 300);
+const { data, error } = useQuery({ queryKey: ["inspect", pem], queryFn: () => send<Schemas["CertificateInfo"][]>("POST", "/config/certificates/inspect", { pem }), enabled: pem !== undefined && canWrite(), staleTime: "static" });
+return <CertificateList certificates={data} error={error?.message} />;
 }
 
 /** A certificate or key: pasted, read from a local file, or named by its path on the broker's machine. */
@@ -70,7 +55,7 @@ export function PemInput({
           </Button>
         )}
       </FileButton>
-      <Certificates pem={input.value} />
+      <Inspection text={input.value} />
     </div>
   );
 }

@@ -8,3 +8,4 @@ export { Administrators } from "./manage/Administrators";
 export { ApiKeys } from "./manage/ApiKeys";
 export { Audit } from "./manage/Audit";
 export { ApiReference } from "./manage/ApiReference";
+export { Certificates } from "./manage/Certificates";

@@ -34,21 +34,29 @@ export const pretty = (value: unknown) => JSON.stringify(value, null, 2);
 
 export const plain = (value: unknown) => (typeof value === "string" ? value : JSON.stringify(value));
 
-/** A payload as indented JSON, as text, or in hexadecimal if it is not UTF-8. */
-export function payloadText(payload: Uint8Array, indent = true) {
-  let text;
-  try {
-    text = new TextDecoder("utf-8", { fatal: true }).decode(payload);
-  } catch {
-    return Array.from(payload, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
-  }
-  try {
-    const value: unknown = JSON.parse(text);
-    // Only if nothing is lost: JSON.parse rounds large integers.
-    return indent && JSON.stringify(value) === text ? pretty(value) : text;
-  } catch {
-    return text;
-  }
+export const hex = (payload: Uint8Array) => Array.from(payload, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+
+/** Undefined if it is not UTF-8. A truncated payload may end within a character. */
+export function utf8(payload: Uint8Array, isTruncated = false) {
+try { return new TextDecoder("utf-8", { fatal: true }).decode(payload, { stream: isTruncated }); } catch { return undefined; }
 }
+
+export function parseJson(text = ""): unknown {
+try { return JSON.parse(text); } catch { return undefined; }
+}
+
+/** Indents valid JSON token by token, because parsing would round large integers. */
+export function indentJson(text: string) {
+let depth = 0;
+const newLine = () => `\n${"  ".repeat(Math.min(depth, 20))}`;
+return text.replace(/"(?:[^"\\]|\\.)*"|\[\]|\{\}|[{}[\],:]|\s+/g, (token) => {
+if (token === "{" || token === "[") depth += 1;
+if (token === "}" || token === "]") { depth -= 1; return newLine() + token; }
+if (["{", "[", ","].includes(token)) return token + newLine();
+return token === ":" ? ": " : token.trim();
+});
+}
+
+export const payloadText = (payload: Uint8Array, isTruncated = false) => utf8(payload, isTruncated) ?? hex(payload);
 
 export const fromBase64 = (text: string) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0));

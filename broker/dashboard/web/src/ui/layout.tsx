@@ -102,7 +102,7 @@ export function healthOf(status?: string): [Tone, string] {
     degraded: ["warn", t("Has failures")],
     inconsistent: ["warn", t("Differs between nodes")],
     unreachable: ["bad", t("Unreachable")],
-    untried: ["muted", t("No requests yet")],
+    checking: ["muted", t("Checking")],
     disabled: ["muted", t("Disabled")],
     stopped: ["muted", t("Stopped")],
     unloaded: ["muted", t("Not configured")],
@@ -139,6 +139,11 @@ export const Banner = ({ tone, children }: { tone: Tone; children: ReactNode }) 
   </div>
 );
 
+/** The broker's own English message, below its translation. */
+export const Details = ({ children }: { children: string }) => (
+<details className="muted"><summary>{t("Details")}</summary>{children}</details>
+);
+
 export function CodeBlock({ children }: { children: string }) {
   const clipboard = useClipboard();
   return (
@@ -153,3 +158,5 @@ export function CodeBlock({ children }: { children: string }) {
     </div>
   );
 }
+
+export const Explained = ({ text: [title, advice] }: { text: [string, string] }) => (<><b>{title}</b><div className="muted">{advice}</div></>);

@@ -1,20 +1,20 @@
-import { ArrowUp } from "lucide-react";
-import { Link } from "react-router";
-import { send, url, type Schemas } from "../../api/client";
+import { ArrowUp, Trash2 } from "lucide-react";
+import { find, send, url, type Schemas } from "../../api/client";
 import { useDocument, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { keyword, keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
-import { Add, Delete, Edit, IconCommand } from "../../ui/controls";
+import { Add, Command, Edit, IconCommand } from "../../ui/controls";
 import { useTabs } from "../../ui/filters";
 import { plain } from "../../ui/format";
-import { Card, Mono, Page, Status, Tags } from "../../ui/layout";
+import { Banner, Card, Mono, Page, Status, Tags } from "../../ui/layout";
 import { perform } from "../../ui/overlays";
 import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { Empty, Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
-import { aclImpact, approveImpact, DefaultAllowWarning } from "./impact";
+import { setEnabled } from "./Chain";
+import { approveChange, sourceChain, SOURCES } from "./impact";
 
 type Rule = Schemas["RuleRecord"];
 type Owner = Schemas["OwnRules"];
@@ -27,8 +27,9 @@ const ruleFields = (): Field[] => [
   { name: "topic", label: t("Topic filter"), required: true, placeholder: "devices/${clientid}/#" },
 ];
 
-/** A rule for everyone can cut off every client. */
-const review = (kind: string) => approveImpact(kind === "all" ? aclImpact(1, 1) : undefined);
+const databaseIn = (list?: Schemas["SourcesView"]) => list?.sources.find(({ type }) => type === "built_in_database");
+const readDatabase = async () => databaseIn(await send("GET", SOURCES));
+const pathOf = (kind: string, name = "") => `${RULES}/${kind}${kind === "all" ? "" : url`/${name}`}`;
 
 function addRule(kind: string) {
   const key = kind === "users" ? "username" : "clientid";
@@ -38,7 +39,14 @@ function addRule(kind: string) {
     single: true,
     fields: [...who, ...ruleFields()],
     submit: async ({ who, ...rule }) => {
-      if (rule.permission === "deny") await review(kind);
+      const database = await readDatabase();
+// Enabled while it has no rules, it would deny everything.
+if (!database) await send("POST", SOURCES, { type: "built_in_database", enable: false });
+// A further rule that allows cannot cut anything off.
+if (database?.enable && rule.permission === "deny") {
+const old = await find<Owner>(pathOf(kind, who));
+await approveChange({ rules: [{ [key]: who, rules: [...(old?.rules ?? []), rule] }] });
+}
       await send(
         "POST",
         `${RULES}/${kind}?existing=extend`,
@@ -57,10 +65,12 @@ function RuleTable({ kind }: { kind: string }) {
   const list = useDocument<Partial<Schemas["RulesPage"] & Owner>>(`${RULES}/${kind}${query}`);
   const meta = list.data?.meta;
   const nameOf = (owner: Owner) => owner.username ?? owner.clientid;
-  const replace = async (owner: Owner, rules: Rule[]) => {
-    await review(kind);
-    const path = `${RULES}/${kind}${kind === "all" ? "" : url`/${nameOf(owner) ?? ""}`}`;
-    if (rules.length === 0) return send("DELETE", path);
+  const replace = async (owner: Owner, rules: Rule[], deleted?: Rule) => {
+const change = { rules: [{ ...owner, rules }] };
+if (deleted) await approveChange(change, t("Delete {name}? This cannot be undone.", { name: deleted.topic }), t("Delete"));
+else if ((await readDatabase())?.enable) await approveChange(change);
+const path = pathOf(kind, nameOf(owner) ?? "");
+if (rules.length === 0) return send("DELETE", path);
     return kind === "all"
       ? send("POST", `${path}?existing=replace`, { rules })
       : send("PUT", path, { ...owner, rules });
@@ -111,7 +121,7 @@ function RuleTable({ kind }: { kind: string }) {
                     })
                   }
                 />
-                <Delete name={rule.topic} run={() => replace(owner, owner.rules.toSpliced(index, 1))} />
+                <IconCommand label={t("Delete")} icon={<Trash2 />} onClick={() => perform(() => replace(owner, owner.rules.toSpliced(index, 1), rule), t("Done"))} />
               </>
             )}
           />
@@ -125,13 +135,13 @@ function RuleTable({ kind }: { kind: string }) {
 export function AclRules() {
   const [kind, tabs] = useTabs({ users: t("By username"), clients: t("By client ID"), all: t("Everyone") });
   const sources = useGet("/authorization/sources");
-  const exists = sources.data?.sources.some(({ type, enable }) => enable && type === "built_in_database");
+  const database = databaseIn(sources.data);
   return (
     <Page
       title={t("ACL rules")}
       about={t("Rules of the built-in database. The first that matches decides.")}
       actions={
-        exists && (
+        (
           <>
             {tabs}
             <Add label={t("Add rule")} onClick={() => addRule(kind)} />
@@ -139,15 +149,16 @@ export function AclRules() {
         )
       }
     >
-      <DefaultAllowWarning />
+      {database && !database.enable && <Banner tone="warn"><div className="row"><span className="grow">{t("These rules are not in effect. Add all that your clients need, then enable them.")}</span>
+<Command label={t("Enable the rules")} onClick={() => perform(() => setEnabled(sourceChain(sources.data?.sources), database, true), t("Saved"))} /></div></Banner>}
       <Card flush>
         <Loaded query={sources}>
           {() =>
-            exists ? (
+            database ? (
               <RuleTable kind={kind} />
             ) : (
               <Empty>
-                <Link to="/authorization">{t("Add or enable the built-in database as an ACL source first.")}</Link>
+                {t("No rules. Add those that your clients need; they take effect only when you enable them.")}
               </Empty>
             )
           }

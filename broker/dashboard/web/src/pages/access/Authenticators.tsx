@@ -1,37 +1,34 @@
 import { Link } from "react-router";
 import { url } from "../../api/client";
 import { useGet } from "../../api/queries";
+import { canWrite } from "../../api/session";
 import { t } from "../../locale/translate";
 import { Add } from "../../ui/controls";
 import { Card, Page } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
 import { authenticators } from "./backends";
-import { addEntry, Chain, enabledIn } from "./Chain";
-import { authenticationImpact } from "./impact";
+import { addEntry, Chain } from "./Chain";
+import { authenticatorChain } from "./impact";
+import { LoginTester } from "./testers";
 
 export function Authenticators() {
   const chain = useGet("/authentication");
-  const enabled = enabledIn(chain.data ?? []);
-  const add = () =>
-    addEntry(t("Add authenticator"), "/authentication", authenticators(), {
-      intro: t("From now on, a client that no authenticator knows is refused."),
-      impact: () => authenticationImpact(enabled, enabled + 1),
-    });
+  const kind = authenticatorChain(chain.data);
+const add = () => addEntry(t("Add authenticator"), kind, authenticators());
   return (
     <Page
       title={t("Authentication")}
       about={t("Authenticators are asked from the top until one decides. Drag to reorder.")}
-      actions={<Add label={t("Add authenticator")} onClick={add} />}
+      actions={<Add label={t("Add authenticator")} disabled={!chain.data} onClick={add} />}
     >
       <Card flush>
         <Loaded query={chain}>
           {(entries) => (
             <Chain
-              path="/authentication"
+              kind={kind}
               entries={entries}
               backends={authenticators()}
-              orderKey="id"
-              impact={authenticationImpact}
+              
               counters={{ success: t("Allowed"), failed: t("Denied"), nomatch: t("No match") }}
               empty={t("There is no authenticator. By default, only listeners on loopback accept anonymous clients.")}
               link={(entry) =>
@@ -42,7 +39,7 @@ export function Authenticators() {
             />
           )}
         </Loaded>
-      </Card>
+      </Card>{canWrite() && <LoginTester />}
     </Page>
   );
 }

@@ -1,4 +1,3 @@
-import { useState } from "react";
 import { Link } from "react-router";
 import { api, send, type Json } from "../../api/client";
 import { refresh, useDocument, useGet } from "../../api/queries";
@@ -11,69 +10,20 @@ import { Banner, Card, Page } from "../../ui/layout";
 import { notify, perform } from "../../ui/overlays";
 import { Loaded } from "../../ui/states";
 import { aclSources } from "./backends";
-import { addEntry, Chain, enabledIn } from "./Chain";
-import {
-  aclImpact,
-  addFirstDatabase,
-  approveDefaultDeny,
-  DefaultAllowWarning,
-  defaultDecision,
-  SETTINGS,
-  SOURCES,
-} from "./impact";
+import { addEntry, Chain } from "./Chain";
+import { approveChange, SETTINGS, sourceChain, SOURCES } from "./impact";
+import { TopicTester } from "./testers";
 
-interface Verdict {
-  result: "allow" | "deny" | "ask";
-  reason: string;
-}
-
-function Tester() {
-  const [verdict, setVerdict] = useState<Verdict>();
-  const check = async (question: Record<string, string>) => {
-    setVerdict(undefined);
-    setVerdict(await send<Verdict>("GET", `/authorization/check?${new URLSearchParams(question)}`));
-  };
-  const looks = {
-    allow: ["good", t("Allowed")],
-    deny: ["bad", t("Denied")],
-    ask: ["warn", t("An external source decides")],
-  } as const;
-  return (
-    <Card title={t("May this client do that?")}>
-      <Form
-        verb={t("Check")}
-        submit={check}
-        fields={[
-          { name: "clientid", label: t("Client ID"), required: true },
-          { name: "username", label: t("Username"), help: t("Counts only if clients must authenticate.") },
-          { name: "action", label: t("Operation"), options: keywords("publish", "subscribe") },
-          { name: "topic", label: t("Topic"), required: true },
-          { name: "peerhost", label: t("IP address"), advanced: true },
-          { name: "qos", label: "QoS", options: ["0", "1", "2"], advanced: true },
-        ]}
-      />
-      {verdict && (
-        <Banner tone={looks[verdict.result][0]}>
-          <b>{looks[verdict.result][1]}</b>
-          {"\n"}
-          {verdict.reason}
-        </Banner>
-      )}
-    </Card>
-  );
-}
+const SETTINGS = "/authorization/settings";
 
 export function Authorization() {
   const list = useGet(SOURCES);
-  const enabled = enabledIn(list.data?.sources ?? []);
-  const add = () =>
-    addEntry(t("Add source"), SOURCES, aclSources(), {
-      intro: t("From now on, what no rule matches gets the default decision."),
-      impact: () => aclImpact(enabled, enabled + 1),
-      builtIn: enabled === 0 ? addFirstDatabase : undefined,
-    });
+  const kind = sourceChain(list.data?.sources);
+const add = () => addEntry(t("Add source"), kind, aclSources());
   async function save(settings: Json) {
-    if (enabled > 0 && settings.no_match === "deny" && (await defaultDecision()) !== "deny") await approveDefaultDeny();
+    const old = await send<Json>("GET", SETTINGS);
+const disconnects = settings.deny_action === "disconnect" && old.deny_action !== "disconnect";
+if (settings.no_match !== old.no_match || disconnects) await approveChange({ no_match: String(settings.no_match) }, disconnects ? t("A client is then disconnected at every denied publish or subscribe.") : undefined);
     await send("PUT", SETTINGS, settings);
     await refresh();
     notify(t("Saved"));
@@ -92,16 +42,15 @@ export function Authorization() {
         </>
       }
     >
-      <DefaultAllowWarning />
-      <Card flush>
+      
+      {!!list.data?.sources.length && !list.data.sources.some(({ enable }) => enable) && <Banner tone="warn">{t("No ACL source is enabled, so every client may use every topic.")}</Banner>}<Card flush>
         <Loaded query={list}>
           {({ sources }) => (
             <Chain
-              path={SOURCES}
+              kind={kind}
               entries={sources}
               backends={aclSources()}
-              orderKey="type"
-              impact={aclImpact}
+              
               counters={{ allow: t("Allowed"), deny: t("Denied"), nomatch: t("No match") }}
               empty={t("There is no ACL source, so every client may publish and subscribe to every topic.")}
               link={(entry) => entry.type === "built_in_database" && <Link to="/acl">{t("Rules")}</Link>}
@@ -110,7 +59,7 @@ export function Authorization() {
         </Loaded>
       </Card>
       <div className="columns top">
-        <Tester />
+        <TopicTester />
         <Card title={t("Settings")}>
           <Loaded stale query={useDocument<Json>(SETTINGS)}>
             {(settings) => (

@@ -1,6 +1,5 @@
 import { api, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
-import { session } from "../../api/session";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Add, Delete } from "../../ui/controls";
@@ -23,7 +22,7 @@ const kinds = (): Record<string, string> => ({
 
 export function addBan(who?: string) {
   openForm<Schemas["BanView"]>(t("Add ban"), {
-    initial: { who, by: session.get()?.username },
+    initial: { who },
     fields: [
       { name: "as", label: t("Type"), options: Object.entries(kinds()).map(([value, label]) => ({ value, label })) },
       { name: "who", label: t("Value"), required: true },

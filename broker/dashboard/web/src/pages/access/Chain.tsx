@@ -1,59 +1,46 @@
 /** An ordered list of authenticators or ACL sources. */
 import { ArrowDown, ArrowUp, GripVertical, Trash2 } from "lucide-react";
 import { useRef, type ReactNode } from "react";
-import { send, url, type Json, type Schemas } from "../../api/client";
+import { send, url, type Json } from "../../api/client";
 import { LIVE, useDocument } from "../../api/queries";
 import { canWrite } from "../../api/session";
+import { MASK } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Edit, IconCommand, openChoices, Toggle } from "../../ui/controls";
 import { count } from "../../ui/format";
-import { Banner, Health } from "../../ui/layout";
-import { approve, perform } from "../../ui/overlays";
+import { Health } from "../../ui/layout";
+import { perform } from "../../ui/overlays";
 import { Table, type Column } from "../../ui/Table";
 import type { Backend } from "./backends";
-import { approveImpact, type Impact } from "./impact";
-import { approveBackend, canProbe, probe } from "./probe";
+import type { ChainKind } from "./impact";
+import { approveBackend, hasServer, probe } from "./probe";
 
 export type Entry = Json & { id: string; enable: boolean };
 
 interface Props {
-  path: string;
-  entries: Entry[];
+  kind: ChainKind; entries: Entry[];
   backends: Backend[];
-  /** The member that names an entry in a new order. */
-  orderKey: string;
+  
   counters: Record<string, string>;
   empty: string;
-  impact: Impact;
+  
   link: (entry: Entry) => ReactNode;
 }
 
-interface Addition {
-  intro: string;
-  impact?: () => ReturnType<Impact>;
-  /** Opens in place of the form of the built-in database. */
-  builtIn?: () => void;
+/** `testAs` names an entry that the connection test replaces: a chain cannot have two of a kind. */
+export function addEntry(title: string, { path, probePath, review }: ChainKind, backends: Backend[], testAs?: (identity: Json) => string | undefined) {
+function configure({ name, fields, identity }: Backend) {
+const id = testAs?.(identity);
+openForm<Json>(`${title}: ${name}`, { fields, initial: identity,
+test: hasServer(identity) ? (settings) => probe(probePath, { id, settings }) : undefined,
+submit: async (settings) => {
+if (hasServer(settings) || settings.use_jwks) await approveBackend(probePath, { id, settings });
+if (settings.enable !== false) await review({ settings }, 1);
+await send("POST", path, settings);
+} });
 }
-
-export const enabledIn = (entries: { enable: boolean }[]) => entries.filter(({ enable }) => enable).length;
-
-export function addEntry(title: string, path: string, backends: Backend[], { intro, impact, builtIn }: Addition) {
-  function configure({ name, fields, identity }: Backend) {
-    if (builtIn && identity.type === "built_in_database") return builtIn();
-    openForm(`${title}: ${name}`, {
-      intro,
-      fields,
-      initial: identity,
-      test: canProbe(identity) ? probe : undefined,
-      submit: async (body: Json) => {
-        await approveBackend(body);
-        await approveImpact(impact?.());
-        await send("POST", path, body);
-      },
-    });
-  }
-  openChoices(
+openChoices(
     title,
     backends.map((backend) => ({ ...backend, choose: () => configure(backend) })),
   );
@@ -62,19 +49,32 @@ export function addEntry(title: string, path: string, backends: Backend[], { int
 interface Measurements {
   status: string;
   metrics?: Record<string, number>;
-  resource_metrics?: Schemas["ResourceMetrics"];
+  status_reason?: string;
+node_status?: { node: string; status: string; status_reason?: string; last_error?: string; checked?: boolean }[];
 }
 
-/** The API calls a backend connected until several requests have failed, even one that never answered. */
-function stateOf({ status, resource_metrics: requests }: Measurements) {
-  if (status === "stopped") return { status: "disabled" };
-  if (!requests) return { status: status === "connected" ? "running" : status };
-  const failed = requests.failed + requests.dropped;
-  const reason =
-    failed > 0 ? t("Failed requests: {n}. The broker's log has the cause.", { n: count(failed) }) : undefined;
-  if (status !== "connected") return { status, reason };
-  if (failed > 0) return { status: requests.success > 0 ? "degraded" : "failing", reason };
-  return { status: requests.success > 0 ? status : "untried" };
+function stateOf({ status, status_reason, node_status: nodes = [] }: Measurements) {
+const told = (reason?: string) => (reason === MASK ? t("Only administrators see the reason.") : reason);
+if (status === "stopped") return { status: "disabled" };
+const down = nodes.filter((node) => node.status === "disconnected");
+const where = down.length < nodes.length ? `${down.map(({ node }) => node).join(", ")}: ` : "";
+if (down[0]) return { status: "disconnected", reason: where + (told(down[0].status_reason) ?? "") };
+if (status !== "connected") return { status, reason: told(status_reason) };
+const error = nodes.find(({ last_error }) => last_error)?.last_error;
+if (error) return { status: "failing", reason: told(error) };
+if (nodes.some(({ checked }) => checked === false)) return { status: "checking" };
+return { status: nodes.some(({ checked }) => checked) ? status : "running" };
+}
+
+export const isOfKind = (entry: Json, identity: Json) => Object.entries(identity).every(([key, value]) => entry[key] === value);
+
+const settingsOf = (entry: Entry): Json => ({ ...entry, id: undefined, config: undefined });
+
+export async function setEnabled({ path, probePath, review }: ChainKind, entry: Entry, enable: boolean) {
+const edit = { id: entry.id, settings: { ...settingsOf(entry), enable } };
+if (enable && hasServer(entry)) await approveBackend(probePath, { id: entry.id });
+await review(edit, enable ? 1 : -1);
+await send("PUT", path + url`/${entry.id}`, edit.settings);
 }
 
 function Measured({ path, counter }: { path: string; counter?: string }) {
@@ -83,42 +83,35 @@ function Measured({ path, counter }: { path: string; counter?: string }) {
   return counter ? count(data?.metrics?.[counter]) : <Health {...(data && stateOf(data))} />;
 }
 
-export function Chain({ path, impact, entries, backends, orderKey, counters, empty, link }: Props) {
+export function Chain({ kind, entries, backends, counters, empty, link }: Props) {
+const { path, probePath, review } = kind;
   const dragged = useRef<number>(null);
   const pathOf = (entry: Entry) => path + url`/${entry.id}`;
   const backendOf = (entry: Entry) =>
-    backends.find(({ identity }) => Object.entries(identity).every(([key, value]) => entry[key] === value));
-  const settingsOf = (entry: Entry) => ({ ...entry, id: undefined, config: undefined });
-  const enabled = enabledIn(entries);
-  /** `added` is the change in the number of enabled entries. */
-  const review = (added = 0) => approveImpact(impact(enabled, enabled + added));
-  async function remove(entry: Entry) {
-    const effect = entry.enable ? await impact(enabled, enabled - 1) : undefined;
-    await approve(
-      t("Delete"),
-      <>
-        {t("Delete {name}? This cannot be undone.", { name: entry.id })}
-        {effect && <Banner tone="warn">{effect}</Banner>}
-      </>,
-    );
-    await send("DELETE", pathOf(entry));
-  }
-  const move = (from: number, to: number) => {
-    const order = entries.map(({ id }) => ({ [orderKey]: id }));
-    order.splice(to, 0, ...order.splice(from, 1));
-    if (from !== to) void perform(() => review().then(() => send("PUT", `${path}/order`, order)));
-  };
-  const edit = (entry: Entry, backend: Backend) =>
+    backends.find(({ identity }) => isOfKind(entry, identity));
+async function remove(entry: Entry) {
+await review({ id: entry.id, delete: true }, entry.enable ? -1 : 0);
+await send("DELETE", pathOf(entry));
+}
+const move = (from: number, to: number) => {
+const [entry, other] = [entries[from], entries[to]];
+if (!entry || !other || from === to) return;
+const position = `${to < from ? "before" : "after"}:${other.id}`;
+const order = entries.toSpliced(from, 1).toSpliced(to, 0, entry).map(({ id }) => ({ [kind.orderKey]: id }));
+void perform(() => review({ id: entry.id, position }, 0).then(() => send("PUT", `${path}/order`, order)));
+};
+const edit = (entry: Entry, backend: Backend) =>
     openForm(backend.name, {
       // No suggestions: what is absent may be set another way, as a secret in a file.
       fields: (inputs) => backend.fields(inputs).map((field) => ({ ...field, required: false, initial: undefined })),
       initial: settingsOf(entry),
-      test: canProbe(entry) ? probe : undefined,
-      submit: async (body: Json) => {
-        await approveBackend(body);
-        if (entry.enable) await review();
-        await send("PUT", pathOf(entry), body);
-      },
+      test: hasServer(entry) ? (settings: Json) => probe(probePath, { id: entry.id, settings }) : undefined,
+submit: async (settings: Json) => {
+const change = { id: entry.id, settings };
+if (hasServer(settings) || settings.use_jwks) await approveBackend(probePath, change);
+if (entry.enable || settings.enable) await review(change, Number(settings.enable) - Number(entry.enable));
+await send("PUT", pathOf(entry), settings);
+},
     });
   return (
     <Table
@@ -148,7 +141,7 @@ export function Chain({ path, impact, entries, backends, orderKey, counters, emp
               name={entry.id}
               on={entry.enable}
               set={(enable) =>
-                review(enable ? 1 : -1).then(() => send("PUT", pathOf(entry), { ...settingsOf(entry), enable }))
+                setEnabled(kind, entry, enable)
               }
             />
           ),

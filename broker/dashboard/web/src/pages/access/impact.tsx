@@ -1,195 +1,66 @@
-/** What a change of access control does to existing clients, shown before it is made. */
-import { api, readPages, send, url, type Json, type Schemas } from "../../api/client";
-import { useDocument, useGet } from "../../api/queries";
-import { openForm } from "../../forms/Form";
-import { keywords } from "../../locale/keywords";
+/** What a change of access control does to connected clients, shown before it is made. */
+import { ApiError, messageOf, send, type Schemas } from "../../api/client";
 import { t } from "../../locale/translate";
-import { Command } from "../../ui/controls";
 import { count } from "../../ui/format";
-import { Banner, Facts, Mono } from "../../ui/layout";
-import { approve, perform } from "../../ui/overlays";
-import { Table } from "../../ui/Table";
+import { Banner, Facts } from "../../ui/layout";
+import { approve } from "../../ui/overlays";
+
 
 export const SOURCES = "/authorization/sources";
-export const SETTINGS = "/authorization/settings";
 
-/** Each subscription costs two requests. */
-const CHECKED_MAX = 200;
-const CONCURRENT = 5;
-const EXAMPLES_MAX = 5;
+type Impact = Schemas["AccessImpact"] & { failed_nodes?: unknown[] };
 
-/** The warning about a change of a chain, if it needs one, by the numbers of enabled entries before and after. */
-export type Impact = (before: number, after: number) => Promise<string | undefined>;
+const isPartial = (impact: Impact) => impact.incomplete_shards > 0 || !!impact.failed_nodes?.length;
 
-const total = async (list: string) => (await send<{ meta: Schemas["PageMeta"] }>("GET", `/${list}?limit=1`)).meta.count;
+function Counts({ impact, isLogin }: { impact: Impact; isLogin: boolean }) {
+const loss = (n: number, tone = "bad") => <b className={n > 0 ? tone : undefined}>{count(n)}</b>;
+return (<>
+{isPartial(impact) && <Banner tone="warn">{t("Not all nodes or clients could be examined. The counts are lower bounds.")}</Banner>}
+{isLogin && <>
+<Facts items={[[t("Connected clients"), count(impact.clients)], [t("Refused when they reconnect"), loss(impact.refused_clients)], [t("Unknown until they reconnect"), loss(impact.unverified_clients, "warn")]]} />
+<p className="muted">{t("Clients stay connected. The broker does not keep their passwords, so it cannot check them in advance.")}</p></>}
+{(!isLogin || impact.revoked_subscriptions + impact.undecided_subscriptions > 0) && <>
+<Facts items={[[t("Subscriptions that would be revoked"), <>{loss(impact.revoked_subscriptions)} / {count(impact.subscriptions)}</>],
+[t("Clients that would lose one"), <>{loss(impact.affected_clients)} / {count(impact.clients)}</>],
+[t("An external source decides"), loss(impact.undecided_subscriptions, "warn")]]} />
+<p className="muted">{t("A revoked subscription does not come back until its client subscribes again.")} {t("The change also applies to publishing and to offline sessions, which are not counted here.")}</p></>}
+</>);
+}
 
-export const defaultDecision = async () => (await send<Json>("GET", SETTINGS)).no_match;
+/** Asks, unless there is neither a connected client nor a warning. */
+export async function approveChange(change: Schemas["AccessChange"], warning?: string, verb = t("Apply")) {
+const effect = await send<Impact>("POST", "/authorization/preview", change).then(
+(impact) => (impact.clients > 0 || isPartial(impact)) && <Counts impact={impact} isLogin={!!change.authenticator} />,
+(error: unknown) => {
+// An invalid change cannot be saved either, but a busy broker must not prevent a valid one.
+if (error instanceof ApiError && error.status < 500) throw error;
+return <Banner tone="warn">{t("The effect on clients is unknown: {reason}", { reason: messageOf(error) })}</Banner>;
+});
+if (effect || warning) await approve(verb, <>{warning && <Banner tone="warn">{warning}</Banner>}{effect}</>);
+}
 
-export const authenticationImpact: Impact = async (before, after) => {
-  if (after === 0)
-    return before === 0
-      ? undefined
-      : t(
-          "No authenticator is left. Passwords are no longer checked, and by default only clients on loopback can connect.",
-        );
-  const sessions = await total("clients");
-  if (sessions === 0) return undefined;
-  return t(
-    "A client that the authenticators do not accept after this change cannot connect again. Sessions at risk: {n}.",
-    { n: count(sessions) },
-  );
+/** What differs between the chains. */
+export interface ChainKind {
+path: string;
+probePath: string;
+/** The member that names an entry in a new order. */
+orderKey: string;
+/** `added` is the change in the number of enabled entries. */
+review: (edit: Schemas["AccessEdit"], added: number) => Promise<void>;
+}
+
+type Entries = { enable: boolean }[];
+
+function reviewer(member: "authenticator" | "source", entries: Entries, first: string, last: string): ChainKind["review"] {
+const enabled = entries.filter(({ enable }) => enable).length;
+return (edit, added) => {
+const warnings = [edit.delete && t("Delete {name}? This cannot be undone.", { name: edit.id ?? "" }), added > 0 && enabled === 0 && first, added < 0 && enabled === 1 && last];
+return approveChange({ [member]: edit }, warnings.filter(Boolean).join(" "), edit.delete ? t("Delete") : t("Apply"));
 };
-
-export const aclImpact: Impact = async (before, after) => {
-  if (after === 0)
-    return before === 0
-      ? undefined
-      : t("No ACL source is left. Every client may then publish and subscribe to every topic.");
-  const [sessions, subscriptions, decision] = await Promise.all([
-    total("clients"),
-    total("subscriptions"),
-    defaultDecision(),
-  ]);
-  const isFirst = before === 0 && decision === "deny";
-  if (sessions === 0 && !isFirst) return undefined;
-  return [
-    isFirst
-      ? t("This is the first ACL source: everything that it does not allow is denied at once.")
-      : t("The change applies to connected clients at once."),
-    t("Sessions at risk: {sessions}. Subscriptions at risk: {subscriptions}.", {
-      sessions: count(sessions),
-      subscriptions: count(subscriptions),
-    }),
-    t("A revoked subscription does not come back until its client subscribes again."),
-  ].join(" ");
-};
-
-/** Asks if there is a warning. */
-export async function approveImpact(impact: ReturnType<Impact> | undefined) {
-  const warning = await impact;
-  if (warning) await approve(t("Apply"), <Banner tone="warn">{warning}</Banner>);
 }
 
-/** Whether the default decision is all that allows a subscription; undefined if that cannot be known. */
-async function isUnmatched({ clientid, topic, qos }: Schemas["Subscription"]) {
-  const client = await send<Schemas["Client"]>("GET", url`/clients/${clientid}`);
-  if (!client.connected || client.mountpoint) return undefined;
-  const query = {
-    clientid,
-    topic,
-    qos,
-    action: "subscribe" as const,
-    username: client.username ?? undefined,
-    peerhost: client.ip_address,
-    listener: client.listener,
-  };
-  const { data } = await api.GET("/authorization/check", { params: { query } });
-  return data?.result === "ask" ? undefined : data?.reason.includes("authorization.no_match");
-}
+export const authenticatorChain = (entries: Entries = []): ChainKind => ({ path: "/authentication", probePath: "/authentication/probe",orderKey: "id",
+review: reviewer("authenticator", entries, t("From now on, a client that no authenticator knows is refused."), t("No authenticator is left. Passwords are no longer checked, and by default only clients on loopback can connect.")) });
 
-/** Runs the existing subscriptions through the ACL, and asks before the default decision becomes `deny`. */
-export async function approveDefaultDeny() {
-  const [{ rows }, all] = await Promise.all([
-    readPages<Schemas["Subscription"]>("/subscriptions", CHECKED_MAX),
-    total("subscriptions"),
-  ]);
-  const verdicts: (boolean | undefined)[] = [];
-  while (verdicts.length < rows.length) {
-    const batch = rows.slice(verdicts.length, verdicts.length + CONCURRENT);
-    verdicts.push(...(await Promise.all(batch.map((row) => isUnmatched(row).catch(() => undefined)))));
-  }
-  const revoked = rows.filter((_, index) => verdicts[index]);
-  const checked = verdicts.filter((verdict) => verdict !== undefined).length;
-  await approve(
-    t("Deny by default"),
-    <>
-      <Facts
-        items={[
-          [t("Subscriptions that would be revoked"), count(revoked.length)],
-          [t("Clients that would lose one"), count(new Set(revoked.map(({ clientid }) => clientid)).size)],
-          [t("Subscriptions that stay"), count(checked - revoked.length)],
-          [t("Not checked"), count(all && Math.max(0, all - checked))],
-        ]}
-      />
-      {revoked.length > 0 && (
-        <Table
-          rows={revoked.slice(0, EXAMPLES_MAX)}
-          empty=""
-          columns={[
-            [t("Client ID"), (row) => row.clientid],
-            [t("Topic filter"), (row) => <Mono>{row.topic}</Mono>],
-          ]}
-        />
-      )}
-      <Banner tone="warn">
-        {t("A revoked subscription does not come back until its client subscribes again.")}{" "}
-        {t("Publishes that no rule allows are denied too; they cannot be counted in advance.")}
-      </Banner>
-    </>,
-  );
-}
-
-/** Stands while an ACL exists, but lets through whatever it does not name. */
-export function DefaultAllowWarning() {
-  const hasSource = useGet(SOURCES).data?.sources.some(({ enable }) => enable);
-  const allows = useDocument<Json>(SETTINGS).data?.no_match === "allow";
-  const deny = () => approveDefaultDeny().then(() => send("PUT", SETTINGS, { no_match: "deny" }));
-  return (
-    hasSource &&
-    allows && (
-      <Banner tone="warn">
-        <div className="row">
-          <span className="grow">
-            {t("Everything that no rule denies is allowed. Add the rules that your clients need, then deny the rest.")}
-          </span>
-          <Command label={t("Deny by default")} onClick={() => perform(deny, t("Saved"))} />
-        </div>
-      </Banner>
-    )
-  );
-}
-
-/** Even without any source, the default decision binds a client whose authenticator gives it rules. */
-async function ownRulesImpact() {
-  const values = await send<Schemas["ConfigValue"][]>("GET", "/configs");
-  const mayGiveRules = values.some(
-    ({ key, value }) =>
-      /authentication.*\.(mechanism|backend)$/.test(key) &&
-      !["password_based", "scram", "cinfo", "file", "built_in_database"].includes(String(value)),
-  );
-  return mayGiveRules
-    ? t(
-        "Allow also widens the access of clients that get rules from a token or an authentication backend: what these rules do not match is no longer denied.",
-      )
-    : undefined;
-}
-
-/**
- * The built-in database takes rules only while it is a source. As the first source it would therefore deny everything,
- * unless the default decision is `allow` meanwhile.
- */
-export function addFirstDatabase() {
-  openForm<{ no_match: string }>(`${t("Add source")}: ${t("Built-in database")}`, {
-    single: true,
-    intro: t(
-      "Rules can be added only after this step. With Allow, traffic goes on while you write them. With Deny, it stops until rules allow it.",
-    ),
-    fields: [{ name: "no_match", label: t("Default decision"), options: keywords("allow", "deny") }],
-    submit: async ({ no_match }) => {
-      const { sources } = await send<Schemas["SourcesView"]>("GET", SOURCES);
-      if (sources.some((source) => source.enable))
-        throw new Error(t("Another ACL source was added meanwhile. Reload the page."));
-      const before = await defaultDecision();
-      const decide = (no_match: unknown) => send("PUT", SETTINGS, { no_match });
-      if (no_match === "deny") await approveImpact(aclImpact(0, 1));
-      else if (before === "deny") await approveImpact(ownRulesImpact());
-      if (no_match !== before) await decide(no_match);
-      try {
-        await send("POST", SOURCES, { type: "built_in_database" });
-      } catch (error) {
-        if (no_match !== before) await decide(before);
-        throw error;
-      }
-    },
-  });
-}
+export const sourceChain = (entries: Entries = []): ChainKind => ({ path: SOURCES, probePath: "/authorization/probe",orderKey: "type",
+review: reviewer("source", entries, t("This is the first ACL source. What no rule matches is denied at once, unless the default decision is Allow."), t("No ACL source is left. Every client may then publish and subscribe to every topic.")) });

@@ -1,14 +1,17 @@
-import { Activity, Ban, Unplug } from "lucide-react";
+import { Activity, Ban, Eye, Unplug } from "lucide-react";
 import { useNavigate } from "react-router";
-import { api, ApiError, url, type Schemas } from "../../api/client";
-import { LIVE, useDownNodes, useGet } from "../../api/queries";
+import { api, isNotFound, url, type Schemas } from "../../api/client";
+import { LIVE, SLOW, useGet } from "../../api/queries";
 import { openForm } from "../../forms/Form";
-import { causeTitle } from "../../locale/causes";
+import { describeFact, describeTrouble } from "../../locale/causes";
 import { t } from "../../locale/translate";
-import { Command, Delete } from "../../ui/controls";
+import { Command, Delete, IconCommand } from "../../ui/controls";
 import { Filter, useFilters, useParam, useTabs } from "../../ui/filters";
 import { bytes, count, duration, time } from "../../ui/format";
-import { Banner, Card, Facts, Mono, Page, Tags } from "../../ui/layout";
+import { Banner, Card, Details, Explained, Facts, Mono, Page, Tags } from "../../ui/layout";
+import { openDialog } from "../../ui/overlays";
+import { usePaging } from "../../ui/paging";
+import { Payload, payloadPreview } from "../../ui/Payload";
 import { Loaded } from "../../ui/states";
 import { QueryTable, Table } from "../../ui/Table";
 import { addBan } from "../access/Bans";
@@ -45,7 +48,7 @@ function Summary({ client }: { client: Schemas["Client"] }) {
             [t("Session expiry"), duration(client.expiry_interval * 1000)],
             [t("Subscriptions"), of(client.subscriptions_cnt, client.subscriptions_max)],
             [t("Queued"), of(client.mqueue_len, client.mqueue_max)],
-            [t("In flight"), of(client.inflight_cnt, client.inflight_max)],
+            [t("In flight"), of(client.inflight_cnt, client.inflight_limit ?? client.inflight_max)],
             [
               t("Attributes"),
               client.client_attrs && <Tags items={Object.entries(client.client_attrs).map((pair) => pair.join("="))} />,
@@ -87,49 +90,39 @@ function ClientSubscriptions({ clientid }: Props) {
   );
 }
 
-/** `total` is the session's own count, which includes messages that the API does not list. */
-function Messages({ clientid, kind, total }: Props & { kind: "mqueue" | "inflight"; total: number }) {
-  const messages = useGet(`/clients/{clientid}/${kind}_messages`, { path: { clientid } }, { every: LIVE });
-  const listed = messages.data?.data.length ?? 0;
-  const unlisted = t(
-    "Messages that are not listed: {n}. The list has only the next messages in memory, and none on disk.",
-    { n: count(total - listed) },
-  );
+function Messages({ clientid, kind }: Props & { kind: "mqueue" | "inflight" }) {
+const { byCursor, pager } = usePaging([clientid, kind]);
+const messages = useGet(`/clients/{clientid}/${kind}_messages`, { path: { clientid }, query: { ...byCursor, payload: "base64" } }, { every: SLOW });
+const isOnlyPage = !byCursor.cursor && !messages.data?.meta.hasnext;
   return (
     <Card flush>
       <QueryTable
         query={messages}
-        empty={total > 0 ? unlisted : t("No messages.")}
+        empty={isOnlyPage ? t("No messages.") : t("No messages on this page.")}
         columns={[
           [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
           ["QoS", (row) => row.qos],
-          [t("Size"), (row) => bytes(row.payload_size), "number"],
+          [t("Payload"), ({ payload }) => <Mono>{payload && payloadPreview(payload)}</Mono>, "wrap"],[t("Size"), (row) => bytes(row.payload_size), "number"],
           [t("Published at"), (row) => time(row.publish_at)],
           [t("Expires at"), (row) => time(row.expire_at)],
         ]}
-      />
-      {listed > 0 && total > listed && <div className="pager muted">{unlisted}</div>}
+      controls={({ topic, payload, payload_size }) => payload && <IconCommand forViewers label={t("View")} icon={<Eye />} onClick={() => openDialog(topic ?? t("Message"), <Payload base64={payload} size={payload_size ?? 0} />)} />} />{pager(messages)}
     </Card>
   );
 }
 
-/** A message may end in the name of a reason code, such as `BadUserNameOrPassword`. */
-const inWords = (message: string) =>
-  message.replace(/(?<=: )([A-Z][a-z]+){2,}\b/, (name) => name.replace(/\B[A-Z]/g, " $&").toLowerCase());
+
 
 function Why({ clientid }: Props) {
-  const isPartial = useDownNodes().length > 0;
-  const why = useGet("/clients/{clientid}/why", { path: { clientid }, query: useFilters("topic") }, { keep: true });
+  
+  const why = useGet("/clients/{clientid}/why", { path: { clientid }, query: useFilters("topic") }, { keep: true, every: SLOW });
   return (
     <Card flush title={t("Why does a message not arrive?")} actions={<Filter name="topic" label={t("Topic")} />}>
       <Loaded query={why}>
-        {({ node, now, troubles }) => (
+        {({ state = [], troubles }) => (
           <>
             <div className="body stack">
-              {(node || !isPartial ? now : []).map((finding) => (
-                <Banner key={finding} tone="muted">
-                  {finding}
-                </Banner>
+              {state.map(describeFact).map(([tone, text]) => (<Banner key={text} tone={tone}>{text}</Banner>
               ))}
             </div>
             <Table
@@ -141,8 +134,7 @@ function Why({ clientid }: Props) {
                   t("Reason"),
                   (row) => (
                     <>
-                      <b>{causeTitle(row.cause)}</b>
-                      <div className="muted">{inWords(row.message)}</div>
+                      <Explained text={describeTrouble(row)} /><Details>{row.message}</Details>
                     </>
                   ),
                   "wrap",
@@ -162,8 +154,7 @@ export function ClientDetail() {
   const [clientid] = useParam("id");
   const navigate = useNavigate();
   const client = useGet("/clients/{clientid}", { path: { clientid } }, { every: LIVE });
-  const isAbsent = client.error instanceof ApiError && client.error.status === 404;
-  const isPartial = useDownNodes().length > 0;
+  
   const [tab, tabs] = useTabs({
     subscriptions: t("Subscriptions"),
     mqueue: t("Queued"),
@@ -185,9 +176,9 @@ export function ClientDetail() {
         </>
       }
     >
-      {isAbsent ? (
+      {isNotFound(client.error) ? (
         <Banner tone="warn">
-          {isPartial
+          {client.error.isPartial
             ? t("The state of this client is unknown: its session may be on an unreachable node.")
             : t("This client has no session.")}
         </Banner>
@@ -198,13 +189,7 @@ export function ClientDetail() {
       {tab === "why" || client.error ? (
         <Why clientid={clientid} />
       ) : tab === "mqueue" || tab === "inflight" ? (
-        client.data && (
-          <Messages
-            clientid={clientid}
-            kind={tab}
-            total={tab === "mqueue" ? client.data.mqueue_len : client.data.inflight_cnt}
-          />
-        )
+        <Messages clientid={clientid} kind={tab} />
       ) : (
         <ClientSubscriptions clientid={clientid} />
       )}

@@ -7,7 +7,7 @@ import { Command, confirm, IconCommand } from "../../ui/controls";
 import { Filter, useFilters } from "../../ui/filters";
 import { count, time } from "../../ui/format";
 import { Card, Mono, Page, Status } from "../../ui/layout";
-import { usePaging } from "../../ui/paging";
+import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
 import { ClientLink, protocolName } from "./ClientLink";
 
@@ -27,7 +27,7 @@ export function kick(clientid: string, after?: () => unknown) {
 }
 
 export function Clients() {
-  const filters = useFilters("like_clientid", "like_username", "ip_address", "conn_state", "node");
+  const filters = useFilters("like_clientid", "like_username", "ip_address", "conn_state", "node", "sort");
   const nodes = useGet("/cluster").data?.nodes ?? [];
   const { byCursor, pager } = usePaging(filters);
   // Not polled: a search may walk through every session.
@@ -58,6 +58,7 @@ export function Clients() {
           ]}
         />
         {nodes.length > 1 && <Filter name="node" label={t("All nodes")} options={nodes} />}
+<Filter name="sort" label={t("Unsorted")} options={[{ value: "mqueue_len", label: t("Longest queue first") }]} />
       </div>
       <Card flush>
         <QueryTable
@@ -79,14 +80,14 @@ export function Clients() {
             [t("IP address"), (row) => <Mono>{row.ip_address}</Mono>],
             nodes.length > 1 ? [t("Node"), (row) => row.node] : [t("Protocol"), (row) => protocolName(row.proto_ver)],
             [t("Subscriptions"), (row) => count(row.subscriptions_cnt), "number"],
-            [t("Queued"), (row) => count(row.mqueue_len), "number"],
+            [t("Queued"), (row) => row.mqueue_len ? <ClientLink id={row.clientid} tab="mqueue" label={count(row.mqueue_len)} /> : count(row.mqueue_len), "number"],
             [t("Connected at"), (row) => time(row.connected_at)],
           ]}
           controls={(row) => (
             <IconCommand label={t("Kick")} icon={<Unplug />} onClick={() => kick(row.clientid ?? "")} />
           )}
         />
-        {pager(clients)}
+        {filters.sort ? <div className="pager muted">{t("At most the {n} longest queues are listed.", { n: PAGE_SIZE })}</div> : pager(clients)}
       </Card>
     </Page>
   );

@@ -1,23 +1,43 @@
-import { useQuery } from "@tanstack/react-query";
-import { api, readPages } from "../../api/client";
+import { useInfiniteQuery } from "@tanstack/react-query";
+import { api, send, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
 import { t } from "../../locale/translate";
 import { Delete } from "../../ui/controls";
 import { Filter, useFilters, useParam } from "../../ui/filters";
-import { count, fromBase64, payloadText, time } from "../../ui/format";
-import { Banner, Card, CodeBlock, Facts, Page } from "../../ui/layout";
+import { count, time } from "../../ui/format";
+import { Banner, Card, Facts, Page } from "../../ui/layout";
+import { Payload } from "../../ui/Payload";
 import { Empty, Loaded } from "../../ui/states";
-import { TopicTree } from "./TopicTree";
+import { Branch, Leaf, LEVEL_ROWS, More, startsOpen, type Selection } from "../../ui/Tree";
 
-const TOPICS_MAX = 50_000;
-
-async function readTopics(topic: string) {
-  const { rows, isComplete } = await readPages<{ topic: string }>(
-    "/mqtt/retainer/messages",
-    TOPICS_MAX,
-    topic ? { topic } : {},
-  );
-  return { topics: rows.map(({ topic }) => topic).sort(), isComplete };
+/** One level of the tree. The broker counts and searches all topics below it. */
+function Level({ prefix, isRoot, ...props }: Selection & { prefix: string; search: string; isRoot?: boolean }) {
+const { search, selected } = props;
+const query = { prefix, search, limit: String(LEVEL_ROWS) };
+const level = useInfiniteQuery({
+queryKey: ["retained", query],
+initialPageParam: {},
+queryFn: ({ pageParam }) => send<Schemas["RetainedTree"]>("GET", `/mqtt/retainer/tree?${new URLSearchParams({ ...query, ...pageParam })}`),
+getNextPageParam: ({ cursor }) => (cursor == null ? undefined : { cursor }),
+refetchOnWindowFocus: false,
+});
+const pages = level.data?.pages ?? [];
+const rows = pages.flatMap(({ data }) => data);
+const isPartial = pages.some(({ partial }) => partial);
+const total = rows.reduce((sum, row) => sum + row.count, 0);
+return (<Loaded query={level}>{() => (<>
+{isPartial && <Banner tone="warn">{t("The scan timed out. Topics may be missing, and the counts are lower bounds.")}</Banner>}
+{isRoot && !isPartial && rows.length === 0 && <Empty>{search || prefix ? t("Nothing matches.") : t("No messages.")}</Empty>}
+{rows.map((row) => {
+const topic = prefix + row.name;
+const below = row.count - Number(row.retained);
+return (<div key={topic}>
+{row.retained && <Leaf topic={topic} {...props} />}
+{below > 0 && <Branch name={row.name} note={<span className="tag">{count(below)}</span>} startsOpen={startsOpen(total, prefix) || selected.startsWith(`${topic}/`)}><Level prefix={`${topic}/`} {...props} /></Branch>}
+</div>);
+})}
+{level.hasNextPage && <More onClick={level.fetchNextPage} />}
+</>)}</Loaded>);
 }
 
 function Message({ topic, deleted }: { topic: string; deleted: () => void }) {
@@ -26,13 +46,7 @@ function Message({ topic, deleted }: { topic: string; deleted: () => void }) {
     <Card
       title={topic}
       actions={
-        // As a filter, even the topic `..` can be deleted. A wildcard from the address must never get there.
-        !/[+#]/.test(topic) && (
-          <Delete
-            name={topic}
-            run={() => api.DELETE("/mqtt/retainer/messages", { params: { query: { topic } } }).then(deleted)}
-          />
-        )
+        <Delete name={topic} run={() => api.DELETE("/mqtt/retainer/message/{topic}", { params: { path: { topic } } }).then(deleted)} />
       }
     >
       <Loaded query={message}>
@@ -45,7 +59,7 @@ function Message({ topic, deleted }: { topic: string; deleted: () => void }) {
                 [t("Expires at"), time(message.expire_at)],
               ]}
             />
-            <CodeBlock>{payloadText(fromBase64(message.payload ?? ""))}</CodeBlock>
+            <Payload base64={message.payload ?? ""} />
           </>
         )}
       </Loaded>
@@ -55,42 +69,19 @@ function Message({ topic, deleted }: { topic: string; deleted: () => void }) {
 
 export function Retained() {
   const { topic = "" } = useFilters("topic");
-  // The broker applies a topic filter; any other text is searched for here.
-  const [filter, text] = /[+#]/.test(topic) ? [topic, ""] : ["", topic];
+  const [prefix, search] = /(^|\/)#$/.test(topic) ? [topic.slice(0, -1), ""] : ["", topic];
   const [selected, select] = useParam("selected");
-  const messages = useQuery({
-    queryKey: ["retained", filter],
-    queryFn: () => readTopics(filter),
-    refetchOnWindowFocus: false,
-  });
-  const topics = messages.data?.topics.filter((name) => name.includes(text)) ?? [];
+  
   return (
     <Page
       title={t("Retained messages")}
       about={t("The last retained message of each topic, for the whole cluster.")}
-      actions={<Filter name="topic" label={t("Text or topic filter")} />}
+      actions={<Filter name="topic" label={t("Text, or prefix/#")} />}
     >
-      {messages.data?.isComplete === false && (
-        <Banner tone="warn">
-          {t(
-            "The tree, its counts and the text search cover only the first {n} topics. Enter a topic filter, such as site/#.",
-            { n: count(messages.data.topics.length) },
-          )}
-        </Banner>
-      )}
+      
       <div className="columns top">
         <Card flush>
-          <Loaded query={messages}>
-            {() =>
-              topics.length === 0 ? (
-                <Empty>{topic ? t("Nothing matches.") : t("No messages.")}</Empty>
-              ) : (
-                <div className="body tree">
-                  <TopicTree key={topic} topics={topics} selected={selected} select={select} />
-                </div>
-              )
-            }
-          </Loaded>
+          <div className="body tree"><Level isRoot key={topic} prefix={prefix} search={search} selected={selected} select={select} /></div>
         </Card>
         {selected ? (
           <Message topic={selected} deleted={() => select("")} />

@@ -97,7 +97,7 @@ export function MqttClient() {
       false,
     );
     made.on("message", (topic, payload: Uint8Array, { qos }) =>
-      add([{ at: Date.now(), isSent: false, topic, qos, payload: payloadText(payload, false).slice(0, SHOWN_BYTES) }]),
+      add([{ at: Date.now(), isSent: false, topic, qos, payload: payloadText(payload).slice(0, SHOWN_BYTES) }]),
     );
     made.on("close", () => setConnection(undefined));
     setConnection(made);

@@ -1,7 +1,8 @@
 import { NativeSelect, TextInput } from "@mantine/core";
 import { X } from "lucide-react";
 import { useState } from "react";
-import { messageOf, url } from "../../api/client";
+import { useLocation } from "react-router";
+import { messageOf, url, type Json } from "../../api/client";
 import { refresh, useDocument } from "../../api/queries";
 import { saveRule, useEvents, useRuleCounts, type Rule } from "../../api/rules";
 import { canWrite } from "../../api/session";
@@ -31,6 +32,12 @@ const BLANK: Rule = {
 };
 const ACTIONS: Action[] = [REPUBLISH, "", { function: "console" }];
 const titleOf = (action: Action) => lookOf({ kind: "sink", action }).title;
+
+/** A level with a quote or a backslash becomes a wildcard, so that a publisher cannot write SQL. */
+function ruleFor(topic: string): Rule {
+const filter = topic.split("/").map((level) => (/["'\\]/.test(level) ? "+" : level)).join("/");
+return { ...BLANK, sql: `SELECT clientid, topic, payload\nFROM "${filter}"` };
+}
 
 function Counters({ id }: { id: string }) {
   const counts = useRuleCounts([id])?.get(id);
@@ -81,7 +88,7 @@ function ActionList({ actions, onChange }: { actions: Action[]; onChange: (actio
   );
 }
 
-function Editor({ initial, named }: { initial: Rule; named: (id: string) => void }) {
+function Editor({ initial, sample, named }: { initial: Rule; sample?: Json; named: (id: string) => void }) {
   const [rule, setRule] = useState(initial);
   const [failure, setFailure] = useState<string>();
   const events = useEvents();
@@ -150,7 +157,7 @@ function Editor({ initial, named }: { initial: Rule; named: (id: string) => void
         {canWrite() && (
           <div className="stack">
             <Card title={t("Test")}>
-              <TestPane statements={[rule.sql]} />
+              <TestPane statements={[rule.sql]} sample={sample} />
             </Card>
             {exists && <DryRun rule={rule} />}
           </div>
@@ -164,7 +171,10 @@ function Editor({ initial, named }: { initial: Rule; named: (id: string) => void
 export function RuleEditor() {
   const [id, setId] = useParam("id");
   const rule = useDocument<Rule>(url`/rules/${id}`, { enabled: id !== "" });
-  if (id === "") return <Editor initial={BLANK} named={setId} />;
+  // A message from the live topic tree.
+const sample = useLocation().state as { topic: string } | null;
+if (id === "" && sample) return <Editor initial={ruleFor(sample.topic)} sample={sample} named={setId} />;
+if (id === "") return <Editor initial={BLANK} named={setId} />;
   return (
     <Loaded stale query={{ ...rule, data: rule.isFetchedAfterMount ? rule.data : undefined }}>
       {(initial) => <Editor key={id} initial={initial} named={setId} />}

@@ -1,6 +1,6 @@
 import { Link } from "react-router";
 import { send, url, type Json } from "../../api/client";
-import { SLOW, useDocument } from "../../api/queries";
+import { SLOW, useDocument, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { serverTls } from "../../forms/tls";
@@ -9,12 +9,13 @@ import { Add, Command, confirm, Delete } from "../../ui/controls";
 import { useParam } from "../../ui/filters";
 import { count } from "../../ui/format";
 import { Card, Facts, Health, Mono, Page, Tags } from "../../ui/layout";
-import { perform } from "../../ui/overlays";
+import { approve, perform } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { Loaded } from "../../ui/states";
 import { QueryTable, Table } from "../../ui/Table";
 import { authenticators } from "../access/backends";
-import { addEntry } from "../access/Chain";
+import { addEntry, isOfKind } from "../access/Chain";
+import { authenticatorChain } from "../access/impact";
 import { ClientLink } from "../clients/ClientLink";
 
 interface Gateway {
@@ -86,16 +87,19 @@ function Listeners({ gateway }: { gateway: Gateway }) {
   );
 }
 
-function Authentication({ name }: { name: string }) {
+function Authentication({ name, connections }: { name: string; connections?: number }) {
   const path = url`/gateways/${name}/authentication`;
   const query = useDocument<Json | Json[] | null>(path);
-  const intro = t("From now on, a client that no authenticator knows is refused.");
+  const shared = useGet("/authentication").data;
+const effect = t("Connected clients that must pass the changed authentication when they reconnect: {n}.", { n: count(connections) });
+const review = async () => { if (connections !== 0) await approve(t("Apply"), effect); };
+const testAs = (identity: Json) => shared?.find((entry) => isOfKind(entry, identity))?.id;
   const actions = query.data ? (
-    <Delete name={t("Authentication")} run={() => send("DELETE", path)} />
+    <Delete name={t("Authentication")} effect={effect} run={() => send("DELETE", path)} />
   ) : (
     <Command
       label={t("Add authenticator")}
-      onClick={() => addEntry(t("Add authenticator"), path, authenticators(), { intro })}
+      onClick={() => addEntry(t("Add authenticator"), { ...authenticatorChain(), path, review }, authenticators(), testAs)}
     />
   );
   return (

@@ -1,12 +1,12 @@
 import { CircleStop, Play } from "lucide-react";
 import { Link } from "react-router";
 import { api, send, url, type Json, type Schemas } from "../../api/client";
-import { SLOW, useDocument, useGet } from "../../api/queries";
-import { changedValues, valueAt, type Field } from "../../forms/fields";
+import { SLOW, useGet } from "../../api/queries";
+import { changedValues, type Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
-import { Certificates } from "../../forms/PemInput";
 import { serverTls } from "../../forms/tls";
 import { t } from "../../locale/translate";
+import { CertificateList, useCertificates } from "../../ui/CertificateList";
 import { Add, confirm, Delete, Edit, IconCommand } from "../../ui/controls";
 import { count } from "../../ui/format";
 import { Card, Health, Mono, Page, Tags } from "../../ui/layout";
@@ -50,10 +50,11 @@ async function edit({ id, type, name }: Listener) {
 }
 
 export function Listeners() {
-  const settings = useDocument<Settings>("/configs/listeners").data;
-  const certificate = ({ type, name }: Listener) => {
-    const pem = String(valueAt(settings?.[type]?.[name], "ssl_options.certfile") ?? "");
-    return pem.includes("-----BEGIN ") ? <Certificates pem={pem} max={1} /> : pem;
+  const { data, error } = useCertificates();
+const certificate = ({ type, name }: Listener) => {
+if (error) return t("Unknown");
+const found = data?.data.find(({ key }) => key === `listeners.${type}.${name}.ssl_options.certfile`);
+return found && <CertificateList certificates={found.certificates.slice(0, 1)} error={found.error} />;
   };
   return (
     <Page

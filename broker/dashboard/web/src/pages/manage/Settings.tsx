@@ -1,20 +1,22 @@
+import { useQuery } from "@tanstack/react-query";
 import { RotateCcw } from "lucide-react";
+import { useMemo } from "react";
 import { Link } from "react-router";
 import { api, send, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
-import { canWrite } from "../../api/session";
-import { certificatesIn } from "../../forms/certificate";
+import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
-import { Certificates } from "../../forms/PemInput";
-import { t } from "../../locale/translate";
+import { language, t } from "../../locale/translate";
+import { CertificateList, useCertificates } from "../../ui/CertificateList";
 import { Command, confirm, Edit, IconCommand } from "../../ui/controls";
 import { Filter, useParam } from "../../ui/filters";
 import { plain, time } from "../../ui/format";
-import { Banner, Card, CodeBlock, Mono, Page, Status, Tags } from "../../ui/layout";
-import { openDialog, perform } from "../../ui/overlays";
+import { Banner, Card, CodeBlock, Details, Mono, Page, Status, Tags } from "../../ui/layout";
+import { closeDialog, openDialog, perform } from "../../ui/overlays";
+import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
-import { usePendingKeys } from "./pending";
+import { declarations, plainDescription } from "./keys";
 
 const change = (key: string, value: unknown) => send<Schemas["ConfigReport"]>("PUT", "/configs", { [key]: value });
 const sectionOf = (key: string) => key.split(/[.[]/)[0] ?? "";
@@ -52,36 +54,94 @@ function Origin({ origin }: { origin: Schemas["ConfigOrigin"] }) {
 const showReport = (report?: Schemas["ConfigReport"]) =>
   openDialog(t("Result"), <CodeBlock>{report?.message ?? ""}</CodeBlock>);
 
-function edit({ key, value }: Schemas["ConfigValue"]) {
-  const isPem = /(cert|key)file$/.test(key);
-  const kind = isPem ? "pem" : typeof value === "boolean" ? "switch" : typeof value === "object" ? "json" : "text";
-  openForm(key, {
-    single: true,
-    initial: { value },
-    fields: [{ name: "value", label: kind === "switch" ? t("Enabled") : t("Value"), kind }],
-    submit: (request) => change(key, request.value ?? ""),
-    after: (report) => showReport(report as Schemas["ConfigReport"]),
-  });
+type Value = Schemas["ConfigValue"];
+type Row = { key: string; current?: Value | null; waiting?: Schemas["PendingValue"]; declared?: Schemas["ConfigKey"] };
+
+async function loadDeclarations() {
+const keys = await send<Schemas["ConfigKey"][]>("GET", "/config/schema");
+const catalogue: Record<string, string> = language() === "zh" ? (await import("../../locale/zh-settings.json")).default : {};
+const translate = (text: string) => catalogue[text] ?? text;
+return declarations(keys.map((key) => ({ ...key, description: translate(plainDescription(key.description)) })));
 }
 
-/** Goes back to the effective value, which may itself be an earlier change. */
-function discard({ key, value, origin }: Schemas["ConfigValue"]) {
-  confirm(t("Discard"), t("Discard the change to {name}?", { name: key }), () =>
-    change(key, origin.kind === "change" ? value : null),
-  );
+/** Goes back to a value, which may itself be an earlier change. */
+const restore = (key: string, old?: Value | null) => change(key, old?.origin.kind === "change" ? old.value : null);
+/** The page does not know a masked secret. */
+const canRestore = (old?: Value | null) => old?.origin.kind !== "change" || !plain(old.value).includes("***");
+
+function valueField({ key, declared }: Row, value: unknown): Field {
+const field = { name: "value", label: t("Value") };
+if (/(cert|key)file$/.test(key) && !key.endsWith("ticket_keyfile")) return { ...field, kind: "pem" };
+const isEnum = declared?.type === "enum";
+const help = declared && [
+declared.default && t("Default: {value}", { value: declared.default }),
+declared.range && t("Range: {range}", { range: declared.range.replace(" to ", " – ") }),
+!isEnum && declared.values.length > 0 && t("Also accepts: {words}", { words: declared.values.join(", ") }),
+declared.needs_restart && t("Needs a restart"),
+].filter(Boolean).join(" · ");
+if (isEnum) return { ...field, help, options: declared.values };
+if (typeof value === "boolean") return { ...field, help, label: t("Enabled"), kind: "switch" };
+return { ...field, help, kind: typeof value === "object" ? "json" : String(value).includes("\n") ? "code" : "text" };
+}
+
+function edit(row: Row) {
+const { key, declared } = row;
+const old = row.waiting?.pending ?? row.current;
+const undo = () => perform(() => restore(key, old).then(closeDialog), t("Done"));
+openForm(key, {
+single: true,
+intro: declared?.description,
+initial: { value: old?.value },
+fields: [valueField(row, old?.value)],
+submit: (request) => change(key, request.value ?? ""),
+after: (report) => openDialog(t("Saved"), <>
+{declared?.needs_restart && <Banner tone="warn">{t("This setting takes effect at the next start.")}</Banner>}
+<Details>{(report as Schemas["ConfigReport"]).message}</Details>
+<div className="row end">{canRestore(old) && <Command label={t("Undo")} onClick={undo} />}<Command primary label={t("Done")} onClick={closeDialog} /></div>
+</>, 460),
+});
+}
+
+function Values({ row: { key, current, waiting } }: { row: Row }) {
+const found = useCertificates().data?.data.find((row) => row.key === key);
+const text = (value?: Value | null) => value && plain(value.value).replace(/-----BEGIN .*/s, "PEM");
+return (<>
+<Mono>{text(current)}</Mono>
+{found && <CertificateList certificates={found.certificates} count={found.count} error={found.error} />}
+{waiting && <div><Status tone="warn">{t("After a restart:")}</Status> <Mono>{text(waiting.pending)}</Mono></div>}
+</>);
+}
+
+function controls(row: Row) {
+const { key, current, waiting } = row;
+// Only editing the file takes back a change of the file.
+const isDiscardable = waiting && [current, waiting.pending].some((value) => value?.origin.kind === "change") && canRestore(current);
+const discard = () => confirm(t("Discard"), t("Discard the change to {name}?", { name: key }), () => restore(key, current));
+const reset = () => confirm(t("Reset"), t("Reset {name} to the value in the file, or else to its default?", { name: key }), () => change(key, null));
+return (<>
+{isDiscardable && <Command label={t("Discard")} onClick={discard} />}
+{current?.origin.kind === "change" && <IconCommand label={t("Reset")} icon={<RotateCcw />} onClick={reset} />}
+<Edit onClick={() => edit(row)} />
+</>);
 }
 
 export function Settings() {
-  const settings = useGet("/configs");
-  const { data: pending = [], error, isLoading } = usePendingKeys(settings.data);
-  const [search] = useParam("search");
+const settings = useGet("/configs");
+const { data: pending, error, isLoading } = useGet("/config/pending");
+const schema = useQuery({ queryKey: ["declarations"], queryFn: loadDeclarations, staleTime: "static" });
+const declarationOf = schema.data;
+const rows = useMemo(() => {
+const byKey = new Map<string, Row>(settings.data?.map((current) => [current.key, { key: current.key, current }]));
+for (const waiting of pending ?? []) byKey.set(waiting.key, { key: waiting.key, current: waiting.current, waiting });
+return [...byKey.values()].map((row) => ({ ...row, declared: declarationOf?.(row.key) }));
+}, [settings.data, pending, declarationOf]);
+const [search] = useParam("search");
   const [section] = useParam("section");
   const [origin] = useParam("origin");
   const sections = [...new Set(settings.data?.map(({ key }) => sectionOf(key)))];
-  const matches = (row: Schemas["ConfigValue"]) =>
-    row.key.includes(search) &&
-    (!section || sectionOf(row.key) === section) &&
-    (!origin || pending.includes(row.key) || (origin === "set" && row.origin.kind !== "default"));
+  const matching = rows.filter(({ key, current, waiting, declared }) =>
+`${key} ${declared?.description ?? ""}`.toLowerCase().includes(search.toLowerCase()) && (!section || sectionOf(key) === section) && (!origin || waiting || (origin === "set" && current?.origin.kind !== "default")));
+const { byNumber: { page }, pager } = usePaging([search, section, origin]);
   return (
     <Page
       title={t("Settings")}
@@ -93,10 +153,10 @@ export function Settings() {
         />
       }
     >
-      {pending.length > 0 && (
+      {pending && pending.length > 0 && (
         <Banner tone="warn">
           <Link to="/settings?origin=pending">
-            {t("Changes that wait for a restart: {keys}", { keys: pending.join(", ") })}
+            {t("Changes that wait for a restart: {keys}", { keys: pending.map(({ key }) => key).join(", ") })}
           </Link>
         </Banner>
       )}
@@ -113,62 +173,17 @@ export function Settings() {
           label={t("Any origin")}
           options={[
             { value: "set", label: t("Not the default") },
-            ...(canWrite() ? [{ value: "pending", label: t("Restart pending") }] : []),
+            { value: "pending", label: t("Restart pending") },
           ]}
         />
       </div>
       <Card flush>
-        <Loaded query={settings}>
-          {(all) => (
-            <Table
-              rows={all.filter(matches)}
-              empty={isLoading ? t("Loading") : t("Nothing matches.")}
-              columns={[
-                [t("Key"), (row) => <Mono>{row.key}</Mono>, "wrap"],
-                [
-                  t("Value"),
-                  (row) => (
-                    <>
-                      {certificatesIn(plain(row.value)).length > 0 ? (
-                        <Certificates pem={plain(row.value)} />
-                      ) : (
-                        <Mono>{plain(row.value)}</Mono>
-                      )}
-                      {pending.includes(row.key) && (
-                        <div>
-                          <Status tone="warn">{t("Restart pending")}</Status>
-                        </div>
-                      )}
-                    </>
-                  ),
-                  "wrap",
-                ],
-                [t("Origin"), (row) => <Origin origin={row.origin} />, "wrap"],
-              ]}
-              controls={(row) => (
-                <>
-                  {pending.includes(row.key) && !(row.origin.kind === "change" && plain(row.value).includes("***")) && (
-                    <Command label={t("Discard")} onClick={() => discard(row)} />
-                  )}
-                  {row.origin.kind === "change" && (
-                    <IconCommand
-                      label={t("Reset")}
-                      icon={<RotateCcw />}
-                      onClick={() =>
-                        confirm(
-                          t("Reset"),
-                          t("Reset {name} to the value in the file, or else to its default?", { name: row.key }),
-                          () => change(row.key, null),
-                        )
-                      }
-                    />
-                  )}
-                  <Edit onClick={() => edit(row)} />
-                </>
-              )}
-            />
-          )}
-        </Loaded>
+        <Loaded<unknown> query={schema.data ? settings : schema}>{() => (
+<Table rows={matching.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE)} empty={isLoading ? t("Loading") : t("Nothing matches.")}
+columns={[[t("Key"), (row) => <><Mono>{row.key}</Mono><div className="muted">{row.declared?.description}</div></>, "wrap"],
+[t("Value"), (row) => <Values row={row} />, "wrap"],
+[t("Origin"), ({ current }) => current && <Origin origin={current.origin} />, "wrap"]]} controls={controls} />)}</Loaded>
+{pager({ data: { meta: { hasnext: matching.length > page * PAGE_SIZE } }, isPlaceholderData: false })}
       </Card>
     </Page>
   );

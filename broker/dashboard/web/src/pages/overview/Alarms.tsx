@@ -1,11 +1,11 @@
 import { api } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
-import { alarmTitle } from "../../locale/alarms";
+import { describeAlarm } from "../../locale/alarms";
 import { t } from "../../locale/translate";
 import { Command, confirm } from "../../ui/controls";
 import { useTabs } from "../../ui/filters";
 import { duration, time } from "../../ui/format";
-import { Card, Page, Status } from "../../ui/layout";
+import { Card, Details, Page, Status } from "../../ui/layout";
 import { usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
 
@@ -39,12 +39,12 @@ export function Alarms() {
               t("Name"),
               (row) => (
                 <>
-                  <Status tone={activated ? "warn" : "muted"}>{alarmTitle(row.name)}</Status>
+                  <Status tone={activated ? "warn" : "muted"}>{describeAlarm(row).title}</Status>
                   <div className="muted mono">{row.name}</div>
                 </>
               ),
             ],
-            [t("Message"), (row) => row.message, "wrap"],
+            [t("Message"), (row) => <>{describeAlarm(row).text}<Details>{row.message}</Details></>, "wrap"],
             [t("Node"), (row) => row.node],
             [t("Time"), (row) => time(row.activate_at)],
             [t("Duration"), (row) => duration(row.duration), "number"],

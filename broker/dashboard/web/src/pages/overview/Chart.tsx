@@ -1,5 +1,6 @@
 import { useComputedColorScheme } from "@mantine/core";
-import { useEffect, useRef, useState } from "react";
+import { useEffect, useRef, useState, type ReactNode } from "react";
+import { Link } from "react-router";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import { compact, count, time } from "../../ui/format";
@@ -9,9 +10,12 @@ interface Props {
   title: string;
   /** Unix seconds. */
   times: number[];
-  series: [label: string, values: (number | null)[]][];
+  series: [label: string, values: (number | null)[], link?: string][];
   /** For sizes, whose axis is divided in powers of two. */
   format?: (value?: number | null) => string;
+/** For measured values, whose axis need not start at zero. */
+reading?: Props["format"];
+actions?: ReactNode;
 }
 
 const HEIGHT = 176;
@@ -28,7 +32,7 @@ function timeRange({ data: [times] }: uPlot): uPlot.Range.MinMax {
   return [Math.min(times?.[0] ?? end, end - 60), end];
 }
 
-function options(lines: number, format: Props["format"], hover: (index: number | null) => void): uPlot.Options {
+function options(lines: number, { format, reading }: Partial<Props>, hover: (index: number | null) => void): uPlot.Options {
   const style = getComputedStyle(document.documentElement);
   const colour = (name: string) => style.getPropertyValue(name);
   const axis = { stroke: colour("--muted"), font: "11px Inter, sans-serif", ticks: { show: false } };
@@ -38,7 +42,7 @@ function options(lines: number, format: Props["format"], hover: (index: number |
     legend: { show: false },
     padding: [8, 26, 0, 0],
     cursor: { y: false, drag: { x: false } },
-    scales: { x: { range: timeRange }, y: { range: (_, __, max) => [0, Math.max(4, max * 1.15)] } },
+    scales: { x: { range: timeRange }, y: reading ? {} : { range: (_, __, max) => [0, Math.max(4, max * 1.15)] } },
     axes: [
       {
         ...axis,
@@ -53,14 +57,15 @@ function options(lines: number, format: Props["format"], hover: (index: number |
         ...(format && { incrs: POWERS_OF_TWO }),
         space: 34,
         grid: { stroke: colour("--line"), width: 1 },
-        values: (_, ticks) => ticks.map((value) => (format ?? compact)(value)),
+        values: (_, ticks) => ticks.map((value) => (format ?? (Math.abs(value) < 1e6 ? reading : undefined) ?? compact)(value)),
       },
     ],
     series: [
       {},
       ...Array.from({ length: lines }, (_, index) => {
         const stroke = colour(`--series-${index + 1}`);
-        return { stroke, fill: `${stroke}14`, width: 1.75, points: { show: false } };
+        if (reading) return { stroke, width: 1.75, spanGaps: true };
+return { stroke, fill: `${stroke}14`, width: 1.75, points: { show: false } };
       }),
     ],
     hooks: { setCursor: [(plot) => hover(plot.cursor.idx ?? null)] },
@@ -68,7 +73,7 @@ function options(lines: number, format: Props["format"], hover: (index: number |
 }
 
 /** A time series. The legend shows the newest values, or those under the pointer. */
-export function Chart({ title, times, series, format }: Props) {
+export function Chart({ title, times, series, format, reading, actions }: Props) {
   const host = useRef<HTMLDivElement>(null);
   const [plot, setPlot] = useState<uPlot>();
   const [hovered, setHovered] = useState<number | null>(null);
@@ -77,7 +82,7 @@ export function Chart({ title, times, series, format }: Props) {
   useEffect(() => {
     const element = host.current;
     if (!element) return;
-    const made = new uPlot(options(lines, format, setHovered), [[]], element);
+    const made = new uPlot(options(lines, { format, reading }, setHovered), [[]], element);
     const observer = new ResizeObserver(() => made.setSize({ width: element.clientWidth, height: HEIGHT }));
     observer.observe(element);
     setPlot(made);
@@ -85,18 +90,18 @@ export function Chart({ title, times, series, format }: Props) {
       observer.disconnect();
       made.destroy();
     };
-  }, [lines, format, scheme]);
+  }, [lines, format, reading, scheme]);
   useEffect(() => plot?.setData([times, ...series.map(([, values]) => values)]), [plot, times, series]);
-  const legend = series.map(([label, values], index) => (
+  const legend = series.map(([label, values, link], index) => (
     <span key={label} className="legend">
       <i style={{ background: `var(--series-${index + 1})` }} />
-      {label}{" "}
-      <b>{(format ?? count)(hovered === null ? values.findLast((value) => value !== null) : values[hovered])}</b>
+      {link ? <Link to={link}>{label}</Link> : label}{" "}
+      <b>{(format ?? reading ?? count)(hovered === null ? values.findLast((value) => value !== null) : values[hovered])}</b>
     </span>
   ));
   const hoveredAt = hovered === null ? undefined : times[hovered];
   return (
-    <Card flush title={hoveredAt ? time(hoveredAt * 1000).slice(5) : title} actions={legend}>
+    <Card flush title={hoveredAt ? time(hoveredAt * 1000).slice(5) : title} actions={<>{actions}{legend}</>}>
       <div ref={host} className="chart" role="img" aria-label={title} />
     </Card>
   );

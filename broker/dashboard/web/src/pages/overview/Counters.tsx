@@ -1,3 +1,4 @@
+import { Link } from "react-router";
 import { SLOW, useGet } from "../../api/queries";
 import { t } from "../../locale/translate";
 import { Filter, useParam } from "../../ui/filters";
@@ -17,7 +18,7 @@ function List({ title, path }: { title: string; path: "/metrics" | "/stats" }) {
             empty={t("Nothing matches.")}
             columns={[
               [t("Name"), ([name]) => <Mono>{name}</Mono>, "wrap"],
-              [t("Value"), ([, value]) => count(value), "number"],
+              [t("Value"), ([name, value]) => value > 0 && /^(messages|delivery)\.dropped/.test(name) ? <Link to="/drops">{count(value)}</Link> : count(value), "number"],
             ]}
           />
         )}

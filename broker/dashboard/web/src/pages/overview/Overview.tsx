@@ -1,6 +1,6 @@
 import { Link } from "react-router";
 import { LIVE, SLOW, useDownNodes, useGet } from "../../api/queries";
-import { alarmTitle } from "../../locale/alarms";
+import { describeAlarm } from "../../locale/alarms";
 import { t } from "../../locale/translate";
 import { useTabs } from "../../ui/filters";
 import { bytes, count, duration } from "../../ui/format";
@@ -37,7 +37,7 @@ function History({ steps }: { steps: Step[] }) {
         series={[
           [t("In"), rate("received")],
           [t("Out"), rate("sent")],
-          [t("Dropped"), rate("dropped")],
+          [t("Dropped"), rate("dropped"), "/drops"],
         ]}
       />
       <Chart
@@ -97,10 +97,10 @@ export function Overview() {
       )}
       {[...alarms.values()].map((alarm) => (
         <Banner key={alarm.name} tone="warn">
-          <Link to="/alarms">
-            <b>{alarmTitle(alarm.name)}</b>
+          <Link to={["messages_dropped", "queue_full", "waiting_full"].includes(alarm.code) ? "/drops" : "/alarms"}>
+            <b>{describeAlarm(alarm).title}</b>
           </Link>
-          {` · ${alarm.message}`}
+          {` · ${describeAlarm(alarm).text}`}
         </Banner>
       ))}
       <Loaded query={current}>

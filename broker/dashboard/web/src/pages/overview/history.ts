@@ -2,7 +2,8 @@
 
 export interface Step {
   time_stamp: number;
-  interval: number;
+  /** The seconds of the step that were sampled. */
+covered: number;
   [figure: string]: number;
 }
 
@@ -17,12 +18,13 @@ export function resample(steps: Step[]) {
     groups.set(start, [...(groups.get(start) ?? []), step]);
   }
   const sum = (group: Step[], name: string) => group.reduce((total, step) => total + (step[name] ?? 0), 0);
-  // The newest step has only begun, so its counts over its full length would be too low a rate.
-  const finished = [...groups.values()].map((group) => group.filter((step) => step !== steps.at(-1)));
+  // `covered` is rounded up to the sampling interval, which distorts the rate of a step that has just begun.
+const isUsable = (step: Step) => step !== steps.at(-1) || step.covered >= 60;
+const finished = [...groups.values()].map((group) => group.filter(isUsable));
   return {
     times: [...groups.keys()].map((start) => start / 1000),
     rate: (name: string) =>
-      finished.map((group) => (group.length > 0 ? sum(group, name) / Math.max(1, sum(group, "interval")) : null)),
+      finished.map((group) => (group.length > 0 ? sum(group, name) / Math.max(1, sum(group, "covered")) : null)),
     peak: (name: string) => [...groups.values()].map((group) => Math.max(...group.map((step) => step[name] ?? 0))),
   };
 }
