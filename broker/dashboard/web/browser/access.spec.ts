@@ -164,4 +164,6 @@ test("a ban names its author, and replaces another only after asking", async ({ 
   await button(page, "Delete").click();
   await answer(page, "Delete", "cannot be undone");
   await expect(page.getByText("Use the command line.")).toBeVisible();
+  broker.command("bans", "delete", "client", "..");
+  expect((await broker.api("GET", "/banned")).data).toEqual([]);
 });

@@ -100,6 +100,8 @@ export async function startCluster(nodes: Broker[]) {
       "cluster.key_file": join(nodes[0].folder, "cluster.key"),
       "cluster.bind": bind,
       "cluster.seeds": seed,
+      // The first node has no cluster to wait for.
+      ...(index === 0 && { "cluster.join_wait": "0s" }),
     });
   }
   for (const node of nodes)

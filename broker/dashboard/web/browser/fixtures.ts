@@ -98,7 +98,8 @@ export async function expectAccessible(page: Page) {
   await expect(page.getByRole("status", { name: "Loading" })).toHaveCount(0);
   const { violations } = await new AxeBuilder({ page })
     .setLegacyMode()
-    .options({ resultTypes: ["violations"] })
+    // To preload an imported style sheet, axe adds an inline one, which the CSP forbids. No enabled rule needs that.
+    .options({ resultTypes: ["violations"], preload: { assets: ["media"] } })
     .analyze();
   const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
   expect
