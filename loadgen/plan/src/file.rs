@@ -55,7 +55,7 @@ pub enum FileError {
         /// The violated rule.
         rule: &'static str,
     },
-    /// The factor is not above zero.
+    /// The scale factor is not a finite, positive number.
     #[error("the scale must be above zero, not {_0}")]
     Scale(f64),
     /// The plan is invalid.
@@ -108,7 +108,7 @@ pub fn parse_with_overrides(
     Ok(plan)
 }
 
-/// The first sentence of a file's description, for lists of files.
+/// Reads a file's description, for lists of files.
 ///
 /// # Errors
 ///

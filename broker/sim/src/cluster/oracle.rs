@@ -2,8 +2,8 @@
 //!
 //! | property | in short |
 //! | --- | --- |
-//! | `acknowledged` | what a publisher was told to be taken reaches every client that wanted it, whatever was cut or lost its power |
-//! | `doubled` | a message of QoS 0 or 2 never comes twice, whatever loses its power or is cut, unless its publisher or receiver changed its node while not all nodes saw each other; to a group, too, unless a node was lost or two were without power |
+//! | `acknowledged` | an acknowledged message reaches every subscriber, despite partitions and power loss |
+//! | `doubled` | a QoS 0 or 2 message is never duplicated, despite partitions and power loss, unless its publisher or receiver migrated while not all nodes saw each other; this holds for groups too, unless a node was lost or two were without power |
 //! | `fair` | in the end no member of a shared subscription gets much more than others, on whatever nodes they are |
 //! | `liveness` | when nothing is wrong any more, all nodes see each other and all clients are served, in time |
 //! | `once` | in the end each message comes once, in the order of its publisher, whatever the nodes have been through |
