@@ -33,65 +33,82 @@ test("authentication is turned on, and a new user can connect to another node of
   await expect.poll(() => outcome(third, alice)).toBe("accepted");
 
   await test.step("the live topics include those of another node", async () => {
-const client = await third.connect(alice);
-await page.goto(`${first.url}/live-topics`);
-await expect.poll(() => client.publishAsync("far", "1").then(() => button(page, "far").count())).toBe(1);
-});
+    const client = await third.connect(alice);
+    await page.goto(`${first.url}/live-topics`);
+    await expect.poll(() => client.publishAsync("far", "1").then(() => button(page, "far").count())).toBe(1);
+  });
 
-await test.step("with that node down, its clients are unknown and not absent", async () => {
+  await test.step("with that node down, its clients are unknown and not absent", async () => {
     await third.kill();
     await expect.poll(async () => (await first.api("GET", "/cluster")).nodes.length).toBe(2);
     await page.goto(first.url);
     await expect(page.getByText("2 of 3 nodes are up")).toBeVisible();
     await expect(page.getByRole("row", { name: /^n2/ })).toContainText("Unreachable");
     await expect(page.locator(".banner", { hasText: "n2" })).toHaveCount(1);
+    await page.goto(`${first.url}/counters`);
+    await expect(page.getByRole("cell", { name: "retained.count" })).toBeVisible();
+    await expect(page.getByText("failed_nodes")).toHaveCount(0);
     await page.goto(`${first.url}/clients/detail?id=meter`);
     await expect(page.getByText("The state of this client is unknown")).toBeVisible();
-await page.goto(`${first.url}/authentication`);
-await button(page, "Delete").click();
-await answer(page, "Delete", "The counts are lower bounds.", "Cancel");
+    await page.goto(`${first.url}/authentication`);
+    await button(page, "Delete").click();
+    await answer(page, "Delete", "The counts are lower bounds.", "Cancel");
   });
 });
 
-test("ACL changes cut off nothing until their effect was shown, and the tester follows them", async ({ page, broker }) => {
-const client = await broker.connect({ clientId: "meter" });
-await client.subscribeAsync(["open/1", "closed/1"]);
-const topics = async () => (await broker.api("GET", "/subscriptions")).data.map(({ topic }) => topic).sort();
-await open(page, broker, "/authorization");
-await button(page, "Add source").click();
-await page.getByRole("button", { name: /^File/ }).click();
-await save(page);
-await answer(page, "Apply", /denied at once.*revoked2 \/ 2/, "Cancel");
-await button(page, "Cancel").click();
+test("ACL changes cut off nothing until their effect was shown, and the tester follows them", async ({
+  page,
+  broker,
+}) => {
+  const client = await broker.connect({ clientId: "meter" });
+  await client.subscribeAsync(["open/1", "closed/1"]);
+  const topics = async () => (await broker.api("GET", "/subscriptions")).data.map(({ topic }) => topic).sort();
+  await open(page, broker, "/authorization");
+  await button(page, "Add source").click();
+  await page.getByRole("button", { name: /^File/ }).click();
+  await fill(page, { Rules: "deny all subscribe #" });
+  await save(page);
+  await answer(page, "Apply", /denied at once.*revoked2 \/ 2/, "Cancel");
+  await button(page, "Cancel").click();
 
-await page.goto(`${broker.url}/acl?tab=clients`);
-await button(page, "Add rule").click();
-await fill(page, { "Client ID": "meter", "Topic filter": "open/#" });
-await save(page);
-await expect(page.getByRole("cell", { name: "open/#" })).toBeVisible();
-await button(page, "Enable the rules").click();
-await answer(page, "Apply", "revoked1 / 2Clients that would lose one1 / 1", "Cancel");
-await client.publishAsync("closed/1", "", { qos: 1 });
-expect(await topics()).toEqual(["closed/1", "open/1"]);
-await button(page, "Enable the rules").click();
-await answer(page, "Apply", "revoked1 / 2");
-await expect.poll(topics).toEqual(["open/1"]);
-await button(page, "Delete").click();
-await answer(page, "Delete", "revoked1 / 1", "Cancel");
+  await page.goto(`${broker.url}/acl?tab=clients`);
+  await button(page, "Add rule").click();
+  await fill(page, { "Client ID": "meter", "Topic filter": "open/#" });
+  await save(page);
+  await expect(page.getByRole("cell", { name: "open/#" })).toBeVisible();
+  await button(page, "Enable the rules").click();
+  await answer(page, "Apply", "revoked1 / 2Clients that would lose one1 / 1", "Cancel");
+  await client.publishAsync("closed/1", "", { qos: 1 });
+  expect(await topics()).toEqual(["closed/1", "open/1"]);
+  await button(page, "Enable the rules").click();
+  await answer(page, "Apply", "revoked1 / 2");
+  await expect.poll(topics).toEqual(["open/1"]);
+  await button(page, "Delete").click();
+  await answer(page, "Delete", "revoked1 / 1", "Cancel");
+  await button(page, "Add rule").click();
+  await fill(page, { "Client ID": "meter", "Topic filter": "open/1" });
+  await field(page, "Permission").selectOption("deny");
+  await save(page);
+  await answer(page, "Apply", "revoked0 / 1");
+  await page.getByRole("row", { name: "open/1" }).getByRole("button", { name: "Move up" }).click();
+  await answer(page, "Apply", "revoked1 / 1", "Cancel");
 
-await page.getByRole("link", { name: "Authorization" }).click();
-for (const [Topic, verdict] of [["open/1", /Allowed.*open\/#.*real identity/], ["closed/1", /Denied/]] as const) {
-await fill(page, { "Client ID": "meter", Topic });
-await button(page, "Check").click();
-await expect(page.locator(".banner")).toContainText(verdict);
-}
-await field(page, "Default decision").selectOption("allow");
-await button(page, "Save").click();
-await answer(page, "Apply", "revoked0 / 1");
-await expect.poll(async () => (await broker.api("GET", "/authorization/settings")).no_match).toBe("allow");
-await button(page, "Delete").click();
-await answer(page, "Delete", "Every client may then publish");
-await expect(page.getByText("There is no ACL source")).toBeVisible();
+  await page.getByRole("link", { name: "Authorization" }).click();
+  for (const [Topic, verdict] of [
+    ["open/1", /Allowed.*open\/#.*real identity/],
+    ["closed/1", /Denied.*default decision applies/],
+  ] as const) {
+    await fill(page, { "Client ID": "meter", Topic });
+    await button(page, "Check").click();
+    await expect(page.locator(".banner")).toContainText(verdict);
+  }
+  await field(page, "Default decision").selectOption("allow");
+  await button(page, "Save").click();
+  await answer(page, "Apply", "revoked0 / 1");
+  await expect.poll(async () => (await broker.api("GET", "/authorization/settings")).no_match).toBe("allow");
+  await button(page, "Delete").click();
+  await answer(page, "Delete", "Every client may then publish");
+  await expect(page.getByText("There is no ACL source")).toBeVisible();
 });
 
 test("a database that refuses the password is never shown as connected", async ({ page, broker }) => {
@@ -112,10 +129,12 @@ test("a database that refuses the password is never shown as connected", async (
   await save(page);
   await answer(page, "Save anyway", "password authentication failed");
   await answer(page, "Apply", "no authenticator knows");
-await expect(page.getByRole("row", { name: /^PostgreSQL/ })).toContainText(/Disconnected.*password authentication failed/);
-await button(page, "Edit").click();
-await button(page, "Test connection").click();
-await expect(page.getByRole("dialog")).toContainText("password authentication failed");
+  await expect(page.getByRole("row", { name: /^PostgreSQL/ })).toContainText(
+    /Disconnected.*password authentication failed/,
+  );
+  await button(page, "Edit").click();
+  await button(page, "Test connection").click();
+  await expect(page.getByRole("dialog")).toContainText("password authentication failed");
 });
 
 test("an import refuses GBK, and asks before it replaces a user", async ({ page, broker }) => {
@@ -140,14 +159,19 @@ test("an import refuses GBK, and asks before it replaces a user", async ({ page,
   await expect(page.getByRole("cell", { name: "北京" })).toBeVisible();
   await broker.connect({ username: "alice", password: "new" });
 
-await test.step("the test of credentials names the authenticator", async () => {
-await page.goto(`${broker.url}/authentication`);
-for (const [Password, verdict] of [["new", "Allowed"], ["old", "Denied"]]) {
-await fill(page, { Username: "alice", Password });
-await button(page, "Check").click();
-await expect(page.locator(".banner")).toContainText(new RegExp(`^${verdict}.*Decided by: password_based:built_in_database`));
-}
-});
+  await test.step("the test of credentials names the authenticator", async () => {
+    await page.goto(`${broker.url}/authentication`);
+    for (const [Password, verdict] of [
+      ["new", "Allowed"],
+      ["old", "Denied"],
+    ]) {
+      await fill(page, { Username: "alice", Password });
+      await button(page, "Check").click();
+      await expect(page.locator(".banner")).toContainText(
+        new RegExp(`^${verdict}.*Decided by: password_based:built_in_database`),
+      );
+    }
+  });
 });
 
 test("a ban names its author, and replaces another only after asking", async ({ page, broker }) => {

@@ -65,16 +65,18 @@ test("a rejecting target shows everywhere, and its dead letters are replayed and
   await publish("cold");
   await page.getByRole("link", { name: "Flows" }).click();
   await expect(node("bad")).toContainText(/Disconnected.*503/);
+  await page.getByRole("link", { name: "Connectors" }).click();
+  await expect(page.getByRole("row", { name: /^web/ })).toContainText("503");
   await test.step("its alarm is translated", async () => {
-await page.goto(`${broker.url}/alarms`);
-await button(page, "中文").click();
-await expect(page.locator(".status", { hasText: /动作.*http:bad/ })).toBeVisible({ timeout: 90_000 });
-await button(page, "English").click();
-await expect(page.getByRole("heading", { name: "Alarms" })).toBeVisible();
-});
-await page.goto(`${broker.url}/flows`);
-await expect(node("good").locator(".note")).toContainText(/onnected/);
-await broker.kill();
+    await page.goto(`${broker.url}/alarms`);
+    await button(page, "中文").click();
+    await expect(page.locator(".status", { hasText: /动作.*http:bad/ })).toBeVisible({ timeout: 90_000 });
+    await button(page, "EN").click();
+    await expect(page.getByRole("heading", { name: "Alarms" })).toBeVisible();
+  });
+  await page.goto(`${broker.url}/flows`);
+  await expect(node("good").locator(".note")).toContainText(/onnected/);
+  await broker.kill();
   await expect(node("good").locator(".note")).toHaveText("Unknown");
   await expect(page.locator(".traffic")).toHaveCount(0);
 });

@@ -33,31 +33,45 @@ test("the MQTT client receives what it publishes", async ({ page, broker }) => {
   await expect(page.getByRole("row", { name: /Received demo\/1 0 <i>hello<\/i>/ })).toBeVisible();
 });
 
-test("a backlog leads to its messages on disk, and a stalled or refused client to the reason", async ({ page, broker }) => {
-const away = await broker.connect({ clientId: "away", clean: false, properties: { sessionExpiryInterval: 3600 } });
-await away.subscribeAsync(["t", "u"], { qos: 1 });
-await away.endAsync();
-await expect.poll(async () => (await broker.api("GET", "/clients/away")).connected).toBe(false);
-// It never acknowledges.
-const stalled = await broker.connect({ clientId: "..", properties: { receiveMaximum: 5 }, keepalive: 0, customHandleAcks: () => null });
-await stalled.subscribeAsync("u", { qos: 1 });
-const publisher = await broker.connect({ clientId: "a" });
-for (let n = 0; n < 60; n += 1) await publisher.publishAsync(n < 8 ? "u" : "t", `reading ${n}`, { qos: 1 });
-await broker.api("POST", "/banned", { as: "clientid", who: "intruder" });
-await expect(broker.connect({ clientId: "intruder" })).rejects.toThrow();
-await open(page, broker, "/clients?sort=mqueue_len");
-await expect(page.locator("td:first-child")).toHaveText(["away", "..", "a"]);
-await page.getByRole("link", { name: "60", exact: true }).click();
-await expect(page.getByRole("cell", { name: "reading 0" })).toBeVisible();
-await button(page, "Next").click();
-await page.getByRole("row", { name: "reading 59" }).getByRole("button", { name: "View" }).click();
-await expect(page.getByRole("dialog").locator("pre")).toHaveText("reading 59");
+test("a backlog leads to its messages on disk, and a stalled or refused client to the reason", async ({
+  page,
+  broker,
+}) => {
+  const away = await broker.connect({
+    clientId: "away",
+    username: "bob",
+    clean: false,
+    properties: { sessionExpiryInterval: 3600 },
+  });
+  await away.subscribeAsync(["t", "u"], { qos: 1 });
+  await away.endAsync();
+  await expect.poll(async () => (await broker.api("GET", "/clients/away")).connected).toBe(false);
+  // It never acknowledges.
+  const stalled = await broker.connect({
+    clientId: "..",
+    properties: { receiveMaximum: 5 },
+    keepalive: 0,
+    customHandleAcks: () => null,
+  });
+  await stalled.subscribeAsync("u", { qos: 1 });
+  const publisher = await broker.connect({ clientId: "a" });
+  for (let n = 0; n < 60; n += 1) await publisher.publishAsync(n < 8 ? "u" : "t", `reading ${n}`, { qos: 1 });
+  await broker.api("POST", "/banned", { as: "clientid", who: "intruder" });
+  await expect(broker.connect({ clientId: "intruder" })).rejects.toThrow();
+  await open(page, broker, "/clients?sort=mqueue_len");
+  await expect(page.locator("td:first-child")).toHaveText(["away", "..", "a"]);
+  await expect(page.getByRole("row", { name: /^away/ })).toContainText("bob");
+  await page.getByRole("link", { name: "60", exact: true }).click();
+  await expect(page.getByRole("cell", { name: "reading 0" })).toBeVisible();
+  await button(page, "Next").click();
+  await page.getByRole("row", { name: "reading 59" }).getByRole("button", { name: "View" }).click();
+  await expect(page.getByRole("dialog").locator("pre")).toHaveText("reading 59");
 
-await page.goto(`${broker.url}/clients/detail?id=..&tab=why`);
-await expect(page.getByText("5 / 5", { exact: true })).toBeVisible();
-await expect(page.locator(".banner.warn")).toContainText("5 of at most 5");
-await page.getByRole("link", { name: "Sessions" }).click();
-await fill(page, { "Client ID": "intruder" });
+  await page.goto(`${broker.url}/clients/detail?id=..&tab=why`);
+  await expect(page.getByText("5 / 5", { exact: true })).toBeVisible();
+  await expect(page.locator(".banner.warn")).toContainText("5 of at most 5");
+  await page.getByRole("link", { name: "Sessions" }).click();
+  await fill(page, { "Client ID": "intruder" });
   await page.getByRole("link", { name: "See whether intruder was refused" }).click();
   await expect(page.getByRole("cell", { name: "Connection refused · Banned" })).toBeVisible();
 });
@@ -72,10 +86,10 @@ test("the retained tree counts and searches all topics, also in a narrow window"
   await expect(page.locator("summary")).toHaveText(["devices/ 1,500", "site/ 1"]);
   expect((await page.getByRole("heading", { level: 1 }).boundingBox())?.height).toBeLessThan(40);
   await page.getByText("devices/").click();
-await button(page, "Show more").click();
-await expect(page.locator("button[aria-label^='devices/']")).toHaveCount(200);
-await button(page, "..").click();
-await expect(page.locator("pre")).toHaveText("x");
+  await button(page, "Show more").click();
+  await expect(page.locator("button[aria-label^='devices/']")).toHaveCount(200);
+  await button(page, "..").click();
+  await expect(page.locator("pre")).toHaveText("x");
   await button(page, "Delete").click();
   await answer(page, "Delete", "cannot be undone");
   await expect(button(page, "..")).toHaveCount(0);
@@ -84,14 +98,17 @@ await expect(page.locator("pre")).toHaveText("x");
 });
 
 test("a drop leads to its reason and its client, also in Chinese", async ({ page, broker }) => {
-const client = await broker.connect({ clientId: "small", properties: { maximumPacketSize: 200 } });
-await client.subscribeAsync("firmware");
-await broker.api("POST", "/publish", { topic: "firmware", payload: "x".repeat(500) });
-await open(page, broker, "/");
-await page.getByRole("link", { name: "Dropped", exact: true }).click();
-await page.getByRole("row", { name: /^Message too large.*firmware/ }).getByRole("link", { name: "small" }).click();
-await expect(page.getByRole("heading", { name: "small" })).toBeVisible();
-await button(page, "中文").click();
-await expect(page.getByText("消息超过了客户端的最大报文长度。")).toBeVisible();
-await expect(page.locator(".banner.good")).toContainText("连接到 tcp:default");
+  const client = await broker.connect({ clientId: "small", properties: { maximumPacketSize: 200 } });
+  await client.subscribeAsync("firmware");
+  await broker.api("POST", "/publish", { topic: "firmware", payload: "x".repeat(500) });
+  await open(page, broker, "/");
+  await page.getByRole("link", { name: "Dropped", exact: true }).click();
+  await page
+    .getByRole("row", { name: /^Message too large.*firmware/ })
+    .getByRole("link", { name: "small" })
+    .click();
+  await expect(page.getByRole("heading", { name: "small" })).toBeVisible();
+  await button(page, "中文").click();
+  await expect(page.getByText("消息超过了客户端的最大报文长度。")).toBeVisible();
+  await expect(page.locator(".banner.good")).toContainText("连接到 tcp:default");
 });

@@ -2,7 +2,7 @@ import { expect } from "@playwright/test";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { freePorts } from "./broker";
-import { button, expectAccessible, fill, setUp, test } from "./fixtures";
+import { answer, button, expectAccessible, fill, save, setUp, test } from "./fixtures";
 
 test("a gateway is started, shows its client, and is stopped", async ({ page, broker }) => {
   const [port] = await freePorts(1);
@@ -27,6 +27,12 @@ test("a gateway is started, shows its client, and is stopped", async ({ page, br
   await page.reload();
   await expect(page.getByRole("link", { name: "meter" })).toBeVisible();
   await expectAccessible(page);
+
+  await button(page, "Add authenticator").click();
+  await page.getByRole("button", { name: "Built-in database" }).click();
+  await save(page);
+  await answer(page, "Apply", "when they reconnect: 1.", "Cancel");
+  await button(page, "Cancel").click();
 
   await button(page, "Stop").click();
   await page.getByRole("dialog").getByRole("button", { name: "Stop" }).click();

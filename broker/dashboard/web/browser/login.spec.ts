@@ -40,4 +40,9 @@ test("a viewer sees no button that changes something", async ({ page, broker }) 
   await button(page, "Log in").click();
   await expect(page.getByRole("cell", { name: "intruder" })).toBeVisible();
   await expect(page.getByRole("main").getByRole("button")).toHaveCount(0);
+
+  const client = await broker.connect();
+  await page.goto(`${broker.url}/live-topics?selected=t`);
+  await expect.poll(() => client.publishAsync("t", "on").then(() => page.locator("pre").count())).toBe(1);
+  await expect(button(page, "Create rule")).toHaveCount(0);
 });

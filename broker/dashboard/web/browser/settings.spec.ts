@@ -3,10 +3,11 @@ import mqtt from "mqtt";
 import { execFileSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { join } from "node:path";
-import { plainDescription } from "../src/pages/manage/keys";
+import { declarations, listFields, plainDescription } from "../src/pages/manage/keys";
 import { freePorts } from "./broker";
-import { answer, button, field, fill, open, save, test } from "./fixtures";
+import { answer, button, field, fill, listen, open, save, test } from "./fixtures";
 
 /** A certificate for loopback, or without `issuer` that of a CA. */
 function issue(folder: string, name: string, issuer?: string) {
@@ -53,15 +54,17 @@ test("a listener gets certificates by upload and paste, then mutual TLS, and its
   expect((await broker.api("GET", "/listeners/ssl:secure")).status.max_connections).toBe(50);
   expect(broker.log).not.toContain(server.key.split("\n")[1]);
 
-await broker.api("PUT", "/listeners/ssl:secure", { "ssl_options.cacertfile": ca + device.cert });
-await page.getByRole("link", { name: "Certificates" }).click();
-await expect(page.getByRole("row", { name: "cacertfile" })).toContainText(/CN=ca, valid.*CN=device, valid/);
+  await broker.api("PUT", "/listeners/ssl:secure", { "ssl_options.cacertfile": ca + device.cert });
+  await page.getByRole("link", { name: "Certificates" }).click();
+  await expect(page.getByRole("row", { name: "cacertfile" })).toContainText(/CN=ca, valid.*CN=device, valid/);
 });
 
 test("a setting that waits for a restart is marked, and can be discarded", async ({ page, broker }) => {
   await broker.api("PUT", "/configs", { "mqtt.max_packet_size": "4MB" });
   await open(page, broker, "/settings?origin=pending");
-  await expect(page.getByRole("row", { name: /^mqtt.max_packet_size/ })).toContainText(/Maximum size of a packet.*1MBAfter a restart: 4MB/);
+  await expect(page.getByRole("row", { name: /^mqtt.max_packet_size/ })).toContainText(
+    /Maximum size of a packet.*1MBAfter a restart: 4MB/,
+  );
   await button(page, "Discard").click();
   await answer(page, "Discard", "mqtt.max_packet_size");
   await expect(page.getByText("Nothing matches.")).toBeVisible();
@@ -69,22 +72,58 @@ test("a setting that waits for a restart is marked, and can be discarded", async
 });
 
 test("an enumeration is chosen from a list, and Undo restores the previous value", async ({ page, broker }) => {
-await broker.api("PUT", "/configs", { "slow_subs.stats_type": "internal" });
-await open(page, broker, "/settings?search=slow_subs.stats_type");
-await button(page, "Edit").click();
-await field(page, "Value").selectOption("response");
-await save(page);
-const value = page.locator("td").nth(1);
-await expect(value).toHaveText("response");
-await button(page, "Undo").click();
-await expect(value).toHaveText("internal");
-await button(page, "中文").click();
-await expect(page.getByText("测量哪段延迟")).toBeVisible();
+  await broker.api("PUT", "/configs", { "slow_subs.stats_type": "internal" });
+  await open(page, broker, "/settings?search=slow_subs.stats_type");
+  await button(page, "Edit").click();
+  await field(page, "Value").selectOption("response");
+  await save(page);
+  const value = page.locator("td").nth(1);
+  await expect(value).toHaveText("response");
+  await button(page, "Undo").click();
+  await expect(value).toHaveText("internal");
+  await button(page, "中文").click();
+  await expect(page.getByText("测量哪段延迟")).toBeVisible();
 });
 
-test("every description of a setting has a translation", async ({ broker }) => {
-const zh = JSON.parse(readFileSync("src/locale/zh-settings.json", "utf8"));
-const texts = (await broker.api("GET", "/config/schema")).map(({ description }) => plainDescription(description));
-expect(texts.length).toBeGreaterThan(400);
-expect([...new Set(texts)].filter((text) => !zh[text]), "src/locale/zh-settings.json").toEqual([]);
+test("every setting has a description, and that has a translation", async ({ broker }) => {
+  const zh = JSON.parse(readFileSync("src/locale/zh-settings.json", "utf8"));
+  const keys = await broker.api("GET", "/config/schema");
+  const declarationOf = declarations([...keys, ...listFields(keys)]);
+  expect((await broker.api("GET", "/configs")).map(({ key }) => key).filter((key) => !declarationOf(key))).toEqual([]);
+  const texts = keys.map(({ description }) => plainDescription(description));
+  expect(texts.length).toBeGreaterThan(400);
+  expect(
+    [...new Set(texts)].filter((text) => !zh[text]),
+    "src/locale/zh-settings.json",
+  ).toEqual([]);
+});
+
+test("a secret header is masked, and outlasts a change of its authenticator", async ({ page, broker }) => {
+  const address = await listen(
+    createServer((request, response) => {
+      const result = request.resume().headers["x-api-key"] === "hush" ? "allow" : "deny";
+      response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify({ result }));
+    }),
+  );
+  await broker.api("POST", "/authentication", {
+    mechanism: "password_based",
+    backend: "http",
+    url: `http://${address}/`,
+    headers: { "X-Api-Key": "hush" },
+    request_timeout: "20s",
+  });
+  await broker.api("POST", "/authentication", { mechanism: "password_based", backend: "built_in_database" });
+  await open(page, broker, "/settings?search=http.headers");
+  await expect(page.getByRole("row", { name: /x-api-key/i })).toContainText("******");
+  await page.goto(`${broker.url}/authentication`);
+  const row = page.getByRole("row", { name: /^HTTP/ });
+  await row.getByRole("button", { name: "Move down" }).click();
+  await expect(page.getByRole("row").last()).toContainText("HTTP");
+  await row.getByRole("button", { name: "Edit" }).click();
+  await button(page, "Test connection").click();
+  await expect(page.getByText("The connection works.")).toBeVisible();
+  await save(page);
+  await expect(page.getByRole("dialog")).toHaveCount(0);
+  await expect(row).toContainText("Connected");
+  await broker.connect({ username: "a", password: "b" });
 });

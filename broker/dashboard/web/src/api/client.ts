@@ -15,8 +15,9 @@ export class ApiError extends Error {
   constructor(
     readonly status: number,
     message: string,
-/** A node did not answer, so a 404 does not prove absence. */
-readonly isPartial = false,) {
+    /** A node did not answer, so a 404 does not prove absence. */
+    readonly isPartial = false,
+  ) {
     super(message);
   }
 }
@@ -60,23 +61,34 @@ async function checkedFetch(request: Request): Promise<Response> {
     if (token && token === session.get()?.token) expireSession();
     throw loggedOut();
   }
-  throw new ApiError(response.status, explain(response.status, body.message), response.headers.has("Skein-Failed-Nodes"));
+  throw new ApiError(
+    response.status,
+    explain(response.status, body.message),
+    response.headers.has("Skein-Failed-Nodes"),
+  );
 }
 
 /** The client generated from `openapi.json`. */
-export const api = createClient<paths>({ baseUrl: BASE, fetch: checkedFetch, pathSerializer: (path, names) => defaultPathSerializer(path, Object.fromEntries(Object.entries(names).map(([key, name]) => [key, segment(name)]))) });
+export const api = createClient<paths>({
+  baseUrl: BASE,
+  fetch: checkedFetch,
+  pathSerializer: (path, names) =>
+    defaultPathSerializer(path, Object.fromEntries(Object.entries(names).map(([key, name]) => [key, segment(name)]))),
+});
 
 /** A path whose interpolated parts are percent-encoded. */
 export function url(parts: TemplateStringsArray, ...values: (string | number)[]) {
-const isInPath = (index: number) => parts[index]?.endsWith("/");
-return String.raw(parts, ...values.map((value, index) => encodeURIComponent(isInPath(index) ? segment(value) : value)));
+  const isInPath = (index: number) => parts[index]?.endsWith("/");
+  return String.raw(
+    parts,
+    ...values.map((value, index) => encodeURIComponent(isInPath(index) ? segment(value) : value)),
+  );
 }
 
 export const stream = (path: string, signal?: AbortSignal) => checkedFetch(new Request(BASE + path, { signal }));
 
 /** For documents whose fields depend on their type, such as connectors and authenticators. */
 export async function send<T = unknown>(method: string, path: string, body?: unknown): Promise<T> {
-  
   const content =
     body === undefined ? {} : { body: JSON.stringify(body), headers: { "Content-Type": "application/json" } };
   const text = await (await checkedFetch(new Request(BASE + path, { method, ...content }))).text();
@@ -84,15 +96,16 @@ export async function send<T = unknown>(method: string, path: string, body?: unk
 }
 
 /** Reads what may not exist. */
-export const find = <T>(path: string) => send<T>("GET", path).catch((error: unknown) => {
-if (isNotFound(error)) return undefined;
-throw error;
-});
+export const find = <T>(path: string) =>
+  send<T>("GET", path).catch((error: unknown) => {
+    if (isNotFound(error)) return undefined;
+    throw error;
+  });
 
 /** Reads the pages of a list until it ends or has `max` rows. */
 export async function readPages<R>(path: string, max: number) {
   const rows: R[] = [];
-  const query = new URLSearchParams({  limit: String(Math.min(max, 10_000)) });
+  const query = new URLSearchParams({ limit: String(Math.min(max, 10_000)) });
   for (;;) {
     const { data, meta } = await send<{ data: R[]; meta: Schemas["PageMeta"] }>("GET", `${path}?${query}`);
     rows.push(...data);

@@ -18,3 +18,7 @@ export function noteFailedNodes(request: Request, response: Response) {
   else next.delete(key);
   failedNodes.set(next);
 }
+
+/** The counters of an answer, without the `failed_nodes` that a partial one has among them. */
+export const numbersIn = (answer: object) =>
+  Object.entries(answer).filter((entry): entry is [string, number] => typeof entry[1] === "number");

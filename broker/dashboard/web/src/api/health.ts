@@ -19,6 +19,20 @@ export function connectionState({ enable, status, status_reason, node_status = [
   return { status, reason: status_reason };
 }
 
+/** Its own health check may pass while every request fails. */
+export function connectorState(connector: Resource, actions: Resource[] = []): State {
+  const state = connectionState(connector);
+  const broken = actions.find(
+    (action) =>
+      action.type === connector.type &&
+      action.connector === connector.name &&
+      connectionState(action).status === "disconnected",
+  );
+  return state.status === "connected" && broken
+    ? { status: "degraded", reason: `${broken.name}: ${broken.status_reason ?? ""}` }
+    : state;
+}
+
 export function actionState(action: Resource, counts?: Counts): State {
   const state = { ...connectionState(action), total: counts?.total };
   if (state.status !== "connected") return state;

@@ -49,7 +49,9 @@ export const routes: Pages = {
     "/schemas": "Schemas",
   }),
   ...section(() => import("../pages/diagnose"), {
-    "/packets": "Packets","/live-topics": "LiveTopics","/drops": "Drops",
+    "/packets": "Packets",
+    "/live-topics": "LiveTopics",
+    "/drops": "Drops",
     "/traces": "Traces",
     "/slow-subscriptions": "SlowSubscriptions",
     "/topic-metrics": "TopicMetrics",
@@ -57,7 +59,8 @@ export const routes: Pages = {
   }),
   ...section(() => import("../pages/manage"), {
     "/listeners": "Listeners",
-    "/gateways": "Gateways","/certificates": "Certificates",
+    "/gateways": "Gateways",
+    "/certificates": "Certificates",
     "/plugins": "Plugins",
     "/settings": "Settings",
     "/monitoring": "Monitoring",
@@ -111,7 +114,9 @@ export const menu = () => [
     title: t("Diagnose"),
     Icon: Stethoscope,
     pages: {
-      "/packets": t("Live packets"),"/live-topics": t("Live topics"),"/drops": t("Dropped messages"),
+      "/packets": t("Live packets"),
+      "/live-topics": t("Live topics"),
+      "/drops": t("Dropped messages"),
       "/traces": t("Traces"),
       "/slow-subscriptions": t("Slow subscriptions"),
       "/topic-metrics": t("Topic metrics"),
@@ -123,7 +128,8 @@ export const menu = () => [
     Icon: Settings2,
     pages: {
       "/listeners": t("Listeners"),
-      "/gateways": t("Gateways"),"/certificates": t("Certificates"),
+      "/gateways": t("Gateways"),
+      "/certificates": t("Certificates"),
       "/plugins": t("Plugins"),
       "/settings": t("Settings"),
       "/monitoring": t("Monitoring"),

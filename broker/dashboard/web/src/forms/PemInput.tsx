@@ -12,9 +12,17 @@ import { readText } from "./text";
 
 /** Sends only the certificates of the text, never a key. The audit log records each request. */
 function Inspection({ text }: { text: string }) {
-const [pem] = useDebouncedValue(text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g)?.join("\n"), 300);
-const { data, error } = useQuery({ queryKey: ["inspect", pem], queryFn: () => send<Schemas["CertificateInfo"][]>("POST", "/config/certificates/inspect", { pem }), enabled: pem !== undefined && canWrite(), staleTime: "static" });
-return <CertificateList certificates={data} error={error?.message} />;
+  const [pem] = useDebouncedValue(
+    text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g)?.join("\n"),
+    300,
+  );
+  const { data, error } = useQuery({
+    queryKey: ["inspect", pem],
+    queryFn: () => send<Schemas["CertificateInfo"][]>("POST", "/config/certificates/inspect", { pem }),
+    enabled: pem !== undefined && canWrite(),
+    staleTime: "static",
+  });
+  return <CertificateList certificates={data} error={error?.message} />;
 }
 
 /** A certificate or key: pasted, read from a local file, or named by its path on the broker's machine. */

@@ -5,40 +5,55 @@ import { t } from "./translate";
 type Alarm = Schemas["Alarm"];
 
 /** The type check fails if the API has a code that is missing here. */
-const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other">, [string, string | undefined]> => ({high_cpu_usage: [t("High CPU usage"), t("Usage is {usage}%; the threshold is {limit}%.", args)],
-high_system_memory_usage: [t("High system memory usage"), t("Usage is {usage}%; the threshold is {limit}%.", args)],
-high_process_memory_usage: [t("High process memory usage"), t("Usage is {usage}%; the threshold is {limit}%.", args)],
-too_many_open_files: [t("Too many open files"), t("Usage is {usage}%; the threshold is {limit}%.", args)],
-store_damaged: [t("Store damaged"), t("Damaged data was found. Incidents: {incidents}.", args)],
-store_nearly_full: [t("Store nearly full"), t("Free disk space: {free}.", { free: bytes(Number(args.free_bytes)) })],
-store_full: [t("Store full"), t("Writes are paused until disk space is freed.")],
-store_failed: [t("Store failed"), t("The store cannot write. Check the disk and the log.")],
-store_slow: [t("Store slow"), t("A commit takes up to {latency_ms} ms.", args)],
-shard_silent: [t("Shard not responding"), t("Its clients may not be served.")],
-shard_overloaded: [t("Shard overloaded"), t("Refused connections: {refused}.", args)],
-ring_full: [t("Shard busy"), t("Messages waited for another shard. Occurrences: {times}.", args)],
-messages_dropped: [t("Messages dropped"), t("Dropped messages: {messages}.", args)],
-memory_limit: [t("Memory limit reached"), t("Memory use is near node.max_memory. Refused requests: {refused}.", args)],
-queue_full: [t("Queue full"), t("A session's queue overflowed. Occurrences: {times}.", args)],
-clients_congested: [t("Clients congested"), t("Clients that read too slowly: {clients}.", args)],
-waiting_full: [t("Offline queues full"), t("The queues on disk reached store.max_waiting_bytes. Occurrences: {times}.", args)],
-backend_down: [t("Backend down"), t("Clients that need this backend cannot be checked.")],
-connector: [t("Connector disconnected"), args.reason],
-action: [t("Action failing"), args.reason],
-source: [t("Source disconnected"), args.reason],
-plugin: [t("Plugin failing"), args.reason],
-exhook: [t("ExHook server unreachable"), args.reason],
-dead_letters: [t("Dead-letter queue at its limit"), t("Correct the cause, then replay or purge the dead letters.")],
-action_buffer: [t("Action buffer nearly full"), t("The target does not keep up with the messages.")],
-config_not_applied: [t("Configuration not applied"), args.reason],
-config_not_shared: [t("Configuration not shared"), t("This node has settings that the cluster does not have.")],
-node_down: [t("Node unreachable"), t("Check the node and the network to it.")],
-certificate_expires: [t("Certificate expiring"), Number(args.hours_left) > 0 ? t("Hours until it expires: {hours_left}.", args) : t("It has expired, or will within an hour.")],
-subscriptions_revoked: [t("Subscription revoked"), t("Subscriptions that a change of the ACL has revoked: {subscriptions}.", args)],
+const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other">, [string, string | undefined]> => ({
+  high_cpu_usage: [t("High CPU usage"), t("Usage is {usage}%; the threshold is {limit}%.", args)],
+  high_system_memory_usage: [t("High system memory usage"), t("Usage is {usage}%; the threshold is {limit}%.", args)],
+  high_process_memory_usage: [t("High process memory usage"), t("Usage is {usage}%; the threshold is {limit}%.", args)],
+  too_many_open_files: [t("Too many open files"), t("Usage is {usage}%; the threshold is {limit}%.", args)],
+  store_damaged: [t("Store damaged"), t("Damaged data was found. Incidents: {incidents}.", args)],
+  store_nearly_full: [t("Store nearly full"), t("Free disk space: {free}.", { free: bytes(Number(args.free_bytes)) })],
+  store_full: [t("Store full"), t("Writes are paused until disk space is freed.")],
+  store_failed: [t("Store failed"), t("The store cannot write. Check the disk and the log.")],
+  store_slow: [t("Store slow"), t("A commit takes up to {latency_ms} ms.", args)],
+  shard_silent: [t("Shard not responding"), t("Its clients may not be served.")],
+  shard_overloaded: [t("Shard overloaded"), t("Refused connections: {refused}.", args)],
+  ring_full: [t("Shard busy"), t("Messages waited for another shard. Occurrences: {times}.", args)],
+  messages_dropped: [t("Messages dropped"), t("Dropped messages: {messages}.", args)],
+  memory_limit: [
+    t("Memory limit reached"),
+    t("Memory use is near node.max_memory. Refused requests: {refused}.", args),
+  ],
+  queue_full: [t("Queue full"), t("A session's queue overflowed. Occurrences: {times}.", args)],
+  clients_congested: [t("Clients congested"), t("Clients that read too slowly: {clients}.", args)],
+  waiting_full: [
+    t("Offline queues full"),
+    t("The queues on disk reached store.max_waiting_bytes. Occurrences: {times}.", args),
+  ],
+  backend_down: [t("Backend down"), t("Clients that need this backend cannot be checked.")],
+  connector: [t("Connector disconnected"), args.reason],
+  action: [t("Action failing"), args.reason],
+  source: [t("Source disconnected"), args.reason],
+  plugin: [t("Plugin failing"), args.reason],
+  exhook: [t("ExHook server unreachable"), args.reason],
+  dead_letters: [t("Dead-letter queue at its limit"), t("Correct the cause, then replay or purge the dead letters.")],
+  action_buffer: [t("Action buffer nearly full"), t("The target does not keep up with the messages.")],
+  config_not_applied: [t("Configuration not applied"), args.reason],
+  config_not_shared: [t("Configuration not shared"), t("This node has settings that the cluster does not have.")],
+  node_down: [t("Node unreachable"), t("Check the node and the network to it.")],
+  certificate_expires: [
+    t("Certificate expiring"),
+    Number(args.hours_left) > 0
+      ? t("Hours until it expires: {hours_left}.", args)
+      : t("It has expired, or will within an hour."),
+  ],
+  subscriptions_revoked: [
+    t("Subscription revoked"),
+    t("Subscriptions that a change of the ACL has revoked: {subscriptions}.", args),
+  ],
 });
 
 export function describeAlarm({ code, args, name, message }: Alarm) {
-// A node of another version may send an unknown code, or none.
-const [title, text = message] = (code !== "other" && args && texts(args)[code]) || [name, message];
-return { title: args?.subject && title !== name ? `${title}: ${args.subject}` : title, text };
+  // A node of another version may send an unknown code, or none.
+  const [title, text = message] = (code !== "other" && args && texts(args)[code]) || [name, message];
+  return { title: args?.subject && title !== name ? `${title}: ${args.subject}` : title, text };
 }

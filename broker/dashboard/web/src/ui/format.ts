@@ -38,23 +38,34 @@ export const hex = (payload: Uint8Array) => Array.from(payload, (byte) => byte.t
 
 /** Undefined if it is not UTF-8. A truncated payload may end within a character. */
 export function utf8(payload: Uint8Array, isTruncated = false) {
-try { return new TextDecoder("utf-8", { fatal: true }).decode(payload, { stream: isTruncated }); } catch { return undefined; }
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(payload, { stream: isTruncated });
+  } catch {
+    return undefined;
+  }
 }
 
 export function parseJson(text = ""): unknown {
-try { return JSON.parse(text); } catch { return undefined; }
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
 }
 
 /** Indents valid JSON token by token, because parsing would round large integers. */
 export function indentJson(text: string) {
-let depth = 0;
-const newLine = () => `\n${"  ".repeat(Math.min(depth, 20))}`;
-return text.replace(/"(?:[^"\\]|\\.)*"|\[\]|\{\}|[{}[\],:]|\s+/g, (token) => {
-if (token === "{" || token === "[") depth += 1;
-if (token === "}" || token === "]") { depth -= 1; return newLine() + token; }
-if (["{", "[", ","].includes(token)) return token + newLine();
-return token === ":" ? ": " : token.trim();
-});
+  let depth = 0;
+  const newLine = () => `\n${"  ".repeat(Math.min(depth, 20))}`;
+  return text.replace(/"(?:[^"\\]|\\.)*"|\[\]|\{\}|[{}[\],:]|\s+/g, (token) => {
+    if (token === "{" || token === "[") depth += 1;
+    if (token === "}" || token === "]") {
+      depth -= 1;
+      return newLine() + token;
+    }
+    if (["{", "[", ","].includes(token)) return token + newLine();
+    return token === ":" ? ": " : token.trim();
+  });
 }
 
 export const payloadText = (payload: Uint8Array, isTruncated = false) => utf8(payload, isTruncated) ?? hex(payload);

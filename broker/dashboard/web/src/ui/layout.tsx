@@ -141,7 +141,10 @@ export const Banner = ({ tone, children }: { tone: Tone; children: ReactNode }) 
 
 /** The broker's own English message, below its translation. */
 export const Details = ({ children }: { children: string }) => (
-<details className="muted"><summary>{t("Details")}</summary>{children}</details>
+  <details className="muted">
+    <summary>{t("Details")}</summary>
+    {children}
+  </details>
 );
 
 export function CodeBlock({ children }: { children: string }) {
@@ -159,4 +162,9 @@ export function CodeBlock({ children }: { children: string }) {
   );
 }
 
-export const Explained = ({ text: [title, advice] }: { text: [string, string] }) => (<><b>{title}</b><div className="muted">{advice}</div></>);
+export const Explained = ({ text: [title, advice] }: { text: [string, string] }) => (
+  <>
+    <b>{title}</b>
+    <div className="muted">{advice}</div>
+  </>
+);

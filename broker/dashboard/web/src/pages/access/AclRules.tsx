@@ -40,13 +40,13 @@ function addRule(kind: string) {
     fields: [...who, ...ruleFields()],
     submit: async ({ who, ...rule }) => {
       const database = await readDatabase();
-// Enabled while it has no rules, it would deny everything.
-if (!database) await send("POST", SOURCES, { type: "built_in_database", enable: false });
-// A further rule that allows cannot cut anything off.
-if (database?.enable && rule.permission === "deny") {
-const old = await find<Owner>(pathOf(kind, who));
-await approveChange({ rules: [{ [key]: who, rules: [...(old?.rules ?? []), rule] }] });
-}
+      // Enabled while it has no rules, it would deny everything.
+      if (!database) await send("POST", SOURCES, { type: "built_in_database", enable: false });
+      // A further rule that allows cannot cut anything off.
+      if (database?.enable && rule.permission === "deny") {
+        const old = await find<Owner>(pathOf(kind, who));
+        await approveChange({ rules: [{ [key]: who, rules: [...(old?.rules ?? []), rule] }] });
+      }
       await send(
         "POST",
         `${RULES}/${kind}?existing=extend`,
@@ -66,11 +66,12 @@ function RuleTable({ kind }: { kind: string }) {
   const meta = list.data?.meta;
   const nameOf = (owner: Owner) => owner.username ?? owner.clientid;
   const replace = async (owner: Owner, rules: Rule[], deleted?: Rule) => {
-const change = { rules: [{ ...owner, rules }] };
-if (deleted) await approveChange(change, t("Delete {name}? This cannot be undone.", { name: deleted.topic }), t("Delete"));
-else if ((await readDatabase())?.enable) await approveChange(change);
-const path = pathOf(kind, nameOf(owner) ?? "");
-if (rules.length === 0) return send("DELETE", path);
+    const change = { rules: [{ ...owner, rules }] };
+    if (deleted)
+      await approveChange(change, t("Delete {name}? This cannot be undone.", { name: deleted.topic }), t("Delete"));
+    else if ((await readDatabase())?.enable) await approveChange(change);
+    const path = pathOf(kind, nameOf(owner) ?? "");
+    if (rules.length === 0) return send("DELETE", path);
     return kind === "all"
       ? send("POST", `${path}?existing=replace`, { rules })
       : send("PUT", path, { ...owner, rules });
@@ -121,7 +122,11 @@ if (rules.length === 0) return send("DELETE", path);
                     })
                   }
                 />
-                <IconCommand label={t("Delete")} icon={<Trash2 />} onClick={() => perform(() => replace(owner, owner.rules.toSpliced(index, 1), rule), t("Done"))} />
+                <IconCommand
+                  label={t("Delete")}
+                  icon={<Trash2 />}
+                  onClick={() => perform(() => replace(owner, owner.rules.toSpliced(index, 1), rule), t("Done"))}
+                />
               </>
             )}
           />
@@ -141,16 +146,25 @@ export function AclRules() {
       title={t("ACL rules")}
       about={t("Rules of the built-in database. The first that matches decides.")}
       actions={
-        (
-          <>
-            {tabs}
-            <Add label={t("Add rule")} onClick={() => addRule(kind)} />
-          </>
-        )
+        <>
+          {tabs}
+          <Add label={t("Add rule")} onClick={() => addRule(kind)} />
+        </>
       }
     >
-      {database && !database.enable && <Banner tone="warn"><div className="row"><span className="grow">{t("These rules are not in effect. Add all that your clients need, then enable them.")}</span>
-<Command label={t("Enable the rules")} onClick={() => perform(() => setEnabled(sourceChain(sources.data?.sources), database, true), t("Saved"))} /></div></Banner>}
+      {database && !database.enable && (
+        <Banner tone="warn">
+          <div className="row">
+            <span className="grow">
+              {t("These rules are not in effect. Add all that your clients need, then enable them.")}
+            </span>
+            <Command
+              label={t("Enable the rules")}
+              onClick={() => perform(() => setEnabled(sourceChain(sources.data?.sources), database, true), t("Saved"))}
+            />
+          </div>
+        </Banner>
+      )}
       <Card flush>
         <Loaded query={sources}>
           {() =>

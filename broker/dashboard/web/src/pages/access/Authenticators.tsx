@@ -14,7 +14,7 @@ import { LoginTester } from "./testers";
 export function Authenticators() {
   const chain = useGet("/authentication");
   const kind = authenticatorChain(chain.data);
-const add = () => addEntry(t("Add authenticator"), kind, authenticators());
+  const add = () => addEntry(t("Add authenticator"), kind, authenticators());
   return (
     <Page
       title={t("Authentication")}
@@ -28,7 +28,7 @@ const add = () => addEntry(t("Add authenticator"), kind, authenticators());
               kind={kind}
               entries={entries}
               backends={authenticators()}
-              
+
               counters={{ success: t("Allowed"), failed: t("Denied"), nomatch: t("No match") }}
               empty={t("There is no authenticator. By default, only listeners on loopback accept anonymous clients.")}
               link={(entry) =>
@@ -39,7 +39,8 @@ const add = () => addEntry(t("Add authenticator"), kind, authenticators());
             />
           )}
         </Loaded>
-      </Card>{canWrite() && <LoginTester />}
+      </Card>
+      {canWrite() && <LoginTester />}
     </Page>
   );
 }

@@ -11,7 +11,7 @@ import { notify, perform } from "../../ui/overlays";
 import { Loaded } from "../../ui/states";
 import { aclSources } from "./backends";
 import { addEntry, Chain } from "./Chain";
-import { approveChange, SETTINGS, sourceChain, SOURCES } from "./impact";
+import { approveChange, sourceChain, SOURCES } from "./impact";
 import { TopicTester } from "./testers";
 
 const SETTINGS = "/authorization/settings";
@@ -19,11 +19,15 @@ const SETTINGS = "/authorization/settings";
 export function Authorization() {
   const list = useGet(SOURCES);
   const kind = sourceChain(list.data?.sources);
-const add = () => addEntry(t("Add source"), kind, aclSources());
+  const add = () => addEntry(t("Add source"), kind, aclSources());
   async function save(settings: Json) {
     const old = await send<Json>("GET", SETTINGS);
-const disconnects = settings.deny_action === "disconnect" && old.deny_action !== "disconnect";
-if (settings.no_match !== old.no_match || disconnects) await approveChange({ no_match: String(settings.no_match) }, disconnects ? t("A client is then disconnected at every denied publish or subscribe.") : undefined);
+    const disconnects = settings.deny_action === "disconnect" && old.deny_action !== "disconnect";
+    if (settings.no_match !== old.no_match || disconnects)
+      await approveChange(
+        { no_match: String(settings.no_match) },
+        disconnects ? t("A client is then disconnected at every denied publish or subscribe.") : undefined,
+      );
     await send("PUT", SETTINGS, settings);
     await refresh();
     notify(t("Saved"));
@@ -42,15 +46,17 @@ if (settings.no_match !== old.no_match || disconnects) await approveChange({ no_
         </>
       }
     >
-      
-      {!!list.data?.sources.length && !list.data.sources.some(({ enable }) => enable) && <Banner tone="warn">{t("No ACL source is enabled, so every client may use every topic.")}</Banner>}<Card flush>
+      {!!list.data?.sources.length && !list.data.sources.some(({ enable }) => enable) && (
+        <Banner tone="warn">{t("No ACL source is enabled, so every client may use every topic.")}</Banner>
+      )}
+      <Card flush>
         <Loaded query={list}>
           {({ sources }) => (
             <Chain
               kind={kind}
               entries={sources}
               backends={aclSources()}
-              
+
               counters={{ allow: t("Allowed"), deny: t("Denied"), nomatch: t("No match") }}
               empty={t("There is no ACL source, so every client may publish and subscribe to every topic.")}
               link={(entry) => entry.type === "built_in_database" && <Link to="/acl">{t("Rules")}</Link>}

@@ -176,7 +176,16 @@ export const aclSources = (): Backend[] => [
   {
     name: t("Built-in database"),
     about: t("Keep rules in the broker."),
-    identity: { type: "built_in_database" }, fields: () => [{ name: "enable", label: t("Enabled"), kind: "switch", wide: true, help: t("Leave it off until you have added the rules that your clients need.") }],
+    identity: { type: "built_in_database" },
+    fields: () => [
+      {
+        name: "enable",
+        label: t("Enabled"),
+        kind: "switch",
+        wide: true,
+        help: t("Leave it off until you have added the rules that your clients need."),
+      },
+    ],
   },
   {
     name: t("File"),

@@ -5,7 +5,6 @@ import { count } from "../../ui/format";
 import { Banner, Facts } from "../../ui/layout";
 import { approve } from "../../ui/overlays";
 
-
 export const SOURCES = "/authorization/sources";
 
 type Impact = Schemas["AccessImpact"] & { failed_nodes?: unknown[] };
@@ -13,54 +12,133 @@ type Impact = Schemas["AccessImpact"] & { failed_nodes?: unknown[] };
 const isPartial = (impact: Impact) => impact.incomplete_shards > 0 || !!impact.failed_nodes?.length;
 
 function Counts({ impact, isLogin }: { impact: Impact; isLogin: boolean }) {
-const loss = (n: number, tone = "bad") => <b className={n > 0 ? tone : undefined}>{count(n)}</b>;
-return (<>
-{isPartial(impact) && <Banner tone="warn">{t("Not all nodes or clients could be examined. The counts are lower bounds.")}</Banner>}
-{isLogin && <>
-<Facts items={[[t("Connected clients"), count(impact.clients)], [t("Refused when they reconnect"), loss(impact.refused_clients)], [t("Unknown until they reconnect"), loss(impact.unverified_clients, "warn")]]} />
-<p className="muted">{t("Clients stay connected. The broker does not keep their passwords, so it cannot check them in advance.")}</p></>}
-{(!isLogin || impact.revoked_subscriptions + impact.undecided_subscriptions > 0) && <>
-<Facts items={[[t("Subscriptions that would be revoked"), <>{loss(impact.revoked_subscriptions)} / {count(impact.subscriptions)}</>],
-[t("Clients that would lose one"), <>{loss(impact.affected_clients)} / {count(impact.clients)}</>],
-[t("An external source decides"), loss(impact.undecided_subscriptions, "warn")]]} />
-<p className="muted">{t("A revoked subscription does not come back until its client subscribes again.")} {t("The change also applies to publishing and to offline sessions, which are not counted here.")}</p></>}
-</>);
+  const loss = (n: number, tone = "bad") => <b className={n > 0 ? tone : undefined}>{count(n)}</b>;
+  return (
+    <>
+      {isPartial(impact) && (
+        <Banner tone="warn">{t("Not all nodes or clients could be examined. The counts are lower bounds.")}</Banner>
+      )}
+      {isLogin && (
+        <>
+          <Facts
+            items={[
+              [t("Connected clients"), count(impact.clients)],
+              [t("Refused when they reconnect"), loss(impact.refused_clients)],
+              [t("Unknown until they reconnect"), loss(impact.unverified_clients, "warn")],
+            ]}
+          />
+          <p className="muted">
+            {t("Clients stay connected. The broker does not keep their passwords, so it cannot check them in advance.")}
+          </p>
+        </>
+      )}
+      {(!isLogin || impact.revoked_subscriptions + impact.undecided_subscriptions > 0) && (
+        <>
+          <Facts
+            items={[
+              [
+                t("Subscriptions that would be revoked"),
+                <>
+                  {loss(impact.revoked_subscriptions)} / {count(impact.subscriptions)}
+                </>,
+              ],
+              [
+                t("Clients that would lose one"),
+                <>
+                  {loss(impact.affected_clients)} / {count(impact.clients)}
+                </>,
+              ],
+              [t("An external source decides"), loss(impact.undecided_subscriptions, "warn")],
+            ]}
+          />
+          <p className="muted">
+            {t("A revoked subscription does not come back until its client subscribes again.")}{" "}
+            {t("The change also applies to publishing and to offline sessions, which are not counted here.")}
+          </p>
+        </>
+      )}
+    </>
+  );
 }
 
 /** Asks, unless there is neither a connected client nor a warning. */
 export async function approveChange(change: Schemas["AccessChange"], warning?: string, verb = t("Apply")) {
-const effect = await send<Impact>("POST", "/authorization/preview", change).then(
-(impact) => (impact.clients > 0 || isPartial(impact)) && <Counts impact={impact} isLogin={!!change.authenticator} />,
-(error: unknown) => {
-// An invalid change cannot be saved either, but a busy broker must not prevent a valid one.
-if (error instanceof ApiError && error.status < 500) throw error;
-return <Banner tone="warn">{t("The effect on clients is unknown: {reason}", { reason: messageOf(error) })}</Banner>;
-});
-if (effect || warning) await approve(verb, <>{warning && <Banner tone="warn">{warning}</Banner>}{effect}</>);
+  const effect = await send<Impact>("POST", "/authorization/preview", change).then(
+    (impact) =>
+      (impact.clients > 0 || isPartial(impact)) && <Counts impact={impact} isLogin={!!change.authenticator} />,
+    (error: unknown) => {
+      // An invalid change cannot be saved either, but a busy broker must not prevent a valid one.
+      if (error instanceof ApiError && error.status < 500) throw error;
+      return (
+        <Banner tone="warn">{t("The effect on clients is unknown: {reason}", { reason: messageOf(error) })}</Banner>
+      );
+    },
+  );
+  if (effect || warning)
+    await approve(
+      verb,
+      <>
+        {warning && <Banner tone="warn">{warning}</Banner>}
+        {effect}
+      </>,
+    );
 }
 
 /** What differs between the chains. */
 export interface ChainKind {
-path: string;
-probePath: string;
-/** The member that names an entry in a new order. */
-orderKey: string;
-/** `added` is the change in the number of enabled entries. */
-review: (edit: Schemas["AccessEdit"], added: number) => Promise<void>;
+  path: string;
+  probePath: string;
+  /** The member that names an entry in a new order. */
+  orderKey: string;
+  /** `added` is the change in the number of enabled entries. */
+  review: (edit: Schemas["AccessEdit"], added: number) => Promise<void>;
 }
 
 type Entries = { enable: boolean }[];
 
-function reviewer(member: "authenticator" | "source", entries: Entries, first: string, last: string): ChainKind["review"] {
-const enabled = entries.filter(({ enable }) => enable).length;
-return (edit, added) => {
-const warnings = [edit.delete && t("Delete {name}? This cannot be undone.", { name: edit.id ?? "" }), added > 0 && enabled === 0 && first, added < 0 && enabled === 1 && last];
-return approveChange({ [member]: edit }, warnings.filter(Boolean).join(" "), edit.delete ? t("Delete") : t("Apply"));
-};
+function reviewer(
+  member: "authenticator" | "source",
+  entries: Entries,
+  first: string,
+  last: string,
+): ChainKind["review"] {
+  const enabled = entries.filter(({ enable }) => enable).length;
+  return (edit, added) => {
+    const warnings = [
+      edit.delete && t("Delete {name}? This cannot be undone.", { name: edit.id ?? "" }),
+      added > 0 && enabled === 0 && first,
+      added < 0 && enabled === 1 && last,
+    ];
+    return approveChange(
+      { [member]: edit },
+      warnings.filter(Boolean).join(" "),
+      edit.delete ? t("Delete") : t("Apply"),
+    );
+  };
 }
 
-export const authenticatorChain = (entries: Entries = []): ChainKind => ({ path: "/authentication", probePath: "/authentication/probe",orderKey: "id",
-review: reviewer("authenticator", entries, t("From now on, a client that no authenticator knows is refused."), t("No authenticator is left. Passwords are no longer checked, and by default only clients on loopback can connect.")) });
+export const authenticatorChain = (entries: Entries = []): ChainKind => ({
+  path: "/authentication",
+  probePath: "/authentication/probe",
+  orderKey: "id",
+  review: reviewer(
+    "authenticator",
+    entries,
+    t("From now on, a client that no authenticator knows is refused."),
+    t(
+      "No authenticator is left. Passwords are no longer checked, and by default only clients on loopback can connect.",
+    ),
+  ),
+});
 
-export const sourceChain = (entries: Entries = []): ChainKind => ({ path: SOURCES, probePath: "/authorization/probe",orderKey: "type",
-review: reviewer("source", entries, t("This is the first ACL source. What no rule matches is denied at once, unless the default decision is Allow."), t("No ACL source is left. Every client may then publish and subscribe to every topic.")) });
+export const sourceChain = (entries: Entries = []): ChainKind => ({
+  path: SOURCES,
+  probePath: "/authorization/probe",
+  orderKey: "type",
+  review: reviewer(
+    "source",
+    entries,
+    t("This is the first ACL source. What no rule matches is denied at once, unless the default decision is Allow."),
+    t("No ACL source is left. Every client may then publish and subscribe to every topic."),
+  ),
+});

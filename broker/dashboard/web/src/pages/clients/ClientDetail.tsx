@@ -91,9 +91,13 @@ function ClientSubscriptions({ clientid }: Props) {
 }
 
 function Messages({ clientid, kind }: Props & { kind: "mqueue" | "inflight" }) {
-const { byCursor, pager } = usePaging([clientid, kind]);
-const messages = useGet(`/clients/{clientid}/${kind}_messages`, { path: { clientid }, query: { ...byCursor, payload: "base64" } }, { every: SLOW });
-const isOnlyPage = !byCursor.cursor && !messages.data?.meta.hasnext;
+  const { byCursor, pager } = usePaging([clientid, kind]);
+  const messages = useGet(
+    `/clients/{clientid}/${kind}_messages`,
+    { path: { clientid }, query: { ...byCursor, payload: "base64" } },
+    { every: SLOW },
+  );
+  const isOnlyPage = !byCursor.cursor && !messages.data?.meta.hasnext;
   return (
     <Card flush>
       <QueryTable
@@ -102,27 +106,43 @@ const isOnlyPage = !byCursor.cursor && !messages.data?.meta.hasnext;
         columns={[
           [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
           ["QoS", (row) => row.qos],
-          [t("Payload"), ({ payload }) => <Mono>{payload && payloadPreview(payload)}</Mono>, "wrap"],[t("Size"), (row) => bytes(row.payload_size), "number"],
+          [t("Payload"), ({ payload }) => <Mono>{payload && payloadPreview(payload)}</Mono>, "wrap"],
+          [t("Size"), (row) => bytes(row.payload_size), "number"],
           [t("Published at"), (row) => time(row.publish_at)],
           [t("Expires at"), (row) => time(row.expire_at)],
         ]}
-      controls={({ topic, payload, payload_size }) => payload && <IconCommand forViewers label={t("View")} icon={<Eye />} onClick={() => openDialog(topic ?? t("Message"), <Payload base64={payload} size={payload_size ?? 0} />)} />} />{pager(messages)}
+        controls={({ topic, payload, payload_size }) =>
+          payload && (
+            <IconCommand
+              forViewers
+              label={t("View")}
+              icon={<Eye />}
+              onClick={() => openDialog(topic ?? t("Message"), <Payload base64={payload} size={payload_size ?? 0} />)}
+            />
+          )
+        }
+      />
+      {pager(messages)}
     </Card>
   );
 }
 
-
-
 function Why({ clientid }: Props) {
-  
-  const why = useGet("/clients/{clientid}/why", { path: { clientid }, query: useFilters("topic") }, { keep: true, every: SLOW });
+  const why = useGet(
+    "/clients/{clientid}/why",
+    { path: { clientid }, query: useFilters("topic") },
+    { keep: true, every: SLOW },
+  );
   return (
     <Card flush title={t("Why does a message not arrive?")} actions={<Filter name="topic" label={t("Topic")} />}>
       <Loaded query={why}>
         {({ state = [], troubles }) => (
           <>
             <div className="body stack">
-              {state.map(describeFact).map(([tone, text]) => (<Banner key={text} tone={tone}>{text}</Banner>
+              {state.map(describeFact).map(([tone, text]) => (
+                <Banner key={text} tone={tone}>
+                  {text}
+                </Banner>
               ))}
             </div>
             <Table
@@ -134,7 +154,8 @@ function Why({ clientid }: Props) {
                   t("Reason"),
                   (row) => (
                     <>
-                      <Explained text={describeTrouble(row)} /><Details>{row.message}</Details>
+                      <Explained text={describeTrouble(row)} />
+                      <Details>{row.message}</Details>
                     </>
                   ),
                   "wrap",
@@ -154,7 +175,7 @@ export function ClientDetail() {
   const [clientid] = useParam("id");
   const navigate = useNavigate();
   const client = useGet("/clients/{clientid}", { path: { clientid } }, { every: LIVE });
-  
+
   const [tab, tabs] = useTabs({
     subscriptions: t("Subscriptions"),
     mqueue: t("Queued"),

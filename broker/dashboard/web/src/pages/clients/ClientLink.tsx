@@ -4,7 +4,8 @@ import { url } from "../../api/client";
 /** The ID goes into the query, where `/`, `%` and `..` mean nothing. */
 export const ClientLink = ({ id = "", tab, label = id }: { id?: string; tab?: string; label?: string }) => (
   <Link to={url`/clients/detail?id=${id}` + (tab ? `&tab=${tab}` : "")} title={id}>
-    {label}</Link>
+    {label}
+  </Link>
 );
 
 export const protocolName = (version?: number) => ({ 3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5" })[version ?? 0];

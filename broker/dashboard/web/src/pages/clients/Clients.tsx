@@ -1,11 +1,11 @@
 import { RefreshCw, Unplug } from "lucide-react";
 import { Link } from "react-router";
-import { api, url } from "../../api/client";
-import { refresh, useGet } from "../../api/queries";
+import { api, url, type Schemas } from "../../api/client";
+import { refresh, useDocument, useGet } from "../../api/queries";
 import { t } from "../../locale/translate";
 import { Command, confirm, IconCommand } from "../../ui/controls";
 import { Filter, useFilters } from "../../ui/filters";
-import { count, time } from "../../ui/format";
+import { count, NONE, time } from "../../ui/format";
 import { Card, Mono, Page, Status } from "../../ui/layout";
 import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
@@ -14,6 +14,13 @@ import { ClientLink, protocolName } from "./ClientLink";
 export const Presence = ({ connected }: { connected?: boolean }) => (
   <Status tone={connected ? "good" : "muted"}>{connected ? t("Connected") : t("Offline")}</Status>
 );
+
+/** The list leaves out the user name of a session that is only on disk. */
+function StoredUsername({ clientid = "", node }: { clientid?: string; node?: string }) {
+  const { data, error } = useDocument<Schemas["Client"]>(url`/clients/${clientid}` + (node ? url`?node=${node}` : ""));
+  if (error) return <span className="muted">{t("Unknown")}</span>;
+  return data && (data.username ?? NONE);
+}
 
 export function kick(clientid: string, after?: () => unknown) {
   confirm(
@@ -58,7 +65,11 @@ export function Clients() {
           ]}
         />
         {nodes.length > 1 && <Filter name="node" label={t("All nodes")} options={nodes} />}
-<Filter name="sort" label={t("Unsorted")} options={[{ value: "mqueue_len", label: t("Longest queue first") }]} />
+        <Filter
+          name="sort"
+          label={t("Unsorted")}
+          options={[{ value: "mqueue_len", label: t("Longest queue first") }]}
+        />
       </div>
       <Card flush>
         <QueryTable
@@ -75,19 +86,32 @@ export function Clients() {
           }
           columns={[
             [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
-            [t("Username"), (row) => row.username],
+            [t("Username"), (row) => row.username ?? (row.connected ? undefined : <StoredUsername {...row} />)],
             [t("Status"), (row) => <Presence connected={row.connected} />],
             [t("IP address"), (row) => <Mono>{row.ip_address}</Mono>],
             nodes.length > 1 ? [t("Node"), (row) => row.node] : [t("Protocol"), (row) => protocolName(row.proto_ver)],
             [t("Subscriptions"), (row) => count(row.subscriptions_cnt), "number"],
-            [t("Queued"), (row) => row.mqueue_len ? <ClientLink id={row.clientid} tab="mqueue" label={count(row.mqueue_len)} /> : count(row.mqueue_len), "number"],
+            [
+              t("Queued"),
+              (row) =>
+                row.mqueue_len ? (
+                  <ClientLink id={row.clientid} tab="mqueue" label={count(row.mqueue_len)} />
+                ) : (
+                  count(row.mqueue_len)
+                ),
+              "number",
+            ],
             [t("Connected at"), (row) => time(row.connected_at)],
           ]}
           controls={(row) => (
             <IconCommand label={t("Kick")} icon={<Unplug />} onClick={() => kick(row.clientid ?? "")} />
           )}
         />
-        {filters.sort ? <div className="pager muted">{t("At most the {n} longest queues are listed.", { n: PAGE_SIZE })}</div> : pager(clients)}
+        {filters.sort ? (
+          <div className="pager muted">{t("At most the {n} longest queues are listed.", { n: PAGE_SIZE })}</div>
+        ) : (
+          pager(clients)
+        )}
       </Card>
     </Page>
   );

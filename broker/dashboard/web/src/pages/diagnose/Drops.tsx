@@ -9,15 +9,35 @@ import { Table } from "../../ui/Table";
 import { ClientLink } from "../clients/ClientLink";
 
 function examples({ examples }: Schemas["DropCount"]) {
-if (examples.length === 0) return <span className="muted">{t("No example is recorded.")}</span>;
-return examples.map(({ clientid, topic, times, last_at }, index) => (
-<div key={index}>{clientid && <ClientLink id={clientid} tab="why" />} {topic && <Mono>{topic}</Mono>} <span className="muted">×{count(times)}, {time(last_at)}</span></div>));
+  if (examples.length === 0) return <span className="muted">{t("No example is recorded.")}</span>;
+  return examples.map(({ clientid, topic, times, last_at }, index) => (
+    <div key={index}>
+      {clientid && <ClientLink id={clientid} tab="why" />} {topic && <Mono>{topic}</Mono>}{" "}
+      <span className="muted">
+        ×{count(times)}, {time(last_at)}
+      </span>
+    </div>
+  ));
 }
 
 export function Drops() {
-return (<Page title={t("Dropped messages")} about={t("Why messages were not delivered, since the start of each node.")}>
-<Card flush><Loaded query={useGet("/drops", {}, { every: SLOW })}>{({ data }) => (
-<Table rows={data.filter((row) => row.count > 0 || row.examples.length > 0).sort((a, b) => b.count - a.count)} empty={t("No message was dropped.")}
-columns={[[t("Reason"), (row) => <Explained text={describeDrop(row.reason)} />, "wrap"], [t("Count"), (row) => count(row.count), "number"], [t("Examples"), examples, "wrap"]]} />
-)}</Loaded></Card></Page>);
+  return (
+    <Page title={t("Dropped messages")} about={t("Why messages were not delivered, since the start of each node.")}>
+      <Card flush>
+        <Loaded query={useGet("/drops", {}, { every: SLOW })}>
+          {({ data }) => (
+            <Table
+              rows={data.filter((row) => row.count > 0 || row.examples.length > 0).sort((a, b) => b.count - a.count)}
+              empty={t("No message was dropped.")}
+              columns={[
+                [t("Reason"), (row) => <Explained text={describeDrop(row.reason)} />, "wrap"],
+                [t("Count"), (row) => count(row.count), "number"],
+                [t("Examples"), examples, "wrap"],
+              ]}
+            />
+          )}
+        </Loaded>
+      </Card>
+    </Page>
+  );
 }

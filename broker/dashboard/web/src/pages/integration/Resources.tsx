@@ -1,7 +1,7 @@
 /** The lists of connectors, actions and sources. */
 import { Link } from "react-router";
 import { send, url } from "../../api/client";
-import { actionPage, actionState, connectionState } from "../../api/health";
+import { actionPage, actionState, connectionState, connectorState } from "../../api/health";
 import { useDocument } from "../../api/queries";
 import { idOf, useCounts, useResources, type Resource } from "../../api/rules";
 import { addLabel, addResource, editResource, type Kind, type Role } from "../../forms/resources";
@@ -26,9 +26,15 @@ function Resources({ role, title, about, counters }: Props) {
   const list = useResources(`${role}s`);
   const counts = useCounts(`${role}s`, (counters && list.data?.map(idOf)) ?? []);
   const kinds = useDocument<Kind[]>("/connector_schemas").data;
+  const actions = useResources("actions").data;
   const isAction = role === "action";
   const pathOf = (row: Resource) => url`/${role}s/${idOf(row)}`;
-  const stateOf = (row: Resource) => (isAction ? actionState(row, counts?.get(idOf(row))) : connectionState(row));
+  const stateOf = (row: Resource) =>
+    isAction
+      ? actionState(row, counts?.get(idOf(row)))
+      : role === "connector"
+        ? connectorState(row, actions)
+        : connectionState(row);
   const users = (row: Resource) =>
     [row.actions, row.sources, row.rules].flatMap((names) => (Array.isArray(names) ? names.map(String) : []));
   function counter(row: Resource, name: string) {

@@ -35,8 +35,11 @@ const titleOf = (action: Action) => lookOf({ kind: "sink", action }).title;
 
 /** A level with a quote or a backslash becomes a wildcard, so that a publisher cannot write SQL. */
 function ruleFor(topic: string): Rule {
-const filter = topic.split("/").map((level) => (/["'\\]/.test(level) ? "+" : level)).join("/");
-return { ...BLANK, sql: `SELECT clientid, topic, payload\nFROM "${filter}"` };
+  const filter = topic
+    .split("/")
+    .map((level) => (/["'\\]/.test(level) ? "+" : level))
+    .join("/");
+  return { ...BLANK, sql: `SELECT clientid, topic, payload\nFROM "${filter}"` };
 }
 
 function Counters({ id }: { id: string }) {
@@ -172,9 +175,9 @@ export function RuleEditor() {
   const [id, setId] = useParam("id");
   const rule = useDocument<Rule>(url`/rules/${id}`, { enabled: id !== "" });
   // A message from the live topic tree.
-const sample = useLocation().state as { topic: string } | null;
-if (id === "" && sample) return <Editor initial={ruleFor(sample.topic)} sample={sample} named={setId} />;
-if (id === "") return <Editor initial={BLANK} named={setId} />;
+  const sample = useLocation().state as { topic: string } | null;
+  if (id === "" && sample) return <Editor initial={ruleFor(sample.topic)} sample={sample} named={setId} />;
+  if (id === "") return <Editor initial={BLANK} named={setId} />;
   return (
     <Loaded stale query={{ ...rule, data: rule.isFetchedAfterMount ? rule.data : undefined }}>
       {(initial) => <Editor key={id} initial={initial} named={setId} />}

@@ -1,5 +1,6 @@
 import { Link } from "react-router";
 import { send, url, type Json } from "../../api/client";
+import { numbersIn } from "../../api/failedNodes";
 import { SLOW, useDocument, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -91,15 +92,21 @@ function Authentication({ name, connections }: { name: string; connections?: num
   const path = url`/gateways/${name}/authentication`;
   const query = useDocument<Json | Json[] | null>(path);
   const shared = useGet("/authentication").data;
-const effect = t("Connected clients that must pass the changed authentication when they reconnect: {n}.", { n: count(connections) });
-const review = async () => { if (connections !== 0) await approve(t("Apply"), effect); };
-const testAs = (identity: Json) => shared?.find((entry) => isOfKind(entry, identity))?.id;
+  const effect = t("Connected clients that must pass the changed authentication when they reconnect: {n}.", {
+    n: count(connections),
+  });
+  const review = async () => {
+    if (connections !== 0) await approve(t("Apply"), effect);
+  };
+  const testAs = (identity: Json) => shared?.find((entry) => isOfKind(entry, identity))?.id;
   const actions = query.data ? (
     <Delete name={t("Authentication")} effect={effect} run={() => send("DELETE", path)} />
   ) : (
     <Command
       label={t("Add authenticator")}
-      onClick={() => addEntry(t("Add authenticator"), { ...authenticatorChain(), path, review }, authenticators(), testAs)}
+      onClick={() =>
+        addEntry(t("Add authenticator"), { ...authenticatorChain(), path, review }, authenticators(), testAs)
+      }
     />
   );
   return (
@@ -141,7 +148,7 @@ function Activity({ name }: { name: string }) {
       </Card>
       <Card title={t("Metrics")}>
         <Loaded query={metrics}>
-          {(counters) => <Facts items={Object.entries(counters).map(([counter, value]) => [counter, count(value)])} />}
+          {(counters) => <Facts items={numbersIn(counters).map(([counter, value]) => [counter, count(value)])} />}
         </Loaded>
       </Card>
     </>
@@ -176,7 +183,7 @@ export function Gateways() {
         actions={isLoaded && <Controls gateway={gateway} />}
       >
         <Listeners gateway={gateway} />
-        {isLoaded && <Authentication name={gateway.name} />}
+        {isLoaded && <Authentication name={gateway.name} connections={gateway.current_connections} />}
         {isLoaded && <Activity name={gateway.name} />}
       </Page>
     );

@@ -51,10 +51,10 @@ async function edit({ id, type, name }: Listener) {
 
 export function Listeners() {
   const { data, error } = useCertificates();
-const certificate = ({ type, name }: Listener) => {
-if (error) return t("Unknown");
-const found = data?.data.find(({ key }) => key === `listeners.${type}.${name}.ssl_options.certfile`);
-return found && <CertificateList certificates={found.certificates.slice(0, 1)} error={found.error} />;
+  const certificate = ({ type, name }: Listener) => {
+    if (error) return t("Unknown");
+    const found = data?.data.find(({ key }) => key === `listeners.${type}.${name}.ssl_options.certfile`);
+    return found && <CertificateList certificates={found.certificates.slice(0, 1)} error={found.error} />;
   };
   return (
     <Page
@@ -72,7 +72,11 @@ return found && <CertificateList certificates={found.certificates.slice(0, 1)} e
             [t("Address"), (row) => <Mono>{row.bind}</Mono>],
             [t("Certificate"), certificate, "wrap"],
             [t("Status"), (row) => <Health status={row.status.running ? "running" : "stopped"} />],
-            [t("Connections"), (row) => count(row.status.current_connections), "number"],
+            [
+              t("Connections"),
+              (row) => count(row.node_status.reduce((sum, { status }) => sum + status.current_connections, 0)),
+              "number",
+            ],
           ]}
           controls={(row) => {
             const { id, status } = row;

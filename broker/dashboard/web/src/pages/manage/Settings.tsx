@@ -12,13 +12,25 @@ import { Command, confirm, Edit, IconCommand } from "../../ui/controls";
 import { Filter, useParam } from "../../ui/filters";
 import { plain, time } from "../../ui/format";
 import { Banner, Card, CodeBlock, Details, Mono, Page, Status, Tags } from "../../ui/layout";
-import { closeDialog, openDialog, perform } from "../../ui/overlays";
+import { approve, closeDialog, openDialog, perform } from "../../ui/overlays";
 import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
-import { declarations, plainDescription } from "./keys";
+import { approveChange } from "../access/impact";
+import { declarations, listFields, plainDescription } from "./keys";
 
-const change = (key: string, value: unknown) => send<Schemas["ConfigReport"]>("PUT", "/configs", { [key]: value });
+async function change(key: string, value: unknown) {
+  if (key === "authorization.no_match" && typeof value === "string") await approveChange({ no_match: value });
+  else if (
+    /(^|\.)(authentication|authorization\.(sources|no_match|deny_action)|allow_anonymous|enable_authn)\b/.test(key)
+  )
+    await approve(
+      t("Apply"),
+      t("This changes access control at once, without a preview. The pages under Access show the effect first."),
+    );
+  return send<Schemas["ConfigReport"]>("PUT", "/configs", { [key]: value });
+}
+
 const sectionOf = (key: string) => key.split(/[.[]/)[0] ?? "";
 
 function Origin({ origin }: { origin: Schemas["ConfigOrigin"] }) {
@@ -54,14 +66,24 @@ function Origin({ origin }: { origin: Schemas["ConfigOrigin"] }) {
 const showReport = (report?: Schemas["ConfigReport"]) =>
   openDialog(t("Result"), <CodeBlock>{report?.message ?? ""}</CodeBlock>);
 
+type Declaration = Partial<Schemas["ConfigKey"]> & { key: string };
 type Value = Schemas["ConfigValue"];
-type Row = { key: string; current?: Value | null; waiting?: Schemas["PendingValue"]; declared?: Schemas["ConfigKey"] };
+type Row = { key: string; current?: Value | null; waiting?: Schemas["PendingValue"]; declared?: Declaration };
 
 async function loadDeclarations() {
-const keys = await send<Schemas["ConfigKey"][]>("GET", "/config/schema");
-const catalogue: Record<string, string> = language() === "zh" ? (await import("../../locale/zh-settings.json")).default : {};
-const translate = (text: string) => catalogue[text] ?? text;
-return declarations(keys.map((key) => ({ ...key, description: translate(plainDescription(key.description)) })));
+  const keys = await send<Schemas["ConfigKey"][]>("GET", "/config/schema");
+  const catalogue: Record<string, string> =
+    language() === "zh" ? (await import("../../locale/zh-settings.json")).default : {};
+  const translate = (text: string) => catalogue[text] ?? text;
+  return declarations<Declaration>([
+    ...keys.map((key) => ({ ...key, description: translate(plainDescription(key.description)) })),
+    ...listFields(keys)
+      .reverse()
+      .map(({ key, fields }) => ({
+        key,
+        description: t("A list. Its items have these fields: {fields}.", { fields }),
+      })),
+  ]);
 }
 
 /** Goes back to a value, which may itself be an earlier change. */
@@ -70,78 +92,111 @@ const restore = (key: string, old?: Value | null) => change(key, old?.origin.kin
 const canRestore = (old?: Value | null) => old?.origin.kind !== "change" || !plain(old.value).includes("***");
 
 function valueField({ key, declared }: Row, value: unknown): Field {
-const field = { name: "value", label: t("Value") };
-if (/(cert|key)file$/.test(key) && !key.endsWith("ticket_keyfile")) return { ...field, kind: "pem" };
-const isEnum = declared?.type === "enum";
-const help = declared && [
-declared.default && t("Default: {value}", { value: declared.default }),
-declared.range && t("Range: {range}", { range: declared.range.replace(" to ", " – ") }),
-!isEnum && declared.values.length > 0 && t("Also accepts: {words}", { words: declared.values.join(", ") }),
-declared.needs_restart && t("Needs a restart"),
-].filter(Boolean).join(" · ");
-if (isEnum) return { ...field, help, options: declared.values };
-if (typeof value === "boolean") return { ...field, help, label: t("Enabled"), kind: "switch" };
-return { ...field, help, kind: typeof value === "object" ? "json" : String(value).includes("\n") ? "code" : "text" };
+  const field = { name: "value", label: t("Value") };
+  if (/(cert|key)file$/.test(key) && !key.endsWith("ticket_keyfile")) return { ...field, kind: "pem" };
+  const isEnum = declared?.type === "enum";
+  const help =
+    declared &&
+    [
+      declared.default && t("Default: {value}", { value: declared.default }),
+      declared.range && t("Range: {range}", { range: declared.range.replace(" to ", " – ") }),
+      !isEnum && declared.values?.length && t("Also accepts: {words}", { words: declared.values.join(", ") }),
+      declared.needs_restart && t("Needs a restart"),
+    ]
+      .filter(Boolean)
+      .join(" · ");
+  if (isEnum) return { ...field, help, options: declared.values };
+  if (typeof value === "boolean") return { ...field, help, label: t("Enabled"), kind: "switch" };
+  return { ...field, help, kind: typeof value === "object" ? "json" : String(value).includes("\n") ? "code" : "text" };
 }
 
 function edit(row: Row) {
-const { key, declared } = row;
-const old = row.waiting?.pending ?? row.current;
-const undo = () => perform(() => restore(key, old).then(closeDialog), t("Done"));
-openForm(key, {
-single: true,
-intro: declared?.description,
-initial: { value: old?.value },
-fields: [valueField(row, old?.value)],
-submit: (request) => change(key, request.value ?? ""),
-after: (report) => openDialog(t("Saved"), <>
-{declared?.needs_restart && <Banner tone="warn">{t("This setting takes effect at the next start.")}</Banner>}
-<Details>{(report as Schemas["ConfigReport"]).message}</Details>
-<div className="row end">{canRestore(old) && <Command label={t("Undo")} onClick={undo} />}<Command primary label={t("Done")} onClick={closeDialog} /></div>
-</>, 460),
-});
+  const { key, declared } = row;
+  const old = row.waiting?.pending ?? row.current;
+  const undo = () => perform(() => restore(key, old).then(closeDialog), t("Done"));
+  openForm(key, {
+    single: true,
+    intro: declared?.description,
+    initial: { value: old?.value },
+    fields: [valueField(row, old?.value)],
+    submit: (request) => change(key, request.value ?? ""),
+    after: (report) =>
+      openDialog(
+        t("Saved"),
+        <>
+          {declared?.needs_restart && <Banner tone="warn">{t("This setting takes effect at the next start.")}</Banner>}
+          <Details>{(report as Schemas["ConfigReport"]).message}</Details>
+          <div className="row end">
+            {canRestore(old) && <Command label={t("Undo")} onClick={undo} />}
+            <Command primary label={t("Done")} onClick={closeDialog} />
+          </div>
+        </>,
+        460,
+      ),
+  });
 }
 
 function Values({ row: { key, current, waiting } }: { row: Row }) {
-const found = useCertificates().data?.data.find((row) => row.key === key);
-const text = (value?: Value | null) => value && plain(value.value).replace(/-----BEGIN .*/s, "PEM");
-return (<>
-<Mono>{text(current)}</Mono>
-{found && <CertificateList certificates={found.certificates} count={found.count} error={found.error} />}
-{waiting && <div><Status tone="warn">{t("After a restart:")}</Status> <Mono>{text(waiting.pending)}</Mono></div>}
-</>);
+  const found = useCertificates().data?.data.find((row) => row.key === key);
+  const text = (value?: Value | null) => value && plain(value.value).replace(/-----BEGIN .*/s, "PEM");
+  return (
+    <>
+      <Mono>{text(current)}</Mono>
+      {found && <CertificateList certificates={found.certificates} count={found.count} error={found.error} />}
+      {waiting && (
+        <div>
+          <Status tone="warn">{t("After a restart:")}</Status> <Mono>{text(waiting.pending)}</Mono>
+        </div>
+      )}
+    </>
+  );
 }
 
 function controls(row: Row) {
-const { key, current, waiting } = row;
-// Only editing the file takes back a change of the file.
-const isDiscardable = waiting && [current, waiting.pending].some((value) => value?.origin.kind === "change") && canRestore(current);
-const discard = () => confirm(t("Discard"), t("Discard the change to {name}?", { name: key }), () => restore(key, current));
-const reset = () => confirm(t("Reset"), t("Reset {name} to the value in the file, or else to its default?", { name: key }), () => change(key, null));
-return (<>
-{isDiscardable && <Command label={t("Discard")} onClick={discard} />}
-{current?.origin.kind === "change" && <IconCommand label={t("Reset")} icon={<RotateCcw />} onClick={reset} />}
-<Edit onClick={() => edit(row)} />
-</>);
+  const { key, current, waiting } = row;
+  // Only editing the file takes back a change of the file.
+  const isDiscardable =
+    waiting && [current, waiting.pending].some((value) => value?.origin.kind === "change") && canRestore(current);
+  const discard = () =>
+    confirm(t("Discard"), t("Discard the change to {name}?", { name: key }), () => restore(key, current));
+  const reset = () =>
+    confirm(t("Reset"), t("Reset {name} to the value in the file, or else to its default?", { name: key }), () =>
+      change(key, null),
+    );
+  return (
+    <>
+      {isDiscardable && <Command label={t("Discard")} onClick={discard} />}
+      {current?.origin.kind === "change" && <IconCommand label={t("Reset")} icon={<RotateCcw />} onClick={reset} />}
+      <Edit onClick={() => edit(row)} />
+    </>
+  );
 }
 
 export function Settings() {
-const settings = useGet("/configs");
-const { data: pending, error, isLoading } = useGet("/config/pending");
-const schema = useQuery({ queryKey: ["declarations"], queryFn: loadDeclarations, staleTime: "static" });
-const declarationOf = schema.data;
-const rows = useMemo(() => {
-const byKey = new Map<string, Row>(settings.data?.map((current) => [current.key, { key: current.key, current }]));
-for (const waiting of pending ?? []) byKey.set(waiting.key, { key: waiting.key, current: waiting.current, waiting });
-return [...byKey.values()].map((row) => ({ ...row, declared: declarationOf?.(row.key) }));
-}, [settings.data, pending, declarationOf]);
-const [search] = useParam("search");
+  const settings = useGet("/configs");
+  const { data: pending, error, isLoading } = useGet("/config/pending");
+  const schema = useQuery({ queryKey: ["declarations"], queryFn: loadDeclarations, staleTime: "static" });
+  const declarationOf = schema.data;
+  const rows = useMemo(() => {
+    const byKey = new Map<string, Row>(settings.data?.map((current) => [current.key, { key: current.key, current }]));
+    for (const waiting of pending ?? [])
+      byKey.set(waiting.key, { key: waiting.key, current: waiting.current, waiting });
+    return [...byKey.values()].map((row) => ({ ...row, declared: declarationOf?.(row.key) }));
+  }, [settings.data, pending, declarationOf]);
+  const [search] = useParam("search");
   const [section] = useParam("section");
   const [origin] = useParam("origin");
   const sections = [...new Set(settings.data?.map(({ key }) => sectionOf(key)))];
-  const matching = rows.filter(({ key, current, waiting, declared }) =>
-`${key} ${declared?.description ?? ""}`.toLowerCase().includes(search.toLowerCase()) && (!section || sectionOf(key) === section) && (!origin || waiting || (origin === "set" && current?.origin.kind !== "default")));
-const { byNumber: { page }, pager } = usePaging([search, section, origin]);
+  const matching = rows.filter(
+    ({ key, current, waiting, declared }) =>
+      `${key} ${declared?.description ?? ""}`.toLowerCase().includes(search.toLowerCase()) &&
+      (!section || sectionOf(key) === section) &&
+      (!origin || waiting || (origin === "set" && current?.origin.kind !== "default")),
+  );
+  const {
+    byNumber: { page },
+    pager,
+  } = usePaging([search, section, origin]);
   return (
     <Page
       title={t("Settings")}
@@ -178,12 +233,30 @@ const { byNumber: { page }, pager } = usePaging([search, section, origin]);
         />
       </div>
       <Card flush>
-        <Loaded<unknown> query={schema.data ? settings : schema}>{() => (
-<Table rows={matching.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE)} empty={isLoading ? t("Loading") : t("Nothing matches.")}
-columns={[[t("Key"), (row) => <><Mono>{row.key}</Mono><div className="muted">{row.declared?.description}</div></>, "wrap"],
-[t("Value"), (row) => <Values row={row} />, "wrap"],
-[t("Origin"), ({ current }) => current && <Origin origin={current.origin} />, "wrap"]]} controls={controls} />)}</Loaded>
-{pager({ data: { meta: { hasnext: matching.length > page * PAGE_SIZE } }, isPlaceholderData: false })}
+        <Loaded<unknown> query={schema.data ? settings : schema}>
+          {() => (
+            <Table
+              rows={matching.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE)}
+              empty={isLoading ? t("Loading") : t("Nothing matches.")}
+              columns={[
+                [
+                  t("Key"),
+                  (row) => (
+                    <>
+                      <Mono>{row.key}</Mono>
+                      <div className="muted">{row.declared?.description}</div>
+                    </>
+                  ),
+                  "wrap",
+                ],
+                [t("Value"), (row) => <Values row={row} />, "wrap"],
+                [t("Origin"), ({ current }) => current && <Origin origin={current.origin} />, "wrap"],
+              ]}
+              controls={controls}
+            />
+          )}
+        </Loaded>
+        {pager({ data: { meta: { hasnext: matching.length > page * PAGE_SIZE } }, isPlaceholderData: false })}
       </Card>
     </Page>
   );

@@ -1,4 +1,5 @@
-import { api } from "../../api/client";
+import { Link } from "react-router";
+import { api, url, type Schemas } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
 import { describeAlarm } from "../../locale/alarms";
 import { t } from "../../locale/translate";
@@ -8,6 +9,33 @@ import { duration, time } from "../../ui/format";
 import { Card, Details, Page, Status } from "../../ui/layout";
 import { usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
+
+/** The page that has the cause. */
+export function alarmPage({ code, args }: Schemas["Alarm"]) {
+  const subject = args?.subject ?? "";
+  if (["action", "action_buffer", "dead_letters"].includes(code)) return url`/actions/detail?id=${subject}`;
+  if (["messages_dropped", "queue_full", "waiting_full", "subscriptions_revoked"].includes(code)) return "/drops";
+  const pages: Partial<Record<typeof code, string>> = {
+    backend_down: subject.startsWith("gateway")
+      ? "/gateways"
+      : subject.startsWith("authorization")
+        ? "/authorization"
+        : "/authentication",
+    certificate_expires: "/certificates",
+    clients_congested: "/clients?sort=mqueue_len",
+    connector: "/connectors",
+    exhook: "/plugins",
+    node_down: "/nodes",
+    plugin: "/plugins",
+    source: "/sources",
+  };
+  return pages[code];
+}
+
+function Name({ alarm }: { alarm: Schemas["Alarm"] }) {
+  const page = alarmPage(alarm);
+  return <div className="muted mono">{page ? <Link to={page}>{alarm.name}</Link> : alarm.name}</div>;
+}
 
 export function Alarms() {
   const [tab, tabs] = useTabs({ active: t("Active"), past: t("History") });
@@ -40,11 +68,20 @@ export function Alarms() {
               (row) => (
                 <>
                   <Status tone={activated ? "warn" : "muted"}>{describeAlarm(row).title}</Status>
-                  <div className="muted mono">{row.name}</div>
+                  <Name alarm={row} />
                 </>
               ),
             ],
-            [t("Message"), (row) => <>{describeAlarm(row).text}<Details>{row.message}</Details></>, "wrap"],
+            [
+              t("Message"),
+              (row) => (
+                <>
+                  {describeAlarm(row).text}
+                  <Details>{row.message}</Details>
+                </>
+              ),
+              "wrap",
+            ],
             [t("Node"), (row) => row.node],
             [t("Time"), (row) => time(row.activate_at)],
             [t("Duration"), (row) => duration(row.duration), "number"],

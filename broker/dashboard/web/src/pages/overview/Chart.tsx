@@ -13,9 +13,9 @@ interface Props {
   series: [label: string, values: (number | null)[], link?: string][];
   /** For sizes, whose axis is divided in powers of two. */
   format?: (value?: number | null) => string;
-/** For measured values, whose axis need not start at zero. */
-reading?: Props["format"];
-actions?: ReactNode;
+  /** For measured values, whose axis need not start at zero. */
+  reading?: Props["format"];
+  actions?: ReactNode;
 }
 
 const HEIGHT = 176;
@@ -32,7 +32,11 @@ function timeRange({ data: [times] }: uPlot): uPlot.Range.MinMax {
   return [Math.min(times?.[0] ?? end, end - 60), end];
 }
 
-function options(lines: number, { format, reading }: Partial<Props>, hover: (index: number | null) => void): uPlot.Options {
+function options(
+  lines: number,
+  { format, reading }: Partial<Props>,
+  hover: (index: number | null) => void,
+): uPlot.Options {
   const style = getComputedStyle(document.documentElement);
   const colour = (name: string) => style.getPropertyValue(name);
   const axis = { stroke: colour("--muted"), font: "11px Inter, sans-serif", ticks: { show: false } };
@@ -57,7 +61,8 @@ function options(lines: number, { format, reading }: Partial<Props>, hover: (ind
         ...(format && { incrs: POWERS_OF_TWO }),
         space: 34,
         grid: { stroke: colour("--line"), width: 1 },
-        values: (_, ticks) => ticks.map((value) => (format ?? (Math.abs(value) < 1e6 ? reading : undefined) ?? compact)(value)),
+        values: (_, ticks) =>
+          ticks.map((value) => (format ?? (Math.abs(value) < 1e6 ? reading : undefined) ?? compact)(value)),
       },
     ],
     series: [
@@ -65,7 +70,7 @@ function options(lines: number, { format, reading }: Partial<Props>, hover: (ind
       ...Array.from({ length: lines }, (_, index) => {
         const stroke = colour(`--series-${index + 1}`);
         if (reading) return { stroke, width: 1.75, spanGaps: true };
-return { stroke, fill: `${stroke}14`, width: 1.75, points: { show: false } };
+        return { stroke, fill: `${stroke}14`, width: 1.75, points: { show: false } };
       }),
     ],
     hooks: { setCursor: [(plot) => hover(plot.cursor.idx ?? null)] },
@@ -96,12 +101,23 @@ export function Chart({ title, times, series, format, reading, actions }: Props)
     <span key={label} className="legend">
       <i style={{ background: `var(--series-${index + 1})` }} />
       {link ? <Link to={link}>{label}</Link> : label}{" "}
-      <b>{(format ?? reading ?? count)(hovered === null ? values.findLast((value) => value !== null) : values[hovered])}</b>
+      <b>
+        {(format ?? reading ?? count)(hovered === null ? values.findLast((value) => value !== null) : values[hovered])}
+      </b>
     </span>
   ));
   const hoveredAt = hovered === null ? undefined : times[hovered];
   return (
-    <Card flush title={hoveredAt ? time(hoveredAt * 1000).slice(5) : title} actions={<>{actions}{legend}</>}>
+    <Card
+      flush
+      title={hoveredAt ? time(hoveredAt * 1000).slice(5) : title}
+      actions={
+        <>
+          {actions}
+          {legend}
+        </>
+      }
+    >
       <div ref={host} className="chart" role="img" aria-label={title} />
     </Card>
   );

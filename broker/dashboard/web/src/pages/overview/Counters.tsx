@@ -1,4 +1,5 @@
 import { Link } from "react-router";
+import { numbersIn } from "../../api/failedNodes";
 import { SLOW, useGet } from "../../api/queries";
 import { t } from "../../locale/translate";
 import { Filter, useParam } from "../../ui/filters";
@@ -14,11 +15,20 @@ function List({ title, path }: { title: string; path: "/metrics" | "/stats" }) {
       <Loaded query={useGet(path, { query: { aggregate: true } }, { every: SLOW })}>
         {(figures) => (
           <Table
-            rows={Object.entries(figures as Record<string, number>).filter(([name]) => name.includes(search))}
+            rows={numbersIn(figures).filter(([name]) => name.includes(search))}
             empty={t("Nothing matches.")}
             columns={[
               [t("Name"), ([name]) => <Mono>{name}</Mono>, "wrap"],
-              [t("Value"), ([name, value]) => value > 0 && /^(messages|delivery)\.dropped/.test(name) ? <Link to="/drops">{count(value)}</Link> : count(value), "number"],
+              [
+                t("Value"),
+                ([name, value]) =>
+                  value > 0 && /^(messages|delivery)\.dropped/.test(name) ? (
+                    <Link to="/drops">{count(value)}</Link>
+                  ) : (
+                    count(value)
+                  ),
+                "number",
+              ],
             ]}
           />
         )}

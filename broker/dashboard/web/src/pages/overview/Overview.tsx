@@ -6,6 +6,7 @@ import { useTabs } from "../../ui/filters";
 import { bytes, count, duration } from "../../ui/format";
 import { Banner, Card, CodeBlock, Figures, Page } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
+import { alarmPage } from "./Alarms";
 import { Chart } from "./Chart";
 import { resample, type Step } from "./history";
 import { Load } from "./Load";
@@ -97,7 +98,7 @@ export function Overview() {
       )}
       {[...alarms.values()].map((alarm) => (
         <Banner key={alarm.name} tone="warn">
-          <Link to={["messages_dropped", "queue_full", "waiting_full"].includes(alarm.code) ? "/drops" : "/alarms"}>
+          <Link to={alarmPage(alarm) ?? "/alarms"}>
             <b>{describeAlarm(alarm).title}</b>
           </Link>
           {` · ${describeAlarm(alarm).text}`}

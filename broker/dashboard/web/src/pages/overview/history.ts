@@ -3,7 +3,7 @@
 export interface Step {
   time_stamp: number;
   /** The seconds of the step that were sampled. */
-covered: number;
+  covered: number;
   [figure: string]: number;
 }
 
@@ -19,8 +19,8 @@ export function resample(steps: Step[]) {
   }
   const sum = (group: Step[], name: string) => group.reduce((total, step) => total + (step[name] ?? 0), 0);
   // `covered` is rounded up to the sampling interval, which distorts the rate of a step that has just begun.
-const isUsable = (step: Step) => step !== steps.at(-1) || step.covered >= 60;
-const finished = [...groups.values()].map((group) => group.filter(isUsable));
+  const isUsable = (step: Step) => step !== steps.at(-1) || step.covered >= 60;
+  const finished = [...groups.values()].map((group) => group.filter(isUsable));
   return {
     times: [...groups.keys()].map((start) => start / 1000),
     rate: (name: string) =>

@@ -1,1 +1,0 @@
-import "../../assets/index-GHv5dCdi.js";

@@ -1,0 +1,1 @@
+import "../../assets/index-_pB1jNqD.js";

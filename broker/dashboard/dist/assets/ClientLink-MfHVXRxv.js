@@ -1,1 +1,0 @@
-import{h as e,r}from"./react-mtMXqWJi.js";import{dt as n}from"./index-GHv5dCdi.js";var t=e(),i=({id:e=``})=>t.jsx(r,{to:n`/clients/detail?id=${e}`,title:e,children:e}),a=e=>({3:`MQTT 3.1`,4:`MQTT 3.1.1`,5:`MQTT 5`})[e??0];export{a as n,i as t};
