@@ -49,6 +49,8 @@ impl Broker {
         let log = File::create(folder.join("log")).expect("there is room");
         let mut command = skein(&["run", "--config", config.to_str().expect("text")]);
         command.stdout(Stdio::null()).stderr(log);
+        // Otherwise resident memory includes recently freed pages, and so depends on the machine's speed.
+        command.env("MIMALLOC_PURGE_DELAY", "0");
         let child = command.spawn().expect("the broker starts");
         let mut broker = Self { child, port };
         let start = Instant::now();
