@@ -40,14 +40,14 @@ const ADMISSIONS: &str = "
     Anywhere no  192.0.2.1   -    Nothing   Accept
     Nowhere  no  127.0.0.1   -    Nothing   Refuse(NotAuthorized)
     Nowhere  yes 127.0.0.1   -    Nothing   Refuse(NotAuthorized)
-    Nowhere  yes 127.0.0.1   u    Nothing   Ask
-    Nowhere  yes 127.0.0.1   -    Password  Ask
+    Nowhere  yes 127.0.0.1   u    Nothing   Defer
+    Nowhere  yes 127.0.0.1   -    Password  Defer
     Nowhere  yes 127.0.0.1   u    Transport Accept
     Nowhere  yes 127.0.0.1   -    Transport Accept
-    Nowhere  yes 127.0.0.1   u    Both      Ask
+    Nowhere  yes 127.0.0.1   u    Both      Defer
     Nowhere  no  127.0.0.1   u    Both      Accept
     Anywhere yes 192.0.2.1   -    Nothing   Accept
-    Anywhere yes 192.0.2.1   u    Password  Ask
+    Anywhere yes 192.0.2.1   u    Password  Defer
 ";
 
 #[test]
