@@ -55,7 +55,9 @@ fn items(settings: &PolicySettings) -> Vec<Item<'_>> {
 /// The other items are unchanged and in the same order. If no returned rule matches an action, both
 /// policies therefore query the same backends and interpret their answers alike.
 pub(super) fn between(before: &PolicySettings, after: &PolicySettings) -> Option<RuleSet> {
-    if before.no_match != after.no_match
+    // Without any source everything is allowed, whatever `no_match` says.
+    if before.sources.is_empty() != after.sources.is_empty()
+        || before.no_match != after.no_match
         || before.deny_disconnects != after.deny_disconnects
         || before.cache_config != after.cache_config
     {

@@ -151,3 +151,12 @@ def test_certificates_show_their_subject_and_expiry(closed, broker, tmp_path):
     rows = {row["key"]: row for row in ok(broker, "GET", "/config/certificates")["data"]}
     assert rows["connectors.http.c.ssl.cacertfile"]["certificates"] == [info]
     assert "copy.pem" in rows["authentication[0].http.cacertfile"]["error"]
+
+
+def test_a_first_file_source_revokes_what_no_rule_matches(broker):
+    broker.expect_log("revoked|denied")
+    broker.client("c").subscribe("kept/a", "lost/a")
+    source = {"type": "file", "rules": "allow all subscribe kept/#\n"}
+    assert preview(broker, source={"settings": source})["revoked_subscriptions"] == 1
+    ok(broker, "POST", SOURCES, source)
+    until(lambda: [it["topic"] for it in ok(broker, "GET", "/subscriptions")["data"]] == ["kept/a"], "it is revoked")
