@@ -171,7 +171,7 @@ fn status(resource: &mut Value, other: Value) {
     };
     for (name, other) in other {
         let Some(own) = resource.get_mut(&name) else {
-            if name == "status_reason" {
+            if name == "status_reason" || name == "last_failure" {
                 resource.insert(name, other);
             }
             continue;
@@ -228,6 +228,13 @@ mod tests {
     fn merged(merge: Merge, mut first: Value, other: Value) -> Value {
         merge.apply(&mut first, [other].into_iter());
         first
+    }
+
+    #[test]
+    fn a_failure_on_another_node_is_shown() {
+        let (mut own, other) = (json!({}), json!({"last_failure": "HTTP 400"}));
+        status(&mut own, other.clone());
+        assert_eq!(own, other);
     }
 
     #[test]
