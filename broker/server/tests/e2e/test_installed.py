@@ -30,7 +30,7 @@ def serves(broker, **credentials):
     subscriber.subscribe(("a", 1))
     broker.client("publisher", **credentials).publish("a", "x", 1)
     assert subscriber.payloads(1) == [b"x"]
-    files = re.findall(r'"(/assets/[^"]+)"', broker.ask("GET", "/", key=""))
+    files = re.findall(r'"\.(/assets/[^"]+)"', broker.ask("GET", "/", key=""))
     assert any(name.endswith(".js") for name in files)
     for name in files:
         with urllib.request.urlopen(f"http://{HOST}:{broker.api_port}{name}", timeout=DEADLINE) as answer:
