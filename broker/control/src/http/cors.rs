@@ -62,12 +62,17 @@ async fn refuse(State(policy): State<CorsPolicy>, request: Request, next: Next) 
     let headers = request.headers();
     let mut origins = headers.get_all(header::ORIGIN).iter();
     // Browsers also send `Origin` when they load the dashboard's own scripts, which are public.
-    let is_public = request.method() == Method::GET && request.uri().path().starts_with("/assets/");
+    let is_public = request.method() == Method::GET && is_asset(request.uri().path());
     if is_public || origins.all(|origin| policy.allows(origin, headers)) {
         return next.run(request).await;
     }
     let why = "this origin is not allowed: see `api.allowed_origins`\n";
     (StatusCode::FORBIDDEN, why).into_response()
+}
+
+/// Whether `path` is in `/assets/`, or in that folder of a nested page, such as `/rules/assets/`.
+fn is_asset(path: &str) -> bool {
+    path.split_inclusive('/').take(3).any(|it| it == "assets/")
 }
 
 /// Whether `origin` is this server. Without TLS the host must be an IP address or `localhost`, because any other name may be
@@ -90,6 +95,14 @@ fn is_same_origin(origin: &str, headers: &HeaderMap) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn assets_of_nested_pages_are_public() {
+        assert!(is_asset("/assets/index.js"));
+        assert!(is_asset("/rules/assets/index.js"));
+        assert!(!is_asset("/api/v5/assets/index.js"));
+        assert!(!is_asset("/api/v5/clients/assets/subscriptions"));
+    }
 
     #[test]
     fn only_configured_origins_and_the_same_origin_are_allowed() {
