@@ -212,7 +212,7 @@ impl Driver {
                 match feedback {
                     Feedback::Answer(answer) if self.is_forged(from, &answer) => {}
                     Feedback::Answer(answer) => {
-                        self.input(Input::Answer { from, answer }, context)?
+                        self.input(Input::Answer { from, answer }, context)?;
                     }
                     Feedback::Durable(through) => {
                         self.input(Input::Durable { from, through }, context)?;

@@ -26,7 +26,7 @@ pub struct Lanes {
     /// Number of client-initiated data lanes.
     own: u32,
     /// Whether the broker is asked to open lanes for subscriptions.
-    requests_broker_lanes: bool,
+    requests_broker_streams: bool,
     version: Version,
     deliveries: Deliveries,
     /// The lane of each PUBREC by packet id; PUBREL must use the same lane.
@@ -62,7 +62,7 @@ impl Lanes {
         (own > 0).then(|| Self {
             all: (0..=own).map(|_| Lane::default()).collect(),
             own,
-            requests_broker_lanes: transport.quic_own_streams,
+            requests_broker_streams: transport.quic_own_streams,
             version: Version::V5,
             deliveries: Deliveries::default(),
             released: BTreeMap::new(),
@@ -75,7 +75,7 @@ impl Lanes {
     /// Whether the broker may open lanes, too.
     #[must_use]
     pub const fn allows_broker_lanes(&self) -> bool {
-        self.requests_broker_lanes
+        self.requests_broker_streams
     }
 
     /// Adds a broker-initiated lane and returns its index.

@@ -29,7 +29,7 @@ impl Lanes {
         };
         let own_stream = [OWN_STREAM_PROPERTY];
         let mut properties = subscribe.properties;
-        if self.requests_broker_lanes {
+        if self.requests_broker_streams {
             properties = SubscribeProperties {
                 user_properties: UserProperties::new(&own_stream),
                 ..properties

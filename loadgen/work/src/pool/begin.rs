@@ -60,7 +60,7 @@ impl ClientPool {
                 }
                 Verb::Clear => self.begin_clearing(group),
                 Verb::Disconnect { forget } => {
-                    self.disconnect_group(group, false, forget, now, out)
+                    self.disconnect_group(group, false, forget, now, out);
                 }
                 Verb::Drop => self.disconnect_group(group, true, false, now, out),
             }
