@@ -73,7 +73,7 @@ impl Cost {
             subscriptions: 0,
             bytes: packet.len() as u64,
         };
-        // A malformed packet is refused later, so it need not be throttled.
+        // A malformed SUBSCRIBE is refused later, so only its bytes are charged.
         if is(PacketType::Subscribe)
             && let Ok(Packet::Subscribe(it)) = Packet::decode(packet, version, Side::Server)
         {

@@ -12,8 +12,9 @@ pub(crate) const CONTROL_BYTES: usize = 128;
 /// Size of `sockaddr_in6`, the larger of the two addresses.
 pub(crate) const ADDRESS_BYTES: usize = 28;
 
-/// Size of `cmsghdr` (length, level and type), followed by its alignment.
+/// Size of `cmsghdr`: length, level and type.
 const HEADER: usize = 16;
+/// Alignment of each control message.
 const ALIGN: usize = 8;
 
 const _: () = assert!(

@@ -73,7 +73,7 @@ impl Engine {
     }
 }
 
-/// Says that a QoS 2 message of the client was taken over.
+/// Encodes the dedup record of an inbound QoS 2 message that awaits PUBREL.
 fn record_of(id: PacketId, receipt: Receipt) -> Record {
     let (mut key, mut value) = Record::default();
     let place = ReceiptKey {
