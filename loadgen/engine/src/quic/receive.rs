@@ -129,7 +129,7 @@ impl Quic {
                     connection.pending_events.lost = Some(reason.into());
                 }
                 Event::Stream(StreamEvent::Readable { .. }) => {
-                    connection.pending_events.readable = true
+                    connection.pending_events.readable = true;
                 }
                 Event::Stream(StreamEvent::Opened { .. }) => {
                     if let StreamMode::Several(streams) = &mut connection.mode {
