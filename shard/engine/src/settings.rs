@@ -41,9 +41,9 @@ pub struct Settings {
     pub shared: SharedSettings,
     /// `$SYS` events of clients.
     pub events: EventSettings,
-    /// Subscriptions that every client gets when it connects; at most [`crate::AUTO_SUBSCRIPTIONS_MAX`].
+    /// Subscriptions that every client gets when it connects; at most [`crate::limits::AUTO_SUBSCRIPTIONS_MAX`].
     pub auto_subscribe: Vec<AutoSubscription>,
-    /// Topic rewriting, in order, the last match wins; at most [`crate::REWRITE_RULES_MAX`].
+    /// Topic rewriting, in order, the last match wins; at most [`crate::limits::REWRITE_RULES_MAX`].
     pub rewrite: Vec<RewriteRule>,
     /// How long a publish is parked while the store lags or cannot write, and how long an
     /// acknowledgement waits for durability. The client then gets 0x97.

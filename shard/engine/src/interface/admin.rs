@@ -50,7 +50,7 @@ pub enum AdminQuery {
     ClearSlow,
     /// Asks the translators of gateway clients. The driver answers, with [`AdminReply::Gateway`].
     Gateway {
-        /// Client IDs, at most [`ADMIN_ROWS_MAX`].
+        /// Client IDs, at most [`crate::limits::ADMIN_ROWS_MAX`].
         clients: Vec<Box<str>>,
         /// A command's name and its arguments as a JSON object; `None` asks for the protocol's fields.
         command: Option<(Box<str>, Box<str>)>,
@@ -87,7 +87,7 @@ pub enum AdminQuery {
     /// List the other nodes known to have interest in this filter. Answered with
     /// [`AdminReply::RemoteInterest`].
     RemoteInterest(Box<str>),
-    /// Check which of these filters, at most [`ADMIN_ROWS_MAX`], have subscribers. Answered with
+    /// Check which of these filters, at most [`crate::limits::ADMIN_ROWS_MAX`], have subscribers. Answered with
     /// [`AdminReply::HasInterest`].
     HasInterest(Vec<Box<str>>),
 }
@@ -101,7 +101,7 @@ pub enum AdminReply {
     BufferFull(usize, Box<str>),
     /// A page of matching clients.
     Clients(ListPage<ClientView>),
-    /// A page of delayed messages by due time. Fewer than [`ADMIN_ROWS_MAX`] means that it is the
+    /// A page of delayed messages by due time. Fewer than [`crate::limits::ADMIN_ROWS_MAX`] means that it is the
     /// last.
     Delayed(Vec<DelayedView>),
     /// Whether the target existed on this shard.
@@ -112,7 +112,7 @@ pub enum AdminReply {
     Gateway(Vec<(Box<str>, Result<String, String>)>),
     /// All slow subscriber records, unordered.
     SlowRecords(Vec<SlowView>),
-    /// A page of at most [`ADMIN_ROWS_MAX`] messages, or `None` if the client is not on this
+    /// A page of at most [`crate::limits::ADMIN_ROWS_MAX`] messages, or `None` if the client is not on this
     /// shard.
     Messages(Option<MessagesPage>),
     /// The number of leading messages accepted. The rest did not fit in the queue of internal
@@ -175,7 +175,7 @@ pub struct PageRequest<F> {
     pub from: ListCursor,
     /// The number of matching rows to skip.
     pub skip: u32,
-    /// The maximum number of rows, capped at [`ADMIN_ROWS_MAX`].
+    /// The maximum number of rows, capped at [`crate::limits::ADMIN_ROWS_MAX`].
     pub rows_max: usize,
     /// The condition that rows must match.
     pub filter: F,

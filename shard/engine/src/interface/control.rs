@@ -256,7 +256,7 @@ pub struct Credentials {
     pub is_named: bool,
     /// On re-authentication, the client's current attributes, which stay unchanged.
     pub known: Option<ClientAttributes>,
-    /// The user properties of its CONNECT, in order, up to [`crate::USER_PROPERTY_BYTES_MAX`].
+    /// The user properties of its CONNECT, in order, up to [`crate::limits::USER_PROPERTY_BYTES_MAX`].
     pub user_properties: Box<[(Box<str>, Box<str>)]>,
 }
 
