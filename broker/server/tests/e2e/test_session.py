@@ -177,6 +177,7 @@ def test_full_queue_drops_the_oldest(broker):
     publisher = broker.client("p")
     for number in range(25):
         publisher.publish("a", str(number), 1)
+    until(lambda: broker.counter("delivery.dropped.queue_full") == 15, "the queue is trimmed")
     client = broker.client("s", **kept(wire.V5))
     assert client.payloads(10) == [str(number).encode() for number in range(15, 25)]
     client.quiet()
