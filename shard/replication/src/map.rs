@@ -16,6 +16,7 @@ use crate::limits::PARTITIONS_MAX;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionMap {
     version: Version,
+    epoch: Version,
     replication_factor: usize,
     nodes: BTreeMap<NodeId, Node>,
     partitions: Vec<Partition>,
@@ -25,6 +26,7 @@ pub struct PartitionMap {
 struct Node {
     registration: Registration,
     failed: bool,
+    generation: Version,
 }
 
 impl PartitionMap {
@@ -42,7 +44,8 @@ impl PartitionMap {
             return Err(MapError::PartitionCount(partitions));
         }
         let mut map = Self {
-            version: Version(1),
+            version: Version(0),
+            epoch: Version(1),
             replication_factor,
             nodes: BTreeMap::new(),
             partitions: vec![Partition::default(); partitions.into()],
@@ -50,6 +53,7 @@ impl PartitionMap {
         for founder in founders {
             map.register(founder)?;
         }
+        map.version = map.epoch;
         map.place_replicas();
         for partition in &mut map.partitions {
             if partition.replicas.is_empty() {
@@ -67,13 +71,32 @@ impl PartitionMap {
         self.version
     }
 
-    /// The partition of a client ID. The hash decides where stored data is, so it never changes.
+    /// The version that last changed a node or a leader. Changes of in-sync replicas do not affect routing.
     #[must_use]
-    #[expect(clippy::cast_possible_truncation, reason = "below PARTITIONS_MAX")]
+    pub const fn epoch(&self) -> Version {
+        self.epoch
+    }
+
+    /// The version since which a node has been live without a break. It has lost no leadership since.
+    #[must_use]
+    pub fn generation(&self, id: NodeId) -> Option<Version> {
+        let node = self.nodes.get(&id)?;
+        (!node.failed).then_some(node.generation)
+    }
+
+    /// The highest leader epoch among the partitions that a node leads.
+    #[must_use]
+    pub fn last_appointment(&self, id: NodeId) -> Option<Version> {
+        let leaders = self.partitions.iter().filter_map(|it| it.leader);
+        let own = leaders.filter(|it| it.member.node == id);
+        own.map(|it| it.epoch).max()
+    }
+
+    /// The partition of a client ID.
+    #[must_use]
+    #[expect(clippy::cast_possible_truncation, reason = "at most PARTITIONS_MAX")]
     pub fn partition_of(&self, client_id: &str) -> PartitionId {
-        // A CRC is linear, so similar IDs would share its low bits. Fibonacci hashing mixes them.
-        let hash = crc32c::crc32c(client_id.as_bytes()).wrapping_mul(0x9e37_79b9);
-        PartitionId(((u64::from(hash) * self.partitions.len() as u64) >> 32) as u16)
+        PartitionId::of(client_id, self.partitions.len() as u16)
     }
 
     /// One partition, if the map has that many.
@@ -112,6 +135,7 @@ impl PartitionMap {
     ///
     /// If the command is stale or invalid. The map is then unchanged.
     pub fn apply(&mut self, command: Command) -> Result<(), MapError> {
+        let affects_routing = !matches!(command, Command::ChangeIsr { .. });
         match command {
             Command::Register(registration) => self.register(registration),
             Command::MarkFailed(member) => self.mark_failed(member),
@@ -127,6 +151,9 @@ impl PartitionMap {
                 .change_isr(revision, isr),
         }?;
         self.version.0 += 1;
+        if affects_routing {
+            self.epoch = self.version;
+        }
         self.place_replicas();
         self.elect_leaders();
         Ok(())
@@ -149,9 +176,11 @@ impl PartitionMap {
                 }
             }
         });
+        let unbroken = self.generation(member.node).filter(|_| !restarted);
         let node = Node {
             registration,
             failed: false,
+            generation: unbroken.unwrap_or(Version(self.version.0 + 1)),
         };
         self.nodes.insert(member.node, node);
         Ok(())

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_link::NodeId;
+use wire_message::ShardId;
 
 use super::{MapError, Member};
 use crate::limits::IN_SYNC_MIN;
@@ -10,6 +11,27 @@ use crate::limits::IN_SYNC_MIN;
 /// The number of a partition, from zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionId(pub u16);
+
+impl PartitionId {
+    /// The partition of a client ID. The hash decides where stored data is, so it never changes.
+    #[must_use]
+    #[expect(clippy::cast_possible_truncation, reason = "below `partitions`")]
+    pub fn of(client_id: &str, partitions: u16) -> Self {
+        // A CRC is linear, so similar IDs would share its low bits. Fibonacci hashing mixes them.
+        let hash = crc32c::crc32c(client_id.as_bytes()).wrapping_mul(0x9e37_79b9);
+        Self(((u64::from(hash) * u64::from(partitions)) >> 32) as u16)
+    }
+
+    /// The shard that holds the partition on a node with `shards` shards.
+    #[must_use]
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "a node has at most 256 shards"
+    )]
+    pub const fn shard(self, shards: usize) -> ShardId {
+        ShardId((self.0 as usize % shards) as u8)
+    }
+}
 
 /// A version of the map.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
