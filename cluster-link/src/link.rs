@@ -13,6 +13,7 @@
 //! ```
 
 mod content;
+mod delivery;
 mod frame;
 mod freight;
 mod greeting;
@@ -34,6 +35,7 @@ use self::limits::{VERSION_MAX, VERSION_MIN};
 use crate::NodeId;
 
 pub use self::content::Content;
+pub use self::delivery::{DeliveryTag, Status};
 pub use self::frame::FRAME_ROOM;
 pub use self::freight::{Freight, MessageFreight, PacketsFreight};
 pub use self::greeting::Greeting;

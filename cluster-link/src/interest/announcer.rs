@@ -71,6 +71,17 @@ impl Announcer {
         self.version = self.version.max(inquiry.version);
     }
 
+    /// Skips all versions up to `used`, so that a receiver of a previous announcer detects a gap.
+    pub fn skip_past(&mut self, used: u64) {
+        self.version = self.version.max(used + 1);
+    }
+
+    /// The stream version that includes all flushed changes.
+    #[must_use]
+    pub const fn version(&self) -> u64 {
+        self.version
+    }
+
     /// Builds a repair with all checksums and no filters, so the receiver can request the parts that differ. The caller
     /// may add complete parts from a [`Gathering`](super::Gathering). Send the result of [`Self::flush`] first.
     #[must_use]

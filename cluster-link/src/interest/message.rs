@@ -5,6 +5,13 @@ use wire_message::Seed;
 
 use super::limits::PARTS;
 
+/// The group of a pattern's persistence mark. No valid share name contains a wildcard.
+pub(super) const PERSISTENT_GROUP: &str = "+";
+
+/// The bits in which an exact filter's persistence mark differs from its hash. Bit 38 changes the fingerprint, but
+/// neither bucket nor part. Bit 16 is zero in announced hashes, so a mark never equals another filter.
+const PERSISTENT_BITS: u64 = 1 << 38 | 1 << 16;
+
 /// A filter with wildcards, or that of a shared subscription.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pattern {
@@ -65,6 +72,18 @@ impl Pattern {
 }
 
 impl Wish {
+    /// The entry that is announced beside this non-shared filter while a persistent session subscribes to it.
+    #[must_use]
+    pub fn persistence_mark(self) -> Self {
+        match self {
+            Self::Exact(hash) => Self::Exact(hash ^ PERSISTENT_BITS),
+            Self::Pattern(pattern) => Self::Pattern(Pattern {
+                filter: pattern.filter,
+                group: PERSISTENT_GROUP.into(),
+            }),
+        }
+    }
+
     /// The filter's contribution to its part's checksum, identical on every node.
     pub(super) fn digest(&self) -> u64 {
         match self {

@@ -9,7 +9,8 @@ use std::ops::Bound;
 use wire_message::{ShardId, TopicRef};
 
 use super::members::Members;
-use super::message::Pattern;
+use super::message::{PERSISTENT_GROUP, Pattern};
+use super::remote::Wanted;
 use crate::{Peer, PeerSet};
 
 /// A shared subscription that matches a topic, and the peers that have members of it.
@@ -75,7 +76,7 @@ impl Patterns {
     }
 
     /// Adds the peers and groups that want a topic.
-    pub(super) fn lookup(&self, topic: TopicRef<'_>, peers: &mut PeerSet, groups: &mut Vec<Group>) {
+    pub(super) fn lookup(&self, topic: TopicRef<'_>, wanted: &mut Wanted) {
         let Some(first) = self.entries.first() else {
             return;
         };
@@ -96,12 +97,12 @@ impl Patterns {
                 .filter(|_| length > 0 || !topic.is_dollar());
             let may_have = |wildcard| next.is_some_and(|next| *next <= wildcard);
             if may_have(b'#') {
-                self.collect_matches(&mut text, b"#", first, peers, groups);
+                self.collect_matches(&mut text, b"#", first, wanted);
             }
             for level in [Some(level), may_have(b'+').then_some(&b"+"[..])] {
                 let Some(level) = level else { continue };
                 if end.is_none() {
-                    self.collect_matches(&mut text, level, first, peers, groups);
+                    self.collect_matches(&mut text, level, first, wanted);
                 }
                 text.extend(level);
                 text.push(b'/');
@@ -115,7 +116,7 @@ impl Patterns {
                     }
                 } else {
                     // `a/#` matches `a`, too.
-                    self.collect_matches(&mut text, b"#", first, peers, groups);
+                    self.collect_matches(&mut text, b"#", first, wanted);
                 }
                 text.truncate(length);
             }
@@ -170,8 +171,7 @@ impl Patterns {
         prefix: &mut Vec<u8>,
         level: &[u8],
         known: &[u8],
-        peers: &mut PeerSet,
-        groups: &mut Vec<Group>,
+        wanted: &mut Wanted,
     ) {
         let length = prefix.len();
         prefix.extend(level);
@@ -186,18 +186,22 @@ impl Patterns {
             };
             let (name, Source { peer, .. }) = split(rest);
             if name.is_empty() {
-                peers.insert(peer);
+                wanted.peers.insert(peer);
+                continue;
+            }
+            if name == PERSISTENT_GROUP.as_bytes() {
+                wanted.marked.insert(peer);
                 continue;
             }
             let (name, filter) = (text(name), text(&prefix[..prefix.len() - 1]));
-            match groups.last_mut() {
+            match wanted.groups.last_mut() {
                 Some(last) if *last.group == *name && *last.filter == *filter => {
                     last.peers.insert(peer);
                 }
                 _ => {
                     let mut peers = PeerSet::EMPTY;
                     peers.insert(peer);
-                    groups.push(Group {
+                    wanted.groups.push(Group {
                         group: name.into(),
                         filter: filter.into(),
                         peers,

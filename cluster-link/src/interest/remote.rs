@@ -21,6 +21,8 @@ pub struct Wanted {
     pub peers: PeerSet,
     /// Shared subscriptions, for each of which one member in the cluster gets the message.
     pub groups: Vec<Group>,
+    /// Nodes with a persistence mark on a matching pattern.
+    pub(super) marked: PeerSet,
 }
 
 /// Replication state of the stream from one remote shard.
@@ -150,21 +152,38 @@ impl RemoteInterest {
 
     /// Adds the nodes that want a topic; `hash` is that of its text, see [`Wish::Exact`].
     pub fn lookup(&self, topic: TopicRef<'_>, hash: u64, wanted: &mut Wanted) {
-        let mut peers = self.unknown;
+        let earlier = core::mem::replace(&mut wanted.peers, self.unknown);
         if self.scope.owns(hash) {
-            self.exact.lookup(self.fingerprint(hash), &mut peers);
+            self.exact.lookup(self.fingerprint(hash), &mut wanted.peers);
         }
         let first = wanted.groups.len();
-        self.patterns.lookup(topic, &mut peers, &mut wanted.groups);
+        self.patterns.lookup(topic, wanted);
         let gone = self.exact.gone;
         if !gone.is_empty() {
-            peers = peers.without(gone);
+            wanted.peers = wanted.peers.without(gone);
             for group in &mut wanted.groups[first..] {
                 group.peers = group.peers.without(gone);
             }
             wanted.groups.retain(|group| !group.peers.is_empty());
         }
-        wanted.peers = wanted.peers.union(peers);
+        wanted.peers = wanted.peers.union(earlier);
+    }
+
+    /// The peers in the result of [`Self::lookup`] that have announced a [`Wish::persistence_mark`] for the topic, or
+    /// are not in sync.
+    #[must_use]
+    pub fn persistent(&self, hash: u64, wanted: &Wanted) -> PeerSet {
+        let exact = self.wanting(&Wish::Exact(hash).persistence_mark());
+        let marked = exact.union(wanted.marked).union(self.unknown);
+        let transient = wanted.peers.without(marked);
+        wanted.peers.without(transient)
+    }
+
+    /// The version of the stream from a peer's shard; `None` unless all its parts are in sync.
+    #[must_use]
+    pub fn synced_version(&self, peer: Peer, shard: ShardId) -> Option<u64> {
+        let stream = self.streams.get(&Source { peer, shard })?;
+        (stream.known == u64::MAX).then_some(stream.version)
     }
 
     /// The members of a group on each peer that has any.

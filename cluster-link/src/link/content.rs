@@ -5,11 +5,10 @@ use rkyv::bytecheck::CheckBytes;
 use rkyv::rancor::Failure;
 use rkyv::{Archive, Deserialize};
 
-use super::LinkError;
-use super::frame;
+use super::{DeliveryTag, LinkError, Status, frame};
 use crate::interest::{Delta, Inquiry, Repair};
 
-/// An interest message, encoded as a kind byte and a length-prefixed archive.
+/// An interest message, encoded as a kind byte and a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     /// Changes to the sender's interest.
@@ -18,7 +17,15 @@ pub enum Content {
     Inquiry(Inquiry),
     /// The reply to a repair request.
     Repair(Repair),
+    /// The sender's progress in adopting a partition map.
+    Status(Status),
+    /// Confirms that a tagged message is committed.
+    Confirm(DeliveryTag),
+    /// Other content with the sender's generation. Nested stamps are malformed.
+    Stamped(u64, Box<Self>),
 }
+
+const STAMPED: u8 = 5;
 
 impl Content {
     /// Appends the content, for [`super::Sender::push`].
@@ -36,6 +43,19 @@ impl Content {
                 out.push(2);
                 frame::put(repair, out);
             }
+            Self::Status(status) => {
+                out.push(3);
+                frame::put(status, out);
+            }
+            Self::Confirm(tag) => {
+                out.push(4);
+                tag.write(out);
+            }
+            Self::Stamped(generation, content) => {
+                out.push(STAMPED);
+                out.extend(generation.to_le_bytes());
+                content.write(out);
+            }
         }
     }
 
@@ -46,10 +66,20 @@ impl Content {
     /// [`LinkError::Malformed`]; close the connection.
     pub fn read(content: &[u8]) -> Result<Option<Self>, LinkError> {
         let (kind, body) = content.split_first().ok_or(LinkError::Malformed)?;
-        Ok(match kind {
+        Ok(match *kind {
             0 => Some(Self::Delta(owned(body)?)),
             1 => Some(Self::Inquiry(owned(body)?)),
             2 => Some(Self::Repair(owned(body)?)),
+            3 => Some(Self::Status(owned(body)?)),
+            4 => Some(Self::Confirm(DeliveryTag::read(body)?.0)),
+            STAMPED => {
+                let (generation, inner) = body.split_first_chunk().ok_or(LinkError::Malformed)?;
+                if inner.first() == Some(&STAMPED) {
+                    return Err(LinkError::Malformed);
+                }
+                let generation = u64::from_le_bytes(*generation);
+                Self::read(inner)?.map(|inner| Self::Stamped(generation, Box::new(inner)))
+            }
             _ => None,
         })
     }
@@ -70,6 +100,16 @@ where
 mod tests {
     use super::*;
     use crate::interest::{Pattern, Wish};
+
+    #[test]
+    fn nested_stamps_are_rejected_and_unknown_stamped_content_is_skipped() {
+        let stamped = |content| Content::Stamped(7, Box::new(content));
+        let mut bytes = Vec::new();
+        stamped(stamped(Content::Delta(Delta::default()))).write(&mut bytes);
+        assert_eq!(Content::read(&bytes), Err(LinkError::Malformed));
+        bytes[1 + 8] = 99;
+        assert_eq!(Content::read(&bytes), Ok(None));
+    }
 
     #[test]
     fn interest_messages_round_trip_and_corrupt_ones_are_rejected() {
@@ -93,6 +133,9 @@ mod tests {
                 sums: Box::new([6; 64]),
                 parts: vec![(63, wishes)],
             }),
+            Content::Status(Status::default()),
+            Content::Confirm(DeliveryTag::default()),
+            Content::Stamped(7, Box::new(Content::Delta(Delta::default()))),
         ];
         for content in contents {
             let mut bytes = Vec::new();

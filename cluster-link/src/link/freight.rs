@@ -11,7 +11,7 @@ use wire_message::{ShardId, append};
 
 use super::content::owned;
 use super::frame::{self, FRAME_ROOM};
-use super::{Content, Leavers, Letter, LinkError, Ticket, Witness};
+use super::{Content, DeliveryTag, Leavers, Letter, LinkError, Ticket, Witness};
 
 /// The content of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +57,8 @@ pub struct MessageFreight<'a> {
     /// Restricts delivery to these sessions. Encoded first, under a separate kind, so earlier versions skip the
     /// message.
     pub leavers: Option<Leavers>,
+    /// Requests a [`Content::Confirm`]. Encoded first, under a separate kind, so it excludes `leavers`.
+    pub tag: Option<DeliveryTag>,
     /// Whether the receiver may delay and batch the acknowledgement, because nothing waits for it. Encoded in place of
     /// `ticket`, so the two are mutually exclusive.
     pub is_patient: bool,
@@ -146,6 +148,7 @@ const MESSAGE: u8 = 1;
 const PACKETS: u8 = 2;
 const LETTER: u8 = 3;
 const MESSAGE_FOR_LEAVERS: u8 = 4;
+const TAGGED_MESSAGE: u8 = 5;
 
 impl<'a> Freight<'a> {
     /// Whether the receiver may delay the acknowledgement.
@@ -185,12 +188,17 @@ impl<'a> Freight<'a> {
                     plain: message.plain,
                     groups: message.groups.clone(),
                 };
-                match message.leavers {
-                    Some(leavers) => {
+                match (message.leavers, message.tag) {
+                    (Some(leavers), tag) => {
+                        debug_assert!(tag.is_none(), "a relayed message has no tag");
                         out.push(MESSAGE_FOR_LEAVERS);
                         leavers.write(out);
                     }
-                    None => out.push(MESSAGE),
+                    (None, Some(tag)) => {
+                        out.push(TAGGED_MESSAGE);
+                        tag.write(out);
+                    }
+                    (None, None) => out.push(MESSAGE),
                 }
                 frame::put(&metadata, out);
                 for part in [message.topic, message.properties, message.payload] {
@@ -232,6 +240,12 @@ impl<'a> Freight<'a> {
             MESSAGE_FOR_LEAVERS => {
                 let message_body = body.get(Leavers::BYTES..).ok_or(LinkError::Malformed)?;
                 let message = read_message(message_body, Leavers::read(body))?;
+                Ok(Some(Self::Message(message)))
+            }
+            TAGGED_MESSAGE => {
+                let (tag, body) = DeliveryTag::read(body)?;
+                let mut message = read_message(body, None)?;
+                message.tag = Some(tag);
                 Ok(Some(Self::Message(message)))
             }
             PACKETS => {
@@ -276,6 +290,7 @@ fn read_message(body: &[u8], leavers: Option<Leavers>) -> Result<MessageFreight<
             .and_then(|end| owned(end).ok())
             .unwrap_or_default(),
         leavers,
+        tag: None,
         is_patient: rest.get(8..) == Some(&[LAZY_ACK]),
     })
 }

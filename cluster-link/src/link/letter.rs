@@ -17,9 +17,9 @@ mod search;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::LinkError;
 use super::content::owned;
 use super::frame;
+use super::{LinkError, Status};
 
 pub use self::evacuation::{Count, Counted, Delay, Delayed, Delays, Offer};
 pub use self::replicas::{Differing, Lookup, Matches, Missing, Replica, Replicas, Sums};
@@ -107,6 +107,8 @@ letters! {
     Witnesses = 21,
     /// Lists nodes with stale routes. Precedes the request for a session's tail, and the reply to a barrier.
     Unaware = 22,
+    /// The sender's progress in adopting a partition map.
+    Status = 23,
 }
 
 /// A claim to the ID of a client that is connecting to the sender.

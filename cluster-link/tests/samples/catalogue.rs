@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use cluster_link::NodeId;
 use cluster_link::interest::{Delta, Inquiry, Pattern, Repair, Wish};
 use cluster_link::link::{
-    Change, Changes, Claim, Clearance, Content, Count, Counted, Delay, Delayed, Delays, Differing,
-    Feeds, Fence, Fenced, Fetch, Found, Freight, Greeting, Introduction, Leavers, Letter, Lookup,
-    Matches, MessageFreight, Missing, Offer, Older, PacketsFreight, Part, Piece, Places,
-    RegisterWord, Release, Removed, Replica, Replicas, Report, Search, Sought, Sums, Ticket,
-    Unaware, Verdict, Witness, Witnesses,
+    Change, Changes, Claim, Clearance, Content, Count, Counted, Delay, Delayed, Delays,
+    DeliveryTag, Differing, Feeds, Fence, Fenced, Fetch, Found, Freight, Greeting, Introduction,
+    Leavers, Letter, Lookup, Matches, MessageFreight, Missing, Offer, Older, PacketsFreight, Part,
+    Piece, Places, RegisterWord, Release, Removed, Replica, Replicas, Report, Search, Sought,
+    Status, Sums, Ticket, Unaware, Verdict, Witness, Witnesses,
 };
 use wire_message::ShardId;
 
@@ -82,7 +82,37 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
         (name, Sample::Freight(letter))
     }));
     all.extend(words().map(|(name, word)| (name, Sample::Word(word))));
+    all.extend(replication().map(|(name, freight)| (name, Sample::Freight(freight))));
     all
+}
+
+fn replication() -> [(&'static str, Freight<'static>); 5] {
+    let tag = DeliveryTag {
+        first_epoch: 1,
+        last_epoch: 2,
+        sequence: 3,
+    };
+    let status = Status {
+        epoch: 1,
+        stage: 2,
+        position: 3,
+        request: 4,
+        reply: 5,
+    };
+    let tagged = MessageFreight {
+        tag: Some(tag),
+        ..message()
+    };
+    let stamped = Content::Stamped(7, Box::new(Content::Confirm(tag)));
+    let letter = Cow::Owned(Letter::Status(status));
+    let interest = |content| Freight::Interest(ShardId(3), content);
+    [
+        ("message-tagged", Freight::Message(tagged)),
+        ("interest-status", interest(Content::Status(status))),
+        ("interest-confirm", interest(Content::Confirm(tag))),
+        ("interest-stamped", interest(stamped)),
+        ("status", Freight::Letter(ShardId(3), letter)),
+    ]
 }
 
 fn message() -> MessageFreight<'static> {
@@ -100,6 +130,7 @@ fn message() -> MessageFreight<'static> {
         ticket: None,
         witnesses: Vec::new(),
         leavers: None,
+        tag: None,
         is_patient: false,
     }
 }

@@ -3,6 +3,7 @@
 mod exact;
 mod nodes;
 mod remote;
+mod replicated;
 mod shared;
 mod slice;
 mod walk;
@@ -98,11 +99,15 @@ impl Interest {
     ///
     /// Interest is reference-counted, so it can be added per session, or per shard and mark.
     pub fn add(&mut self, filter: FilterRef<'_>, shard: ShardId, mark: Mark) -> bool {
-        self.change_plain(
+        let changed = self.change_plain(
             (filter, Some(Summary::Only(shard))),
             |exact, hash| exact.add(hash, shard, mark),
             |set| set.add(shard, mark),
-        )
+        );
+        if mark == Mark::Persistent && self.announces_marks() {
+            self.announce_mark(true, filter);
+        }
+        changed
     }
 
     /// The opposite of [`Self::add`], with the same mark. True if a set changed.
@@ -111,6 +116,9 @@ impl Interest {
     ///
     /// If nothing was added that could be removed: corrupt routing must not continue.
     pub fn remove(&mut self, filter: FilterRef<'_>, shard: ShardId, mark: Mark) -> bool {
+        if mark == Mark::Persistent && self.announces_marks() {
+            self.announce_mark(false, filter);
+        }
         self.change_plain(
             (filter, None),
             |exact, hash| exact.remove(hash, shard, mark),

@@ -23,6 +23,7 @@ fn payloads_round_trip_and_truncated_ones_are_rejected() {
             ticket: None,
             witnesses: Vec::new(),
             leavers: None,
+            tag: None,
             is_patient: false,
         }),
         Freight::Packets(PacketsFreight {
@@ -109,6 +110,7 @@ fn the_receive_time_is_an_optional_trailer() {
         ticket: None,
         witnesses: Vec::new(),
         leavers: None,
+        tag: None,
         is_patient: false,
     };
     let mut bytes = Vec::new();
@@ -134,4 +136,13 @@ fn the_receive_time_is_an_optional_trailer() {
     let mut bytes = Vec::new();
     Freight::Packets(packets).write(&mut bytes);
     assert_eq!(Freight::read(&bytes), Ok(Some(Freight::Packets(packets))));
+}
+
+#[test]
+fn a_truncated_tagged_message_is_rejected() {
+    let mut bytes = vec![TAGGED_MESSAGE];
+    DeliveryTag::default().write(&mut bytes);
+    for end in 0..=bytes.len() {
+        assert_eq!(Freight::read(&bytes[..end]), Err(LinkError::Malformed));
+    }
 }

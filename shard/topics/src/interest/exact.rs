@@ -60,6 +60,16 @@ impl ExactInterest {
         self.table.find(high_32(hash), found).is_some()
     }
 
+    /// The number of persistent sessions that want the filter.
+    pub(super) fn persistent_count(&self, hash: u64) -> u32 {
+        let found = |slot| (self.bucket(slot) == Bucket::of(hash)).then_some(slot);
+        match self.table.find(high_32(hash), found).map(unpack) {
+            None => 0,
+            Some(Slot::Alone(_, wanted)) => wanted.persistent,
+            Some(Slot::Set(id)) => self.sets.get(id).1.persistent_count(),
+        }
+    }
+
     /// Visits a chunk of truncated hashes whose upper half is at least `from`. Returns the next
     /// cursor, or `None` at the end.
     pub(super) fn walk(&self, from: u32, mut take: impl FnMut(u64)) -> Option<u32> {

@@ -180,7 +180,7 @@ impl Interest {
         }
     }
 
-    fn push_change(
+    pub(super) fn push_change(
         &mut self,
         is_wanted: bool,
         filter: FilterRef<'_>,
@@ -213,7 +213,7 @@ impl Interest {
         self.shard == ShardId(0)
     }
 
-    fn remote_mut(&mut self) -> &mut RemoteNodes {
+    pub(super) fn remote_mut(&mut self) -> &mut RemoteNodes {
         let remote = self.remote.as_mut();
         remote.expect("only a cluster node has remote interest")
     }

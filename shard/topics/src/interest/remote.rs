@@ -2,7 +2,7 @@
 
 use cluster_link::interest::{Group, RemoteInterest, Scope, Wanted};
 use cluster_link::{Peer, PeerSet};
-use wire_message::{Seed, ShardId};
+use wire_message::{Seed, ShardId, ShardSet};
 
 use super::nodes::InterestChange;
 use crate::index::group_hash;
@@ -33,6 +33,10 @@ pub(super) struct RemoteNodes {
     pub(super) depths: DepthSet,
     /// Whether changes must be announced to other nodes.
     pub(super) is_announcing: bool,
+    /// Whether nodes announce which filters persistent sessions subscribe to.
+    pub(super) announces_marks: bool,
+    /// Persistent destinations of every topic.
+    pub(super) fallback: Option<ShardSet>,
     pub(super) changes: Vec<InterestChange>,
 }
 
@@ -49,6 +53,8 @@ impl RemoteNodes {
             seed,
             depths: DepthSet::default(),
             is_announcing: false,
+            announces_marks: false,
+            fallback: None,
             changes: Vec::new(),
         }
     }
@@ -58,16 +64,25 @@ impl RemoteNodes {
         let wanted = self.wanted(key);
         for shard in self.shards_of(wanted.peers) {
             route.shards.insert(shard);
-            // Only the node knows whether its sessions are persistent, so assume that they are.
-            route.persistent.insert(shard);
+            // Without marks, only the node knows whether its sessions are persistent, so assume that they are.
+            if !self.announces_marks {
+                route.persistent.insert(shard);
+            }
         }
+        if self.announces_marks {
+            for shard in self.shards_of(self.filters.persistent(key.hash(), &wanted)) {
+                route.persistent.insert(shard);
+            }
+        }
+        self.add_fallback(key, route);
         for group in wanted.groups.iter().filter(|group| !is_everywhere(group)) {
             self.add_group(group, route);
         }
     }
 
-    /// Adds the shared subscriptions of other nodes that every shard holds.
+    /// Adds the fallback, and the shared subscriptions of other nodes that every shard holds.
     pub(super) fn everywhere(&self, key: TopicKey<'_>, route: &mut Route) {
+        self.add_fallback(key, route);
         if !self.filters.has_everywhere() {
             return;
         }
@@ -77,10 +92,18 @@ impl RemoteNodes {
         }
     }
 
+    fn add_fallback(&self, key: TopicKey<'_>, route: &mut Route) {
+        if let Some(fallback) = &self.fallback
+            && !is_local(key)
+        {
+            route.shards.union_with(fallback);
+            route.persistent.union_with(fallback);
+        }
+    }
+
     fn wanted(&self, key: TopicKey<'_>) -> Wanted {
         let mut wanted = Wanted::default();
-        // `$SYS` topics are local to each node.
-        if !key.topic().as_str().starts_with("$SYS/") {
+        if !is_local(key) {
             self.filters.lookup(key.topic(), key.hash(), &mut wanted);
         }
         wanted
@@ -118,4 +141,9 @@ impl RemoteNodes {
 /// Whether the filter begins with a wildcard.
 fn is_everywhere(group: &Group) -> bool {
     group.filter.starts_with(['+', '#'])
+}
+
+/// `$SYS` topics are local to each node.
+fn is_local(key: TopicKey<'_>) -> bool {
+    key.topic().as_str().starts_with("$SYS/")
 }

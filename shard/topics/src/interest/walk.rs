@@ -71,11 +71,21 @@ impl Interest {
             Region::Exact | Region::Wildcards | Region::Shared => &self.owned,
             Region::WildcardsEverywhere | Region::SharedEverywhere => &self.everywhere,
         };
+        let has_marks = self.announces_marks();
         let next = match from.region {
-            Region::Exact => slice.exact.walk(from.at, |hash| emit(Wish::Exact(hash))),
+            Region::Exact => slice.exact.walk(from.at, |hash| {
+                emit(Wish::Exact(hash));
+                if has_marks && slice.exact.persistent_count(hash) > 0 {
+                    emit(Wish::Exact(hash).persistence_mark());
+                }
+            }),
             Region::Wildcards | Region::WildcardsEverywhere => {
-                let emit = |text: &str, _: &_| emit(pattern(text, ""));
-                let next = slice.wildcards.each_from(FilterId(from.at), emit);
+                let next = slice.wildcards.each_from(FilterId(from.at), |text, set| {
+                    emit(pattern(text, ""));
+                    if has_marks && set.persistent_count() > 0 {
+                        emit(pattern(text, "").persistence_mark());
+                    }
+                });
                 next.map(|id| id.0)
             }
             Region::Shared | Region::SharedEverywhere => {

@@ -73,6 +73,11 @@ impl WantedSet {
         changed
     }
 
+    /// The number of persistent sessions on all shards.
+    pub(super) fn persistent_count(&self) -> u32 {
+        self.as_slice().iter().map(|it| it.persistent).sum()
+    }
+
     /// Adds the shards to a route.
     pub(super) fn route(&self, route: &mut Route) {
         for wanted in self.as_slice() {

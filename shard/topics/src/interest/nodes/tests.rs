@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_link::interest::{Announcer, Gathering};
-use wire_message::{Seed, ShareGroup, TopicRef};
+use wire_message::{Seed, ShardSet, ShareGroup, TopicRef};
 
 use super::*;
 use crate::{Epochs, Mark, Pending, Presence, Route, TopicKey, node_shard};
@@ -25,6 +25,12 @@ impl Node {
             shards: (0..shards).map(shard).collect(),
             epochs,
         }
+    }
+
+    fn with_marks(shards: u8) -> Self {
+        let mut node = Self::new(shards);
+        node.shards.iter_mut().for_each(Interest::announce_marks);
+        node
     }
 
     /// The shards that hold a filter.
@@ -230,5 +236,125 @@ fn a_node_announces_its_member_counts() {
             assert!(!to.shards[0].apply_delta(PEER, ShardId(0), &delta));
             assert_eq!(members(&to), [expected], "{filter}");
         }
+    }
+}
+
+#[test]
+fn a_repair_marks_only_the_filters_of_persistent_sessions() {
+    for (there, here) in [(1, 1), (3, 1), (2, 4)] {
+        let (mut from, mut to) = (Node::with_marks(there), Node::with_marks(here));
+        from.subscribe("#");
+        for filter in ["a/b", "c/+", "+/d"] {
+            let parsed = FilterRef::new(filter).expect("valid");
+            for owner in from.owners(filter) {
+                owner.add(parsed, ShardId(0), Mark::Persistent);
+            }
+        }
+        from.subscribe("e/f");
+        from.subscribe("e/+");
+        announce_all(&from, &mut to);
+        let node = node_shard(PEER, here.into());
+        for topic in ["a/b", "c/x", "x/d", "e/f"] {
+            let route = to.route(topic);
+            assert!(route.shards.is_only(node) && route.groups.is_empty());
+            assert_eq!(route.persistent.contains(node), topic != "e/f", "{topic}");
+        }
+        for shard in &mut to.shards {
+            shard.restart_peer(PEER);
+        }
+        assert!(to.route("e/f").persistent.is_only(node), "not in sync");
+        assert!(to.route("$SYS/x").persistent.is_empty());
+    }
+}
+
+#[test]
+fn deltas_mark_a_filter_from_its_first_persistent_session_to_its_last() {
+    for filter in ["a/b", "a/+", "#"] {
+        let (mut from, mut to) = (Node::with_marks(1), Node::with_marks(1));
+        announce_all(&from, &mut to);
+        let (sender, mut announcer) = (&mut from.shards[0], Announcer::default());
+        sender.open_peer(PEER, 1);
+        let parsed = FilterRef::new(filter).expect("valid");
+        for (is_added, shard, mark, expected) in [
+            (true, 0, Mark::Transient, (1, 0)),
+            (true, 0, Mark::Persistent, (1, 1)),
+            (true, 1, Mark::Persistent, (1, 1)),
+            (false, 0, Mark::Persistent, (1, 1)),
+            (false, 1, Mark::Persistent, (1, 0)),
+            (false, 0, Mark::Transient, (0, 0)),
+            (true, 0, Mark::Persistent, (1, 1)),
+            (false, 0, Mark::Persistent, (0, 0)),
+        ] {
+            if is_added {
+                sender.add(parsed, ShardId(shard), mark);
+            } else {
+                sender.remove(parsed, ShardId(shard), mark);
+            }
+            for change in sender.take_changes() {
+                announcer.change(change.is_wanted, change.wish);
+            }
+            if let Some(delta) = announcer.flush() {
+                assert!(!to.shards[0].apply_delta(PEER, ShardId(0), &delta));
+            }
+            let route = to.route("a/b");
+            assert_eq!((route.shards.len(), route.persistent.len()), expected);
+            let (mut scanned, mut next) = (Announcer::default(), Some(ScanPosition::FIRST));
+            while let Some(place) = next {
+                next = sender.walk(place, |_, wish| scanned.learn(&wish));
+            }
+            assert_eq!(scanned.summary().sums, announcer.summary().sums, "{filter}");
+        }
+    }
+}
+
+#[test]
+fn the_fallback_of_the_publisher_or_the_owner_is_in_the_route() {
+    let key = |topic| TopicKey::new(TopicRef::new(topic).expect("valid"), SEED);
+    let mut topics = "a b c d e f g h i j k l".split(' ');
+    let topic = topics.find(|it| key(*it).owner(2) == ShardId(1));
+    let topic = topic.expect("shard 1 owns one");
+    let mut node = Node::with_marks(2);
+    let (some, empty) = (ShardSet::one(node_shard(PEER, 2)), ShardSet::default());
+    for shard in 0..2 {
+        for (fallback, is_same) in [(some, false), (some, true), (empty, false)] {
+            let earlier = Pending::new(key(topic), SEED, &node.epochs, &node.shards[0]);
+            node.shards[shard].set_fallback(fallback);
+            assert_eq!(earlier.is_current(&node.epochs, &node.shards[0]), is_same);
+            let route = node.route(topic);
+            assert_eq!((route.shards, route.persistent), (fallback, fallback));
+            assert!(node.route("$SYS/x").is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_position_is_covered_only_after_a_lost_delta_or_a_reset_is_repaired() {
+    for is_reset in [false, true] {
+        let mut node = Node::with_marks(1);
+        assert!(!node.shards[0].covers(PEER, ShardId(0), 0));
+        announce_all(&Node::with_marks(1), &mut node);
+        let (receiver, mut announcer) = (&mut node.shards[0], Announcer::default());
+        let add = |announcer: &mut Announcer, hash| {
+            announcer.change(true, Wish::Exact(hash));
+            announcer.flush().expect("something changed")
+        };
+        if is_reset {
+            announcer.learn(&Wish::Exact(1));
+            announcer.skip_past(0);
+        } else {
+            add(&mut announcer, 1);
+        }
+        let position = announcer.version();
+        assert!(!receiver.covers(PEER, ShardId(0), position));
+        assert!(receiver.apply_delta(PEER, ShardId(0), &add(&mut announcer, 2)));
+        assert!(!receiver.covers(PEER, ShardId(0), position));
+        let repair = Repair {
+            parts: vec![(0, vec![Wish::Exact(1), Wish::Exact(2)])],
+            ..announcer.summary()
+        };
+        receiver.apply_repair(PEER, ShardId(0), &repair);
+        receiver.apply_delta(PEER, ShardId(0), &add(&mut announcer, 3));
+        assert!(receiver.covers(PEER, ShardId(0), position));
+        assert!(receiver.covers(PEER, ShardId(0), announcer.version()));
     }
 }

@@ -31,6 +31,8 @@ pub(crate) struct InterestScans {
     /// The latest unanswered request of each remote shard.
     requests: BTreeMap<Requester, Inquiry>,
     scans: BTreeMap<Requester, Scan>,
+    /// The highest version of any dropped announcer.
+    retired_version: u64,
 }
 
 /// The interest announced to one node.
@@ -72,12 +74,29 @@ impl InterestScans {
             uncounted: Some(ScanPosition::FIRST),
             is_owed_digests: false,
         };
+        self.retire(peer);
         self.nodes.insert(peer, node);
     }
 
     pub(super) fn remove_node(&mut self, peer: Peer) {
-        self.nodes.remove(&peer);
+        self.retire(peer);
         self.cancel(peer);
+    }
+
+    /// Drops a node's announcers.
+    fn retire(&mut self, peer: Peer) {
+        if let Some(node) = self.nodes.remove(&peer) {
+            let versions = node.announcers.iter().map(Announcer::version);
+            self.retired_version = versions.fold(self.retired_version, u64::max);
+        }
+    }
+
+    /// The position of the stream to a remote shard, for [`Interest::covers`] there. Announce all changes first.
+    ///
+    /// `None` for an unregistered node, and during the initial scan.
+    pub(crate) fn position(&self, peer: Peer, shard: ShardId) -> Option<u64> {
+        let node = self.nodes.get(&peer).filter(|it| it.uncounted.is_none())?;
+        node.announcers.get(shard.index()).map(Announcer::version)
     }
 
     /// Queues the repair request of a shard of another node.
@@ -225,6 +244,12 @@ impl InterestScans {
                 }
             })
         });
+        if node.uncounted.is_none() && interest.announces_marks() {
+            // The node may remember a previous stream, which must not cover any position of this one.
+            for announcer in announcers {
+                announcer.skip_past(self.retired_version);
+            }
+        }
         if node.uncounted.is_none() && node.is_owed_digests {
             self.send_digests(peer, outbox, out);
         }
