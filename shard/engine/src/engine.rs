@@ -267,7 +267,8 @@ impl Engine {
             self.disconnect_refused(now, out);
         }
         self.settle_backpressure(now, out);
-        if self.tracer.is_some() {
+        // The outer call traces all of `out`.
+        if self.tracer.is_some() && !self.is_driven_by_proxy() {
             self.trace_sent(now, out);
         }
     }

@@ -386,3 +386,10 @@ pub const WITNESSES_MAX: usize = 1024;
 /// Shared subscriptions per topic that deduplication can distinguish when one location has served
 /// several. Full: further ones may get a retransmitted QoS 2 message twice.
 pub const GROUPS_SEARCHED_MAX: usize = 10;
+
+/// Bytes of a proxied client that its leader has not consumed; the last packet may exceed it. Full:
+/// reading from the client pauses.
+pub const PROXY_WINDOW_BYTES: u32 = 64 << 10;
+
+/// How long after the connect timeout a proxied CONNECT is refused if its leader has not answered.
+pub const PROXY_OPEN_GRACE: Duration = Duration::from_secs(30);

@@ -71,6 +71,7 @@ pub(super) fn engine_listener(
         unsent_bytes_max: u32_or_max(config.tcp_options.high_watermark.0),
         send_timeout: config.tcp_options.send_timeout.0,
         keeps_clients: config.when_stopped == WhenStopped::Keep,
+        authenticates: config.enable_authn,
     }
 }
 

@@ -15,6 +15,7 @@ struct Listener {
     settings: ListenerSettings,
     /// The progress of disconnecting a stopped listener's clients.
     dismissed: Option<Dismissal>,
+    is_running: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,13 +45,23 @@ impl Listeners {
         &self.all[usize::from(listener.0)].settings
     }
 
+    /// The listener with this name, unless it is stopped.
+    pub(crate) fn running(&self, name: &str) -> Option<ListenerId> {
+        let is_it = |it: &Listener| it.is_running && *it.settings.name == *name;
+        let number = self.all.iter().rposition(is_it)?;
+        u16::try_from(number).ok().map(ListenerId)
+    }
+
     pub(crate) const fn len(&self) -> usize {
         self.all.len()
     }
 
     /// Begins to disconnect the clients of a stopped listener; false if it is unknown or keeps them.
     pub(crate) fn dismiss(&mut self, listener: ListenerId) -> bool {
-        let listener = self.all.get_mut(usize::from(listener.0));
+        let mut listener = self.all.get_mut(usize::from(listener.0));
+        if let Some(listener) = &mut listener {
+            listener.is_running = false;
+        }
         let listener = listener.filter(|listener| !listener.settings.keeps_clients);
         let begun = listener.map(|it| it.dismissed = Some(Dismissal::From(0)));
         begun.is_some()
@@ -98,6 +109,7 @@ impl Listeners {
         let listener = Listener {
             settings,
             dismissed: None,
+            is_running: true,
         };
         match self.all.get_mut(number) {
             Some(known) => *known = listener,

@@ -116,6 +116,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<usize, Next> {
+        if !connected && self.is_proxied(key) {
+            return self.forward_packets(key, rest, now, out);
+        }
         // Close on the first byte of another protocol, without waiting for a whole packet.
         let is_expected = |first: &u8| self.is_expected(key, *first);
         if !connected && !rest.first().is_none_or(is_expected) {
@@ -175,7 +178,7 @@ impl Engine {
     }
 
     /// Part of a packet is activity for keep-alive, and the rest must keep coming.
-    fn part_received(&mut self, key: ConnectionKey, now: Instant) {
+    pub(super) fn part_received(&mut self, key: ConnectionKey, now: Instant) {
         let stall_max = self.clients.mqtt_at(key).connect_timeout;
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.keep_alive.part_received(now);
@@ -210,7 +213,10 @@ impl Engine {
         } else {
             match Packet::decode(bytes, version, Side::Server) {
                 Ok(packet) if connected => self.connected_packet(key, &packet, now, out),
-                Ok(packet) => self.first_packet(key, &packet, bytes, now, out),
+                Ok(packet) => match self.first_packet(key, &packet, bytes, now, out) {
+                    Step::Parked => self.send_proxy_open(key, bytes, now, out),
+                    step @ (Step::Done | Step::Gone | Step::Last) => step,
+                },
                 Err(error) => self.handle_malformed(key, bytes, error, now, out),
             }
         };

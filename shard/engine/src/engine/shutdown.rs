@@ -78,6 +78,8 @@ impl Engine {
             // [v5 4.13.2-1].
             if self.is_connected(connection) {
                 self.disconnect(connection, ReasonCode::ServerShuttingDown, now, out);
+            } else if self.is_proxied(connection) {
+                self.end_proxied(connection, ReasonCode::ServerShuttingDown, now, out);
             } else {
                 self.close(connection, now, out);
             }

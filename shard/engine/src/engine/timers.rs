@@ -11,7 +11,7 @@ use super::connect::Detach;
 use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, limit};
 use crate::interface::{DeniedAction, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::{PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
+use crate::limits::{PAUSE_GRACE_MAX, PROXY_OPEN_GRACE, TIMERS_PER_TURN_MAX};
 
 impl Engine {
     /// Does what is due at `now`. Early or repeated calls are harmless.
@@ -67,6 +67,9 @@ impl Engine {
     pub fn bytes_arrived(&mut self, key: ConnectionKey, now: Instant) {
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.keep_alive.bytes_received(now);
+            if connection.session.is_none() {
+                self.forward_activity(key);
+            }
         }
     }
 
@@ -81,9 +84,8 @@ impl Engine {
         connection.armed = UNARMED;
         let in_grace = now < self.grace_until;
         let is_refused = !in_grace && connection.check_store_wait(now);
-        let paced = connection
-            .session
-            .filter(|_| connection.is_delivery_limited());
+        let is_paced = connection.is_delivery_limited();
+        let paced = connection.session.filter(|_| is_paced);
         let waiting = connection.waiting();
         if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
             && until <= now
@@ -112,6 +114,7 @@ impl Engine {
                 self.close(key, now, out);
             }
             Some((_, Overdue::Load)) => self.refuse_unloaded(key, now, out),
+            Some((_, Overdue::Proxy)) => self.end_proxied(key, ReasonCode::ServerBusy, now, out),
             Some((_, Overdue::KeepAlive)) => {
                 self.clients.counters.client_keep_alive_timeout += 1;
                 self.disconnect(key, ReasonCode::KeepAliveTimeout, now, out);
@@ -152,6 +155,11 @@ impl Engine {
                 return Some((until, Overdue::Load));
             }
             let due = connection.accepted_at + settings.zone(connection.zone).connect_timeout;
+            if self.is_proxied(key) {
+                // Once it has answered, the leader runs all timers.
+                let answer = (due + PROXY_OPEN_GRACE, Overdue::Proxy);
+                return self.is_proxy_opening(key).then_some(answer);
+            }
             // The connect timeout does not apply while CONNECT is parked.
             return Some(if connection.is_waiting() {
                 (due.max(now + PARKED_CHECK_INTERVAL), Overdue::Rate)
@@ -325,6 +333,8 @@ enum Overdue {
     Load,
     /// An incomplete packet makes no progress.
     Packet,
+    /// The leader has not answered a proxied CONNECT.
+    Proxy,
     /// A rate limit may have refilled, or a parked connection needs checking.
     Rate,
     /// The client is not reading.

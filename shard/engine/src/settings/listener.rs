@@ -82,9 +82,17 @@ pub struct ListenerSettings {
     pub send_timeout: Duration,
     /// Whether clients stay connected when only the listener stops.
     pub keeps_clients: bool,
+    /// Whether authentication is enabled. The access policy enforces it; the engine only compares it
+    /// between the two nodes of a proxied connection.
+    pub authenticates: bool,
 }
 
 impl ListenerSettings {
+    /// Whether the transport is QUIC, whose clients may open several streams.
+    pub(crate) fn is_quic(&self) -> bool {
+        self.name.starts_with("quic:")
+    }
+
     /// Whether any inbound rate limit applies.
     pub(crate) const fn limits_rates(&self) -> bool {
         self.messages_rate.is_some()
@@ -126,6 +134,7 @@ impl Default for ListenerSettings {
             durability: Durability::Strict,
             send_timeout: Duration::from_secs(15),
             keeps_clients: true,
+            authenticates: true,
         }
     }
 }

@@ -155,10 +155,13 @@ impl Engine {
         let Some(connection) = self.clients.connections.remove(key) else {
             return;
         };
-        let listener = self.clients.listeners.of(connection.listener);
-        listener.limiter.leave();
+        if !self.is_tunneled(key) {
+            let listener = self.clients.listeners.of(connection.listener);
+            listener.limiter.leave();
+        }
         self.clients.diagnostics.congestion_mut().end(key);
         let Some(session_key) = connection.session else {
+            self.forget_proxied(key);
             if let Some(session) = connection.pending.and_then(|it| it.returns_to) {
                 self.abort_resume(session, out);
             }

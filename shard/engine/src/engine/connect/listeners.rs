@@ -99,8 +99,14 @@ impl Engine {
             index = key.index() + 1;
             let connection = self.clients.connections.get(key);
             let connection = connection.filter(|c| usize::from(c.listener.0) == listener);
-            if connection.is_some_and(|connection| connection.session.is_some()) {
+            // A tunneled connection belongs to the listener of another node.
+            if connection.is_none() || self.is_tunneled(key) {
+                continue;
+            }
+            if self.is_connected(key) {
                 self.disconnect(key, ReasonCode::AdministrativeAction, now, out);
+            } else {
+                self.end_proxied(key, ReasonCode::AdministrativeAction, now, out);
             }
         }
         Dismissal::From(index)
@@ -146,6 +152,9 @@ impl Engine {
         };
         let before = core::mem::replace(&mut connection.peer, peer.into());
         let session = connection.session;
+        if self.forward_move(key, peer) {
+            return;
+        }
         self.clients.counters.client_moved += 1;
         if let Some(session) = session {
             self.notify_moved(session, key, before.into());

@@ -30,6 +30,18 @@ impl Engine {
     /// Streams are not ordered with each other, so outbound topic aliases are disabled. Returns
     /// `None` before CONNACK; retry after the next output to the client.
     pub fn enable_multi_stream(&mut self, connection: ConnectionKey) -> Option<StreamInfo> {
+        if self.clients.connections.get(connection)?.silent {
+            return None;
+        }
+        let proxied = self.proxied_stream_info(connection);
+        proxied.or_else(|| self.switch_to_multi_stream(connection))
+    }
+
+    /// The same for a connection with a session on this shard, even if its CONNACK is still queued.
+    pub(crate) fn switch_to_multi_stream(
+        &mut self,
+        connection: ConnectionKey,
+    ) -> Option<StreamInfo> {
         let limits = &self.clients.mqtt_at(connection).connect;
         let (topic_alias_max, packet_bytes_max) = (limits.topic_alias_max, limits.packet_bytes_max);
         let zone = self.clients.connections.get(connection)?.zone;
@@ -42,13 +54,10 @@ impl Engine {
             drops_oldest: queue.overflow.evicts(),
         };
         let connection = self.clients.connections.get_mut(connection)?;
-        if connection.session.is_none() || connection.silent {
-            return None;
-        }
+        let (version, session) = (connection.version, connection.session?);
         connection.topic_alias_max = 0;
         aside.unsent_bytes_max = connection.unsent_max;
-        let (version, session) = (connection.version, connection.session);
-        if let Some(session) = session.and_then(|session| self.clients.sessions.get_mut(session)) {
+        if let Some(session) = self.clients.sessions.get_mut(session) {
             // Keep in-flight messages, to resend them if their stream is lost.
             session.outbound.set_keeps(true);
             aside.window = session.outbound.window();
@@ -64,6 +73,9 @@ impl Engine {
     /// Whether a message that the client has sent under `id` waits for its PUBREL.
     #[must_use]
     pub fn awaits(&self, connection: ConnectionKey, id: PacketId) -> bool {
+        if self.proxied_awaits(connection, id) {
+            return true;
+        }
         let connection = self.clients.connections.get(connection);
         let session = connection.and_then(|connection| connection.session);
         let session = session.and_then(|session| self.clients.sessions.get(session));
@@ -75,7 +87,7 @@ impl Engine {
     pub fn recall(&mut self, key: ConnectionKey, id: PacketId, now: Instant) -> bool {
         self.clients.now = now;
         let Some((session_key, session)) = self.clients.session_of(key) else {
-            return false;
+            return self.forward_recall(key, id);
         };
         let delivery = session.outbound.delivery(id);
         if delivery.is_some_and(|delivery| delivery.message().expiry().is_past(now)) {
@@ -97,7 +109,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let Some((session_key, session)) = self.clients.session_of(key) else {
-            return;
+            return self.forward_aside(key, aside);
         };
         let put = aside.put.iter().copied();
         let lost: Vec<_> = put.filter(|id| !session.outbound.put_aside(*id)).collect();
@@ -129,7 +141,7 @@ impl Engine {
     ) {
         for id in deliveries {
             let Some((_, session)) = self.clients.session_of(key) else {
-                return;
+                return self.forward_stream_lost(key, deliveries);
             };
             let released = session.outbound.is_released(*id);
             if let Some(delivery) = session.outbound.delivery(*id).cloned() {

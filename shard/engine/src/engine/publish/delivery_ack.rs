@@ -192,7 +192,9 @@ impl Engine {
             return;
         };
         let Some(unsent) = connection.unsent.checked_sub(bytes) else {
-            self.bug(key, "more bytes were sent than there were", now, out);
+            if !self.forward_sent(key, bytes) {
+                self.bug(key, "more bytes were sent than there were", now, out);
+            }
             return;
         };
         connection.unsent = unsent;

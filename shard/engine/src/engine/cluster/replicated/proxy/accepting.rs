@@ -1,0 +1,321 @@
+//! The engine's handling of proxied connections, on the shard that has their transport.
+
+use core::net::SocketAddr;
+
+use shard_replication::{Channels, Endpoint, MalformedFrame, PartitionId};
+use shard_session::Aside;
+use wire_message::Instant;
+use wire_mqtt::{Frame, PacketId, PacketType, ReasonCode, frame};
+
+use super::codec::{Open, Request, Response, Stream};
+use super::listener_identity;
+use super::proxied::{ClientState, MultiStream, Proxied, Stage};
+use crate::access::TransportInfo;
+use crate::clients::{Clients, Wait};
+use crate::engine::receive::Step;
+use crate::engine::shutdown::Stopping;
+use crate::engine::{Engine, StreamInfo};
+use crate::interface::{MemoryPressure, Next, Output, Outputs};
+use crate::key::ConnectionKey;
+use crate::limits::SHORT_PACKET_BYTES_MAX;
+use crate::routing::index;
+
+/// The longest fixed header of a packet.
+const FIXED_HEADER_BYTES: usize = 5;
+
+impl Engine {
+    /// Parks a CONNECT, which [`Self::send_proxy_open`] then copies to the leader of `partition`.
+    pub(crate) fn open_proxy(
+        &mut self,
+        key: ConnectionKey,
+        to: Endpoint,
+        partition: PartitionId,
+        _out: &mut Outputs,
+    ) -> Step {
+        if let Some((proxy, _)) = self.proxy_mut() {
+            proxy.proxied.insert(key, Proxied::new(to, partition));
+        }
+        self.park(key, Wait::Proxy);
+        Step::Parked
+    }
+
+    /// Opens the stream if `packet` was just parked by [`Self::open_proxy`].
+    #[inline(never)]
+    pub(crate) fn send_proxy_open(
+        &mut self,
+        key: ConnectionKey,
+        packet: &[u8],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        if let Some(replicated) = self.cluster.replicated.as_deref_mut()
+            && let Some(proxied) = replicated.proxy.proxied.get_mut(&key)
+            && let Stage::New(partition) = proxied.stage
+        {
+            let Some(open) = describe(&self.clients, key, partition, packet) else {
+                let why = "enhanced authentication cannot continue on the session's leader";
+                return self.refuse_unavailable(key, why, now, out);
+            };
+            proxied.stage = Stage::Opening;
+            let open = Request::Open(Box::new(open));
+            proxied.stream(key).request(&open, &mut replicated.channels);
+        }
+        Step::Parked
+    }
+
+    /// Whether the connection's session runs on another node.
+    #[inline]
+    pub(crate) fn is_proxied(&self, key: ConnectionKey) -> bool {
+        self.proxied(key).is_some()
+    }
+
+    /// Whether a proxied connection waits for the leader to consume its CONNECT.
+    pub(crate) fn is_proxy_opening(&self, key: ConnectionKey) -> bool {
+        self.proxied(key)
+            .is_some_and(|it| it.stage == Stage::Opening)
+    }
+
+    /// Forwards packets from the start of `bytes` and gives their size, or what the driver does next.
+    #[inline(never)]
+    pub(crate) fn forward_packets(
+        &mut self,
+        key: ConnectionKey,
+        bytes: &[u8],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<usize, Next> {
+        if self.stopping != Stopping::No || !self.proxied(key).is_some_and(Proxied::is_ready) {
+            self.park(key, Wait::Proxy);
+            return Err(Next::Paused);
+        }
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.pending = None;
+        }
+        let limit = self.clients.mqtt_at(key).connect.packet_bytes_max;
+        let (proxied, channels) = self.proxied_mut(key).ok_or(Next::Gone)?;
+        let packets = match frame(bytes, limit) {
+            Ok(Frame::Whole { size }) if proxied.stage == Stage::Accepted => {
+                proxied.stage = Stage::Established;
+                return Ok(size as usize);
+            }
+            Ok(Frame::Whole { .. }) => proxied.admit(bytes, limit),
+            Ok(Frame::More { wanted }) => {
+                let wanted = wanted as usize;
+                if wanted > SHORT_PACKET_BYTES_MAX
+                    && self.clients.lacks_memory(MemoryPressure::High)
+                {
+                    self.end_proxied(key, ReasonCode::QuotaExceeded, now, out);
+                    return Err(Next::Gone);
+                }
+                self.tell_leader(key, &Request::PartialPacket);
+                return Err(Next::More { wanted });
+            }
+            Err(_) => {
+                // The leader finds the same error in the header, after the preceding packets.
+                proxied.close_window();
+                &bytes[..bytes.len().min(FIXED_HEADER_BYTES)]
+            }
+        };
+        proxied
+            .stream(key)
+            .request(&Request::Packets(packets), channels);
+        Ok(packets.len())
+    }
+
+    /// Reports sent bytes beyond those that this shard has produced. False if it is not proxied.
+    #[cold]
+    pub(crate) fn forward_sent(&mut self, key: ConnectionKey, bytes: u32) -> bool {
+        let connection = self.clients.connections.get_mut(key);
+        let own = connection.map_or(0, |it| core::mem::take(&mut it.unsent));
+        self.tell_leader(key, &Request::Sent(bytes - own))
+    }
+
+    pub(crate) fn forward_activity(&mut self, key: ConnectionKey) {
+        self.tell_leader(key, &Request::Activity);
+    }
+
+    pub(crate) fn forward_move(&mut self, key: ConnectionKey, peer: SocketAddr) -> bool {
+        self.tell_leader(key, &Request::Moved(peer))
+    }
+
+    pub(crate) fn forward_aside(&mut self, key: ConnectionKey, aside: &Aside) {
+        self.tell_leader(key, &Request::Aside(Box::new(aside.clone())));
+    }
+
+    pub(crate) fn forward_recall(&mut self, key: ConnectionKey, id: PacketId) -> bool {
+        self.tell_leader(key, &Request::Recall(id))
+    }
+
+    pub(crate) fn forward_stream_lost(&mut self, key: ConnectionKey, deliveries: &[PacketId]) {
+        self.tell_leader(key, &Request::StreamLost(deliveries.to_vec()));
+    }
+
+    /// [`Self::enable_multi_stream`] for a proxied connection.
+    pub(crate) fn proxied_stream_info(&self, key: ConnectionKey) -> Option<StreamInfo> {
+        let proxied = self.proxied(key)?;
+        let info = proxied.multi_stream.as_ref()?.info;
+        (proxied.client == ClientState::Connected).then_some(info)
+    }
+
+    /// [`Self::awaits`] for a proxied connection.
+    pub(crate) fn proxied_awaits(&self, key: ConnectionKey, id: PacketId) -> bool {
+        let multi_stream = self.proxied(key).and_then(|it| it.multi_stream.as_ref());
+        multi_stream.is_some_and(|it| it.awaited.contains(&id))
+    }
+
+    /// Closes a connection if it is proxied: with 0x88 before CONNACK, and with `reason` after it.
+    pub(crate) fn end_proxied(
+        &mut self,
+        key: ConnectionKey,
+        reason: ReasonCode,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(proxied) = self.proxied(key) else {
+            return;
+        };
+        match proxied.client {
+            ClientState::AwaitsConnack => {
+                self.refuse_unavailable(key, "the session's leader is unavailable", now, out)
+            }
+            ClientState::Connected => self.disconnect(key, reason, now, out),
+            ClientState::Disconnected => self.close(key, now, out),
+        };
+    }
+
+    pub(super) fn handle_proxy_response(
+        &mut self,
+        stream: Stream,
+        response: Response<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), MalformedFrame> {
+        let key = ConnectionKey::from_bits(stream.id);
+        let found = self.proxied_mut(key);
+        let Some((proxied, _)) = found.filter(|(it, _)| it.leader == stream.peer) else {
+            return Ok(());
+        };
+        match response {
+            Response::Accepted | Response::Redirect(_) | Response::ListenerMismatch
+                if proxied.stage != Stage::Opening =>
+            {
+                return Err(MalformedFrame);
+            }
+            Response::Accepted => {
+                proxied.stage = Stage::Accepted;
+                self.resume(key, Wait::Proxy, out);
+            }
+            Response::Redirect(partition) => self.follow_redirect(key, partition, now, out),
+            Response::ListenerMismatch => {
+                let why =
+                    "the listener is missing or configured differently on the session's leader";
+                self.refuse_unavailable(key, why, now, out);
+            }
+            Response::MultiStream(info, awaited) => {
+                let awaited = awaited.into_iter().collect();
+                proxied.multi_stream = Some(Box::new(MultiStream { info, awaited }));
+            }
+            Response::Packets(packets) => {
+                proxied.observe(packets)?;
+                let start = index(out.bytes.len());
+                out.bytes.extend_from_slice(packets);
+                out.send(key, start..index(out.bytes.len()), None);
+            }
+            Response::Credit(bytes) => {
+                proxied.credit(bytes);
+                self.resume(key, Wait::Proxy, out);
+            }
+            Response::Close { .. } if proxied.client == ClientState::AwaitsConnack => {
+                self.end_proxied(key, ReasonCode::ServerBusy, now, out);
+            }
+            Response::Close { goodbye } => {
+                out.actions.push(Output::Close {
+                    connection: key,
+                    goodbye,
+                });
+                self.connection_lost(key, now, out);
+            }
+        }
+        Ok(())
+    }
+
+    /// Has the parked CONNECT placed again, in the partition of its authenticated client ID.
+    fn follow_redirect(
+        &mut self,
+        key: ConnectionKey,
+        partition: PartitionId,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.forget_proxied(key);
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
+        if connection
+            .pending_mut()
+            .partition
+            .replace(partition)
+            .is_some()
+        {
+            let why = "the authenticator assigns a different client ID each time";
+            self.refuse_unavailable(key, why, now, out);
+        } else {
+            self.resume(key, Wait::Proxy, out);
+        }
+    }
+
+    pub(super) fn refuse_unavailable(
+        &mut self,
+        key: ConnectionKey,
+        why: &str,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        self.refuse_connect(key, ReasonCode::ServerUnavailable, Some(why), now, out)
+    }
+
+    /// Sends a request on the connection's stream. False if it is not proxied.
+    fn tell_leader(&mut self, key: ConnectionKey, request: &Request<'_>) -> bool {
+        let Some((proxied, channels)) = self.proxied_mut(key) else {
+            return false;
+        };
+        proxied.stream(key).request(request, channels);
+        true
+    }
+
+    #[inline]
+    fn proxied(&self, key: ConnectionKey) -> Option<&Proxied> {
+        self.proxy()?.proxied.get(&key)
+    }
+
+    fn proxied_mut(&mut self, key: ConnectionKey) -> Option<(&mut Proxied, &mut Channels)> {
+        let (proxy, channels) = self.proxy_mut()?;
+        Some((proxy.proxied.get_mut(&key)?, channels))
+    }
+}
+
+/// What the leader must know of a connection. `None` if its parked packet is not the CONNECT.
+fn describe<'a>(
+    clients: &'a Clients,
+    key: ConnectionKey,
+    partition: PartitionId,
+    packet: &'a [u8],
+) -> Option<Open<'a>> {
+    let connection = clients.connections.get(key)?;
+    let pending = connection.pending.as_deref()?;
+    let names = pending.transport_info.as_deref();
+    (PacketType::of(packet[0]) == Some(PacketType::Connect)).then(|| Open {
+        partition,
+        listener: listener_identity(clients, connection.listener),
+        peer: connection.peer.into(),
+        transport: TransportInfo {
+            username: names.and_then(|it| it.username.clone()),
+            client_id: names.and_then(|it| it.client_id.clone()),
+            process: pending.process,
+            certificate: pending.certificate.clone(),
+            tls: connection.tls,
+            ..TransportInfo::default()
+        },
+        connect: packet,
+    })
+}

@@ -1,0 +1,213 @@
+//! The engine's handling of tunneled connections, on the shard that has their session.
+
+use core::mem;
+
+use bytes::Buf;
+use shard_replication::{Channels, MalformedFrame, PartitionId};
+use wire_message::Instant;
+use wire_mqtt::{PacketId, ReasonCode};
+
+use super::codec::{Open, Request, Response, Stream};
+use super::listener_identity;
+use super::tunnels::Tunnel;
+use crate::clients::Connection;
+use crate::engine::Engine;
+use crate::engine::receive::Step;
+use crate::engine::shutdown::Stopping;
+use crate::interface::{Input, Next, Outputs, Received};
+use crate::key::ConnectionKey;
+use crate::limits::PROXY_WINDOW_BYTES;
+use crate::routing::index;
+
+impl Engine {
+    /// Whether the connection came through a channel.
+    #[inline]
+    pub(crate) fn is_tunneled(&self, key: ConnectionKey) -> bool {
+        self.proxy()
+            .is_some_and(|proxy| proxy.tunnels.contains(key))
+    }
+
+    /// Returns a CONNECT to the accepting shard, because its session belongs to another partition.
+    pub(crate) fn redirect_tunneled(
+        &mut self,
+        key: ConnectionKey,
+        partition: PartitionId,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        if let Some((tunnel, channels)) = self.tunnel_mut(key) {
+            if tunnel.is_accepted() {
+                let why = "enhanced authentication cannot continue in another partition";
+                return self.refuse_unavailable(key, why, now, out);
+            }
+            tunnel.respond(&Response::Redirect(partition), channels);
+        }
+        self.end_tunneled(key, now, out);
+        Step::Gone
+    }
+
+    /// Feeds the tunneled connections that were resumed or had used up their budget.
+    pub(crate) fn run_proxy(&mut self, now: Instant, out: &mut Outputs) {
+        let Some((proxy, _)) = self.proxy_mut() else {
+            return;
+        };
+        for key in mem::take(&mut proxy.tunnels.ready) {
+            self.feed_tunneled(key, now, out);
+        }
+    }
+
+    /// Whether [`Self::run_proxy`] has something to do.
+    pub(crate) fn has_proxy_work(&self) -> bool {
+        self.proxy()
+            .is_some_and(|proxy| !proxy.tunnels.ready.is_empty())
+    }
+
+    pub(super) fn handle_proxy_request(
+        &mut self,
+        stream: Stream,
+        request: Request<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), MalformedFrame> {
+        let found = self.proxy_mut().and_then(|(it, _)| it.tunnels.find(stream));
+        let Some((connection, tunnel)) = found else {
+            if let Request::Open(open) = request {
+                self.open_tunneled(stream, *open, now, out);
+            }
+            return Ok(());
+        };
+        match request {
+            Request::Packets(packets) if tunnel.unread.len() < PROXY_WINDOW_BYTES as usize => {
+                tunnel.unread.extend_from_slice(packets);
+                self.feed_tunneled(connection, now, out);
+            }
+            Request::Open(_) | Request::Packets(_) => return Err(MalformedFrame),
+            Request::Closed if tunnel.is_accepted() => {
+                tunnel.is_finished = true;
+                self.feed_tunneled(connection, now, out);
+            }
+            // An abandoned CONNECT must not take the session from the client's next connection.
+            Request::Closed => self.end_tunneled(connection, now, out),
+            Request::PartialPacket => self.part_received(connection, now),
+            Request::Activity => self.bytes_arrived(connection, now),
+            Request::Sent(bytes) => {
+                self.drive(|it| it.handle_input(Input::Sent { connection, bytes }, now, out));
+            }
+            Request::Moved(peer) => self.handle_address_change(connection, peer, now, out),
+            Request::Aside(aside) => self.handle_blocked_streams(connection, &aside, now, out),
+            Request::Recall(id) => self.recall_tunneled(connection, id, now, out),
+            Request::StreamLost(ids) => self.stream_lost(connection, &ids, now, out),
+        }
+        Ok(())
+    }
+
+    /// Ends a tunneled connection as if its transport were lost, and sends nothing more on its stream.
+    pub(super) fn end_tunneled(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        if let Some((proxy, _)) = self.proxy_mut() {
+            proxy.tunnels.detach(key);
+        }
+        self.connection_lost(key, now, out);
+        out.close(key);
+    }
+
+    fn open_tunneled(&mut self, stream: Stream, open: Open<'_>, now: Instant, out: &mut Outputs) {
+        let listener = self.clients.listeners.running(open.listener.name);
+        let listener = listener.filter(|it| listener_identity(&self.clients, *it) == open.listener);
+        let is_stopping = self.stopping != Stopping::No;
+        let Some((_, channels)) = self.proxy_mut() else {
+            return;
+        };
+        if is_stopping {
+            return stream.respond(&Response::Close { goodbye: false }, channels);
+        }
+        let Some(listener) = listener else {
+            return stream.respond(&Response::ListenerMismatch, channels);
+        };
+        let mut connection = Connection::new(listener, open.peer, now);
+        connection.pending_mut().partition = Some(open.partition);
+        let key = self.insert_connection(connection, now);
+        self.set_transport_info(key, open.transport);
+        if let Some((proxy, _)) = self.proxy_mut() {
+            proxy.tunnels.insert(key, stream, open.connect);
+        }
+        self.feed_tunneled(key, now, out);
+    }
+
+    fn feed_tunneled(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        let Some((tunnel, _)) = self.tunnel_mut(key).filter(|(it, _)| !it.is_paused) else {
+            return;
+        };
+        let mut unread = mem::take(&mut tunnel.unread);
+        let was_connected = self.is_connected(key);
+        let Received { consumed, next } = self.drive(|it| it.received(key, &unread, now, out));
+        if !was_connected {
+            self.offer_multi_stream(key);
+        }
+        let Some((proxy, channels)) = self.proxy_mut() else {
+            return;
+        };
+        let Some(tunnel) = proxy.tunnels.get_mut(key) else {
+            return;
+        };
+        unread.advance(consumed);
+        if !unread.is_empty() {
+            tunnel.unread = unread;
+        }
+        tunnel.acknowledge(index(consumed), channels);
+        match next {
+            Next::Again => _ = proxy.tunnels.ready.insert(key),
+            Next::Paused => tunnel.is_paused = true,
+            Next::More { .. } if tunnel.is_finished => self.end_tunneled(key, now, out),
+            Next::More { .. } | Next::Gone => {}
+        }
+    }
+
+    /// Enables multi-stream mode ahead of CONNACK, since the transport cannot wait for a round trip.
+    fn offer_multi_stream(&mut self, key: ConnectionKey) {
+        let connection = self.clients.connections.get(key);
+        if connection.is_some_and(|it| self.clients.listeners.of(it.listener).is_quic())
+            && let Some(info) = self.switch_to_multi_stream(key)
+            && let Some((_, session)) = self.clients.session_of(key)
+        {
+            let response = Response::MultiStream(info, session.inbound.ids().collect());
+            if let Some((tunnel, channels)) = self.tunnel_mut(key) {
+                tunnel.respond(&response, channels);
+            }
+        }
+    }
+
+    /// Like [`Self::recall`], but regardless of expiry: the transport already waits for the delivery.
+    fn recall_tunneled(
+        &mut self,
+        key: ConnectionKey,
+        id: PacketId,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some((_, session)) = self.clients.session_of(key) else {
+            return;
+        };
+        session.outbound.put_aside(id);
+        if !session.outbound.recall(id) {
+            // The client's stream would stay blocked forever.
+            self.disconnect(key, ReasonCode::UnspecifiedError, now, out);
+        }
+    }
+
+    /// Calls an entry point as a driver would.
+    fn drive<R>(&mut self, call: impl FnOnce(&mut Self) -> R) -> R {
+        if let Some((proxy, _)) = self.proxy_mut() {
+            proxy.is_driving = true;
+        }
+        let result = call(self);
+        if let Some((proxy, _)) = self.proxy_mut() {
+            proxy.is_driving = false;
+        }
+        result
+    }
+
+    fn tunnel_mut(&mut self, key: ConnectionKey) -> Option<(&mut Tunnel, &mut Channels)> {
+        let (proxy, channels) = self.proxy_mut()?;
+        Some((proxy.tunnels.get_mut(key)?, channels))
+    }
+}
