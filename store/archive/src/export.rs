@@ -23,6 +23,9 @@ pub enum ExportError<S, W> {
         /// The record's key.
         key: MetaKey,
     },
+    /// The store is a replica of partitions.
+    #[error("the store has replicated partitions, which an archive can't hold")]
+    Partitions,
     /// The store can't be read.
     #[error("read the store")]
     Read(#[source] S),
@@ -82,6 +85,10 @@ pub fn export_with<S: Source, W>(
 
 /// The lowest version from `least` on that can hold the records of `source`.
 fn version<S: Source, W>(source: &S, least: u32) -> Result<u32, ExportError<S::Error, W>> {
+    let logged = source.last_key(Family::Log, &[]);
+    if logged.map_err(ExportError::Read)?.is_some() {
+        return Err(ExportError::Partitions);
+    }
     let buffered = source.last_key(Family::Buffers, &[]);
     Ok(buffered
         .map_err(ExportError::Read)?
@@ -231,6 +238,8 @@ impl<'a, S: Source> Selector<'a, S> {
             | Stored::Quarantine(..)
             | Stored::Replica(..)
             | Stored::Retained(_)
+            | Stored::LogApplied(..)
+            | Stored::LogEntry(..)
             | Stored::Seed(_) => Ok(Disposition::Included),
         }
     }

@@ -1,6 +1,6 @@
 //! The archive header.
 
-use store_model::{FORMAT, Family, Number};
+use store_model::{Family, Number};
 use wire_message::Seed;
 
 use crate::ArchiveError;
@@ -51,12 +51,8 @@ impl Header {
     /// Encodes the header.
     pub(crate) fn to_bytes(self, version: u32) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
-        // Without action buffers, the records are those of store format 1.
-        let format = if version > WITH_ATTACHMENTS {
-            FORMAT
-        } else {
-            1
-        };
+        // Without action buffers, the records are those of store format 1. No archive holds the logs of format 3.
+        let format: u32 = if version > WITH_ATTACHMENTS { 2 } else { 1 };
         let parts = MAGIC
             .into_iter()
             .chain(version.to_be_bytes())

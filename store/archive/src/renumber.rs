@@ -84,6 +84,8 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
         | Stored::Refcount(..)
         | Stored::Next(_)
         | Stored::Quarantine(..)
+        | Stored::LogApplied(..)
+        | Stored::LogEntry(..)
         | Stored::Seed(_) => return None,
     }
     Some(())

@@ -50,6 +50,9 @@ pub enum Wrong {
     /// The record's session has neither a session record nor a tombstone.
     #[error("its session record is missing")]
     HeadMissing,
+    /// A log has a gap, or ends before its applied index.
+    #[error("the log entry is missing")]
+    LogEntryMissing,
     /// The reference count is wrong, so the body would be deleted too early or never.
     #[error("the reference count of the message is {stored}, but {found} entries refer to it")]
     RefcountMismatch {
@@ -112,5 +115,6 @@ where
     walk.refcounts();
     walk.flights();
     walk.others();
+    walk.logs();
     walk.check
 }

@@ -2,7 +2,7 @@
 
 use crate::chunk::{DelayedChunk, QueueChunk, RetainedChunk, SessionsChunk};
 use crate::chunk::{StoredFlight, StoredReceipt};
-use crate::{DelayedKey, EntryKey, EntryPlace, Number, Sequence};
+use crate::{DelayedKey, EntryKey, EntryPlace, LogEntry, LogState, Number, Sequence};
 
 /// Correlates a read with its reply; chosen by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,6 +27,20 @@ pub enum Read {
     Flights {
         /// The session.
         session: Number,
+    },
+    /// Consecutive entries of a partition's log.
+    Log {
+        /// The partition.
+        partition: u16,
+        /// The first index; a log starts at 1.
+        first: u64,
+        /// Exclusive upper bound.
+        end: u64,
+    },
+    /// The state from which a partition's replica restarts.
+    LogState {
+        /// The partition.
+        partition: u16,
     },
     /// The size of a session's queue, in entries and bytes.
     Measure {
@@ -90,6 +104,10 @@ pub enum Answer {
     Delayed(DelayedChunk),
     /// To [`Read::Flights`].
     Flights(Vec<StoredFlight>),
+    /// To [`Read::Log`]: a non-empty prefix of the range, which ends at [`crate::limits::CHUNK_BYTES_MAX`].
+    Log(Vec<LogEntry>),
+    /// To [`Read::LogState`].
+    LogState(LogState),
     /// To [`Read::Measure`].
     Measured {
         /// Entries that are not in flight.
@@ -113,7 +131,8 @@ pub enum Answer {
     Retained(RetainedChunk),
     /// To [`Read::Sessions`].
     Sessions(SessionsChunk),
-    /// To any read that failed with an I/O error. No data is lost, and the read may be retried.
+    /// To any read that failed with an I/O error. No data is lost, and the read may be retried. Also to a read
+    /// of a log record that is missing or damaged.
     Unreadable,
 }
 

@@ -28,11 +28,13 @@ pub enum Family {
     Quarantine = 10,
     /// Outputs of rules that wait for an external system. Since format 2.
     Buffers = 11,
+    /// Replication logs of partitions, and their applied indexes. Since format 3.
+    Log = 12,
 }
 
 impl Family {
     /// Every family, in the order of their tags.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Meta,
         Self::Sessions,
         Self::Queue,
@@ -45,6 +47,18 @@ impl Family {
         Self::Dropped,
         Self::Quarantine,
         Self::Buffers,
+        Self::Log,
+    ];
+
+    /// The families that log entries write to. Their keys begin with a number, which names the partition.
+    pub const PARTITIONED: [Self; 7] = [
+        Self::Sessions,
+        Self::Queue,
+        Self::Bodies,
+        Self::Holders,
+        Self::Flight,
+        Self::Receipts,
+        Self::Dropped,
     ];
 
     /// The name in the database.
@@ -63,6 +77,7 @@ impl Family {
             Self::Dropped => "dropped",
             Self::Quarantine => "quarantine",
             Self::Buffers => "buffers",
+            Self::Log => "log",
         }
     }
 
@@ -90,6 +105,6 @@ mod tests {
             assert_eq!(Family::from_tag(family.tag()), Some(family));
             assert!(names.insert(family.name()), "{}", family.name());
         }
-        assert_eq!(Family::from_tag(12), None);
+        assert_eq!(Family::from_tag(13), None);
     }
 }

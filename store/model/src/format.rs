@@ -6,7 +6,7 @@ use thiserror::Error;
 ///
 /// Raised when keys or families change their form. Records carry versions of their own, so that a
 /// new field in one kind of record does not raise it.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
 
 /// The oldest format that this program can bring up to [`FORMAT`].
 const OLDEST: u32 = 1;

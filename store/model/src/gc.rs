@@ -4,6 +4,7 @@ use core::ops::{Bound, ControlFlow};
 use std::collections::BTreeSet;
 
 use crate::limits::{DAMAGED_MAX, SWEEP_CHUNK};
+use crate::log::writes::Writes;
 use crate::{
     EntryKey, EntryPlace, Family, Number, Operation, Purged, SessionKey, SessionPart, Sink, Source,
     Stored, Writer,
@@ -68,9 +69,12 @@ impl Gc {
     }
 
     /// Notes any garbage that an operation creates. Call it for every operation written.
-    pub const fn note(&mut self, operation: &Operation) {
+    #[inline]
+    pub fn note(&mut self, operation: &Operation) {
         if matches!(operation, Operation::DropSession { .. }) {
             self.dropped = true;
+        } else if let Operation::ApplyLog { data, .. } = operation {
+            self.dropped |= Writes::of(data).any(|(family, ..)| family == Family::Dropped);
         }
     }
 
@@ -286,7 +290,7 @@ fn is_intact<S: Source>(
 ) -> Result<bool, S::Error> {
     match Stored::decode(family, key, value) {
         Ok(Stored::Entry(place, entry)) if entry.body.is_none() => {
-            let key = place.number.0.to_be_bytes();
+            let key = place.number.body_for(place.session).0.to_be_bytes();
             let body = source.value(Family::Bodies, &key)?;
             Ok(body.is_some_and(|body| Stored::decode(Family::Bodies, &key, &body).is_ok()))
         }
@@ -332,7 +336,7 @@ fn entry_place<S: Source>(
         return Ok(None);
     };
     // Numbers are unique, so an inline body never has a reference count.
-    let body = place.number.0.to_be_bytes();
+    let body = place.number.body_for(place.session).0.to_be_bytes();
     Ok(Some(EntryPlace {
         session: place.session,
         priority: place.priority,

@@ -23,6 +23,7 @@ mod gc;
 mod home;
 mod key;
 pub mod limits;
+mod log;
 mod luggage;
 mod number;
 mod operation;
@@ -52,6 +53,7 @@ pub use key::{
     BodyKey, DelayedKey, EntryKey, FlightKey, KeyError, MetaKey, QuarantineKey, ReceiptKey,
     RetainedKey, SessionKey, SessionPart,
 };
+pub use log::{LogEncoder, LogEntry, LogKey, LogState, WriteLog};
 pub use luggage::Record;
 pub use number::{Number, Numbers};
 pub use operation::{

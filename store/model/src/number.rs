@@ -11,7 +11,54 @@ pub struct Number(pub u64);
 /// The start of the range reserved for inbound cluster links.
 const FIRST_OF_LINKS: u64 = 1 << 63;
 
+/// The low bits of a replicated number, which hold the plain number. The partition is above them.
+const PLAIN_BITS: u32 = 50;
+const PLAIN_MASK: u64 = (1 << PLAIN_BITS) - 1;
+const PARTITION_MASK: u64 = 0xfff;
+
 impl Number {
+    /// The start of the range of replicated sessions and their shared bodies.
+    pub const FIRST_REPLICATED: Self = Self(1 << 62);
+
+    /// The low 50 bits of this number in the key range of `partition`, which must be below 4,096.
+    #[must_use]
+    pub const fn in_partition(self, partition: u16) -> Self {
+        debug_assert!(partition as u64 <= PARTITION_MASK);
+        Self(Self::FIRST_REPLICATED.0 | ((partition as u64) << PLAIN_BITS) | (self.0 & PLAIN_MASK))
+    }
+
+    /// The partition; `None` for local and link numbers.
+    #[must_use]
+    pub const fn partition(self) -> Option<u16> {
+        if self.0 < Self::FIRST_REPLICATED.0 || self.is_of_link() {
+            return None;
+        }
+        Some(((self.0 >> PLAIN_BITS) & PARTITION_MASK) as u16)
+    }
+
+    /// The exclusive upper bound of a partition's numbers. The lowest number of a partition is never allocated.
+    #[must_use]
+    pub const fn partition_end(partition: u16) -> Self {
+        Self(Self(PLAIN_MASK).in_partition(partition).0 + 1)
+    }
+
+    /// The key of this message's shared body for `session`. Message numbers are unique only within a partition.
+    #[must_use]
+    pub const fn body_for(self, session: Self) -> Self {
+        match session.partition() {
+            Some(partition) => self.in_partition(partition),
+            None => self,
+        }
+    }
+
+    /// The number as it was allocated, without a partition.
+    pub(crate) const fn plain(self) -> Self {
+        match self.partition() {
+            Some(_) => Self(self.0 & PLAIN_MASK),
+            None => self,
+        }
+    }
+
     /// The origin in dedup records of messages from a cluster link, given the hash of its name. Never allocated by a
     /// shard.
     #[must_use]
@@ -54,6 +101,19 @@ impl Numbers {
         number
     }
 
+    /// The number that [`Self::take`] returns next.
+    #[must_use]
+    pub const fn peek(&self) -> Number {
+        Number(self.0)
+    }
+
+    /// Continues at or above `first`.
+    pub const fn raise(&mut self, first: Number) {
+        if first.0 > self.0 {
+            self.0 += (first.0 - self.0).div_ceil(STEP) * STEP;
+        }
+    }
+
     /// Reserves the next `count` numbers and returns an allocator for them. This allocator continues above them.
     #[must_use]
     pub const fn reserve(&mut self, count: u64) -> Self {
@@ -66,6 +126,36 @@ impl Numbers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partition_is_a_range_between_local_and_link_numbers() {
+        for partition in [0, 1, 4095] {
+            let (session, end) = (
+                Number(263).in_partition(partition),
+                Number::partition_end(partition),
+            );
+            assert!((Number::FIRST_REPLICATED..end).contains(&session));
+            assert_eq!(
+                (session.plain(), session.shard()),
+                (Number(263), ShardId(7))
+            );
+            assert_eq!(Number(9).body_for(session).partition(), Some(partition));
+            assert_eq!(Number(end.0 - 1).partition(), Some(partition));
+            assert_ne!(end.partition(), Some(partition));
+        }
+        for other in [Number(1), Number::of_link(1 << 62)] {
+            assert_eq!(Number(9).body_for(other), Number(9));
+        }
+    }
+
+    #[test]
+    fn raising_keeps_the_shard_and_never_lowers() {
+        let mut numbers = Numbers::new(Number(1), ShardId(7));
+        for (first, next) in [(0, 263), (263, 263), (264, 519), (775, 775), (1, 775)] {
+            numbers.raise(Number(first));
+            assert_eq!(numbers.peek(), Number(next));
+        }
+    }
 
     #[test]
     fn numbers_of_all_shards_differ_and_none_is_below_the_first() {

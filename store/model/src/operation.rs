@@ -1,5 +1,6 @@
 //! Write operations that shards submit to the store.
 
+use bytes::Bytes;
 use core::num::NonZeroU64;
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use wire_message::{ClientId, Message, Qos, TopicName};
 use wire_mqtt::PacketId;
 
 use crate::record::{Flight, Receipt, Stays, Subscription};
-use crate::{Append, EntryKey, Home, LwwTimestamp, Number, Release, UnixMillis};
+use crate::{Append, EntryKey, Home, LwwTimestamp, Number, Release, UnixMillis, WriteLog};
 
 /// A batch's sequence number: consecutive per shard, starting at 1 in each run of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,6 +36,16 @@ pub struct Batch {
 pub enum Operation {
     /// Add an entry to an action's buffer.
     Append(Box<Append>),
+    /// Apply a committed log entry, atomically with the applied index. Entries must be applied in order and only
+    /// once, because they change reference counts.
+    ApplyLog {
+        /// The partition.
+        partition: u16,
+        /// The entry's index.
+        index: u64,
+        /// The entry's data, which must be [valid](crate::LogEntry::next_number).
+        data: Bytes,
+    },
     /// Store a message to be published at `due`.
     Delay {
         /// Its number, from [`crate::Numbers::take`].
@@ -124,6 +135,8 @@ pub enum Operation {
     Release(Box<Release>),
     /// Delete an entry that was acknowledged, expired or dropped.
     Remove(EntryPlace),
+    /// Append to a partition's log, or replace its tail.
+    WriteLog(Box<WriteLog>),
 }
 
 /// A message's identity for deduplication.

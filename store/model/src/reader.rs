@@ -1,5 +1,6 @@
 //! Serves read requests from stored records.
 
+mod log;
 mod oldest;
 mod scan;
 
@@ -52,6 +53,12 @@ impl<'a, S: Source> Reader<'a, S> {
             Read::Delayed { after } => Answer::Delayed(self.delayed(*after)?),
             Read::Entries { places } => Answer::Queue(self.entries(places)?),
             Read::Flights { session } => Answer::Flights(self.flights(*session)?),
+            Read::Log {
+                partition,
+                first,
+                end,
+            } => self.log(*partition, *first, *end)?,
+            Read::LogState { partition } => self.log_state(*partition)?,
             Read::Measure { session } => self.measure(*session)?,
             Read::Oldest {
                 after,
@@ -148,7 +155,7 @@ impl<'a, S: Source> Reader<'a, S> {
     ) -> Result<Option<StoredEntry>, S::Error> {
         let message = match &entry.body {
             Some(body) => Some(self.message(body)),
-            None => self.shared(key.number)?,
+            None => self.shared(key.number.body_for(key.session))?,
         };
         let queued = Queued {
             session: key.session,

@@ -10,7 +10,10 @@ use crate::key::{
 use crate::record::{
     Body, Entry, Flight, Receipt, RecordError, Refcount, Session, Subscription, Will, read_number,
 };
-use crate::{BufferEntry, BufferKey, Family, FormatError, LwwTimestamp, Number, check_format};
+use crate::{
+    BufferEntry, BufferKey, Family, FormatError, LogEntry, LogKey, LwwTimestamp, Number,
+    check_format,
+};
 
 /// A record with its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +32,10 @@ pub enum Stored<'a> {
     Flight(FlightKey, Flight),
     /// The format version.
     Format(u32),
+    /// A partition and the index of its last applied log entry.
+    LogApplied(u16, u64),
+    /// A log entry's epoch and data.
+    LogEntry(LogKey, u64, &'a [u8]),
     /// A body's reference count.
     Refcount(Number, Refcount),
     /// The next free number: all stored numbers are lower.
@@ -103,6 +110,7 @@ fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'
         }
         Family::Flight => Stored::Flight(FlightKey::decode(key)?, Flight::read(key, value)?),
         Family::Holders => Stored::Refcount(BodyKey::decode(key)?.0, Refcount::decode(value)?),
+        Family::Log => log(key, value)?,
         Family::Meta => meta(key, value)?,
         Family::Quarantine => Stored::Quarantine(QuarantineKey::decode(key)?, value),
         Family::Queue => Stored::Entry(EntryKey::decode(key)?, Entry::read(key, value)?),
@@ -120,6 +128,18 @@ fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'
         }
         Family::Sessions => session(key, value)?,
     })
+}
+
+fn log<'a>(key: &[u8], value: &'a [u8]) -> Result<Stored<'a>, DamageError> {
+    let place = LogKey::decode(key)?;
+    if place == LogKey::applied(place.partition) {
+        return Ok(Stored::LogApplied(
+            place.partition,
+            read_number(key, value)?,
+        ));
+    }
+    let (epoch, data) = LogEntry::read(key, value)?;
+    Ok(Stored::LogEntry(place, epoch, data))
 }
 
 fn meta<'a>(key: &[u8], value: &[u8]) -> Result<Stored<'a>, DamageError> {

@@ -1,7 +1,9 @@
 //! Encodes operations as key-value writes.
 
+mod log;
 mod queue;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use wire_message::Message;
@@ -46,6 +48,8 @@ pub struct Writer {
     next_written: Number,
     /// Decrements of uncached reference counts since the last sweep began.
     releases: u64,
+    /// The applied indexes that the current group advances, by partition.
+    applied: BTreeMap<u16, u64>,
     key: Vec<u8>,
     value: Vec<u8>,
 }
@@ -61,6 +65,7 @@ impl Writer {
             next,
             next_written: next,
             releases: SWEEP_RELEASES,
+            applied: BTreeMap::new(),
             key: Vec::new(),
             value: Vec::new(),
         }
@@ -75,6 +80,11 @@ impl Writer {
     pub fn apply(&mut self, operation: &Operation, sink: &mut impl Sink) {
         match operation {
             Operation::Append(append) => self.append(append, sink),
+            Operation::ApplyLog {
+                partition,
+                index,
+                data,
+            } => self.apply_log(*partition, *index, data, sink),
             Operation::Delay {
                 number,
                 due,
@@ -127,11 +137,13 @@ impl Writer {
             Operation::PutWill(will) => self.put_will(will, sink),
             Operation::Release(release) => self.release_entries(release, sink),
             Operation::Remove(place) => self.remove(*place, sink),
+            Operation::WriteLog(write) => self.write_log(write, sink),
         }
     }
 
-    /// Ends a group by storing the next free number, so that none is reused.
+    /// Ends a group by storing the applied indexes, and the next free number so that none is reused.
     pub fn finish_group(&mut self, sink: &mut impl Sink) {
+        self.write_applied(sink);
         if self.next == self.next_written {
             return;
         }
@@ -278,6 +290,8 @@ impl Writer {
     }
 
     fn mark_used(&mut self, number: Number) {
-        self.next = self.next.max(Number(number.0.saturating_add(1)));
+        if number >= self.next && number.partition().is_none() {
+            self.next = Number(number.0.saturating_add(1));
+        }
     }
 }

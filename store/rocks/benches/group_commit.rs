@@ -8,11 +8,17 @@
 //!
 //! `raw FOLDER SECONDS MESSAGES BYTES` runs only the baseline, with the given messages per group and WAL bytes per
 //! message, and prints JSON for `perf disk`.
+//!
+//! `log FOLDER SECONDS` compares direct writes with encoding, writing and applying the same messages through
+//! replication logs, as a leader does. The rate includes applying; the latency ends when the log entry is durable.
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
     reason = "a measurement"
 )]
+
+#[path = "group_commit/log.rs"]
+mod log;
 
 use std::collections::VecDeque;
 use std::error::Error;
@@ -31,6 +37,8 @@ use store_rocks::{Database, Options, Settings, Store, Wake};
 use wire_message::{
     Expiry, Instant as CoreInstant, Message, MessageRef, PublisherId, Qos, Seed, TopicRef,
 };
+
+use self::log::Workload;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -120,6 +128,14 @@ fn main() -> Result<(), Failure> {
         );
         return Ok(());
     }
+    if let [way, folder, seconds] = &arguments[..]
+        && way == "log"
+    {
+        return log::compare(
+            Path::new(folder),
+            Duration::try_from_secs_f64(seconds.parse()?)?,
+        );
+    }
     let mut arguments = arguments.into_iter();
     let parent = arguments
         .next()
@@ -140,7 +156,7 @@ fn main() -> Result<(), Failure> {
                         .path()
                         .join(format!("{kind}-{payload}-{window}-{round}"))
                 };
-                let of = through_store(&path("store"), payload, window, turn)?;
+                let of = through_store(&path("store"), Workload::direct(1), payload, window, turn)?;
                 let value = value_bytes(payload);
                 raw.add(&baseline(&path("raw"), value, of.group(), turn)?)?;
                 store.add(&of)?;
@@ -199,7 +215,7 @@ fn value_bytes(payload: usize) -> usize {
     }
     let mut writer = Writer::new(WallClock::default(), Number(1), 0);
     let mut measure = Measure::default();
-    writer.apply(&enqueue(1, &message(payload)), &mut measure);
+    writer.apply(&enqueue(1, Number(1), &message(payload)), &mut measure);
     measure.0
 }
 
@@ -214,6 +230,7 @@ impl Wake for Unpark {
 /// Writes through the store, with up to `window` messages in flight.
 fn through_store(
     path: &Path,
+    mut workload: Workload,
     payload: usize,
     window: u64,
     turn: Duration,
@@ -240,6 +257,7 @@ fn through_store(
                     while let Some((_, sent)) = open.pop_front_if(|(one, _)| *one <= through) {
                         measured.latency_us.record(micros(sent.elapsed()))?;
                         measured.messages += size;
+                        workload.commit();
                     }
                 }
                 Event::State(state) => return Err(format!("the store is {state:?}").into()),
@@ -255,10 +273,9 @@ fn through_store(
             continue;
         }
         sequence += 1;
-        let operations = (next..next + size).map(|number| enqueue(number, &message));
         let batch = Batch {
             sequence: Sequence(sequence),
-            operations: operations.collect(),
+            operations: workload.batch(next..next + size, &message),
             urgent: true,
         };
         next += size;
@@ -289,9 +306,9 @@ fn message(payload: usize) -> Arc<Message> {
     Arc::new(message.to_message())
 }
 
-fn enqueue(number: u64, message: &Arc<Message>) -> Operation {
+fn enqueue(number: u64, session: Number, message: &Arc<Message>) -> Operation {
     let queued = Queued {
-        session: Number(1),
+        session,
         priority: 0,
         qos: Qos::AtLeastOnce,
         retain: false,

@@ -9,6 +9,7 @@ use thiserror::Error;
 
 use crate::Database;
 use crate::open::RECORDS;
+use crate::partitions::mark_lost;
 
 /// Why a checkpoint failed. The partial copy is removed and the store keeps running.
 #[derive(Debug, Error)]
@@ -47,6 +48,10 @@ impl Database {
         fs::create_dir(to).map_err(failed)?;
         let made = self.copy_records(&to.join(RECORDS));
         let made = made.map_err(CheckpointError::Store).and_then(|()| {
+            // Once restored, the copy lacks entries that this replica has acknowledged since.
+            if self.has_partitions() || self.has_lost_data() {
+                mark_lost(to).map_err(failed)?;
+            }
             // Make both new directory entries durable.
             sync_folder(to).map_err(failed)?;
             to.parent().map_or(Ok(()), sync_folder).map_err(failed)

@@ -114,7 +114,7 @@ impl Database {
 
     pub(crate) fn family(&self, family: Family) -> &ColumnFamily {
         let handle = self.rocks.cf_handle(family.name());
-        // A store of format 1 that is opened read-only has no `buffers`; `default` is always empty.
+        // A store of an older format that is opened read-only lacks the later families; `default` is always empty.
         let handle = handle.or_else(|| self.rocks.cf_handle("default"));
         handle.expect("every family was opened")
     }

@@ -42,7 +42,8 @@ fn database_options() -> DbOptions {
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     // Recovery stops at the first torn or corrupt group, as left by a power loss. Damage in the middle is removed
-    // before opening, see `wal.rs`.
+    // before opening, see `wal.rs`. Recovery flushes what it replays into synced tables, so writes that a killed
+    // process left unsynced are durable before a replica reports them. `avoid_flush_during_recovery` must stay off.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_max_total_wal_size(LOG_BYTES_MAX);
     // A recycled WAL file keeps its size, which makes syncs cheaper for the file system.
@@ -124,7 +125,7 @@ const fn is_short_lived(family: Family) -> bool {
 /// Size of one memtable.
 const fn table_bytes(family: Family) -> usize {
     match family {
-        Family::Bodies | Family::Buffers | Family::Queue => 64 << 20,
+        Family::Bodies | Family::Buffers | Family::Log | Family::Queue => 64 << 20,
         Family::Retained | Family::Sessions => 32 << 20,
         Family::Delayed
         | Family::Dropped

@@ -55,6 +55,9 @@ pub enum ImportError {
     /// The store can't be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
+    /// The store is a replica of partitions.
+    #[error("an archive can't be imported into a store with replicated partitions")]
+    Partitions,
     /// The store can't be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -166,6 +169,9 @@ fn import_all(
     let is_new = stored_format(folder, &records)?.is_none();
     if !is_new {
         let (old, _) = Database::open_records(folder, records.clone(), options, header.seed, None)?;
+        if old.has_partitions() {
+            return Err(ImportError::Partitions);
+        }
         old.copy_records(&work).map_err(DiskError::Failed)?;
     }
     let mut staging = Staging::new(staged.clone());

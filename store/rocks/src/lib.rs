@@ -32,6 +32,7 @@ pub mod limits;
 mod logs;
 mod open;
 mod open_files;
+mod partitions;
 mod parts;
 mod port;
 mod readers;

@@ -17,7 +17,7 @@ use crate::families::layout;
 use crate::format::upgrade;
 use crate::rebuild::rebuild;
 use crate::view::View;
-use crate::{Database, DiskError, Options, ReadError, open_files, wal};
+use crate::{Database, DiskError, Options, ReadError, open_files, partitions, wal};
 
 /// The lock file, next to the database.
 const LOCK: &str = "lock";
@@ -118,7 +118,10 @@ impl Database {
         let lock = lock(folder)?;
         salvage_log(folder)?;
         rebuild(folder, options)?;
-        Self::open_records(folder, folder.join(RECORDS), options, seed, Some(lock))
+        let (database, opened) =
+            Self::open_records(folder, folder.join(RECORDS), options, seed, Some(lock))?;
+        partitions::resolve_salvage(folder, &database)?;
+        Ok((database, opened))
     }
 
     /// Opens the records at `path`. The caller must have locked `folder`.
@@ -190,9 +193,10 @@ impl Database {
     ) -> Result<Self, OpenError> {
         let (mut all, mut families) = layout(&options);
         let names = DB::list_cf(&all, path).map_err(|error| database_error(folder, &error))?;
-        let buffers = Family::Buffers.name();
-        if !names.iter().any(|name| name == buffers) {
-            families.retain(|family| family.name() != buffers);
+        for added in [Family::Buffers, Family::Log].map(Family::name) {
+            if !names.iter().any(|name| name == added) {
+                families.retain(|family| family.name() != added);
+            }
         }
         all.set_max_open_files(open_files::of_others());
         let rocks = DB::open_cf_descriptors_read_only(&all, path, families, false);
@@ -203,7 +207,12 @@ impl Database {
 
 /// Salvages the log of the store in a locked folder, if it is damaged.
 pub(crate) fn salvage_log(folder: &Path) -> Result<(), OpenError> {
-    wal::salvage(&folder.join(RECORDS)).map_err(|error| OpenError::Folder {
+    let records = folder.join(RECORDS);
+    let salvaged = wal::scan(&records).and_then(|damage| match damage {
+        Some(_) => partitions::mark_salvaged(folder).and_then(|()| wal::salvage(&records)),
+        None => Ok(()),
+    });
+    salvaged.map_err(|error| OpenError::Folder {
         folder: folder.into(),
         error,
     })

@@ -11,6 +11,7 @@ use tracing::{error, warn};
 use crate::checkpoint::sync_folder;
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::open::{RECORDS, failed, stored_format};
+use crate::partitions::mark_salvaged;
 use crate::swap::{clear, swap_in};
 use crate::{Database, DiskError, OpenError, Options};
 
@@ -59,6 +60,7 @@ pub(crate) fn rebuild(folder: &Path, options: Options) -> Result<(), OpenError> 
         folder: folder.into(),
         error,
     };
+    mark_salvaged(folder).map_err(in_folder)?;
     clear(&work).map_err(in_folder)?;
     let copied = copy(folder, &records, &work, options);
     let taken = copied.and_then(|()| {

@@ -6,13 +6,13 @@
 use std::fs::{self, File};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, BufReader, BufWriter};
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{DB, WriteBatch};
 use store_archive::{ExportError, Exported};
-use store_model::{Family, FormatError, MetaKey, Sink, Source, Stored, check_format};
+use store_model::{Family, FormatError, MetaKey, Number, Sink, Source, Stored, check_format};
 use thiserror::Error;
 
 use crate::checkpoint::sync_folder;
@@ -23,7 +23,7 @@ use crate::swap::clear;
 use crate::view::View;
 use crate::{
     Database, DiskError, Existing, ImportError, KvTable, OpenError, Options, ReadError, import,
-    rebuild, wal,
+    partitions, rebuild, wal,
 };
 
 /// Why there is no repaired copy. The original is unchanged, and nothing is left of the copy.
@@ -137,6 +137,10 @@ fn repair_store(records: &Path, to: &Path, options: Options) -> Result<Repaired,
             written.map_err(io::Error::other)
         })?;
     }
+    let had_partitions = drop_partitions(&scratch)?;
+    if had_partitions {
+        damage.push("replicated partitions are left out: only other replicas hold them".into());
+    }
     restore_meta(&scratch)?;
     let archive = work.join("archive");
     let saved = scratch.export(&mut BufWriter::new(File::create(&archive)?))?;
@@ -145,6 +149,9 @@ fn repair_store(records: &Path, to: &Path, options: Options) -> Result<Repaired,
     clear(&scratch_path)?;
     let mut archive = BufReader::new(File::open(archive)?);
     import(&to.join(STORE), options, &mut archive, Existing::Keep)?;
+    if had_partitions || partitions::is_lost(records) {
+        partitions::mark_lost(&to.join(STORE))?;
+    }
     clear(&work)?;
     Ok(Repaired { saved, damage })
 }
@@ -193,6 +200,37 @@ fn link_tables(records: &Path, links: &Path, with_manifest: bool) -> io::Result<
         }
     }
     Ok(())
+}
+
+/// Deletes all logs and replicated records, which may no longer match each other. False if there are none.
+fn drop_partitions(database: &Database) -> Result<bool, RepairError> {
+    let start = Number::FIRST_REPLICATED.0.to_be_bytes();
+    let end = Number::of_link(0).0.to_be_bytes();
+    let (view, mut batch) = (View::of(database), WriteBatch::default());
+    let mut found = false;
+    if let Some(last) = view.last_key(Family::Log, &[])? {
+        found = true;
+        batch.delete_range_cf(
+            database.family(Family::Log),
+            Vec::new(),
+            [last, vec![0]].concat(),
+        );
+    }
+    for family in Family::PARTITIONED {
+        // The tables of the logs may be lost.
+        view.walk(family, &[], Bound::Included(&start), &mut |key, value| {
+            if found || key >= end.as_slice() {
+                return ControlFlow::Break(());
+            }
+            found = Stored::decode(family, key, value).is_ok();
+            ControlFlow::Continue(())
+        })?;
+        batch.delete_range_cf(database.family(family), start, end);
+    }
+    if found {
+        database.rocks().write(batch).map_err(io::Error::other)?;
+    }
+    Ok(found)
 }
 
 /// Rewrites metadata records that may be lost or stale.

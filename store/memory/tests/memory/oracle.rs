@@ -33,8 +33,11 @@ impl Oracle {
                 let payload = message.payload().to_vec();
                 self.delayed.insert((*due, *number), payload);
             }
-            Operation::Append(_) | Operation::Release(_) => {
-                unreachable!("the scripts have no action buffers")
+            Operation::Append(_)
+            | Operation::ApplyLog { .. }
+            | Operation::Release(_)
+            | Operation::WriteLog(_) => {
+                unreachable!("the scripts have no action buffers or logs")
             }
             Operation::DropDelayed { due, number } => {
                 self.delayed.remove(&(*due, *number));
@@ -87,11 +90,7 @@ impl Oracle {
                 self.wills.insert(put.session, payload);
             }
             Operation::Remove(place) => {
-                self.entries.remove(&EntryKey {
-                    session: place.session,
-                    priority: place.priority,
-                    number: place.number,
-                });
+                self.entries.remove(&place.key());
             }
         }
     }
@@ -192,6 +191,8 @@ impl Oracle {
             | Stored::Refcount(..)
             | Stored::Next(_)
             | Stored::Buffered(..)
+            | Stored::LogApplied(..)
+            | Stored::LogEntry(..)
             | Stored::Seed(_) => {}
         }
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::{Check, Wrong};
 use crate::limits::CHECK_BODIES_MAX;
 use crate::{
-    BodyKey, DelayedKey, Entry, EntryKey, Family, FlightStage, MetaKey, Number, SessionKey,
+    BodyKey, DelayedKey, Entry, EntryKey, Family, FlightStage, LogKey, MetaKey, Number, SessionKey,
     SessionPart, Source, Stored,
 };
 
@@ -95,7 +95,7 @@ where
             };
             walk.number(family, key, place.number);
             walk.check_owner(family, key, place.session)?;
-            let body = place.number.0.to_be_bytes();
+            let body = place.number.body_for(place.session).0.to_be_bytes();
             if entry.body.is_none() && walk.source.value(Family::Bodies, &body)?.is_none() {
                 walk.check.find(family, key, Wrong::BodyMissing);
             }
@@ -166,6 +166,25 @@ where
         });
     }
 
+    /// Checks that each log has no gap and reaches its applied index.
+    pub(super) fn logs(&mut self) {
+        let family = Family::Log;
+        self.each(family, |walk, _, stored| {
+            let (partition, index) = if let Stored::LogApplied(partition, index) = stored {
+                (partition, index)
+            } else if let Stored::LogEntry(key, ..) = stored {
+                (key.partition, key.index - 1)
+            } else {
+                return Ok(());
+            };
+            let required = LogKey { partition, index }.to_bytes();
+            if index > 0 && walk.source.value(family, &required)?.is_none() {
+                walk.check.find(family, &required, Wrong::LogEntryMissing);
+            }
+            Ok(())
+        });
+    }
+
     /// Checks the families whose records need no other record.
     pub(super) fn others(&mut self) {
         for family in [
@@ -219,7 +238,7 @@ where
     }
 
     fn number(&mut self, family: Family, key: &[u8], number: Number) {
-        if self.next.is_some_and(|next| number >= next) {
+        if self.next.is_some_and(|next| number.plain() >= next) {
             self.check.find(family, key, Wrong::NumberTooHigh);
         }
     }
@@ -264,7 +283,7 @@ where
         let (family, from) = (Family::Queue, Bound::Unbounded);
         let walked = self.source.walk(family, &[], from, &mut |key, value| {
             if let Ok(place) = EntryKey::decode(key)
-                && let Some(references) = references.get_mut(&place.number)
+                && let Some(references) = references.get_mut(&place.number.body_for(place.session))
             {
                 match Entry::is_shared(key, value) {
                     Ok(true) => references.found += 1,

@@ -79,14 +79,15 @@ impl Writer {
         match &enqueue.entries[..] {
             [] => {}
             [one] => self.put_entry(number, one, (Some(body), 0), sink),
-            several => {
-                self.begin(|key| BodyKey(number).write_to(key));
+            several @ [first, ..] => {
+                let shared = number.body_for(first.session);
+                self.begin(|key| BodyKey(shared).write_to(key));
                 body.write(&self.key, &mut self.value);
                 sink.put(Family::Bodies, &self.key, &self.value);
                 let refcount = u32::try_from(several.len()).unwrap_or(u32::MAX);
                 let value = Refcount(i64::from(refcount)).to_bytes();
                 sink.put(Family::Holders, &self.key, &value);
-                self.recent_refcounts.stored(number, refcount);
+                self.recent_refcounts.stored(shared, refcount);
                 // Entries already in flight are short-lived, so only waiting ones are charged for the body.
                 let waits = |queued: &&Queued| queued.packet_id.is_none();
                 let waiting = several.iter().filter(waits).count().max(1);
@@ -146,6 +147,7 @@ impl Writer {
         if !is_shared {
             return;
         }
+        let number = number.body_for(session);
         match self.recent_refcounts.released(number) {
             Released::Last => {
                 self.delete_body(number, sink);

@@ -271,13 +271,13 @@ fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
             value = store_model::MetaKey::Next.value(number.0);
             Family::Meta
         }
-        Stored::Dropped(number) => {
-            return dropped(*number);
-        }
+        Stored::Dropped(number) => return dropped(*number),
         Stored::Buffered(..)
         | Stored::Format(_)
         | Stored::Refcount(..)
         | Stored::Quarantine(..)
+        | Stored::LogApplied(..)
+        | Stored::LogEntry(..)
         | Stored::Seed(_) => {
             unreachable!("not among the samples")
         }

@@ -23,7 +23,7 @@ fn store(folder: &Path, groups: u64) {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to.join("records")).expect("the disk is writable");
     for file in fs::read_dir(from.join("records")).expect("it is a folder") {
         let path = file.expect("it can be listed").path();

@@ -22,9 +22,12 @@ mod log;
 mod operations;
 #[path = "../../../memory/tests/memory/oracle.rs"]
 mod oracle;
+mod partitions;
 mod readers;
 mod refusals;
 mod repairs;
+#[path = "../../../memory/tests/memory/replication.rs"]
+mod replication;
 mod restarts;
 mod rig;
 mod samples;

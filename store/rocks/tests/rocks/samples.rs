@@ -8,13 +8,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use store_memory::Image;
-use store_model::{FORMAT, Family, Operation};
+use store_model::{Answer, EntryPlace, FORMAT, Family, Number, Operation, Read};
 use store_rocks::{Database, Existing, Settings, check, import};
 use wire_message::Seed;
 
 use crate::buffers::append;
 use crate::operations::{enqueue, message, put_session};
-use crate::rig::{OPTIONS, image, start, stored, write};
+use crate::replication::{entry, replicate, session, write_log};
+use crate::rig::{OPTIONS, ask, image, numbers, queue, start, stored, write};
 
 /// A folder for each format, named by its number.
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats");
@@ -29,6 +30,9 @@ const ARCHIVE: &str = include_str!("../../../archive/tests/archive/version_1.txt
 
 /// Inessential files, omitted because they contain paths and timestamps.
 const LEFT_OUT: [&str; 3] = ["LOCK", "LOG", "OPTIONS-"];
+
+/// The replicated sessions in the samples from format 3 on.
+const REPLICATED: [u64; 2] = [session(3, 1), session(3, 2)];
 
 fn sample(format: u32) -> PathBuf {
     Path::new(SAMPLES).join(format.to_string())
@@ -84,6 +88,20 @@ fn write_sample() {
         append("http:a", b"\x00out"),
     ];
     write(&mut ports[0], 1, more);
+    let mut applied = Vec::from(REPLICATED.map(put_session));
+    applied.push(enqueue(1_001, &REPLICATED, 0));
+    write(&mut ports[0], 2, replicate(1, applied));
+    let remove = Operation::Remove(EntryPlace {
+        session: Number(REPLICATED[0]),
+        priority: 0,
+        number: Number(1_001),
+        is_shared: true,
+    });
+    let unapplied = [
+        entry(4, vec![]),
+        entry(4, vec![remove, enqueue(1_002, &REPLICATED, 0)]),
+    ];
+    write(&mut ports[0], 3, vec![write_log(3, 1, 1, &unapplied)]);
     let to = sample(FORMAT);
     _ = fs::remove_dir_all(&to);
     copy(&folder.path().join("records"), &to);
@@ -91,6 +109,26 @@ fn write_sample() {
     copy(&to, &there.path().join("records"));
     let records = text(&stored(there.path()));
     fs::write(records_file(FORMAT), records).expect("the disk is writable");
+}
+
+/// Applies the rest of a sample's log, and verifies the queues.
+fn apply_log(folder: &Path) {
+    let (_store, mut ports) = start(folder, 1, Settings::default());
+    let (port, partition) = (&mut ports[0], 3);
+    let Answer::LogState(state) = ask(port, Read::LogState { partition }) else {
+        unreachable!("the log is intact");
+    };
+    assert_eq!((state.epochs, state.applied), (vec![(1, 1), (4, 2)], 1));
+    let operations = (2..)
+        .zip(state.unapplied)
+        .map(|(index, entry)| Operation::ApplyLog {
+            partition,
+            index,
+            data: entry.data,
+        });
+    write(port, 1, operations.collect());
+    let queues = REPLICATED.map(|session| numbers(ask(port, queue(session))));
+    assert_eq!(queues, [(vec![1_002], 0), (vec![1_001, 1_002], 0)]);
 }
 
 #[test]
@@ -116,6 +154,9 @@ fn stores_of_all_formats_open_with_all_records() {
         assert_eq!(opened.seed, Seed(5), "format {format}");
         assert_eq!(text(&image(&database)), records, "format {format}");
         drop(database);
+        if format >= 3 {
+            apply_log(folder.path());
+        }
         let found = check(folder.path(), OPTIONS).expect("it can be opened");
         assert!(found.is_sound(), "format {format}: {found:?}");
     }

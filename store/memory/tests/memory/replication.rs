@@ -1,0 +1,154 @@
+//! Writing, reading and applying replication logs, shared with `store/rocks`.
+
+use store_model::limits::CHUNK_BYTES_MAX;
+use store_model::{
+    Answer, LogEncoder, LogEntry, LogState, Number, Operation, Read, WallClock, WriteLog,
+};
+
+use crate::operations::{enqueue, message, put_session};
+use crate::rig::Rig;
+
+/// The next free number in all entries.
+pub(crate) const NEXT: Number = Number(5_000);
+
+pub(crate) const fn session(partition: u16, number: u64) -> u64 {
+    Number(number).in_partition(partition).0
+}
+
+/// The entry for operations of one partition.
+pub(crate) fn entry(epoch: u64, operations: Vec<Operation>) -> LogEntry {
+    let mut encoded =
+        LogEncoder::new(WallClock::default()).encode(operations, NEXT, &mut Vec::new());
+    let (_, data) = encoded.pop().unwrap_or_default();
+    LogEntry { epoch, data }
+}
+
+pub(crate) fn write_log(
+    partition: u16,
+    after: u64,
+    previous_last: u64,
+    entries: &[LogEntry],
+) -> Operation {
+    Operation::WriteLog(Box::new(WriteLog {
+        partition,
+        after,
+        previous_last,
+        entries: entries.to_vec(),
+    }))
+}
+
+/// The local operations, then those that write and apply the others at `index` of their partitions, in epoch 1.
+pub(crate) fn replicate(index: u64, operations: Vec<Operation>) -> Vec<Operation> {
+    let mut all = Vec::new();
+    for (partition, data) in
+        LogEncoder::new(WallClock::default()).encode(operations, NEXT, &mut all)
+    {
+        let entry = LogEntry {
+            epoch: 1,
+            data: data.clone(),
+        };
+        all.push(write_log(partition, index - 1, index - 1, &[entry]));
+        all.push(Operation::ApplyLog {
+            partition,
+            index,
+            data,
+        });
+    }
+    all
+}
+
+pub(crate) const fn read_log(partition: u16, first: u64, end: u64) -> Read {
+    Read::Log {
+        partition,
+        first,
+        end,
+    }
+}
+
+pub(crate) fn state(epochs: &[(u64, u64)], applied: u64, unapplied: &[LogEntry]) -> Answer {
+    Answer::LogState(LogState {
+        epochs: epochs.to_vec(),
+        applied,
+        unapplied: unapplied.to_vec(),
+    })
+}
+
+/// Message 9 with this payload.
+fn publish(sessions: &[u64], payload: &[u8]) -> Operation {
+    let mut operation = enqueue(9, sessions, 0);
+    if let Operation::Enqueue(enqueue) = &mut operation {
+        enqueue.message = message("a", payload);
+    }
+    operation
+}
+
+fn payloads(rig: &mut Rig, session: u64) -> Vec<Vec<u8>> {
+    let (session, after) = (Number(session), None);
+    let Answer::Queue(chunk) = rig.ask(Read::Queue { session, after }) else {
+        unreachable!("a queue was read");
+    };
+    chunk
+        .entries
+        .iter()
+        .map(|entry| entry.message.payload().to_vec())
+        .collect()
+}
+
+#[test]
+fn the_log_state_follows_appends_and_truncations() {
+    let mut rig = Rig::new();
+    let read = |partition| Read::LogState { partition };
+    rig.write(replicate(
+        1,
+        vec![put_session(session(3, 1)), put_session(session(4, 1))],
+    ));
+    let tail = [1, 2, 5, 5, 5, 5, 9].map(|epoch| entry(epoch, vec![]));
+    rig.write(vec![write_log(3, 1, 1, &tail)]);
+    assert_eq!(
+        rig.ask(read(3)),
+        state(&[(1, 1), (2, 3), (5, 4), (9, 8)], 1, &tail)
+    );
+    let other = [entry(10, vec![enqueue(9, &[session(3, 1)], 0)])];
+    rig.write(vec![write_log(3, 1, 8, &other)]);
+    assert_eq!(rig.ask(read(3)), state(&[(1, 1), (10, 2)], 1, &other));
+    assert!(payloads(&mut rig, session(3, 1)).is_empty(), "not applied");
+    assert_eq!(rig.ask(read(4)), state(&[(1, 1)], 1, &[]));
+    assert_eq!(rig.ask(read(2)), state(&[], 0, &[]));
+}
+
+#[test]
+fn a_log_is_read_in_chunks() {
+    let mut rig = Rig::new();
+    let payload = vec![7; CHUNK_BYTES_MAX / 2];
+    let entries = [1, 2, 3].map(|epoch| entry(epoch, vec![publish(&[session(3, 1)], &payload)]));
+    rig.write(vec![write_log(3, 0, 0, &entries)]);
+    for (first, end, range) in [(1, 4, 0..2), (2, 3, 1..2), (3, 9, 2..3)] {
+        assert_eq!(
+            rig.ask(read_log(3, first, end)),
+            Answer::Log(entries[range].to_vec())
+        );
+    }
+    for (first, end) in [(0, 2), (2, 2), (4, 5)] {
+        assert_eq!(rig.ask(read_log(3, first, end)), Answer::Unreadable);
+    }
+    assert_eq!(
+        rig.ask(Read::LogState { partition: 3 }),
+        state(&[(1, 1), (2, 2), (3, 3)], 0, &entries)
+    );
+}
+
+#[test]
+fn messages_of_different_leaders_may_have_the_same_number() {
+    let mut rig = Rig::new();
+    let messages = [
+        ([1, 2], b"a"),
+        ([session(0, 1), session(0, 2)], b"b"),
+        ([session(1, 1), session(1, 2)], b"c"),
+    ];
+    for (sessions, payload) in messages {
+        rig.write(replicate(1, vec![publish(&sessions, payload)]));
+    }
+    for (sessions, payload) in messages {
+        assert_eq!(payloads(&mut rig, sessions[1]), [payload]);
+    }
+}

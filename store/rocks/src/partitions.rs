@@ -1,0 +1,82 @@
+//! Whether a store holds replicas, and whether they may lack writes that they have acknowledged.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use store_model::{Family, Source};
+
+use crate::checkpoint::sync_folder;
+use crate::view::View;
+use crate::{Database, OpenError, Store};
+
+/// The marker file of [`Database::has_lost_data`], next to the database.
+const LOST: &str = "lost-data";
+
+/// The marker file of a salvage or rebuild, until the database is open and shows whether it has partitions.
+const SALVAGED: &str = "salvaged";
+
+impl Database {
+    /// Whether any partition has a log here. Reads the disk; an unreadable log counts.
+    #[must_use]
+    pub fn has_partitions(&self) -> bool {
+        View::of(self).last_key(Family::Log, &[]) != Ok(None)
+    }
+
+    /// Whether the store had partitions when it was salvaged, rebuilt, repaired or copied as a checkpoint. Its
+    /// replicas must then not count as in sync. The mark is permanent.
+    #[must_use]
+    pub fn has_lost_data(&self) -> bool {
+        is_lost(self.path())
+    }
+}
+
+impl Store {
+    /// See [`Database::has_partitions`]. Blocks, so shards must not call it.
+    #[must_use]
+    pub fn has_partitions(&self) -> bool {
+        self.database.has_partitions()
+    }
+
+    /// See [`Database::has_lost_data`]. Blocks, so shards must not call it.
+    #[must_use]
+    pub fn has_lost_data(&self) -> bool {
+        self.database.has_lost_data()
+    }
+}
+
+/// Whether the database at `records` is marked, or that can't be ruled out.
+pub(crate) fn is_lost(records: &Path) -> bool {
+    records.with_file_name(LOST).try_exists().unwrap_or(true)
+}
+
+pub(crate) fn mark_lost(folder: &Path) -> io::Result<()> {
+    mark(folder, LOST)
+}
+
+/// Must precede the removal of the damage, so that a crash in between can't hide the loss.
+pub(crate) fn mark_salvaged(folder: &Path) -> io::Result<()> {
+    mark(folder, SALVAGED)
+}
+
+/// Turns the mark of a salvage into that of lost data, or removes it from a store without partitions.
+pub(crate) fn resolve_salvage(folder: &Path, database: &Database) -> Result<(), OpenError> {
+    let failed = |error| OpenError::Folder {
+        folder: folder.into(),
+        error,
+    };
+    let salvaged = folder.join(SALVAGED);
+    if !salvaged.try_exists().map_err(failed)? {
+        return Ok(());
+    }
+    if database.has_partitions() {
+        mark_lost(folder).map_err(failed)?;
+    }
+    fs::remove_file(salvaged).map_err(failed)?;
+    sync_folder(folder).map_err(failed)
+}
+
+fn mark(folder: &Path, name: &str) -> io::Result<()> {
+    File::create(folder.join(name))?.sync_all()?;
+    sync_folder(folder)
+}
