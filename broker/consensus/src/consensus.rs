@@ -1,5 +1,6 @@
 //! A node's handle on the replicated configuration.
 
+mod controller;
 mod maintenance;
 mod recovery;
 mod running;
@@ -7,6 +8,7 @@ mod running;
 use core::fmt;
 use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
+use futures_util::future::join;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -22,7 +24,7 @@ use crate::discovery::Discovery;
 use crate::group::{Group, Status};
 use crate::network::{MemberRequest, Request, call, json};
 use crate::store::{Folder, LogStore, Record, StateMachine};
-use crate::{Host, Proposal, State};
+use crate::{Host, MapSettings, Proposal, State};
 
 /// How long a request waits for a leader with a majority. It covers an election.
 const LEADER_TIME: Duration = Duration::from_secs(6);
@@ -42,6 +44,8 @@ pub struct Settings {
     pub node: String,
     /// Whether it may vote.
     pub is_core: bool,
+    /// `None` unless sessions are replicated.
+    pub map: Option<MapSettings>,
 }
 
 /// A state that is committed.
@@ -98,7 +102,9 @@ pub(crate) struct Shared {
     pub(crate) hurry: Notify,
     /// Whether the node is leaving. It hides its status then, so that the leader does not add it again.
     pub(crate) is_retired: AtomicBool,
-    discovery: OnceLock<AbortHandle>,
+    /// Runs discovery and the controller.
+    task: OnceLock<AbortHandle>,
+    reports: controller::Inbox,
 }
 
 impl fmt::Debug for Consensus {
@@ -127,7 +133,8 @@ impl Consensus {
             settled: watch::Sender::default(),
             hurry: Notify::new(),
             is_retired: AtomicBool::new(false),
-            discovery: OnceLock::new(),
+            task: OnceLock::new(),
+            reports: controller::Inbox::default(),
         }));
         let Shared {
             folder,
@@ -159,15 +166,16 @@ impl Consensus {
             };
             consensus.replace(id, group, Arc::new(initial)).await?;
         }
-        let discovery = tokio::spawn(Discovery::run(consensus.clone()));
-        _ = consensus.0.discovery.set(discovery.abort_handle());
+        let discovery = Discovery::run(consensus.clone());
+        let task = tokio::spawn(join(discovery, controller::run(consensus.clone())));
+        _ = consensus.0.task.set(task.abort_handle());
         Ok(consensus)
     }
 
     /// Stops all tasks.
     pub async fn stop(&self) {
         let _replacing = self.0.replacing.lock().await;
-        self.0.discovery.get().map(AbortHandle::abort);
+        self.0.task.get().map(AbortHandle::abort);
         if let Some(running) = self.running() {
             running.stop().await;
         }
@@ -185,6 +193,10 @@ impl Consensus {
             }
             (Ok(Request::Member(id, request)), Some(running)) if id == running.id => {
                 request.serve(&running).await
+            }
+            (Ok(Request::Report(report)), _) => {
+                self.0.reports.push(*report);
+                json::<_, String>(Ok(()))
             }
             (Ok(_), _) => Err("this node is not that member".to_owned()),
         };
@@ -342,7 +354,7 @@ impl Consensus {
 
     async fn run(&self, stores: (LogStore, StateMachine)) -> io::Result<()> {
         let Shared { host, settings, .. } = &*self.0;
-        let running = Box::pin(Running::start(Arc::clone(host), &settings.node, stores)).await?;
+        let running = Box::pin(Running::start(Arc::clone(host), settings, stores)).await?;
         self.0.running.send_replace(Some(Arc::new(running)));
         Ok(())
     }

@@ -4,6 +4,8 @@ use core::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
+use crate::MapId;
+
 /// A Raft group.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 pub(crate) struct Group {
@@ -44,19 +46,25 @@ pub(crate) struct Status {
     pub(crate) since_ms: Option<u64>,
     #[serde(default)]
     pub(crate) backup: Option<Backup>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) map: Option<MapId>,
 }
 
 impl Status {
     /// Whether a node with the status `other` should join this node's group.
     ///
     /// A recovered group prevails over its predecessors, and a newer backup over an older one of the same configuration.
-    /// Otherwise the older configuration does, and then the older group.
+    /// Otherwise the older configuration does, and then the older group. A partition map counts before backups and
+    /// configurations: any prevails over none, and an older over a newer one.
     pub(crate) fn outranks(&self, other: &Self) -> bool {
         let (Some(own), Some(theirs)) = (self.group, other.group) else {
             return self.group.is_some();
         };
         if own.lineage == theirs.lineage {
             return (own.generation, own.founder) > (theirs.generation, theirs.founder);
+        }
+        if self.map != other.map {
+            return self.map.map(Reverse) > other.map.map(Reverse);
         }
         if let (Some(own), Some(theirs)) = (self.backup, other.backup)
             && own.lineage == theirs.lineage
@@ -91,6 +99,13 @@ mod tests {
             since_ms,
             ..Status::default()
         };
+        let with_map = |created_ms, lineage| Status {
+            map: Some(MapId {
+                created_ms,
+                random: 0,
+            }),
+            ..status(None, 9, lineage, 0)
+        };
         let ascending = [
             Status::default(),
             status(None, 2, 1, 0),
@@ -99,6 +114,8 @@ mod tests {
             status(Some(9), 1, 4, 7),
             status(Some(8), 5, 5, 0),
             status(Some(8), 5, 5, 1),
+            with_map(11, 7),
+            with_map(10, 6),
         ];
         for (one, first) in ascending.iter().enumerate() {
             for (other, second) in ascending.iter().enumerate() {

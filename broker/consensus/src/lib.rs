@@ -4,6 +4,8 @@
 //! is refused if that is no longer the latest. Members find each other through their [`Host`]: when two groups meet, the members of
 //! the lower-ranking one join the other (`discovery.rs`), and the leader keeps the voters in line with the cluster (`voters.rs`).
 //!
+//! With replicated sessions, the group also holds the partition map (`map.rs`), and its leader is the controller.
+//!
 //! Invariants: within a group, the version of a member never decreases. A member that loses or replaces its files takes a new Raft
 //! ID, so no ID ever forgets a vote or an entry.
 
@@ -14,6 +16,7 @@ mod discovery;
 mod group;
 mod host;
 pub mod limits;
+mod map;
 mod network;
 mod raft;
 mod state;
@@ -24,5 +27,6 @@ use raft::{Raft, Types};
 
 pub use consensus::{Applied, Consensus, Overview, ProposeError, Settings, Unavailable};
 pub use host::{Host, Peer};
+pub use map::{CommittedMap, MapId, MapSettings, Report};
 pub use state::{Entry, Proposal, Revision, State, Values};
 pub use store::read_backup;

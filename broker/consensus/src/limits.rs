@@ -14,3 +14,6 @@ pub const ENTRIES_MAX: u64 = 16;
 
 /// Bytes of a request or response between members. Full: it is refused.
 pub const MESSAGE_BYTES_MAX: usize = 128 << 20;
+
+/// Reports that wait for the controller. Full: further ones are dropped, and their nodes repeat them.
+pub const REPORTS_MAX: usize = 1024;

@@ -17,7 +17,8 @@ use serde_json::Value;
 
 use crate::consensus::Running;
 use crate::group::Member;
-use crate::{Host, Proposal, State, Types, voters};
+use crate::raft::Change;
+use crate::{Host, Proposal, Report, State, Types, voters};
 
 /// A request to a node. The response is `Result<T, String>`.
 #[derive(Debug, Deserialize, Serialize)]
@@ -28,6 +29,8 @@ pub(crate) enum Request {
     State,
     /// For the member with this Raft ID. IDs are random, so this also names the group.
     Member(u64, Box<MemberRequest>),
+    /// For its controller.
+    Report(Box<Report>),
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -80,7 +83,10 @@ impl MemberRequest {
                 let confirmed = raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
                 json(confirmed.map(|_| running.state().version))
             }
-            Self::Propose(proposal) => json(raft.client_write(proposal).await.map(|it| it.data)),
+            Self::Propose(proposal) => {
+                let written = raft.client_write(Change::Configuration(proposal)).await;
+                json(written.map(|it| it.data))
+            }
             Self::Retire(id) => json(voters::retire(running, id).await),
         }
     }

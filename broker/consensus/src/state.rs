@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{HISTORY_BYTES_MAX, REVISIONS_MAX};
+use crate::map::CommittedMap;
 
 /// The value of a key.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -80,6 +81,9 @@ pub struct State {
     pub(crate) restored_ms: Option<u64>,
     /// The last revisions, each with the values that it replaced.
     history: VecDeque<(Revision, Diff)>,
+    /// The partition map, if sessions are replicated. Its changes do not count in `version`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<CommittedMap>,
 }
 
 impl State {

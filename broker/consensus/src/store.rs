@@ -144,6 +144,8 @@ pub fn read_backup(path: &Path) -> io::Result<Option<State>> {
         return Ok(None);
     };
     let mut state = Arc::unwrap_or_clone(content.state);
+    // An outdated map would appoint leaders with epochs that have been used.
+    state.partitions = None;
     let newest = state.history().next().map(|(revision, _)| revision.at_ms);
     let changed_ms = state.restored_ms.or(newest).unwrap_or_default();
     state.set_restored(state.scope(content.group.lineage), changed_ms);
@@ -199,6 +201,6 @@ fn commit(folder: &Path, name: &str) -> io::Result<()> {
 }
 
 /// A poisoned lock is used as it is: no critical section here can leave its data half changed.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

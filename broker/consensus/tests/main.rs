@@ -1,5 +1,7 @@
 //! Groups of members on a simulated network, with real files and simulated time.
 
+mod map;
+
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,6 +116,7 @@ impl Cluster {
             folder: self.1.path().join(name),
             node: name.to_owned(),
             is_core: !name.starts_with('r'),
+            map: map::settings(name),
         };
         let host = Arc::new(Link(Arc::clone(&self.0), name.to_owned()));
         let consensus = Consensus::start(settings, host, initial).await;

@@ -15,6 +15,7 @@ mod join;
 mod local_node;
 mod mailbox;
 mod nodes;
+mod partitions;
 mod replica;
 mod replication;
 mod rpc;
@@ -35,7 +36,7 @@ use broker_consensus::{Consensus, State};
 use cluster_link::NodeId;
 use cluster_link::membership::{Keyring, Profile, ProfileTooLong, Settings};
 use hyper::{Request, Response};
-use shard_runtime::{ClusterPort, ClusterPorts};
+use shard_runtime::{ClusterPort, ClusterPorts, ReplicatedMode, StoreHandle};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::spawn_blocking;
@@ -45,6 +46,7 @@ use self::evacuation::Evacuations;
 use self::gossip::{Gossip, GossipCommand};
 use self::local_node::LocalNode;
 use self::nodes::{Nodes, known_peers};
+use self::partitions::Partitions;
 use self::rpc::Rpc;
 use self::seeds::{SeedResolver, SeedSources};
 use self::tls::Tls;
@@ -98,6 +100,10 @@ pub struct ClusterStart {
     pub session_wait: Duration,
     /// The default Server Reference for evacuated clients, if any.
     pub server_reference: Option<Box<str>>,
+    /// `None` unless sessions are replicated.
+    pub replication: Option<ReplicatedMode>,
+    /// The file that names the partition map to which the stored partitions belong.
+    pub map_id: PathBuf,
 }
 
 /// Why the cluster node could not start.
@@ -114,6 +120,9 @@ pub enum ClusterError {
     /// The configuration log can't be opened.
     #[error("`node.data_dir`: open the folder `consensus`")]
     Consensus(#[source] io::Error),
+    /// The store has partitions of an unknown map.
+    #[error("`node.data_dir`: the store holds partitions, but the ID of their map can't be read")]
+    MapId(#[source] io::Error),
     /// The node's gossip profile is too long.
     #[error("`node.name`")]
     Profile(#[from] ProfileTooLong),
@@ -141,28 +150,21 @@ impl Cluster {
     ///
     /// [`ClusterError`].
     pub(crate) async fn start(
-        start: ClusterStart,
-        ports: ClusterPorts,
+        mut start: ClusterStart,
+        mut ports: ClusterPorts,
+        store: Option<StoreHandle>,
         access: Arc<LiveAccess>,
         initial: State,
         routes: Router,
     ) -> Result<Self, ClusterError> {
         let (listener, socket, address) = bind(&start).await?;
+        let partitions = Partitions::open(&start, ports.proposals.take(), store).await?;
         let shards = ports.ports.len();
         let metrics = ports.ports.iter().map(ClusterPort::metrics).collect();
         let (orders, order_receiver) = mpsc::unbounded_channel();
         let mut profile = Profile::new(&start.name, address);
         profile.weight = scale_weight(start.weight);
-        let own = LocalNode {
-            cluster: start.cluster.clone(),
-            name: start.name.clone(),
-            node: start.node,
-            run: start.run,
-            address,
-            session_wait: start.session_wait,
-            keys: start.keys.clone(),
-            tls: Tls::new(start.tls),
-        };
+        let own = local_node(&mut start, address);
         let (replications, replication_receiver) = mpsc::unbounded_channel();
         let nodes = Nodes::new(own, profile.weight, shards, orders, replications, metrics);
         let nodes = Arc::new(nodes);
@@ -175,6 +177,9 @@ impl Cluster {
         let rpc = Rpc::new(Arc::clone(&nodes));
         let consensus = replica::start(&rpc, (start.consensus, start.is_core), initial).await;
         let consensus = consensus.map_err(ClusterError::Consensus)?;
+        if let Some(partitions) = partitions {
+            partitions.start(&nodes, &consensus);
+        }
         let (commands, command_receiver) = mpsc::channel(COMMANDS_MAX);
         let evacuations = Arc::new(Evacuations::new(
             Arc::clone(&nodes),
@@ -251,6 +256,9 @@ impl Cluster {
     ///
     /// [`EvacuationError`]; no client is moved.
     pub fn evacuate(&self, order: EvacuationOrder) -> Result<(), EvacuationError> {
+        if self.nodes.own.replication.is_some() {
+            return Err(EvacuationError::Replicated);
+        }
         let voter = order.is_whole.then(|| self.consensus.clone());
         self.evacuations.begin(order, voter)
     }
@@ -295,10 +303,13 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`DepartureError::Left`].
+    /// [`DepartureError::Left`] and [`DepartureError::Replicated`].
     pub async fn detach(&self) -> Result<(), DepartureError> {
         if self.nodes.has_left() {
             return Err(DepartureError::Left);
+        }
+        if self.nodes.own.replication.is_some() {
+            return Err(DepartureError::Replicated);
         }
         info!(
             code = "node_left",
@@ -340,6 +351,21 @@ async fn bind(start: &ClusterStart) -> Result<(TcpListener, UdpSocket, SocketAdd
         advertised.set_port(bound.port());
     }
     Ok((listener, socket, advertised))
+}
+
+/// Describes this node, and takes the TLS settings out of `start`.
+fn local_node(start: &mut ClusterStart, address: SocketAddr) -> LocalNode {
+    LocalNode {
+        cluster: start.cluster.clone(),
+        name: start.name.clone(),
+        node: start.node,
+        run: start.run,
+        address,
+        session_wait: start.session_wait,
+        keys: start.keys.clone(),
+        tls: Tls::new(start.tls.take()),
+        replication: start.replication,
+    }
 }
 
 /// Scales a configured weight to the unit used in gossip.

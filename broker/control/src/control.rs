@@ -254,7 +254,8 @@ impl Control {
         let initial =
             configuration::initial_state(self.shared.configuration.data_dir.clone()).await;
         let routes = configuration::routes(Arc::clone(&self.shared), self.router.clone());
-        let cluster = Cluster::start(start, ports, access, initial, routes).await?;
+        let store = self.shared.store.clone();
+        let cluster = Cluster::start(start, ports, store, access, initial, routes).await?;
         tokio::spawn(configuration::follow(
             Arc::clone(&self.shared),
             cluster.consensus.clone(),

@@ -6,16 +6,16 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use broker_config::Config;
 use broker_config::value::NodeRole;
 use broker_control::{
     CLUSTER_STATE, ClusterStart, ClusterTls, Control, Discovery, JoinGate, Secret, random_bytes,
 };
 use cluster_link::{KeyFile, NodeId};
-use shard_runtime::{ClusterPorts, ClusterSettings, SharedTls};
+use shard_runtime::{ClusterPorts, ClusterSettings, ReplicatedMode, SharedTls};
 use tracing::info;
 
 /// The folder of the configuration log, in the data directory.
@@ -33,6 +33,7 @@ pub(crate) struct Membership {
     certificates: Option<SharedTls>,
     /// Whether it waits for the cluster's settings.
     is_joining: bool,
+    replication: Option<ReplicatedMode>,
 }
 
 /// Which node, and which start of it.
@@ -51,6 +52,7 @@ pub(crate) fn prepare(
     config: &Config,
     certificates: Option<SharedTls>,
 ) -> anyhow::Result<Option<Membership>> {
+    let replication = replication(config)?;
     let Some(keys) = keys(config)? else {
         discard(config, CLUSTER_STATE);
         return Ok(None);
@@ -65,7 +67,25 @@ pub(crate) fn prepare(
         identity,
         addresses,
         certificates,
+        replication,
         is_joining: is_joining(config).context("`node.data_dir`")?,
+    }))
+}
+
+/// The settings of session replication, which only tests select.
+fn replication(config: &Config) -> anyhow::Result<Option<ReplicatedMode>> {
+    if !crate::environment().any(|(name, value)| name == "SKEIN_TEST_REPLICATION" && value == "1") {
+        return Ok(None);
+    }
+    ensure!(
+        !config.cluster.key_file.is_empty() && config.store.enabled,
+        "SKEIN_TEST_REPLICATION needs `cluster.key_file` and `store.enabled`"
+    );
+    Ok(Some(ReplicatedMode {
+        partitions: 256,
+        replicas: 3,
+        failover_timeout: Duration::from_secs(3),
+        session_wait: config.cluster.session_wait.0,
     }))
 }
 
@@ -149,6 +169,7 @@ impl Membership {
             run: self.identity.run,
             seed: self.keys.seed,
             compresses: config.cluster.compress,
+            replication: self.replication,
         }
     }
 
@@ -163,8 +184,10 @@ impl Membership {
         ports: ClusterPorts,
         control: &Control,
     ) -> anyhow::Result<()> {
+        // All keys are derived from the name, so nodes of different modes never meet.
+        let suffix = self.replication.map_or("", |_| " (replicated)");
         let start = ClusterStart {
-            cluster: config.cluster.name.as_str().into(),
+            cluster: format!("{}{suffix}", config.cluster.name).into(),
             name: config.node.name.as_str().into(),
             node: self.identity.node,
             run: self.identity.run,
@@ -174,6 +197,8 @@ impl Membership {
             consensus: Path::new(&config.node.data_dir).join(CONSENSUS),
             discovery: discovery(config),
             known_peers: Path::new(&config.node.data_dir).join("nodes"),
+            replication: self.replication,
+            map_id: Path::new(&config.node.data_dir).join("partition-map-id"),
             weight: config.node.weight,
             keys: self.keys.keys,
             tls: tls(config, self.certificates),

@@ -1,21 +1,23 @@
 //! The failure detector that runs on the leader of the consensus group.
 
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_link::NodeId;
 use wire_message::Instant;
 
-use crate::map::{Command, PartitionMap, Registration};
+use crate::map::{Command, PartitionMap, Registration, encoding};
 
 /// What every node sends the controller, several times per failover timeout.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Heartbeat {
     /// The sender.
     pub registration: Registration,
     /// Its store takes no more writes.
     pub store_failed: bool,
     /// The nodes that it has not reached for the failover timeout.
+    #[serde(with = "encoding::node_ids")]
     pub unreachable: BTreeSet<NodeId>,
 }
 

@@ -1,28 +1,31 @@
 //! The partition map: the replicas, in-sync replicas and leader of every partition.
 
 mod command;
+pub(crate) mod encoding;
 mod partition;
 mod placement;
 
 use std::collections::BTreeMap;
 
 use cluster_link::NodeId;
+use serde::{Deserialize, Serialize};
 
 pub use self::command::{Command, Incarnation, MapError, Member, Registration};
 pub use self::partition::{Leader, Partition, PartitionId, Version};
 use crate::limits::PARTITIONS_MAX;
 
 /// The state machine of the consensus group: equal commands in equal order give equal maps.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct PartitionMap {
     version: Version,
     epoch: Version,
     replication_factor: usize,
+    #[serde(with = "encoding::nodes")]
     nodes: BTreeMap<NodeId, Node>,
     partitions: Vec<Partition>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 struct Node {
     registration: Registration,
     failed: bool,
@@ -120,6 +123,12 @@ impl PartitionMap {
     /// The nodes that are not marked as failed.
     pub fn live_nodes(&self) -> impl Iterator<Item = &Registration> {
         self.nodes.keys().filter_map(|id| self.live_node(*id))
+    }
+
+    /// The nodes that are marked as failed, and not removed.
+    pub fn failed_nodes(&self) -> impl Iterator<Item = NodeId> {
+        let failed = self.nodes.iter().filter(|(_, node)| node.failed);
+        failed.map(|(id, _)| *id)
     }
 
     /// Whether this is the current incarnation of a node that is not marked as failed.

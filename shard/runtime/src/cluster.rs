@@ -8,6 +8,7 @@ mod inbound;
 mod mailbox;
 mod metrics;
 mod outbound;
+mod replicated;
 mod stream;
 
 use cluster_link::{NodeId, Peer};
@@ -20,6 +21,8 @@ pub use self::mailbox::{ClusterCommand, ClusterPort, ClusterPorts, NodeConnectio
 pub(crate) use self::mailbox::{ClusterMailbox, ClusterPortsBuilder};
 pub use self::metrics::ClusterMetrics;
 pub(crate) use self::outbound::OutboundLink;
+pub use self::replicated::{ChannelHandle, ReplicatedMode};
+pub(crate) use self::replicated::{Replicated, ShardChannel, enable_replication};
 pub use self::stream::{NodeStream, Unreadable};
 
 /// This node's identity and link settings.
@@ -33,6 +36,8 @@ pub struct ClusterSettings {
     pub seed: Seed,
     /// Whether outbound links use compression.
     pub compresses: bool,
+    /// Replicate sessions instead of migrating them. This requires a store.
+    pub replication: Option<ReplicatedMode>,
 }
 
 /// All links of a shard with other nodes.
@@ -45,6 +50,8 @@ pub(crate) struct Cluster {
     /// Indexed by peer number.
     pub(crate) outbound_links: Vec<Option<Box<OutboundLink>>>,
     pub(crate) inbound_links: Vec<InboundLink>,
+    /// Present if sessions are replicated.
+    pub(crate) replicated: Option<Replicated>,
     /// A buffer shared by all links. Empty between uses.
     pub(crate) scratch: Vec<u8>,
 }
@@ -52,6 +59,8 @@ pub(crate) struct Cluster {
 /// Which link a socket belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkId {
+    /// The replication channel with a shard of another node.
+    Channel(InboundLinkKey),
     /// From a shard of another node.
     Inbound(InboundLinkKey),
     /// To another node.
@@ -65,18 +74,21 @@ impl LinkId {
             Self::Inbound(InboundLinkKey { peer, shard }) => {
                 1 << 16 | u64::from(peer.0) << 8 | u64::from(shard.0)
             }
+            Self::Channel(InboundLinkKey { peer, shard }) => {
+                2 << 16 | u64::from(peer.0) << 8 | u64::from(shard.0)
+            }
             Self::Outbound(peer) => u64::from(peer.0) << 8,
         }
     }
 
     /// The inverse of [`Self::to_bits`].
     pub(crate) fn from_bits(bits: u64) -> Self {
-        let [shard, peer, is_inbound, ..] = bits.to_le_bytes();
+        let [shard, peer, kind, ..] = bits.to_le_bytes();
         let (peer, shard) = (Peer(peer), ShardId(shard));
-        if is_inbound == 0 {
-            Self::Outbound(peer)
-        } else {
-            Self::Inbound(InboundLinkKey { peer, shard })
+        match kind {
+            0 => Self::Outbound(peer),
+            1 => Self::Inbound(InboundLinkKey { peer, shard }),
+            _ => Self::Channel(InboundLinkKey { peer, shard }),
         }
     }
 }
@@ -87,6 +99,7 @@ impl Cluster {
         shard: ShardId,
         shards: u16,
         mailbox: ClusterMailbox,
+        replicated: Option<Replicated>,
     ) -> Self {
         Self {
             settings,
@@ -95,6 +108,7 @@ impl Cluster {
             mailbox,
             outbound_links: Vec::new(),
             inbound_links: Vec::new(),
+            replicated,
             scratch: Vec::new(),
         }
     }
@@ -137,6 +151,10 @@ impl Cluster {
     /// The link's channel, if it is connected.
     pub(crate) fn channel(&mut self, link_id: LinkId) -> Option<&mut SecureChannel> {
         match link_id {
+            LinkId::Channel(key) => {
+                let mut channels = self.replicated.as_mut()?.channels.iter_mut();
+                Some(&mut channels.find(|it| it.key == key)?.stream)
+            }
             LinkId::Inbound(key) => self.inbound(key)?.channel.as_deref_mut(),
             LinkId::Outbound(peer) => {
                 let outbound = self.outbound_links.get_mut(usize::from(peer.0))?;
@@ -163,6 +181,7 @@ mod tests {
         for link_id in [
             LinkId::Inbound(key),
             LinkId::Inbound(first),
+            LinkId::Channel(key),
             LinkId::Outbound(Peer(127)),
         ] {
             assert!(link_id.to_bits() < 1 << 24);

@@ -50,8 +50,8 @@ mod unread;
 
 pub use access_rules::{AccessRule, AccessRules};
 pub use cluster::{
-    ClusterCommand, ClusterMetrics, ClusterPort, ClusterPorts, ClusterSettings, NodeConnection,
-    NodeStream, Unreadable,
+    ChannelHandle, ClusterCommand, ClusterMetrics, ClusterPort, ClusterPorts, ClusterSettings,
+    NodeConnection, NodeStream, ReplicatedMode, Unreadable,
 };
 pub use gateway::{GatewayMetrics, GatewayTransport, SharedDtls};
 pub use listeners::{BoundListener, ChangeError, ListenerPlan, Listeners};

@@ -105,6 +105,12 @@ pub(crate) const NODE_SEND_BYTES: usize = 1 << 18;
 /// Reads from the socket of a node in one turn. Full: the rest follows in the next turn.
 pub(crate) const NODE_READS_PER_TURN_MAX: usize = 16;
 
+/// Proposals of all shards that wait for the control plane. Full: further ones are dropped, and repeated by their leaders.
+pub(crate) const PROPOSALS_MAX: usize = 4096;
+
+/// Shards of a node with replicated sessions. Full: the node does not start.
+pub(crate) const REPLICATED_SHARDS_MAX: usize = 128;
+
 /// Cluster commands queued for a shard. Full: the control plane retries.
 pub(crate) const CLUSTER_COMMANDS: usize = 1024;
 

@@ -1,5 +1,6 @@
 //! One shard: its engine, its sockets, its rings, and the turn that moves bytes between them.
 
+mod channels;
 mod cluster;
 mod feed;
 mod gateway;
@@ -168,6 +169,7 @@ impl Shard {
             if self.should_exit() {
                 // Flush the output produced late in the last turn.
                 self.end_turn();
+                self.flush_channels();
                 self.send_datagrams();
                 self.send_gateway_datagrams();
                 _ = self.driver.submit();
@@ -254,6 +256,7 @@ impl Shard {
                 .is_some_and(|cluster| cluster.has_commands())
             || !self.rings.iter().all(PeerRings::is_empty)
             || !self.handshakes.is_empty()
+            || self.can_flush_channels()
             || !self.port.as_mut().is_none_or(StorePort::is_empty)
             || self.should_begin_shutdown()
     }

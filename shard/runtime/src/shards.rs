@@ -16,7 +16,7 @@ use tracing::warn;
 use wire_message::{Seed, ShardId};
 
 use crate::clock::Clock;
-use crate::cluster::{ClusterPorts, ClusterPortsBuilder, ClusterSettings};
+use crate::cluster::{ClusterPorts, ClusterPortsBuilder, ClusterSettings, enable_replication};
 use crate::entropy;
 use crate::handshakes::HandshakeWorker;
 use crate::limits::LOCKED_BYTES_PER_SHARD;
@@ -290,12 +290,15 @@ fn engines(
         };
         engines.push(Engine::new(Arc::clone(&settings.engine), info, clock.now()));
     }
+    let is_replicated = enable_replication(settings.cluster.as_ref(), &mut engines)?;
     if let Some(store) = &store {
+        store::check_mode(&store.database, is_replicated)?;
         let source = store::Source {
             database: &store.database,
             clock: clock.wall(),
             seed,
             cancelled,
+            is_replicated,
         };
         let counts = store::restore(source, &mut engines, clock.now())?;
         // The clock was created just before the store was opened.

@@ -31,6 +31,9 @@ pub enum StartError {
     /// A QUIC listener's TLS settings are unsuitable for QUIC.
     #[error("listen on {0}: QUIC needs TLS 1.3 with the suite TLS_AES_128_GCM_SHA256")]
     QuicTls(SocketAddr),
+    /// There are more shards than session replication supports.
+    #[error("replicated sessions support at most {0} shards per node")]
+    ReplicatedShardCount(usize),
     /// The number of shards is zero or above the maximum.
     #[error("{0} shards were requested; the number must be from 1 to 256")]
     ShardCount(usize),

@@ -18,6 +18,10 @@ impl Consensus {
     /// In one sentence why not: the group has a majority, this is no core node, or the disk has failed.
     pub async fn recover(&self) -> Result<u64, String> {
         let Shared { host, settings, .. } = &*self.0;
+        // The reachable members may have an outdated map, whose in-sync replicas lack committed entries.
+        if settings.map.is_some() {
+            return Err("recovery is not supported with replicated sessions".to_owned());
+        }
         if !settings.is_core {
             return Err(
                 "this node is a replicant: set `node.role = core` and restart it first".to_owned(),

@@ -8,7 +8,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Config, RaftMetrics, SnapshotPolicy};
 use tokio::sync::{Mutex, watch};
 
-use super::Applied;
+use super::{Applied, Settings};
 use crate::group::{Backup, Group, Member, Status};
 use crate::limits::ENTRIES_MAX;
 use crate::network::Network;
@@ -28,13 +28,20 @@ pub(crate) struct Running {
 impl Running {
     pub(super) async fn start(
         host: Arc<dyn Host>,
-        node: &str,
+        settings: &Settings,
         (log, machine): (LogStore, StateMachine),
     ) -> io::Result<Self> {
+        // An election starts after the leader's lease, which is the maximum, plus one timeout. With a partition map it must end
+        // within the failover timeout.
+        let (election_timeout_min, election_timeout_max) = if settings.map.is_some() {
+            (750, 1100)
+        } else {
+            (1000, 2000)
+        };
         let config = Config {
             heartbeat_interval: 250,
-            election_timeout_min: 1000,
-            election_timeout_max: 2000,
+            election_timeout_min,
+            election_timeout_max,
             install_snapshot_timeout: 10_000,
             enable_pre_vote: Some(true),
             max_payload_entries: ENTRIES_MAX,
@@ -51,7 +58,7 @@ impl Running {
             let members = BTreeMap::from([(
                 id,
                 Member {
-                    node: node.to_owned(),
+                    node: settings.node.clone(),
                 },
             )]);
             raft.initialize(members).await.map_err(io::Error::other)?;
@@ -109,6 +116,7 @@ impl Running {
             is_core: false,
             since_ms: state.since_ms,
             backup: state.origin.zip(state.restored_ms).map(backup),
+            map: state.partitions.as_ref().map(|it| it.id),
         }
     }
 

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::{Folder, STATE, encode};
 use crate::group::Group;
+use crate::raft::Change;
 use crate::{State, Types};
 
 /// What a member has applied.
@@ -100,7 +101,13 @@ impl RaftStateMachine<Types> for StateMachine {
                     record.membership = StoredMembership::new(record.applied, membership);
                     None
                 }
-                EntryPayload::Normal(proposal) => Arc::make_mut(&mut record.state).apply(proposal),
+                EntryPayload::Normal(Change::Map(change)) => {
+                    change.apply(&mut Arc::make_mut(&mut record.state).partitions);
+                    None
+                }
+                EntryPayload::Normal(Change::Configuration(proposal)) => {
+                    Arc::make_mut(&mut record.state).apply(proposal)
+                }
             };
             responses.extend(responder.map(|responder| (responder, version)));
         }
@@ -122,7 +129,9 @@ impl RaftStateMachine<Types> for StateMachine {
     ) -> io::Result<()> {
         let mut record = self.record.borrow().clone();
         (record.applied, record.membership) = (meta.last_log_id, meta.last_membership.clone());
-        if state.version > record.state.version {
+        let map_version = |state: &State| state.partitions.as_ref().map(|it| it.map.version());
+        if state.version > record.state.version || map_version(&state) > map_version(&record.state)
+        {
             record.state = state;
         }
         self.save(record).await

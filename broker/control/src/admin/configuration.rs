@@ -96,7 +96,13 @@ impl Configuration {
         let attempt = self.attempt.borrow();
         attempt
             .as_ref()
-            .is_some_and(|attempt| Arc::ptr_eq(&attempt.applied.state, &applied.state))
+            .is_some_and(|Attempt { applied: tried, .. }| {
+                // A change of the partition map makes a new state with the same configuration.
+                let is_same_version = (tried.lineage, tried.state.version)
+                    == (applied.lineage, applied.state.version);
+                Arc::ptr_eq(&tried.state, &applied.state)
+                    || (is_same_version && applied.state.partitions.is_some())
+            })
     }
 }
 

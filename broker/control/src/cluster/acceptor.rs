@@ -46,8 +46,11 @@ pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>, router: Rout
 }
 
 async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Result<()> {
-    let greeting = |other: &_| {
+    let greeting = |other: &_, purpose| {
         let is_admitted = nodes.admits(other);
+        if let Purpose::Channel(shard) = purpose {
+            return (is_admitted && nodes.takes_channels(shard)).then(|| nodes.greeting(shard));
+        }
         is_admitted.then(|| nodes.greeting(nodes.receiver(other)))
     };
     let answered = handshake::respond(socket, &nodes.own, nodes.has_left(), greeting).await?;
@@ -56,6 +59,9 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Re
     };
     if peer.is_tls() {
         nodes.upgrade_to_tls(peer.greeting.node);
+    }
+    if let Purpose::Channel(shard) = peer.purpose {
+        return nodes.add_channel(shard, peer);
     }
     if peer.purpose == Purpose::Replication {
         nodes.replicate_with(ReplicationPeer::Reader(Box::new(peer)));

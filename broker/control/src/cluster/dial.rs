@@ -25,7 +25,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// A node's current address, with the state of the reconnect back-off.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct NodeAddress {
     /// `None` while the node should not be dialled.
     address: watch::Receiver<Option<SocketAddr>>,

@@ -54,6 +54,9 @@ pub enum EvacuationError {
     /// An evacuation or rebalance is already active.
     #[error("an evacuation or rebalance is already in progress; stop it first")]
     InProgress,
+    /// Sessions are replicated, and partitions cannot be moved.
+    #[error("evacuation and rebalancing are not supported with replicated sessions")]
+    Replicated,
 }
 
 /// The phase of an evacuation.

@@ -34,6 +34,8 @@ use super::tls::TlsFailure;
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
+    /// A replication channel with this shard of the responder. The number precedes the initiator's sealed greeting.
+    Channel(ShardId),
     /// Identifying a node. The cluster names are exchanged, and may differ.
     Introduction,
     /// Messages from a shard to a node.
@@ -52,6 +54,7 @@ impl Purpose {
             Self::Replication => *b"skein \x01\x01",
             Self::Introduction => *b"skein \x02\x01",
             Self::Requests => *b"skein \x03\x01",
+            Self::Channel(_) => *b"skein \x04\x01",
         }
     }
 
@@ -59,7 +62,7 @@ impl Purpose {
     const fn cluster(self, own: &LocalNode) -> &str {
         match self {
             Self::Introduction => "",
-            Self::Link | Self::Replication | Self::Requests => &own.cluster,
+            Self::Channel(_) | Self::Link | Self::Replication | Self::Requests => &own.cluster,
         }
     }
 }
@@ -172,7 +175,13 @@ async fn initiate_on(
         secret: &agreement.secret,
     };
     let mut stream = SealedStream::new(&own.keys.sending, &exchange, End::Connected);
-    send(&mut transport, &mut stream, |out| greeting.write(out)).await?;
+    let write = |out: &mut Vec<u8>| {
+        if let Purpose::Channel(shard) = purpose {
+            out.push(shard.0);
+        }
+        greeting.write(out);
+    };
+    send(&mut transport, &mut stream, write).await?;
     let sealed = receive(&mut transport).await?;
     let plain = open(&mut stream, &sealed).ok_or_else(invalid_peer)?;
     let greeting = Greeting::read(&plain).ok_or_else(invalid_peer)?;
@@ -233,7 +242,7 @@ pub(super) async fn respond(
     socket: TcpStream,
     own: &LocalNode,
     has_left: bool,
-    greeting: impl FnOnce(&Greeting) -> Option<Greeting>,
+    greeting: impl FnOnce(&Greeting, Purpose) -> Option<Greeting>,
 ) -> io::Result<Option<PeerConnection>> {
     set_socket_options(&socket)?;
     let tls = own.tls.current();
@@ -261,17 +270,16 @@ pub(super) async fn respond(
         send(&mut transport, &mut stream, |out| introduction.write(out)).await?;
         return Ok(None);
     }
-    let other = Greeting::read(&plain).ok_or_else(invalid_peer)?;
-    let greeting = greeting(&other);
+    let (purpose, plain) = match (agreement.purpose, plain.as_slice()) {
+        (Purpose::Channel(_), [shard, rest @ ..]) => (Purpose::Channel(ShardId(*shard)), rest),
+        unchanged => unchanged,
+    };
+    let other = Greeting::read(plain).ok_or_else(invalid_peer)?;
+    let greeting = greeting(&other, purpose);
     let greeting =
         greeting.ok_or_else(|| io::Error::other("the node was forgotten or replaced"))?;
     send(&mut transport, &mut stream, |out| greeting.write(out)).await?;
-    Ok(Some(PeerConnection::new(
-        other,
-        agreement.purpose,
-        transport,
-        stream,
-    )))
+    Ok(Some(PeerConnection::new(other, purpose, transport, stream)))
 }
 
 fn set_socket_options(socket: &TcpStream) -> io::Result<()> {
@@ -304,6 +312,7 @@ async fn exchange_keys(
         return Err(TlsFailure::OwnWithout.into());
     }
     let purposes = [
+        Purpose::Channel(ShardId(0)),
         Purpose::Introduction,
         Purpose::Link,
         Purpose::Replication,
@@ -311,8 +320,7 @@ async fn exchange_keys(
     ];
     let mut announced = purposes.into_iter();
     let announced = announced.find(|purpose| purpose.magic() == magic);
-    let announced =
-        announced.filter(|announced| purpose.is_none_or(|purpose| purpose == *announced));
+    let announced = announced.filter(|_| purpose.is_none_or(|purpose| purpose.magic() == magic));
     let announced = announced.ok_or_else(invalid_peer)?;
     if purpose.is_none() {
         transport.send(&[&magic[..], &own].concat()).await?;

@@ -2,6 +2,7 @@
 
 use core::net::SocketAddr;
 use core::time::Duration;
+use shard_runtime::ReplicatedMode;
 
 use cluster_link::NodeId;
 use cluster_link::link::Introduction;
@@ -21,6 +22,7 @@ pub(super) struct LocalNode {
     pub(super) session_wait: Duration,
     pub(super) keys: Keyring,
     pub(super) tls: Tls,
+    pub(super) replication: Option<ReplicatedMode>,
 }
 
 impl LocalNode {

@@ -1,12 +1,14 @@
 //! The member table and the link states, shared by the cluster tasks.
 
 mod absent;
+mod channels;
 pub(super) mod known_peers;
 mod numbers;
 mod security;
 mod view;
 
 use core::net::SocketAddr;
+use shard_replication::PartitionMap;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
@@ -28,6 +30,7 @@ use crate::sync::locked;
 
 pub use self::absent::DepartureError;
 pub(super) use self::absent::Removal;
+use self::channels::Channels;
 use self::known_peers::KnownPeer;
 
 /// All nodes, this one included.
@@ -54,6 +57,8 @@ struct Table {
     numbers: BTreeMap<NodeId, Peer>,
     /// Indexed by peer number.
     nodes: Vec<Node>,
+    /// The partition map that the shards were given last.
+    map: Option<Arc<PartitionMap>>,
 }
 
 /// Another node.
@@ -71,6 +76,7 @@ struct Node {
     tls_upgrade: watch::Sender<()>,
     /// Indexed by local shard.
     links: Vec<LinkState>,
+    channels: Channels,
 }
 
 #[derive(Debug, Default)]
@@ -102,6 +108,7 @@ impl Nodes {
                 weight,
                 numbers: BTreeMap::new(),
                 nodes: Vec::new(),
+                map: None,
             }),
         }
     }
@@ -222,6 +229,7 @@ impl Nodes {
             address,
             tls_upgrade,
             links,
+            channels: Channels::default(),
         };
         if let Some(previous) = table.nodes.get_mut(usize::from(peer.0)) {
             *previous = new;
@@ -234,10 +242,9 @@ impl Nodes {
         for dial in dials {
             tokio::spawn(dial.run(Arc::clone(self), peer));
         }
-        self.replicate_with(ReplicationPeer::Known(
-            node,
-            NodeAddress::new(addresses, upgrades),
-        ));
+        let node_address = NodeAddress::new(addresses, upgrades);
+        self.dial_channels(node, &node_address);
+        self.replicate_with(ReplicationPeer::Known(node, node_address));
         Some(peer)
     }
 

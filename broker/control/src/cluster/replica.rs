@@ -11,7 +11,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::post;
 use broker_consensus::limits::MESSAGE_BYTES_MAX;
-use broker_consensus::{Consensus, Host, Peer, Settings, State};
+use broker_consensus::{Consensus, Host, MapSettings, Peer, Settings, State};
 use cluster_link::NodeId;
 use hyper::Request;
 
@@ -33,11 +33,17 @@ pub(super) async fn start(
     initial: State,
 ) -> io::Result<Consensus> {
     let node = rpc.nodes.own.node.to_string();
+    let map = rpc.nodes.own.replication.map(|mode| MapSettings {
+        partitions: mode.partitions,
+        replicas: mode.replicas,
+        failover_timeout: mode.failover_timeout,
+    });
     Consensus::start(
         Settings {
             folder,
             node,
             is_core,
+            map,
         },
         Arc::new(NodeHost(Arc::clone(rpc))),
         initial,

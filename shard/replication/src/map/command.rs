@@ -3,25 +3,27 @@
 use std::collections::BTreeSet;
 
 use cluster_link::NodeId;
+use serde::{Deserialize, Serialize};
 
-use super::PartitionId;
+use super::{PartitionId, encoding};
 use crate::limits::PARTITIONS_MAX;
 
 /// One run of a node's process. Each start must have a higher number, also after a restore.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub struct Incarnation(pub u64);
 
 /// A node in one of its incarnations.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub struct Member {
     /// Stored with the node's data, so a node with an empty disk has a new one.
+    #[serde(with = "encoding::node_id")]
     pub node: NodeId,
     /// The run of its process.
     pub incarnation: Incarnation,
 }
 
 /// What a node declares about itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Registration {
     /// The node.
     pub member: Member,
@@ -35,14 +37,14 @@ pub struct Registration {
 }
 
 /// An entry of the consensus log. A repeated or late one never endangers committed entries.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Command {
     /// From the controller: a node has joined, restarted or become reachable again.
     Register(Registration),
     /// From the controller: a node has failed.
     MarkFailed(Member),
     /// From an operator: a node is gone for good. Its replicas are placed elsewhere.
-    Remove(NodeId),
+    Remove(#[serde(with = "encoding::node_id")] NodeId),
     /// From a partition's leader: a compare-and-set of the in-sync replicas.
     ChangeIsr {
         /// The partition.
@@ -50,6 +52,7 @@ pub enum Command {
         /// The revision that it must still have.
         revision: u64,
         /// The new in-sync replicas.
+        #[serde(with = "encoding::node_ids")]
         isr: BTreeSet<NodeId>,
     },
 }

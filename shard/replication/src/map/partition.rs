@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use cluster_link::NodeId;
+use serde::{Deserialize, Serialize};
 use wire_message::ShardId;
 
-use super::{MapError, Member};
+use super::{MapError, Member, encoding};
 use crate::limits::IN_SYNC_MIN;
 
 /// The number of a partition, from zero.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub struct PartitionId(pub u16);
 
 impl PartitionId {
@@ -34,11 +35,11 @@ impl PartitionId {
 }
 
 /// A version of the map.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub struct Version(pub u64);
 
 /// The leader of a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Leader {
     /// A restart ends the leadership, since it loses entries that were sent and not synced.
     pub member: Member,
@@ -47,11 +48,13 @@ pub struct Leader {
 }
 
 /// Where a partition is stored, and which copy leads.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Partition {
     /// The nodes that hold a copy, or are building one.
+    #[serde(with = "encoding::node_ids")]
     pub replicas: BTreeSet<NodeId>,
     /// The in-sync replicas. Each has every committed entry on disk.
+    #[serde(with = "encoding::node_ids")]
     pub isr: BTreeSet<NodeId>,
     /// Nothing is committed with fewer in-sync replicas. It never falls.
     pub min_isr: usize,

@@ -2,15 +2,17 @@
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-use cluster_link::Peer;
+use cluster_link::{NodeId, Peer};
 use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::{Evacuation, MemberSet, PeerIncarnation};
+use shard_replication::{Command, PartitionMap};
 use shard_uring::{ProbeError, Waker};
 use wire_message::ShardId;
 
-use super::{Cluster, ClusterMetrics, ClusterSettings, NodeStream};
-use crate::limits::CLUSTER_COMMANDS;
+use super::{ChannelHandle, Cluster, ClusterMetrics, ClusterSettings, NodeStream, Replicated};
+use crate::limits::{CLUSTER_COMMANDS, PROPOSALS_MAX};
 use crate::mailbox::Notifier;
 use crate::sleep_flag::SleepFlag;
 use crate::start_error::StartError;
@@ -34,6 +36,8 @@ pub enum ClusterCommand {
     /// Use this inbound connection, replacing any previous one from the same remote shard. It must go to the local
     /// shard whose number is the remote shard's modulo the local shard count.
     Accepted(Box<NodeConnection>),
+    /// Use this replication channel, replacing any previous one with the same shard of that node.
+    Channel(NodeId, Box<NodeConnection>, ChannelHandle),
     /// Run anti-entropy on the interest of other nodes.
     Compare,
     /// Use this outbound connection, replacing any previous one to the same node.
@@ -50,6 +54,8 @@ pub enum ClusterCommand {
     Recall(Peer),
     /// Replace the member set.
     Members(Arc<MemberSet>),
+    /// Follow a later version of the partition map.
+    PartitionMap(Arc<PartitionMap>),
     /// Stop the evacuation.
     CancelEvacuation,
 }
@@ -71,6 +77,8 @@ pub struct ClusterPorts {
     pub ports: Vec<ClusterPort>,
     /// Signalled when a shard loses a connection.
     pub notifier: Notifier,
+    /// The changes of the partition map that shards propose, if sessions are replicated.
+    pub proposals: Option<Receiver<Command>>,
 }
 
 /// The shard's end of its cluster queues.
@@ -86,16 +94,24 @@ pub(crate) struct ClusterMailbox {
 pub(crate) struct ClusterPortsBuilder {
     settings: ClusterSettings,
     ports: ClusterPorts,
+    proposals: Option<SyncSender<Command>>,
 }
 
 impl ClusterPortsBuilder {
     pub(crate) fn new(settings: ClusterSettings) -> Result<Self, StartError> {
         let notifier = Notifier::new().map_err(|errno| ProbeError::Refused(errno.into()))?;
+        let queue = settings.replication.map(|_| sync_channel(PROPOSALS_MAX));
+        let (proposals, receiver) = queue.unzip();
         let ports = ClusterPorts {
             ports: Vec::new(),
             notifier,
+            proposals: receiver,
         };
-        Ok(Self { settings, ports })
+        Ok(Self {
+            settings,
+            ports,
+            proposals,
+        })
     }
 
     /// Adds a port for `shard` and returns its cluster state. Must be called in shard order.
@@ -109,7 +125,19 @@ impl ClusterPortsBuilder {
         let (port, mailbox) = pair(&self.ports.notifier, Arc::clone(sleeping), waker.clone());
         self.ports.ports.push(port);
         let shards = u16::try_from(shards).unwrap_or(u16::MAX);
-        Box::new(Cluster::new(self.settings, shard, shards, mailbox))
+        let replicated = self.settings.replication.zip(self.proposals.clone());
+        let replicated = replicated.map(|(mode, proposals)| Replicated {
+            channels: Vec::new(),
+            proposals,
+            failover_timeout: mode.failover_timeout,
+        });
+        Box::new(Cluster::new(
+            self.settings,
+            shard,
+            shards,
+            mailbox,
+            replicated,
+        ))
     }
 
     pub(crate) fn into_ports(self) -> ClusterPorts {

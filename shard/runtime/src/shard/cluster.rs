@@ -19,6 +19,7 @@ impl Shard {
             return;
         }
         self.poll_cluster_commands();
+        self.serve_channels();
         self.receive_from_nodes();
         self.poll_outbound_links();
     }
@@ -45,6 +46,7 @@ impl Shard {
         for inbound in &mut cluster.inbound_links {
             inbound.send_acks(&self.engine, &mut self.driver);
         }
+        self.flush_channels();
     }
 
     /// Queues an entry for another node. Nodes are numbered after the local shards.
@@ -80,6 +82,9 @@ impl Shard {
         {
             match command {
                 ClusterCommand::Accepted(connection) => self.open_inbound(*connection),
+                ClusterCommand::Channel(node, connection, handle) => {
+                    self.open_channel(node, *connection, handle);
+                }
                 ClusterCommand::Compare => {
                     self.engine.compare_interest(&mut self.state.out);
                     self.perform();
@@ -108,6 +113,11 @@ impl Shard {
                     self.engine.set_members(members, now, out);
                     self.perform();
                 }
+                ClusterCommand::PartitionMap(map) => {
+                    let (now, out) = (self.state.now, &mut self.state.out);
+                    self.engine.set_partition_map(map, now, out);
+                    self.perform();
+                }
                 ClusterCommand::CancelEvacuation => self.engine.cancel_evacuation(),
             }
         }
@@ -122,7 +132,7 @@ impl Shard {
     }
 
     /// Registers a connection's socket with the driver.
-    fn attach_channel(
+    pub(super) fn attach_channel(
         &mut self,
         connection: NodeConnection,
         link_id: LinkId,

@@ -19,6 +19,7 @@ impl Shard {
             self.state.out.clear();
             return;
         }
+        self.engine.divert_proxied(&mut self.state.out);
         let mut actions = core::mem::take(&mut self.state.performing);
         core::mem::swap(&mut actions, &mut self.state.out.actions);
         for action in actions.drain(..) {

@@ -65,6 +65,13 @@ impl StoreHandle {
         })
     }
 
+    /// Whether the store holds replicated partitions. May block on disk I/O.
+    #[must_use]
+    pub fn has_partitions(&self) -> bool {
+        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        store.as_ref().is_some_and(Store::has_partitions)
+    }
+
     /// Whether the store has failed. Never waits for the disk.
     #[must_use]
     pub fn has_failed(&self) -> bool {

@@ -68,6 +68,18 @@ pub(crate) fn open(
     })
 }
 
+/// Refuses a store whose partitions would be ignored, or would be served with entries missing.
+pub(crate) fn check_mode(store: &Database, is_replicated: bool) -> Result<(), StartError> {
+    let reason = if is_replicated && store.has_lost_data() {
+        "the store was repaired or restored, so its partitions may lack acknowledged data; start this node with an empty data directory"
+    } else if !is_replicated && store.has_partitions() {
+        "the store holds replicated partitions, but session replication is off"
+    } else {
+        return Ok(());
+    };
+    Err(StartError::Store(reason.to_owned()))
+}
+
 /// Lets the store's thread be scheduled promptly after disk I/O, even when the shards are busy.
 fn request_short_slices() {
     if let Err(error) = take_short_slices() {
@@ -125,7 +137,7 @@ mod tests {
         let folder = PathBuf::from("/data/store");
         assert_eq!(
             message(&FormatError::Newer { found: 9 }.into()),
-            "store in /data/store: store has format 9, this program reads up to 2"
+            "store in /data/store: store has format 9, this program reads up to 3"
         );
         let error = io::ErrorKind::PermissionDenied.into();
         assert_eq!(

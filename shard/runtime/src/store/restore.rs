@@ -39,6 +39,8 @@ pub(crate) struct Source<'a> {
     pub(crate) seed: Seed,
     /// Set to abort the restore.
     pub(crate) cancelled: &'a AtomicBool,
+    /// Whether clients' sessions belong in partitions. A local one is then an error.
+    pub(crate) is_replicated: bool,
 }
 
 impl Source<'_> {
@@ -49,11 +51,14 @@ impl Source<'_> {
     /// The reads that cover all state. Sessions are numerous, so they are split into ranges.
     fn requests(&self) -> Result<Vec<Read>, StartError> {
         let boundaries = self.database.cut_sessions(RANGE_BYTES);
-        let boundaries = boundaries.map_err(|error| StartError::Store(error.to_string()))?;
+        let mut boundaries = boundaries.map_err(|error| StartError::Store(error.to_string()))?;
+        // The sessions of a partition are loaded when this node becomes its leader.
+        let end = Number::FIRST_REPLICATED;
+        boundaries.retain(|boundary| *boundary < end);
         let starts = [None]
             .into_iter()
             .chain(boundaries.iter().copied().map(Some));
-        let ends = boundaries.iter().copied().map(Some).chain([None]);
+        let ends = boundaries.iter().copied().map(Some).chain([Some(end)]);
         let range = |(from, until): (Option<Number>, _)| Read::Sessions {
             after: from.map(|from| Number(from.0 - 1)),
             until,
@@ -100,11 +105,24 @@ pub(crate) fn restore(
             counts: RestoreCounts::default(),
         };
         while let Some(answer) = read_ahead.next()? {
+            if source.is_replicated {
+                refuse_client_sessions(&answer)?;
+            }
             dispatcher.add_chunk(answer)?;
         }
         dispatcher.dispatch()?;
         Ok(dispatcher.counts)
     })
+}
+
+/// Fails if `answer` has a client's session. The engine's internal queues have IDs that no client can have.
+fn refuse_client_sessions(answer: &Answer) -> Result<(), StartError> {
+    let is_of_client = |it: &StoredSession| !it.client.as_str().starts_with('\0');
+    if matches!(answer, Answer::Sessions(chunk) if chunk.sessions.iter().any(is_of_client)) {
+        let reason = "the store holds sessions that are not replicated; session replication needs an empty data directory";
+        return Err(StartError::Store(reason.to_owned()));
+    }
+    Ok(())
 }
 
 /// One shard's channels for the exchange at the end of a round.
@@ -218,6 +236,8 @@ impl Dispatcher<'_> {
                 return Err(StartError::Store(reason.into()));
             }
             Answer::Flights(_)
+            | Answer::Log(_)
+            | Answer::LogState(_)
             | Answer::Measured { .. }
             | Answer::Oldest(_)
             | Answer::Queue(_)

@@ -101,7 +101,9 @@ impl From<Option<EvacuationView>> for EvacuationStatus {
 impl From<EvacuationError> for Problem {
     fn from(error: EvacuationError) -> Self {
         let code = match error {
-            EvacuationError::Standalone | EvacuationError::Reference => ErrorCode::BadRequest,
+            EvacuationError::Standalone
+            | EvacuationError::Reference
+            | EvacuationError::Replicated => ErrorCode::BadRequest,
             EvacuationError::NoTarget => ErrorCode::ServiceUnavailable,
             EvacuationError::InProgress => ErrorCode::AlreadyExists,
         };

@@ -11,6 +11,7 @@ impl From<DepartureError> for Problem {
             DepartureError::Standalone
             | DepartureError::Left
             | DepartureError::Own
+            | DepartureError::Replicated
             | DepartureError::Up => ErrorCode::BadRequest,
             DepartureError::Unknown => ErrorCode::NotFound,
         };

@@ -2,10 +2,12 @@
 //!
 //! A removal is requested on one node and replicated to the others.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_link::link::Removed;
 use cluster_link::{NodeId, Peer};
+use shard_replication::PartitionMap;
 use shard_runtime::ClusterCommand;
 use store_model::UnixMillis;
 use tokio::sync::watch;
@@ -31,6 +33,9 @@ pub enum DepartureError {
     /// The name is this node's own.
     #[error("a node can't remove itself; use `skein cluster leave`")]
     Own,
+    /// Sessions are replicated, so the node cannot run standalone.
+    #[error("a node with replicated sessions can't run standalone; stop it, then remove it")]
+    Replicated,
     /// The node is unknown or already removed.
     #[error("no cluster member has that name or ID")]
     Unknown,
@@ -51,8 +56,14 @@ impl Nodes {
     /// Forgets the down nodes that have timed out or were removed.
     pub(in crate::cluster) fn forget_absent(&self) {
         let mut table = self.table();
+        // A node that may lead partitions must stay: without its interest, messages for them would count as unwanted.
+        let map = table.map.clone();
+        let may_lead = |id| {
+            self.own.replication.is_some()
+                && map.as_ref().is_none_or(|map| map.live_node(id).is_some())
+        };
         for (peer, node) in (0..=u8::MAX).map(Peer).zip(&mut table.nodes) {
-            if node.state != MemberState::Down {
+            if node.state != MemberState::Down || may_lead(node.id) {
                 continue;
             }
             if self.is_removed(node) {
@@ -67,6 +78,24 @@ impl Nodes {
             self.order_all(|| ClusterCommand::Forget(peer));
         }
         self.publish_known_peers(&table);
+    }
+
+    /// Gives the shards a later partition map, and only then forgets the nodes that waited for it.
+    pub(in crate::cluster) fn set_map(&self, map: Arc<PartitionMap>) {
+        self.order_all(|| ClusterCommand::PartitionMap(Arc::clone(&map)));
+        self.table().map = Some(map);
+        self.forget_absent();
+    }
+
+    /// The forgotten nodes that the partition map still lists as failed.
+    pub(in crate::cluster) fn forgotten_in_map(&self) -> Vec<NodeId> {
+        let table = self.table();
+        let is_gone = |id: &NodeId| {
+            let mut nodes = table.nodes.iter();
+            nodes.any(|node| node.id == *id && node.state == MemberState::Gone)
+        };
+        let failed = table.map.iter().flat_map(|map| map.failed_nodes());
+        failed.filter(is_gone).collect()
     }
 
     /// Removes the down nodes with this name or ID. Several match if successive machines used the same name.
@@ -162,9 +191,10 @@ impl Nodes {
     /// Switches to standalone operation: marks all other nodes as down and stops dialling them.
     pub(in crate::cluster) fn detach(&self) {
         let mut up = Vec::new();
-        let table = self.table();
+        let mut table = self.table();
         self.detached.send_replace(true);
-        for node in &table.nodes {
+        for node in &mut table.nodes {
+            node.channels.close();
             node.address.send_replace(None);
             up.extend((node.state == MemberState::Up).then_some(node.id));
         }

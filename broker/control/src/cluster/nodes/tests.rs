@@ -32,6 +32,7 @@ pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, Cl
             accepted: None,
         },
         tls: Tls::default(),
+        replication: None,
     };
     let metrics = (0..SHARDS).map(|_| Arc::default()).collect();
     let nodes = Nodes::new(

@@ -1,0 +1,167 @@
+//! Drives the controller of the partition map.
+//!
+//! Every voter receives the heartbeats, so a new leader knows at once which nodes have failed. Only the leader proposes.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use cluster_link::NodeId;
+use openraft::ReadPolicy;
+use shard_replication::{Controller, PartitionMap};
+use tokio::time::{Instant as TokioInstant, sleep, timeout};
+use wire_message::Instant;
+
+use super::{ATTEMPT_TIME, Consensus, Running};
+use crate::limits::REPORTS_MAX;
+use crate::map::MapChange;
+use crate::network::{Request, call};
+use crate::raft::Change;
+use crate::store::lock;
+use crate::{CommittedMap, Host, MapId, MapSettings, Report};
+
+/// The pause between two rounds. All commands of a round share one log entry.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// The reports since the last round.
+#[derive(Default)]
+pub(super) struct Inbox(Mutex<Vec<Report>>);
+
+impl Inbox {
+    pub(super) fn push(&self, report: Report) {
+        let mut reports = lock(&self.0);
+        if reports.len() < REPORTS_MAX {
+            reports.push(report);
+        }
+    }
+
+    fn take(&self) -> Vec<Report> {
+        core::mem::take(&mut *lock(&self.0))
+    }
+}
+
+impl Consensus {
+    /// Sends the heartbeat to all voters, and the proposals to the leader, without waiting. Either may be lost.
+    pub fn report(&self, mut report: Report) {
+        let mut proposals = core::mem::take(&mut report.proposals);
+        let overview = self.overview();
+        for voter in overview.voters {
+            let mut copy = report.clone();
+            if overview.leader.as_ref() == Some(&voter) {
+                copy.proposals = core::mem::take(&mut proposals);
+            }
+            if voter == self.0.settings.node {
+                self.0.reports.push(copy);
+            } else {
+                let (host, request) = (Arc::clone(&self.0.host), Request::Report(Box::new(copy)));
+                tokio::spawn(async move {
+                    _ = call::<()>(&*host, &voter, &request, ATTEMPT_TIME).await;
+                });
+            }
+        }
+    }
+}
+
+/// Runs until it is aborted, if sessions are replicated.
+pub(super) async fn run(consensus: Consensus) {
+    let shared = &*consensus.0;
+    let Some(settings) = shared.settings.map else {
+        return;
+    };
+    let (start, mut previous) = (TokioInstant::now(), Instant::ZERO);
+    let mut controller = Controller::new(settings.failover_timeout, previous);
+    let mut founders = Founders::default();
+    loop {
+        sleep(INTERVAL).await;
+        let (now, reports) = (Instant::ZERO + start.elapsed(), shared.reports.take());
+        let voter = consensus
+            .running()
+            .filter(|it| it.roster().voters.contains(&it.id));
+        let current = voter.as_ref().and_then(|it| it.state().partitions.clone());
+        // Silence proves nothing about a time in which this node did not listen, or was suspended.
+        if current.is_none() || now.since(previous) > settings.failover_timeout / 2 {
+            controller = Controller::new(settings.failover_timeout, now);
+        }
+        previous = now;
+        let Some(running) = voter else {
+            continue;
+        };
+        let change = if let Some(CommittedMap { id, map }) = current {
+            let (mut commands, mut proposals) = (Vec::new(), Vec::new());
+            for report in reports {
+                if report.follows.is_none_or(|follows| follows == id) {
+                    controller.handle_heartbeat(report.heartbeat, now);
+                    proposals.extend(report.proposals);
+                }
+            }
+            controller.reconcile(&map, now, &mut commands);
+            commands.extend(proposals);
+            MapChange::batch(&map, commands)
+        } else {
+            founders.update(reports, settings.failover_timeout, now);
+            founders.create(&running, settings, &*shared.host)
+        };
+        if let Some(change) = change.filter(|_| running.is_leader()) {
+            // What is lost here is proposed again in a later round.
+            _ = timeout(
+                settings.failover_timeout / 3,
+                Box::pin(commit(&running, change)),
+            )
+            .await;
+        }
+    }
+}
+
+/// Confirms the majority first, so that an isolated leader does not fill its log with the failures of all others.
+async fn commit(running: &Running, change: MapChange) {
+    let raft = &running.raft;
+    let has_majority = raft
+        .ensure_linearizable(ReadPolicy::ReadIndex)
+        .await
+        .is_ok();
+    if has_majority {
+        _ = raft.client_write(Change::Map(change)).await;
+    }
+}
+
+/// The latest report of each node, while the group has no map.
+#[derive(Default)]
+struct Founders(BTreeMap<NodeId, (Instant, Report)>);
+
+impl Founders {
+    fn update(&mut self, reports: Vec<Report>, lifetime: Duration, now: Instant) {
+        for report in reports {
+            let node = report.heartbeat.registration.member.node;
+            self.0.insert(node, (now, report));
+        }
+        self.0.retain(|_, (at, _)| now.since(*at) < lifetime);
+    }
+
+    /// The first map, if enough voters report and no node has the partitions of another one.
+    fn create(
+        &self,
+        running: &Running,
+        settings: MapSettings,
+        host: &dyn Host,
+    ) -> Option<MapChange> {
+        let roster = running.roster();
+        let voters = roster.voters.iter().filter_map(|id| roster.members.get(id));
+        let reporting = voters.filter_map(|voter| self.0.get(&NodeId::parse(&voter.node)?));
+        let reports = self.0.values().map(|(_, report)| report);
+        if reporting.count() < settings.replicas
+            || !running.is_membership_committed()
+            || reports.clone().any(|report| report.follows.is_some())
+        {
+            return None;
+        }
+        let founders = reports.map(|report| report.heartbeat.registration.clone());
+        let map = PartitionMap::new(settings.partitions, settings.replicas, founders).ok()?;
+        Some(MapChange::Create(CommittedMap {
+            id: MapId {
+                created_ms: host.now_ms(),
+                random: host.random(),
+            },
+            map: Arc::new(map),
+        }))
+    }
+}

@@ -1,0 +1,88 @@
+//! The partition map as a part of the group's state. It has its own version, and no history.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use shard_replication::{Command, Heartbeat, PartitionMap, Version};
+
+/// How the map is created and maintained.
+#[derive(Clone, Copy, Debug)]
+pub struct MapSettings {
+    /// The number of partitions.
+    pub partitions: u16,
+    /// Copies of each partition. Replicas are never rebalanced, so the map is created only when that many voters report.
+    pub replicas: usize,
+    /// How long a node may be silent before it is marked as failed.
+    pub failover_timeout: Duration,
+}
+
+/// Identifies a map through all its versions. An older map has a lower ID.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct MapId {
+    pub(crate) created_ms: u64,
+    pub(crate) random: u64,
+}
+
+/// The group's partition map.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct CommittedMap {
+    /// Versions and epochs are comparable only under one ID.
+    pub id: MapId,
+    /// The map.
+    pub map: Arc<PartitionMap>,
+}
+
+/// What a node sends the controller.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Report {
+    /// The map that its stored partitions belong to. The controller of any other map ignores the report.
+    pub follows: Option<MapId>,
+    /// Its state.
+    pub heartbeat: Heartbeat,
+    /// The commands that it proposes.
+    pub proposals: Vec<Command>,
+}
+
+/// A log entry about the map. It takes effect at most once, since a new member replays the log over a copy of the state.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) enum MapChange {
+    Create(CommittedMap),
+    Update {
+        base: Version,
+        commands: Vec<Command>,
+    },
+}
+
+impl MapChange {
+    /// One entry with those of `commands` that `map` accepts; `None` if there are none.
+    pub(crate) fn batch(map: &PartitionMap, mut commands: Vec<Command>) -> Option<Self> {
+        let mut trial = None;
+        commands.retain(|command| {
+            let trial = trial.get_or_insert_with(|| map.clone());
+            // The proposer may not know yet that the node is back.
+            let removes_live_node =
+                matches!(command, Command::Remove(node) if trial.live_node(*node).is_some());
+            !removes_live_node && trial.apply(command.clone()).is_ok()
+        });
+        let base = map.version();
+        (!commands.is_empty()).then_some(Self::Update { base, commands })
+    }
+
+    pub(crate) fn apply(self, current: &mut Option<CommittedMap>) {
+        match self {
+            Self::Create(created) => {
+                current.get_or_insert(created);
+            }
+            Self::Update { base, commands } => {
+                if let Some(current) = current.as_mut().filter(|it| it.map.version() == base) {
+                    let map = Arc::make_mut(&mut current.map);
+                    for command in commands {
+                        // The leader has tried it on the same version.
+                        _ = map.apply(command);
+                    }
+                }
+            }
+        }
+    }
+}

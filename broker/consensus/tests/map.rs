@@ -1,0 +1,114 @@
+//! The partition map in the group: creation, failover of the controller, and new members.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use broker_consensus::{CommittedMap, MapId, MapSettings, Report};
+use cluster_link::NodeId;
+use shard_replication::{Command, Heartbeat, Incarnation, Member, Registration};
+use tokio::time::sleep;
+
+use crate::Cluster;
+
+const A: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
+const B: &str = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
+const C: &str = "cccccccccccccccccccccccccccccccc";
+const D: &str = "dddddddddddddddddddddddddddddddd";
+
+/// Nodes that are named by a node ID replicate sessions.
+pub(crate) fn settings(name: &str) -> Option<MapSettings> {
+    NodeId::parse(name).map(|_| MapSettings {
+        partitions: 16,
+        replicas: 3,
+        failover_timeout: Duration::from_secs(3),
+    })
+}
+
+fn id(name: &str) -> NodeId {
+    NodeId::parse(name).expect("it is a node ID")
+}
+
+fn report(name: &str, follows: Option<MapId>, proposals: Vec<Command>) -> Report {
+    let registration = Registration {
+        member: Member {
+            node: id(name),
+            incarnation: Incarnation(1),
+        },
+        rack: String::new(),
+        weight: 1,
+        lost_data: false,
+    };
+    let heartbeat = Heartbeat {
+        registration,
+        store_failed: false,
+        unreachable: BTreeSet::new(),
+    };
+    Report {
+        follows,
+        heartbeat,
+        proposals,
+    }
+}
+
+impl Cluster {
+    /// Sends the heartbeats of `names` for four seconds.
+    async fn beat(&self, names: &[&str], follows: Option<MapId>) {
+        for _ in 0..20 {
+            for name in names {
+                self.node(name).report(report(name, follows, Vec::new()));
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+
+    fn map(&self, name: &str) -> Option<CommittedMap> {
+        self.node(name).applied()?.state.partitions.clone()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_map_needs_three_voters_without_partitions_of_another() {
+    let cluster = Cluster::of(&[A, B, C]).await;
+    cluster.beat(&[A, B], None).await;
+    assert_eq!(cluster.map(A), None);
+    cluster.beat(&[A, B, C], None).await;
+    let created = cluster.map(A).unwrap();
+    assert_eq!(cluster.node(A).applied().unwrap().state.version, 0);
+
+    let other = Cluster::of(&[A, B, C]).await;
+    other.beat(&[A, B, C], Some(created.id)).await;
+    assert_eq!(other.map(A), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_marks_the_old_one_as_failed_without_a_second_timeout() {
+    let cluster = Cluster::of(&[A, B, C]).await;
+    let mut names = vec![A, B, C];
+    cluster.beat(&names, None).await;
+    let leader = cluster.node(A).overview().leader.unwrap();
+    cluster.stop(&leader).await;
+    names.retain(|name| *name != leader);
+    cluster.beat(&names, None).await;
+    let map = cluster.map(names[0]).unwrap().map;
+    assert_eq!(map.failed_nodes().collect::<Vec<_>>(), [id(&leader)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_and_restarted_members_have_the_same_map() {
+    let cluster = Cluster::of(&[A, B, C]).await;
+    for names in [&[A, B, C][..], &[A, B], &[A, B, C]] {
+        cluster.beat(names, None).await;
+    }
+    let expected = cluster.map(A).unwrap();
+    assert_eq!(expected.map.version().0, 3);
+    cluster
+        .node(B)
+        .report(report(B, None, vec![Command::Remove(id(C))]));
+    cluster.start(D).await;
+    cluster.beat(&[A, B, C], None).await;
+    cluster.stop(B).await;
+    cluster.start(B).await;
+    for name in [A, B, C, D] {
+        assert_eq!(cluster.map(name).as_ref(), Some(&expected), "{name}");
+    }
+}

@@ -1,0 +1,162 @@
+//! Keeps a replication channel open between each local shard and each shard of every other node.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cluster_link::NodeId;
+use shard_runtime::{ChannelHandle, ClusterCommand};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tracing::debug;
+use wire_message::ShardId;
+
+use super::{Nodes, Table};
+use crate::cluster::dial::{HANDSHAKE_TIMEOUT, NodeAddress};
+use crate::cluster::handshake::{self, PeerConnection, Purpose};
+
+/// The pause between two checks for closed channels.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The channels with one node.
+#[derive(Debug, Default)]
+pub(super) struct Channels {
+    /// The node's shard count; zero before the first handshake.
+    shards: u16,
+    /// By local and remote shard, each with whether it uses TLS.
+    handles: BTreeMap<(ShardId, ShardId), (ChannelHandle, bool)>,
+    /// Since when a channel or a link has been missing.
+    broken_since: Option<Instant>,
+}
+
+impl Channels {
+    pub(super) fn close(&mut self) {
+        self.handles.clear();
+    }
+
+    /// The first remote shard with which `local` has no channel.
+    fn missing(&self, local: ShardId) -> Option<ShardId> {
+        let mut shards = (0..=u8::MAX).map(ShardId).take(self.shards.max(1).into());
+        shards.find(|remote| {
+            let channel = self.handles.get(&(local, *remote));
+            channel.is_none_or(|(handle, _)| !handle.is_open())
+        })
+    }
+}
+
+impl Table {
+    fn channels(&mut self, node: NodeId) -> Option<&mut Channels> {
+        let peer = self.numbers.get(&node)?;
+        Some(&mut self.nodes.get_mut(usize::from(peer.0))?.channels)
+    }
+}
+
+impl Nodes {
+    /// Whether sessions are replicated, and this node has that shard.
+    pub(in crate::cluster) fn takes_channels(&self, shard: ShardId) -> bool {
+        self.own.replication.is_some() && shard.index() < self.shards
+    }
+
+    /// Hands a dialled or accepted channel to a shard.
+    pub(in crate::cluster) fn add_channel(
+        self: &Arc<Self>,
+        local: ShardId,
+        peer: PeerConnection,
+    ) -> io::Result<()> {
+        let refused = || io::Error::other("the two nodes are not members of one cluster");
+        let (greeting, is_tls) = (peer.greeting, peer.is_tls());
+        let partner = self.incarnation(&greeting).ok_or_else(refused)?;
+        let connection = Box::new(peer.into_connection(partner)?);
+        let mut table = self.table();
+        let channels = table.channels(greeting.node).filter(|_| !self.has_left());
+        let channels = channels.ok_or_else(refused)?;
+        let (own, handle) = ChannelHandle::pair();
+        channels.shards = greeting.shards;
+        channels
+            .handles
+            .insert((local, connection.shard), (own, is_tls));
+        self.order(
+            local,
+            ClusterCommand::Channel(greeting.node, connection, handle),
+        );
+        Ok(())
+    }
+
+    /// The nodes with which a channel or a link was missing in all calls during the last `duration`.
+    pub(in crate::cluster) fn unreachable_for(&self, duration: Duration) -> BTreeSet<NodeId> {
+        let (mut table, mut unreachable) = (self.table(), BTreeSet::new());
+        for node in &mut table.nodes {
+            let has_links = node.links.iter().all(|link| link.open.is_some());
+            let has_channels = self.shards().all(|it| node.channels.missing(it).is_none());
+            let since = &mut node.channels.broken_since;
+            if has_links && has_channels {
+                *since = None;
+            } else if since.get_or_insert_with(Instant::now).elapsed() >= duration {
+                unreachable.insert(node.id);
+            }
+        }
+        unreachable
+    }
+
+    /// Starts the tasks that dial a new node, if this node has the lower ID.
+    pub(super) fn dial_channels(self: &Arc<Self>, node: NodeId, address: &NodeAddress) {
+        if self.own.replication.is_some() && self.own.node < node {
+            for local in self.shards() {
+                tokio::spawn(dial(Arc::clone(self), node, local, address.clone()));
+            }
+        }
+    }
+}
+
+async fn dial(nodes: Arc<Nodes>, node: NodeId, local: ShardId, mut node_address: NodeAddress) {
+    while let Some(address) = node_address.next().await {
+        if let Err(error) = connect_missing(&nodes, node, local, address).await {
+            nodes.own.tls.record_failure(address, &error);
+            debug!(code = "node_unreachable", %node, %address, %error, "A node can't be reached");
+            node_address.back_off().await;
+            continue;
+        }
+        node_address.reset_backoff();
+        let upgrade = timeout(POLL_INTERVAL, node_address.until_tls_upgrade(false)).await;
+        if upgrade.is_ok()
+            && let Some(channels) = nodes.table().channels(node)
+        {
+            channels
+                .handles
+                .retain(|(shard, _), (_, is_tls)| *shard != local || *is_tls);
+        }
+    }
+}
+
+/// Dials in ascending order, each shard at most once. The first handshake tells how many shards the node has now.
+async fn connect_missing(
+    nodes: &Arc<Nodes>,
+    node: NodeId,
+    local: ShardId,
+    address: SocketAddr,
+) -> io::Result<()> {
+    let mut previous = None;
+    loop {
+        let missing = nodes
+            .table()
+            .channels(node)
+            .and_then(|it| it.missing(local));
+        let Some(remote) = missing.filter(|_| missing > previous) else {
+            return Ok(());
+        };
+        previous = missing;
+        let connecting = async {
+            let socket = TcpStream::connect(address).await?;
+            let (greeting, purpose) = (nodes.greeting(local), Purpose::Channel(remote));
+            handshake::initiate(socket, &nodes.own, greeting, purpose).await
+        };
+        let peer = timeout(HANDSHAKE_TIMEOUT, Box::pin(connecting)).await??;
+        if peer.greeting.node != node {
+            return Err(io::Error::other("a different node is at this address"));
+        }
+        nodes.add_channel(local, peer)?;
+    }
+}

@@ -1,0 +1,64 @@
+//! Serialization of the fields that hold node IDs, which are written in hexadecimal.
+
+pub(crate) mod node_id {
+    use cluster_link::NodeId;
+    use serde::de::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(id: &NodeId, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(id)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<NodeId, D::Error> {
+        NodeId::parse(&String::deserialize(from)?)
+            .ok_or_else(|| D::Error::custom("invalid node ID"))
+    }
+}
+
+pub(crate) mod node_ids {
+    use std::collections::BTreeSet;
+
+    use cluster_link::NodeId;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Deserialize, Serialize)]
+    struct Id(#[serde(with = "super::node_id")] NodeId);
+
+    pub(crate) fn serialize<S: Serializer>(
+        ids: &BTreeSet<NodeId>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        to.collect_seq(ids.iter().copied().map(Id))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<BTreeSet<NodeId>, D::Error> {
+        let ids = Vec::<Id>::deserialize(from)?;
+        Ok(ids.into_iter().map(|id| id.0).collect())
+    }
+}
+
+/// A list, since each node holds its own ID.
+pub(super) mod nodes {
+    use std::collections::BTreeMap;
+
+    use cluster_link::NodeId;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    use crate::map::Node;
+
+    pub(in crate::map) fn serialize<S: Serializer>(
+        nodes: &BTreeMap<NodeId, Node>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        to.collect_seq(nodes.values())
+    }
+
+    pub(in crate::map) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<BTreeMap<NodeId, Node>, D::Error> {
+        let nodes = Vec::<Node>::deserialize(from)?.into_iter();
+        Ok(nodes.map(|it| (it.registration.member.node, it)).collect())
+    }
+}
