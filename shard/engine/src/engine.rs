@@ -178,6 +178,9 @@ impl Engine {
         let mut connection =
             Connection::new(handover.listener, handover.peer, handover.accepted_at);
         connection.tls = handover.tls;
+        if handover.partition.is_some() {
+            connection.pending_mut().partition = handover.partition;
+        }
         if let Some(transport_info) = &handover.transport_info {
             connection.pending_mut().transport_info = Some(Arc::clone(transport_info));
         }

@@ -3,14 +3,23 @@
 //! A consensus group holds the [`PartitionMap`] and applies [`Command`]s to it. The group's leader runs the [`Controller`],
 //! which detects failed nodes. Each copy of a partition is a [`Replica`], which follows the map and holds no elections.
 
+mod channel;
+mod claims;
+mod codec;
 mod controller;
+mod generation;
 mod limits;
 mod log;
 mod map;
 mod protocol;
 mod replica;
+mod settings;
+mod store;
 
+pub use channel::{Channels, Endpoint, MalformedFrame, Service};
+pub use claims::{Claim, ClaimMessage, ClaimTable};
 pub use controller::{Controller, Heartbeat};
+pub use generation::{NodeGeneration, Stamp};
 pub use limits::{PARTITIONS_MAX, UNCOMMITTED_ENTRIES_MAX};
 pub use log::{Entry, Log, LogId};
 pub use map::{
@@ -19,3 +28,5 @@ pub use map::{
 };
 pub use protocol::{AppendHeader, Input, Message, Output, WriteId};
 pub use replica::{AppendError, Replica};
+pub use settings::ReplicationSettings;
+pub use store::{ReplicatedStore, StoreEvent, StoreRequest};

@@ -19,3 +19,12 @@ pub(crate) const IN_SYNC_MIN: usize = 2;
 
 /// How often a leader with unfinished work probes silent followers and repeats its proposal.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Unsent bytes of a channel. Full: log entries and claim reports wait. Proxied connections have their own windows.
+pub(crate) const CHANNEL_BYTES_MAX: usize = 4 << 20;
+
+/// Bytes of a frame, which must hold a turn's writes to one partition. Full: the receiver closes the channel.
+pub(crate) const FRAME_BYTES_MAX: usize = 1 << 31;
+
+/// Bytes of entries in one message; a single entry may be larger. Full: the rest goes into the next.
+pub(crate) const APPEND_BYTES_MAX: usize = 1 << 20;

@@ -39,19 +39,21 @@ pub struct Log {
 }
 
 impl Log {
-    /// Describes a stored log, given the epoch of each entry and the index of the last applied one. All of it must be synced.
+    /// Describes a stored log, given the first entry of each epoch, and its last and last applied index. All of it must be synced.
     ///
     /// # Panics
     ///
     /// If more entries are applied than stored.
     #[must_use]
-    pub fn recover(epochs: impl IntoIterator<Item = Version>, applied: u64) -> Self {
-        let mut log = Self::default();
-        epochs.into_iter().for_each(|epoch| log.push(epoch));
-        assert!(applied <= log.last, "applied entries are in the log");
-        log.synced = log.last;
-        log.committed = applied;
-        log
+    pub fn recover(epochs: Vec<LogId>, last: u64, applied: u64) -> Self {
+        assert!(applied <= last, "applied entries are in the log");
+        Self {
+            epochs,
+            last,
+            synced: last,
+            committed: applied,
+            ..Self::default()
+        }
     }
 
     pub(crate) const fn last(&self) -> u64 {

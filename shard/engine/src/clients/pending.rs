@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster_link::link::Witness;
+use shard_replication::PartitionId;
 use shard_topics::{Prefetch, SubscriptionId};
 use wire_message::{ClientId, Instant};
 use wire_mqtt::ReasonCode;
@@ -58,6 +59,8 @@ pub(crate) struct Pending {
     pub(crate) is_held: bool,
     /// The cluster-wide claim to the client ID.
     pub(crate) claimed: Option<Claimed>,
+    /// The partition on whose leader the CONNECT runs. `None` for a session that stays on the accepting node.
+    pub(crate) partition: Option<PartitionId>,
     /// The control plane's ACL decisions.
     pub(crate) authorized: Option<Authorized>,
     /// The policy that deferred the decisions.
@@ -105,6 +108,8 @@ pub(crate) enum Wait {
     Claimed,
     /// A rate limit, until this time.
     Rate(Instant),
+    /// The partition's leader, to accept a proxied CONNECT or more packets.
+    Proxy,
     /// Room in a ring.
     Room,
     /// The messages that rules republish for a PUBLISH that is consumed already.
@@ -155,6 +160,7 @@ impl Pending {
         Some(Self {
             transport_info: self.transport_info.take(),
             process: self.process,
+            partition: self.partition,
             certificate: self.certificate.take(),
             client: self.client.take(),
             ..rest
@@ -196,6 +202,7 @@ impl Cause {
             | Wait::Hook
             | Wait::Inherited
             | Wait::Loaded
+            | Wait::Proxy
             | Wait::Route
             | Wait::Rules
             | Wait::Stored

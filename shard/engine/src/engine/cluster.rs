@@ -17,6 +17,7 @@
 //! | `ownership` | which node has the one session of a client |
 //! | `migration` | moving that session to the node where its client connects |
 //! | `evacuation` | moving clients and sessions off a node |
+//! | `replicated` | replicated sessions, in place of the spool and the last three |
 
 mod after_barrier;
 mod barrier;
@@ -27,6 +28,7 @@ mod members;
 mod migration;
 mod ownership;
 mod qos2;
+mod replicated;
 mod replication;
 mod retained;
 mod rpc;
@@ -48,6 +50,7 @@ use self::members::Members;
 use self::migration::{Migrations, RecoveredObligation};
 use self::ownership::Ownership;
 use self::qos2::{DedupLookups, DedupWindow};
+use self::replicated::Replicated;
 use self::retained::Replicas;
 use self::shared::{SharedFailover, SuspendedGroups};
 use super::Engine;
@@ -59,6 +62,7 @@ pub(crate) use self::barrier::AfterBarrier;
 pub use self::link::{Origin, OutboundLink, Placed};
 pub use self::members::{MemberInfo, MemberSet};
 pub(crate) use self::qos2::ahead_in;
+pub(crate) use self::replicated::Targets;
 pub(crate) use self::shared::Undelivered;
 
 /// The cluster state of a shard. Clients are named by the hashes of their ids.
@@ -92,6 +96,8 @@ pub(crate) struct Cluster {
     queue_for_groups: Option<Number>,
     /// `None` on a standalone broker.
     replicas: Option<Box<Replicas>>,
+    /// `None` unless sessions are replicated.
+    pub(crate) replicated: Option<Box<Replicated>>,
 }
 
 impl Cluster {
@@ -115,6 +121,7 @@ impl Cluster {
             failover: SharedFailover::default(),
             queue_for_groups: None,
             replicas: Replicas::new(place),
+            replicated: None,
         }
     }
 

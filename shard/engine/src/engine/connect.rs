@@ -6,6 +6,7 @@ mod client_id;
 mod disconnect;
 mod enhanced_auth;
 mod hold;
+mod home;
 mod listeners;
 mod normalize;
 mod resume;
@@ -63,9 +64,8 @@ impl Engine {
             }
         };
         let mut client = self.client_id(key, transport_info, &terms);
-        let home = self.home_of_client(client.as_str());
-        if home != self.info.shard && !self.is_held(key) {
-            return self.send_home(key, home, out);
+        if let Some(step) = self.relocate(key, &client, (connect, &terms), out) {
+            return step;
         }
         if let Err((will, reason)) = self.check_will(connect) {
             let anonymous = (&client, &Granted::default());
@@ -86,9 +86,8 @@ impl Engine {
         if let Some(reason) = self.deny_reason(key, connect, &terms, (&client, &granted)) {
             return self.reject(key, connect, (&client, &granted), reason, now, out);
         }
-        if self.cluster.is_joined() && !self.holds_claim(key, &client, terms.clean_start, now, out)
-        {
-            return Step::Parked;
+        if let Some(step) = self.await_client_id(key, &client, terms.clean_start, out) {
+            return step;
         }
         let before = self.clients.store.journal().operations();
         let user = connect.username.filter(|_| granted.is_user);
@@ -203,39 +202,6 @@ impl Engine {
         }
         let elsewhere = self.clients.cluster.evacuation();
         elsewhere.map_or(Ok(()), |elsewhere| Err(elsewhere.reason))
-    }
-
-    /// Hands the connection over to the shard where its session lives.
-    fn send_home(&mut self, key: ConnectionKey, home: ShardId, out: &mut Outputs) -> Step {
-        if !self.rings.has_room_for_handover(home) {
-            self.rings.wait(home, key);
-            self.park(key, Wait::Room);
-            return Step::Parked;
-        }
-        let Some(connection) = self.clients.connections.remove(key) else {
-            return Step::Gone;
-        };
-        self.rings.take_slot(home);
-        let pending = connection
-            .pending
-            .map(|pending| *pending)
-            .unwrap_or_default();
-        let handover = Box::new(Handover {
-            listener: connection.listener,
-            peer: connection.peer.into(),
-            accepted_at: connection.accepted_at,
-            transport_info: pending.transport_info,
-            process: pending.process,
-            certificate: pending.certificate,
-            tls: connection.tls,
-            granted: pending.authenticated.and_then(Result::ok),
-        });
-        out.actions.push(Output::HandOver {
-            connection: key,
-            to: home,
-            handover,
-        });
-        Step::Gone
     }
 
     /// Validates the will topic, independently of the client's permissions.

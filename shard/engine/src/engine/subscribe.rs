@@ -45,6 +45,8 @@ pub(crate) struct Progress {
     awaited: usize,
     /// Whether the cluster-wide barrier has started or is not needed.
     skips_barrier: bool,
+    /// Whether the barrier for a replicated session is still to start.
+    needs_stored_barrier: bool,
 }
 
 /// One filter of a SUBSCRIBE.
@@ -283,6 +285,8 @@ impl Engine {
             started: 0,
             awaited: 1,
             skips_barrier: !packet.is_some_and(|(_, waits)| waits),
+            needs_stored_barrier: self.cluster.is_replicated()
+                && self.clients.stored(session).is_some(),
         };
         let key = self.subscribing.insert(progress);
         self.subscribe_slice(key, now, out);

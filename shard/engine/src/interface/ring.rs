@@ -9,10 +9,11 @@
 //! To those who publish, another node of the cluster is one more shard: see `engine/cluster.rs`.
 
 use core::net::SocketAddr;
+use shard_replication::PartitionId;
 use std::sync::Arc;
 
 use cluster_link::Peer;
-use cluster_link::link::{Leavers, Witness};
+use cluster_link::link::{DeliveryTag, Leavers, Witness};
 use shard_topics::{Mark, Presence, RetainedCursor, RouteQuery, SessionIndex};
 use store_model::{EntryKey, Number, Origin, Receipt};
 use wire_message::{Instant, Message, TopicFilter};
@@ -48,6 +49,8 @@ pub struct Handover {
     pub(crate) tls: Option<TlsSuite>,
     /// The result of authentication, if that assigned a client ID whose home is the receiver.
     pub(crate) granted: Option<Granted>,
+    /// The partition on whose leader the session runs.
+    pub(crate) partition: Option<PartitionId>,
 }
 
 /// One message in the ring from one shard to another.
@@ -100,6 +103,10 @@ pub enum RingMessage {
     /// Whether the sender's journal is full. While it is, publishes to its stored sessions are
     /// parked.
     StoreBehind(bool),
+    /// Like [`Self::Barrier`], but waits for every node that the partition map has as live. It takes no request slot, because that can last.
+    StoredBarrier(RequestId),
+    /// The answer to [`Self::StoredBarrier`].
+    StoredBarrierPassed(RequestId),
 }
 
 /// A frame for another node, read back from the spool.
@@ -147,6 +154,12 @@ pub struct Publish {
     pub urgent: bool,
 }
 
+impl Publish {
+    pub(crate) fn tag(&self) -> Option<DeliveryTag> {
+        self.picks.as_ref()?.tag
+    }
+}
+
 impl RingMessage {
     /// Appends a publish to an entry of publishes.
     pub(crate) fn join(&mut self, publish: Publish) {
@@ -183,6 +196,8 @@ impl RingMessage {
             | Self::Presence(_)
             | Self::Publish(_)
             | Self::Publishes(_)
+            | Self::StoredBarrier(_)
+            | Self::StoredBarrierPassed(_)
             | Self::StoreBehind(_) => false,
         }
     }
@@ -195,13 +210,25 @@ pub struct Picks {
     pub groups: Vec<GroupPick>,
     /// Restricts non-shared delivery to these relay targets.
     pub leavers: Option<Leavers>,
+    /// Restricts non-shared delivery to the sessions of some leader epochs.
+    pub tag: Option<DeliveryTag>,
 }
 
 impl Picks {
     /// Returns `None` if nothing is selected.
     #[inline]
-    pub(crate) fn boxed(groups: Vec<GroupPick>, leavers: Option<Leavers>) -> Option<Box<Self>> {
-        (!groups.is_empty() || leavers.is_some()).then(|| Box::new(Self { groups, leavers }))
+    pub(crate) fn boxed(
+        groups: Vec<GroupPick>,
+        leavers: Option<Leavers>,
+        tag: Option<DeliveryTag>,
+    ) -> Option<Box<Self>> {
+        (!groups.is_empty() || leavers.is_some() || tag.is_some()).then(|| {
+            Box::new(Self {
+                groups,
+                leavers,
+                tag,
+            })
+        })
     }
 }
 

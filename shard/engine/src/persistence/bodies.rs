@@ -21,12 +21,12 @@ impl Bodies {
     /// Replaces each shared message by the copy that is in memory already, if there is one.
     pub(crate) fn share(&mut self, entries: &mut [StoredEntry]) {
         for entry in entries.iter_mut().filter(|entry| entry.is_shared) {
-            if let Some(message) = self.known.get(&entry.number).and_then(Weak::upgrade) {
+            let number = entry.number.body_for(entry.queued.session);
+            if let Some(message) = self.known.get(&number).and_then(Weak::upgrade) {
                 entry.message = message;
             } else {
                 (0..PRUNED_PER_INSERT).for_each(|_| self.prune_next());
-                self.known
-                    .insert(entry.number, Arc::downgrade(&entry.message));
+                self.known.insert(number, Arc::downgrade(&entry.message));
             }
         }
     }

@@ -132,6 +132,10 @@ impl Journal {
         self.numbers.take()
     }
 
+    pub(crate) const fn numbers_mut(&mut self) -> &mut Numbers {
+        &mut self.numbers
+    }
+
     /// Ensures that the next incarnation's sequence numbers exceed this one's, even if nothing else
     /// is stored. Other nodes order dedup keys by them. Takes effect once later writes are durable.
     pub(crate) fn mark_incarnation(&mut self) {
@@ -317,6 +321,8 @@ fn size_bytes(operation: &Operation) -> u64 {
         | Operation::PutReceipt { .. }
         | Operation::PutSession(_)
         | Operation::PutSubscription(_)
+        | Operation::ApplyLog { .. }
+        | Operation::WriteLog(_)
         | Operation::Remove(_) => return OPERATION_BYTES,
     };
     OPERATION_BYTES + message.cost_bytes() as u64

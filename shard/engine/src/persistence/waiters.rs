@@ -68,7 +68,7 @@ impl Watermarks {
         self.marks().map(|(shard, _)| shard)
     }
 
-    fn marks(&self) -> impl Iterator<Item = (ShardId, u64)> {
+    pub(crate) fn marks(&self) -> impl Iterator<Item = (ShardId, u64)> {
         self.first.iter().chain(&self.others).copied()
     }
 }

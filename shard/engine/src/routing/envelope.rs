@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_link::link::{Leavers, Witness};
+use cluster_link::link::{DeliveryTag, Leavers, Witness};
 use shard_session::Delivery;
 use wire_message::{Instant, Message, MessageRef, Qos, TopicRef};
 use wire_mqtt::forward::Form;
@@ -26,6 +26,8 @@ pub(crate) struct Envelope<'a> {
     pub(crate) taking: Option<Box<DedupTag>>,
     /// Restricts delivery to these relay targets.
     pub(crate) leavers: Option<&'a Leavers>,
+    /// Restricts delivery to the sessions of some leader epochs.
+    pub(crate) tag: Option<DeliveryTag>,
     /// Whether a client waits for durability.
     pub(crate) is_urgent: bool,
     /// The hash by which merging sessions detect duplicates, computed on first use.
@@ -94,6 +96,7 @@ impl<'a> Envelope<'a> {
             expiry_remaining_s,
             taking: None,
             leavers: None,
+            tag: None,
             is_urgent: false,
             twin: None,
             arrived_at: message.received_at,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_link::NodeId;
 use serde::{Deserialize, Serialize};
-use wire_message::ShardId;
+use wire_message::{ClientId, ShardId};
 
 use super::{MapError, Member, encoding};
 use crate::limits::IN_SYNC_MIN;
@@ -17,7 +17,11 @@ impl PartitionId {
     /// The partition of a client ID. The hash decides where stored data is, so it never changes.
     #[must_use]
     #[expect(clippy::cast_possible_truncation, reason = "below `partitions`")]
-    pub fn of(client_id: &str, partitions: u16) -> Self {
+    pub fn of(mut client_id: &str, partitions: u16) -> Self {
+        // The tenant is known only after authentication, which runs on the partition's leader.
+        while let Some(within) = ClientId::within_tenant(client_id) {
+            client_id = within;
+        }
         // A CRC is linear, so similar IDs would share its low bits. Fibonacci hashing mixes them.
         let hash = crc32c::crc32c(client_id.as_bytes()).wrapping_mul(0x9e37_79b9);
         Self(((u64::from(hash) * u64::from(partitions)) >> 32) as u16)

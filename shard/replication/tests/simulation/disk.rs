@@ -3,7 +3,7 @@
 use core::ops::Range;
 use std::collections::VecDeque;
 
-use shard_replication::{Entry, Log, WriteId};
+use shard_replication::{Entry, Log, WriteId, LogId};
 
 #[derive(Clone, Default)]
 pub(super) struct Contents {
@@ -17,7 +17,10 @@ impl Contents {
     }
 
     pub(super) fn recover(&self) -> Log {
-        Log::recover(self.log.iter().map(|entry| entry.epoch), self.applied)
+        let ids = self.log.iter().map(|entry| entry.epoch).zip(1..);
+let mut epochs: Vec<_> = ids.map(|(epoch, index)| LogId { epoch, index }).collect();
+epochs.dedup_by_key(|id| id.epoch);
+Log::recover(epochs, self.log.len() as u64, self.applied)
     }
 
     fn execute(&mut self, operation: &Operation) {

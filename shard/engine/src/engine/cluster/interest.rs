@@ -6,6 +6,7 @@
 mod repair;
 
 use cluster_link::Peer;
+use shard_replication::Stamp;
 
 use cluster_link::link::Content;
 
@@ -14,7 +15,7 @@ use wire_message::{Instant, ShardId};
 use super::barrier::AfterBarrier;
 use super::rpc::Outbox;
 use crate::engine::Engine;
-use crate::interface::{InterestUpdate, Outputs, PeerIncarnation};
+use crate::interface::{Address, InterestUpdate, Outputs, PeerIncarnation};
 
 pub(super) use self::repair::InterestScans;
 
@@ -71,6 +72,7 @@ impl Engine {
 
     /// Removes a node permanently and stops routing to it.
     pub fn forget(&mut self, peer: Peer) {
+        self.check_stamp(peer, ShardId(0), Stamp::default());
         if self.cluster.members.forget(peer) {
             self.router.interest_mut().close_peer(peer);
             self.cluster.asked.retain(|(other, _)| *other != peer);
@@ -114,7 +116,30 @@ impl Engine {
             // From an earlier incarnation.
             return;
         }
+        let (stamp, content) = if let Content::Stamped(stamp, content) = content {
+            (Stamp(stamp), *content)
+        } else {
+            (Stamp::default(), content)
+        };
+        self.check_stamp(peer, shard, stamp);
         let asks = match content {
+            Content::Confirm(tag) => return self.handle_confirmation(peer, stamp, tag),
+            Content::Stamped(..) => false,
+            Content::Status(status) => {
+                let is_behind = self.handle_status(
+                    Address {
+                        node: Some(peer),
+                        shard,
+                    },
+                    stamp,
+                    status,
+                    out,
+                );
+                if is_behind {
+                    self.cluster.asked.remove(&(peer, shard));
+                }
+                is_behind
+            }
             Content::Delta(delta) => self.router.interest_mut().apply_delta(peer, shard, &delta),
             Content::Inquiry(inquiry) => {
                 self.cluster.scans.request(peer, shard, inquiry);

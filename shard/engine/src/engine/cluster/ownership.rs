@@ -234,6 +234,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
+        if self.cluster.is_replicated() {
+            return self.release_client_id(client, epoch, out);
+        }
         let client = self.clients.hash_of(client.as_str());
         self.cluster.migrations.forget_halted(client);
         // Annulling a tentative claim makes any older session valid again.

@@ -2,6 +2,7 @@
 
 use cluster_link::Peer;
 use cluster_link::link::{Content, Letter};
+use shard_replication::Stamp;
 use shard_topics::node_shard;
 use wire_message::{Instant, ShardId};
 
@@ -132,6 +133,9 @@ impl Engine {
             Letter::Replicas(replicas) => self.handle_replicas(from, &replicas, now, out),
             Letter::Report(report) => self.handle_report(from, &report, now, out),
             Letter::Search(search) => self.handle_dedup_lookup(from, search, now, out),
+            Letter::Status(status) => {
+                self.handle_status(from, Stamp::default(), status, out);
+            }
             Letter::Sums(body) => self.replicate(now, |it| it.handle_digests(from, body, out)),
             Letter::Unaware(unaware) => self.handle_unaware(&unaware, now),
             Letter::Verdict(verdict) => self.handle_verdict(&verdict, now, out),

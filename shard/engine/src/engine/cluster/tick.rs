@@ -20,7 +20,8 @@ const TICK: Duration = Duration::from_millis(20);
 impl Cluster {
     /// Whether another tick is needed.
     fn is_busy(&self) -> bool {
-        self.ownership.is_busy()
+        self.is_replicated()
+            || self.ownership.is_busy()
             || self.barriers.is_busy()
             || self
                 .migrations
@@ -78,6 +79,7 @@ impl Engine {
         self.cluster.is_ticking = false;
         self.cluster.ownership.sweep(&self.cluster.members);
         self.release_lazy_acks();
+        self.tick_replication(now, out);
         self.replicate(now, |it| it.tick(out));
         self.continue_session_report(now, out);
         self.tick_barriers(now, out);

@@ -57,7 +57,9 @@ impl Engine {
                 Vec::new(),
             ),
         };
-        if self.cluster.is_joined() {
+        if self.cluster.is_replicated() {
+            self.bind_client_id(key, session, client);
+        } else if self.cluster.is_joined() {
             let may_be_older = !session_present && !terms.clean_start;
             self.take_claim(key, (session, may_be_older), now, out);
         }

@@ -307,7 +307,7 @@ fn bounded_user_properties(properties: UserProperties<'_>) -> Box<[(Box<str>, Bo
 
 impl Clients {
     /// The result of a connecting client's successful authentication, once available.
-    pub(super) fn granted_at(&self, key: ConnectionKey) -> Option<&Granted> {
+    pub(crate) fn granted_at(&self, key: ConnectionKey) -> Option<&Granted> {
         let pending = self.connections.get(key)?.pending.as_ref()?;
         pending.authenticated.as_ref()?.as_ref().ok()
     }

@@ -33,9 +33,15 @@ impl Engine {
             return ClientId::new("");
         };
         let (place, random) = (&self.info, &mut self.rng);
+        let (replicated, expected) = (&self.cluster.replicated, connection.pending_mut().partition);
+        let is_here = |id: &str| match (replicated, expected) {
+            (None, _) => placement.home(id, place.shards, place.seed) == place.shard,
+            (Some(state), None) => state.partition_of(id).shard(place.shards) == place.shard,
+            (Some(state), Some(expected)) => state.partition_of(id) == expected,
+        };
         let assign = || loop {
             let id = format!("auto-{:016x}{:016x}", random.next(), random.next());
-            if placement.home(&id, place.shards, place.seed) == place.shard {
+            if is_here(&id) {
                 return ClientId::new(&id);
             }
         };

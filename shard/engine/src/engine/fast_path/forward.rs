@@ -35,7 +35,9 @@ impl Engine {
             .router
             .current(plain.topic, info, (plain.qos, allows))?;
         let (here, route, hash) = (info.shard, current.route, current.hash);
-        let is_held = plain.qos != Qos::AtMostOnce && (is_congested || check.is_blocked(&current));
+        let is_replicated = self.cluster.is_replicated() && !route.persistent.is_empty();
+        let is_held = plain.qos != Qos::AtMostOnce
+            && (is_congested || is_replicated || check.is_blocked(&current));
         if is_held
             || !plain.properties.is_empty()
             || !is_for_nodes(route, info.shards)

@@ -25,7 +25,10 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<usize> {
         let (clients, info) = (&mut self.clients, &self.info);
-        if input.first() != Some(&PUBLISH_QOS1) || clients.store.journal().is_congested() {
+        if input.first() != Some(&PUBLISH_QOS1)
+            || clients.store.journal().is_congested()
+            || self.cluster.is_replicated()
+        {
             return None;
         }
         let (mut check, plain, packet) = clients.check_fast(key, (input, false), |_| true)?;

@@ -285,6 +285,9 @@ impl Clients {
             ..
         } = subscriber.subscription;
         let (key, session) = self.sessions.at_mut(subscriber.session.0)?;
+        if self.cluster.is_excluded(session.number) {
+            return None;
+        }
         if message.retain
             && let Some(replays) = session.replays_mut()
         {

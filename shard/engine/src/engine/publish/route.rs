@@ -12,6 +12,7 @@ use wire_message::{Instant, Message, MessageRef, Qos, ShardId, ShardSet};
 
 use crate::clients::served;
 use crate::engine::Engine;
+use crate::engine::cluster::Targets;
 use crate::interface::{GroupPick, Output, Outputs, Picks, Publish, RingMessage, RingReply};
 use crate::persistence::Watermarks;
 use crate::routing::{Envelope, PinnedRoute};
@@ -132,6 +133,19 @@ impl Engine {
         if envelope.message().qos == Qos::AtMostOnce {
             storing = ShardSet::EMPTY;
             self.leave_out_slow_nodes(&mut targets);
+        } else if !storing.is_empty() && self.cluster.is_replicated() {
+            let (all, plain) = (targets, if plain { route.shards } else { ShardSet::EMPTY });
+            return self.send_replicated(
+                envelope,
+                Targets {
+                    all,
+                    plain,
+                    storing,
+                    picks,
+                },
+                now,
+                out,
+            );
         } else if !storing.is_empty()
             && (self.clients.store.journal().is_congested()
                 || storing.iter().any(|shard| self.rings.is_behind(shard)))
@@ -173,7 +187,7 @@ impl Engine {
 
     /// Sends a message to another shard or node, for which there is room, and returns the number of its entry.
     #[inline]
-    fn forward(
+    pub(crate) fn forward(
         &mut self,
         to: ShardId,
         envelope: &mut Envelope<'_>,
@@ -185,7 +199,7 @@ impl Engine {
         let taking = envelope.taking.clone();
         let publish = Publish {
             message: Arc::clone(envelope.owned()),
-            picks: Picks::boxed(picked, envelope.leavers.copied()),
+            picks: Picks::boxed(picked, envelope.leavers.copied(), envelope.tag),
             taking: taking.filter(|it| stored || !it.witnesses.is_empty()),
             plain,
             stored,
@@ -215,7 +229,9 @@ impl Engine {
         if let Some(leavers) = envelope.leavers {
             self.deliver_relayed(envelope, matches, *leavers, now, out);
         } else if plain {
+            self.clients.cluster.restrict_delivery(envelope.tag);
             self.deliver_plain(envelope, matches, stored, now, out);
+            self.clients.cluster.restrict_delivery(None);
         }
         // Groups that have the message already were not picked.
         self.clients.end_skipping();
@@ -276,6 +292,7 @@ impl Engine {
         } = publish;
         let mut envelope = Envelope::shared(&message, now);
         envelope.taking = taking;
+        envelope.tag = picks.as_ref().and_then(|picks| picks.tag);
         envelope.leavers = picks.as_ref().and_then(|picks| picks.leavers.as_ref());
         let picks = picks.as_ref().map_or(&[][..], |picks| &picks.groups);
         self.deliver_forwarded(&mut envelope, (plain, stored), picks, now, out);

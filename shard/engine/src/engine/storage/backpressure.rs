@@ -41,7 +41,8 @@ impl Engine {
         let until = pending
             .until
             .filter(|_| pending.waiting == Some(Wait::Loaded))?;
-        (now < until || self.clients.store.journal().is_congested()).then_some(until)
+        (now < until || self.clients.store.journal().is_congested() || self.cluster.is_replicated())
+            .then_some(until)
     }
 
     /// Refuses a CONNECT whose session could not be read in time.

@@ -13,6 +13,15 @@ impl Engine {
     /// after all other inputs of the turn.
     pub fn end_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
+        if self.cluster.is_replicated() {
+            self.end_replicated_turn(now, out);
+        } else {
+            self.commit_turn(out);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn commit_turn(&mut self, out: &mut Outputs) {
         self.announce_interest(out);
         if let Some(is_behind) = self.clients.store.poll_behind() {
             let place = (self.info.shard, self.info.shards);
@@ -29,10 +38,19 @@ impl Engine {
     pub(crate) fn has_turn_to_end(&self) -> bool {
         self.clients.store.journal().has_work()
             || self.clients.store.journal().is_submitted() && self.clients.has_reads()
+            || self.has_replication_work()
     }
 
     /// Handles an event from the store.
     pub(crate) fn handle_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
+        if self.cluster.is_replicated() {
+            self.handle_replica_store(event, now, out);
+        } else {
+            self.handle_journal_event(event, now, out);
+        }
+    }
+
+    pub(crate) fn handle_journal_event(&mut self, event: Event, now: Instant, out: &mut Outputs) {
         match event {
             Event::Answer(id, answer) => self.store_answered(id, answer, now, out),
             Event::Durable { through } => {
@@ -88,7 +106,7 @@ impl Engine {
     }
 
     /// Resumes the publishes parked for the store, unless it is still congested.
-    fn resume_store_waiters(&mut self, out: &mut Outputs) {
+    pub(crate) fn resume_store_waiters(&mut self, out: &mut Outputs) {
         if self.clients.store.journal().is_congested() {
             return;
         }

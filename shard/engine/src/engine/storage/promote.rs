@@ -35,11 +35,16 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
+        let lane = self
+            .clients
+            .sessions
+            .get(key)
+            .and_then(|it| it.outbound.lane());
+        let number = self.clients.store.journal_mut().take_number_in(lane);
+        let number = self.session_number(connection, number);
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return false;
         };
-        let lane = session.outbound.lane();
-        let number = self.clients.store.journal_mut().take_number_in(lane);
         session.number = number;
         // The whole queue is in memory already.
         session.disk_mut().is_loaded = true;

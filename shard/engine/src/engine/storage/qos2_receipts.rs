@@ -32,7 +32,7 @@ impl Engine {
         publish: &Publish<'_>,
         now: Instant,
     ) -> Option<Box<DedupTag>> {
-        if publish.qos != Qos::ExactlyOnce {
+        if publish.qos != Qos::ExactlyOnce || self.cluster.is_replicated() {
             return None;
         }
         let (number, id) = (self.clients.stored(key)?, publish.packet_id?);

@@ -43,7 +43,8 @@ impl Engine {
         let Some(progress) = progress.filter(|one| is_node && one.packet_id.is_some()) else {
             return false;
         };
-        if core::mem::replace(&mut progress.skips_barrier, true) {
+        let is_stored = core::mem::take(&mut progress.needs_stored_barrier);
+        if !is_stored && core::mem::replace(&mut progress.skips_barrier, true) {
             return false;
         }
         let entered = progress.items.iter().filter(|item| !item.code.is_error());
@@ -56,10 +57,11 @@ impl Engine {
         }
         for owner in owners {
             let id = self.rings.register(Request::Interest(key));
-            if owner == self.info.shard {
-                self.barrier(AfterBarrier::Known(owner, id), now, out);
-            } else {
-                self.rings.push(owner, RingMessage::Barrier(id), out);
+            match (owner == self.info.shard, is_stored) {
+                (true, false) => self.barrier(AfterBarrier::Known(owner, id), now, out),
+                (true, true) => self.begin_stored_barrier(owner, id),
+                (false, false) => self.rings.push(owner, RingMessage::Barrier(id), out),
+                (false, true) => self.rings.push(owner, RingMessage::StoredBarrier(id), out),
             }
         }
         // Release the initial count, which prevented completion before all requests were sent.

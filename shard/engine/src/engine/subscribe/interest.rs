@@ -118,6 +118,7 @@ impl Engine {
 
     /// The opposite of [`Self::add_interest`].
     pub(crate) fn remove_interest(&mut self, interested: &Interested, shard: ShardId) {
+        self.update_fallback();
         let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.wish {
             InterestOptions::Member(group, presence) => {

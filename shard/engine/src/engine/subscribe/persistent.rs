@@ -37,6 +37,7 @@ impl Engine {
             started: 0,
             awaited: 1,
             skips_barrier: false,
+            needs_stored_barrier: false,
         });
         for id in ids.into_iter().map(SubscriptionId::from_bits) {
             self.store_subscription(session, number, id);

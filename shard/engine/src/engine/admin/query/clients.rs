@@ -30,6 +30,9 @@ impl Engine {
     /// The shard that has the session of a client ID.
     #[must_use]
     pub fn home_of_client(&self, client: &str) -> ShardId {
+        if let Some(state) = &self.cluster.replicated {
+            return state.partition_of(client).shard(self.info.shards);
+        }
         self.placement()
             .home(client, self.info.shards, self.info.seed)
     }

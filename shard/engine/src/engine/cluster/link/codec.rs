@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use cluster_link::link::{
-    Freight, Leavers, Letter, LinkError, MessageFreight, PacketsFreight, Ticket, Witness,
+    DeliveryTag, Freight, Leavers, Letter, LinkError, MessageFreight, PacketsFreight, Ticket,
+    Witness,
 };
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
@@ -56,9 +57,12 @@ impl RingMessage {
                         .map(|it| it.witnesses.clone())
                         .unwrap_or_default(),
                     leavers: publish.picks.as_ref().and_then(|picks| picks.leavers),
+                    tag: publish.tag(),
                     // Group messages need a prompt acknowledgement: until then they may be
                     // redispatched.
-                    is_patient: !publish.stored && publish.picks.is_none(),
+                    is_patient: publish.picks.as_ref().map_or(!publish.stored, |it| {
+                        it.tag.is_some() && it.groups.is_empty()
+                    }),
                 })
             }
             Self::Handover(_)
@@ -66,6 +70,8 @@ impl RingMessage {
             | Self::ExclusiveClaim(..)
             | Self::ExclusiveRelease(..)
             | Self::Barrier(_)
+            | Self::StoredBarrier(_)
+            | Self::StoredBarrierPassed(_)
             | Self::GroupBacklog(..)
             | Self::InterestAdd(..)
             | Self::InterestRemove(_)
@@ -245,6 +251,8 @@ pub(crate) enum DecodedPayload {
         witnesses: Vec<Witness>,
         /// Only these sessions get it.
         relay_targets: Option<Box<Leavers>>,
+        /// The replicated sessions that get it.
+        tag: Option<DeliveryTag>,
     },
     /// No messages, or a payload type unknown to this version.
     Nothing,
@@ -279,6 +287,7 @@ impl DecodedPayload {
             groups: freight.groups.into_iter().filter(|it| *it != 0).collect(),
             witnesses: freight.witnesses,
             relay_targets: freight.leavers.map(Box::new),
+            tag: freight.tag,
         })
     }
 

@@ -225,7 +225,7 @@ impl Engine {
     pub fn push_to_node(
         &mut self,
         link: &mut OutboundLink,
-        entry: RingMessage,
+        mut entry: RingMessage,
         now: Instant,
         buffer: &mut Vec<u8>,
     ) -> Placed {
@@ -234,7 +234,10 @@ impl Engine {
         let (peer, number) = (link.peer, link.pushed);
         let copy = entry.copy();
         let is_relied_on = entry.is_relied_on();
-        let ticket = self.dedup_key_of(&entry, link.origin.run);
+        let is_kept = self.cluster.is_replicated() && self.stamp_entry(&mut entry);
+        let ticket = self
+            .dedup_key_of(&entry, link.origin.run)
+            .filter(|_| !self.cluster.is_replicated());
         if copy.is_none() && is_relied_on && (link.is_away() || self.is_spooling(peer)) {
             entry.write_frame(ticket, self.info.clock, now, buffer);
             let kept = self.keep(peer, number, buffer, now);
@@ -244,7 +247,7 @@ impl Engine {
             }
         }
         let has_room = is_relied_on && link.sender.bytes() < NODE_BYTES_MAX || copy.is_some();
-        if link.is_away() && !has_room {
+        if link.is_away() && !has_room && !is_kept {
             return Placed::Dropped;
         }
         let (clock, expiry) = (self.info.clock, entry.expiry());

@@ -62,7 +62,11 @@ impl Engine {
         let mut ticket = None;
         let decoded = match payload {
             Some(Freight::Interest(to, _) | Freight::Letter(to, _)) if self.is_node(to) => {
-                return Err(LinkError::Malformed);
+                if !self.cluster.is_replicated() {
+                    return Err(LinkError::Malformed);
+                }
+                // It was meant for an earlier incarnation with more shards.
+                DecodedPayload::Nothing
             }
             Some(Freight::Interest(to, content)) => {
                 let update = InterestUpdate {
@@ -222,6 +226,7 @@ impl Engine {
                 groups,
                 witnesses,
                 relay_targets,
+                tag,
             } => {
                 inbound.witnesses = witnesses;
                 let scope = LocalScope {
@@ -234,6 +239,7 @@ impl Engine {
                 };
                 let mut envelope = Envelope::shared(message, now);
                 envelope.leavers = relay_targets.as_deref();
+                envelope.tag = *tag;
                 self.send_local(&mut inbound, &mut envelope, scope, now, out)
             }
             DecodedPayload::Nothing => true,
@@ -294,6 +300,10 @@ impl Engine {
     ) -> bool {
         let key = inbound.key;
         envelope.is_urgent = envelope.message().qos != Qos::AtMostOnce;
+        if envelope.is_urgent && self.cluster.is_replicated() {
+            // Without a tag it is only for clean sessions.
+            envelope.tag.get_or_insert_default();
+        }
         let route = inbound.route.take();
         let seen = inbound
             .ticket
@@ -321,7 +331,10 @@ impl Engine {
                         now,
                     );
                 }
-                inbound.waits.join(&more);
+                match envelope.tag {
+                    Some(tag) => self.confirm_after(key, tag, more),
+                    None => inbound.waits.join(&more),
+                }
                 true
             }
             Routed::Behind | Routed::NoRoom(_) => {

@@ -67,11 +67,15 @@ impl Engine {
         waiting.is_some_and(Waiting::has_more)
     }
 
+    fn has_spool(&self) -> bool {
+        self.clients.store.journal().can_write() && !self.cluster.is_replicated()
+    }
+
     /// Whether there is room on the disk for what comes for a node; `None`: it goes another way. `is_read`: what waits
     /// there is being sent.
     pub(super) fn keeps(&self, peer: Peer, is_away: bool, is_read: bool) -> Option<bool> {
         let is_keeping = self.is_spooling(peer);
-        if !self.clients.store.journal().can_write() || !is_away && !is_keeping {
+        if !self.has_spool() || !is_away && !is_keeping {
             return None;
         }
         let kept = &self.cluster.spool;
@@ -126,7 +130,7 @@ impl Engine {
         now: Instant,
     ) -> Option<SpoolRef> {
         let node = self.node_of(peer)?;
-        if !self.clients.store.journal().can_write() {
+        if !self.has_spool() {
             return None;
         }
         let session = self.growing(node, now);

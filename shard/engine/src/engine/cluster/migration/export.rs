@@ -335,6 +335,8 @@ impl Engine {
             // The disk could not be read now.
             Answer::Delayed(_)
             | Answer::Measured { .. }
+            | Answer::Log(_)
+            | Answer::LogState(_)
             | Answer::Oldest(_)
             | Answer::Retained(_)
             | Answer::Sessions(_)

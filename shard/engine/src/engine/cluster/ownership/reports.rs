@@ -22,6 +22,9 @@ impl Engine {
     /// Restarts the report of all sessions, because coordinators have changed or may have lost
     /// state.
     pub(crate) fn restart_session_report(&mut self, now: Instant) {
+        if self.cluster.is_replicated() {
+            return self.tick_soon(now);
+        }
         if self.cluster.members.is_joined() {
             let unheard = self.unreported_nodes();
             let ownership = &mut self.cluster.ownership;

@@ -89,7 +89,7 @@ impl Engine {
         window: u16,
     ) -> (Number, Outbound) {
         let (mut lane, mut first) = (Lane::HOME, 0);
-        if self.may_have_older(connection) {
+        if self.may_have_older(connection) && !self.cluster.is_replicated() {
             let random = self.rng.next();
             (lane, first) = (Lane::HOME.other(random), random >> 32);
         }
@@ -105,6 +105,6 @@ impl Engine {
         } else {
             Number(0)
         };
-        (number, outbound)
+        (self.session_number(connection, number), outbound)
     }
 }

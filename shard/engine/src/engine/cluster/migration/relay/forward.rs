@@ -45,7 +45,7 @@ impl Engine {
             }
             let entry = RingMessage::Publish(Publish {
                 message: Arc::clone(envelope.owned()),
-                picks: Picks::boxed(Vec::new(), Some(leavers)),
+                picks: Picks::boxed(Vec::new(), Some(leavers), None),
                 taking: taking.clone(),
                 plain: true,
                 stored: false,

@@ -1,0 +1,245 @@
+//! Replicated sessions: the driver's entry points, and the order of the components' work. See `design/replication.md`.
+//!
+//! | Component | Subject | Called from |
+//! | --- | --- | --- |
+//! | [`ReplicatedStore`] | replicas and commits | `leadership` |
+//! | `readiness` | when all stored filters are known | `interest` |
+//! | `producer` | unconfirmed messages | `routing` |
+//! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims` |
+//! | `proxy` | connections to sessions on other nodes | `placement` |
+
+mod claimant;
+mod claims;
+mod interest;
+mod leadership;
+mod placement;
+mod producer;
+mod proxy;
+mod readiness;
+mod routing;
+mod view;
+
+use core::time::Duration;
+
+use shard_replication::{
+    Channels, ClaimMessage, ClaimTable, Command, Endpoint, Incarnation, MalformedFrame,
+    PartitionId, ReplicatedStore, ReplicationSettings, Service,
+};
+use wire_message::Instant;
+
+use self::claimant::Claimant;
+use self::interest::Withdrawals;
+use self::producer::{CONFIRMED, Confirmations, Producer};
+use self::readiness::Readiness;
+use super::Cluster;
+use crate::engine::Engine;
+use crate::interface::Outputs;
+use crate::key::ConnectionKey;
+
+pub(crate) use self::routing::Targets;
+
+/// How often heartbeats are sent and unanswered requests repeated.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A shard's part in session replication.
+#[derive(Debug)]
+pub(crate) struct Replicated {
+    settings: ReplicationSettings,
+    channels: Channels,
+    store: ReplicatedStore,
+    readiness: Readiness,
+    withdrawals: Withdrawals,
+    producer: Producer,
+    confirmations: Confirmations,
+    claims: ClaimTable,
+    claimant: Claimant,
+    proxy: proxy::Proxy,
+    /// Connections whose CONNECT waits for a leader.
+    unplaced: Vec<ConnectionKey>,
+    /// Since when this shard has no channels to a majority of the live nodes.
+    isolated_since: Option<Instant>,
+    retry_at: Instant,
+}
+
+impl Replicated {
+    pub(crate) fn partition_of(&self, client: &str) -> PartitionId {
+        PartitionId::of(client, self.settings.partitions)
+    }
+}
+
+impl Cluster {
+    pub(crate) const fn is_replicated(&self) -> bool {
+        self.replicated.is_some()
+    }
+
+    fn replication(&mut self) -> &mut Replicated {
+        self.replicated.as_mut().expect("replication is enabled")
+    }
+}
+
+/// These methods may be called only after [`Engine::enable_replication`].
+impl Engine {
+    /// Replicates persistent sessions instead of migrating them. Call it before anything else.
+    ///
+    /// # Panics
+    ///
+    /// Without a store or a cluster, or with more shards than partitions or 128.
+    pub fn enable_replication(&mut self, settings: ReplicationSettings) {
+        let info = &self.info;
+        assert!(
+            info.store.is_some() && info.epochs.is_in_cluster(),
+            "replication needs a store and a cluster"
+        );
+        assert!(
+            info.shards <= settings.partitions.min(128).into(),
+            "each shard has a partition"
+        );
+        self.cluster.replicated = Some(Box::new(Replicated {
+            store: ReplicatedStore::new(&settings, info.shard, info.shards, info.clock),
+            readiness: Readiness::new(info.shard),
+            settings,
+            channels: Channels::default(),
+            withdrawals: Withdrawals::default(),
+            producer: Producer::default(),
+            confirmations: Confirmations::default(),
+            claims: ClaimTable::default(),
+            claimant: Claimant::default(),
+            proxy: proxy::Proxy::default(),
+            unplaced: Vec::new(),
+            isolated_since: None,
+            retry_at: Instant::ZERO,
+        }));
+        self.clients.store.waiters_mut().add_node(CONFIRMED);
+        self.router.interest_mut().announce_marks();
+        self.update_fallback();
+    }
+
+    /// Takes the commands to propose to the consensus group. Lost ones are repeated.
+    pub fn take_proposals(&mut self) -> Vec<Command> {
+        self.cluster.replication().store.take_proposals()
+    }
+
+    /// Starts a channel to a node with `shards` shards, in place of an open one.
+    pub fn channel_opened(
+        &mut self,
+        to: Endpoint,
+        incarnation: Incarnation,
+        shards: u16,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.channel_closed(to, now, out);
+        let state = self.cluster.replication();
+        state.channels.open(to, incarnation, shards);
+        state.claimant.restart_report();
+    }
+
+    /// Ends a channel, and the connections that are proxied through it.
+    pub fn channel_closed(&mut self, to: Endpoint, now: Instant, out: &mut Outputs) {
+        self.clients.now = now;
+        let state = self.cluster.replication();
+        if state.channels.close(to) {
+            state.claims.forget(to);
+            self.proxy_channel_closed(to, now, out);
+            self.settle(now, out);
+        }
+    }
+
+    /// Handles bytes of a channel.
+    ///
+    /// # Errors
+    ///
+    /// If the other node violates the protocol. Close the channel.
+    pub fn channel_received(
+        &mut self,
+        from: Endpoint,
+        bytes: &[u8],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), MalformedFrame> {
+        self.clients.now = now;
+        self.cluster.replication().channels.receive(from, bytes);
+        let result = self.handle_frames(from, now, out);
+        self.poll_replicas(now, out);
+        self.settle(now, out);
+        result
+    }
+
+    fn handle_frames(
+        &mut self,
+        from: Endpoint,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), MalformedFrame> {
+        loop {
+            let state = self.cluster.replication();
+            match state.channels.next_frame(from)? {
+                None => return Ok(()),
+                Some((Service::Ping, _)) => {}
+                Some((Service::Log, frame)) => {
+                    state
+                        .store
+                        .handle_frame(from, frame, now, &mut state.channels)?
+                }
+                Some((Service::Claim, frame)) => {
+                    self.handle_claim_message(from, ClaimMessage::decode(&frame)?, out)
+                }
+                Some((Service::Proxy, frame)) => self.proxy_frame(from, frame, now, out)?,
+            }
+        }
+    }
+
+    /// Appends at most `limit` bytes to send on a channel.
+    pub fn channel_output(&mut self, to: Endpoint, limit: usize, bytes: &mut Vec<u8>) {
+        self.cluster
+            .replication()
+            .channels
+            .take_output(to, limit, bytes);
+    }
+
+    /// Whether [`Self::channel_output`] has bytes.
+    #[must_use]
+    pub fn has_channel_output(&self, to: Endpoint) -> bool {
+        self.cluster
+            .replicated
+            .as_ref()
+            .is_some_and(|it| it.channels.has_output(to))
+    }
+
+    #[inline(never)]
+    pub(crate) fn end_replicated_turn(&mut self, now: Instant, out: &mut Outputs) {
+        self.poll_replicas(now, out);
+        self.run_proxy(now, out);
+        self.advance_readiness(now, out);
+        self.retransmit(now, out);
+        self.confirm_commits(now, out);
+        self.settle(now, out);
+        self.withdraw_committed(out);
+        let first = out.actions.len();
+        self.commit_turn(out);
+        self.replicate_turn(first, now, out);
+    }
+
+    pub(crate) fn has_replication_work(&self) -> bool {
+        self.cluster
+            .replicated
+            .as_ref()
+            .is_some_and(|it| it.store.has_events() || self.has_proxy_work())
+    }
+
+    pub(super) fn tick_replication(&mut self, now: Instant, out: &mut Outputs) {
+        let Some(state) = self.cluster.replicated.as_deref_mut() else {
+            return;
+        };
+        state.store.handle_timeout(now, &mut state.channels);
+        if now >= state.retry_at {
+            state.retry_at = now + RETRY_INTERVAL;
+            state.channels.ping();
+            state.readiness.retry();
+            self.check_isolation(now, out);
+            self.resume_unplaced(out);
+            self.retry_claims(now, out);
+        }
+        self.report_claims(out);
+    }
+}

@@ -1,0 +1,68 @@
+//! The claims of a shard's clean connections, until their sessions exist.
+
+use std::collections::BTreeMap;
+
+use shard_replication::Claim;
+use store_model::UnixMillis;
+use wire_message::{ClientId, Instant};
+
+use crate::key::ConnectionKey;
+
+#[derive(Debug, Default)]
+pub(super) struct Claimant {
+    /// By the hash of the client ID.
+    requests: BTreeMap<u64, ClaimRequest>,
+    last_number: u64,
+    /// The index of the next session to report to its leader.
+    unreported: Option<u32>,
+}
+
+/// A CONNECT that has claimed its client ID.
+#[derive(Clone, Debug)]
+pub(super) struct ClaimRequest {
+    pub(super) claim: Claim,
+    pub(super) client: ClientId,
+    pub(super) connection: ConnectionKey,
+    /// When the client is admitted without an answer.
+    pub(super) deadline: Instant,
+    pub(super) is_granted: bool,
+}
+
+impl Claimant {
+    pub(super) fn new_claim(&mut self, client: u64, wall: UnixMillis) -> Claim {
+        self.last_number = (self.last_number + 1).max(wall.0 << 16);
+        Claim {
+            client,
+            number: self.last_number,
+        }
+    }
+
+    /// Adds a request, and returns an earlier one for the same client ID.
+    pub(super) fn insert(&mut self, request: ClaimRequest) -> Option<ClaimRequest> {
+        self.requests.insert(request.claim.client, request)
+    }
+
+    pub(super) fn request(&mut self, client: u64) -> Option<&mut ClaimRequest> {
+        self.requests.get_mut(&client)
+    }
+
+    pub(super) fn remove(&mut self, client: u64) -> Option<ClaimRequest> {
+        self.requests.remove(&client)
+    }
+
+    pub(super) fn requests(&self) -> Vec<ClaimRequest> {
+        self.requests.values().cloned().collect()
+    }
+
+    /// Has all claims reported again, because a leader may lack them.
+    pub(super) fn restart_report(&mut self) {
+        self.unreported = Some(0);
+        for request in self.requests.values_mut() {
+            request.is_granted = false;
+        }
+    }
+
+    pub(super) const fn unreported(&mut self) -> &mut Option<u32> {
+        &mut self.unreported
+    }
+}

@@ -1,0 +1,163 @@
+//! Following the partition map: loading and unloading sessions, and passing the journal through the replicas.
+
+use std::sync::Arc;
+
+use shard_replication::{ClaimTable, PartitionId, PartitionMap, StoreEvent, StoreRequest};
+use store_model::{Event, StoredSession};
+use wire_message::Instant;
+use wire_mqtt::ReasonCode;
+
+use super::Replicated;
+use crate::engine::Engine;
+use crate::interface::{Output, Outputs};
+use crate::key::SessionKey;
+use crate::routing::Request;
+
+impl Engine {
+    /// Applies a committed partition map. Versions may be skipped, and an older one is ignored.
+    pub fn set_partition_map(&mut self, map: Arc<PartitionMap>, now: Instant, out: &mut Outputs) {
+        self.clients.now = now;
+        self.poll_replicas(now, out);
+        let state = self.cluster.replication();
+        let mut deposed = Vec::new();
+        if let Some(before) = state.store.map() {
+            if before.version() >= map.version() {
+                return;
+            }
+            let nodes = before.live_nodes().map(|it| it.member.node);
+            deposed.extend(nodes.filter(|id| before.generation(*id) != map.generation(*id)));
+        }
+        // A node loses its partitions all at once, with its generation.
+        let is_deposed = state
+            .settings
+            .generation
+            .update(&map, state.settings.member);
+        state.readiness.set_epoch(map.epoch().0);
+        self.clients.cluster.set_leader_epochs(&map);
+        state.store.set_map(map, now, &mut state.channels);
+        if is_deposed {
+            state.claims = ClaimTable::default();
+            self.update_fallback();
+            self.unload_sessions(now, out);
+        }
+        for node in deposed {
+            self.proxy_leader_deposed(node, now, out);
+        }
+        self.resume_unplaced(out);
+        self.poll_replicas(now, out);
+        self.settle(now, out);
+    }
+
+    /// Passes an event of the local store to the replicas.
+    #[inline(never)]
+    pub(crate) fn handle_replica_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
+        let state = self.cluster.replication();
+        state.store.handle_event(event, now, &mut state.channels);
+        self.poll_replicas(now, out);
+    }
+
+    pub(super) fn poll_replicas(&mut self, now: Instant, out: &mut Outputs) {
+        while let Some(event) = self.cluster.replication().store.poll() {
+            match event {
+                StoreEvent::Journal(event) => self.handle_journal_event(event, now, out),
+                StoreEvent::Leading(partition) => {
+                    let journal = self.clients.store.journal_mut();
+                    let first = self
+                        .cluster
+                        .replication()
+                        .store
+                        .load(partition, journal.written());
+                    journal.numbers_mut().raise(first);
+                }
+                StoreEvent::Sessions(sessions) => {
+                    for stored in &sessions {
+                        self.load_session(stored, now, out);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Replaces the journal's requests among the outputs from `first` on with those of the replicas.
+    pub(super) fn replicate_turn(&mut self, first: usize, now: Instant, out: &mut Outputs) {
+        let Replicated {
+            store, channels, ..
+        } = self.cluster.replication();
+        let next = self.clients.store.journal_mut().numbers_mut().peek();
+        let is_request = |it: &mut Output| matches!(it, Output::Store(_) | Output::Ask(..));
+        for request in out.actions.extract_if(first.., is_request) {
+            if let Output::Store(batch) = request {
+                store.write(batch, (next, self.info.clock), now, channels);
+            } else if let Output::Ask(id, read) = request {
+                store.read(id, read);
+            }
+        }
+        out.actions
+            .extend(store.flush(channels).map(|request| match request {
+                StoreRequest::Read(id, read) => Output::Ask(id, read),
+                StoreRequest::Write(batch) => Output::Store(batch),
+            }));
+    }
+
+    fn load_session(&mut self, stored: &StoredSession, now: Instant, out: &mut Outputs) {
+        // A clean connection that was admitted without its claim gives way.
+        self.take_over(stored.client.as_str(), true, now, out);
+        let updates = self.restore_session(stored, now);
+        self.notify_owners(updates, Request::Nobody, out);
+    }
+
+    /// The sessions that run here because this shard leads their partitions. All others have a claim.
+    fn hosted_sessions(&self) -> Vec<SessionKey> {
+        let keys = self.clients.sessions.iter().map(|(key, _)| key);
+        keys.filter(|key| self.clients.cluster.epoch(*key) == 0)
+            .collect()
+    }
+
+    /// Removes the hosted sessions from memory. The replicas drop whatever this writes.
+    fn unload_sessions(&mut self, now: Instant, out: &mut Outputs) {
+        for key in self.hosted_sessions() {
+            if self.clients.stored(key).is_some() {
+                // The next leader publishes it.
+                self.clients.discard_will(key);
+            }
+            self.disconnect_hosted(key, now, out);
+            if self.clients.stored(key).is_some() {
+                self.remove_session(key, now, out);
+            } else if self.clients.sessions.contains(key) {
+                self.end_session(key, now, out);
+            }
+        }
+    }
+
+    fn disconnect_hosted(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        if let Some(connection) = self.clients.connection_of(key) {
+            self.disconnect(connection, ReasonCode::UseAnotherServer, now, out);
+        }
+    }
+
+    /// Disconnects the hosted clients of a shard in a minority, which does not learn that it is deposed.
+    pub(super) fn check_isolation(&mut self, now: Instant, out: &mut Outputs) {
+        let state = self.cluster.replication();
+        let (mut live, mut reached) = (0, 0);
+        let nodes = state
+            .store
+            .map()
+            .into_iter()
+            .flat_map(PartitionMap::live_nodes);
+        for member in nodes.filter(|it| it.weight > 0).map(|it| it.member) {
+            let channel = state.channels.route(member, PartitionId(0));
+            live += 1;
+            reached += u32::from(member == state.settings.member || channel.is_some());
+        }
+        if 2 * reached > live {
+            state.isolated_since = None;
+        } else if now.since(*state.isolated_since.get_or_insert(now))
+            >= state.settings.failover_timeout
+        {
+            state.isolated_since = Some(now);
+            for key in self.hosted_sessions() {
+                self.disconnect_hosted(key, now, out);
+            }
+        }
+    }
+}

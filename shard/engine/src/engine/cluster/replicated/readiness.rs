@@ -1,0 +1,214 @@
+//! Establishes that routes include every stored subscription: after a change of leaders, and before a SUBACK.
+//!
+//! A filter goes from its session's shard to its owner, and from there to its owner on every other node. A shard's status takes the
+//! same ways behind it, so each [`Stage`] follows from the previous one of other shards.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use cluster_link::link::Status;
+use shard_replication::Stamp;
+use wire_message::{ShardId, ShardSet};
+
+use super::view::View;
+use crate::interface::{Address, RequestId};
+
+/// A shard's progress in one epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    #[default]
+    Loading,
+    /// It has sent the filters of its sessions to their owners.
+    Loaded,
+    /// All local shards are loaded, and it has announced the filters that it owns.
+    Announced,
+    /// All shards of live nodes have announced, so its part of any route is complete.
+    Complete,
+    /// All local shards are complete, so it may route messages for stored sessions.
+    Routing,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Readiness {
+    epoch: u64,
+    stage: Stage,
+    /// The last epoch in which this shard was complete. Its leaders' filters stay in force during a failover.
+    complete: View,
+    /// Those leaders that may have withdrawn filters of sessions that live on, and so are routed everything.
+    fallback: ShardSet,
+    peers: BTreeMap<Address, Report>,
+    /// The number of the last barrier that has begun.
+    barrier: u64,
+    /// Subscriptions that wait for the barrier with a number. At most one per connection.
+    waiters: VecDeque<(u64, ShardId, RequestId)>,
+    is_retry_due: bool,
+    is_broadcast_due: bool,
+}
+
+/// The latest status of another shard.
+#[derive(Clone, Copy, Debug)]
+struct Report {
+    status: Status,
+    /// `None` from a local shard.
+    stamp: Option<Stamp>,
+}
+
+impl Readiness {
+    /// Without a map, every topic may have stored subscribers.
+    pub(super) fn new(own: ShardId) -> Self {
+        Self {
+            fallback: ShardSet::one(own),
+            barrier: 1,
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn stage(&self) -> Stage {
+        self.stage
+    }
+
+    pub(super) const fn fallback(&self) -> ShardSet {
+        self.fallback
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.stage != Stage::Routing || !self.waiters.is_empty()
+    }
+
+    pub(super) const fn set_epoch(&mut self, epoch: u64) {
+        if epoch > self.epoch {
+            (self.epoch, self.stage) = (epoch, Stage::Loading);
+        }
+    }
+
+    /// Repeats unanswered requests with the next [`Self::recipients`].
+    pub(super) const fn retry(&mut self) {
+        self.is_retry_due = true;
+    }
+
+    /// Notes this node's stamp. If that has changed, it may also have missed other nodes' subscriptions.
+    pub(super) fn check_own_stamp(&mut self, own: ShardId, stamp: Stamp) {
+        if self.complete.own_stamp() != Some(stamp) {
+            self.fallback.insert(own);
+        }
+    }
+
+    /// Notes the stamp on an update from a shard of `node`, before the update is applied.
+    pub(super) fn check_stamp(&mut self, from: Address, node: ShardId, stamp: Stamp) {
+        if self
+            .peers
+            .get(&from)
+            .is_some_and(|it| it.stamp != Some(stamp))
+        {
+            self.peers.remove(&from);
+        }
+        let expected = self.complete.destination(node);
+        if expected.is_some_and(|it| it.appointed > 0 && it.stamp != stamp) {
+            self.fallback.insert(node);
+        }
+    }
+
+    /// Records a status. The filters that were sent before it must be in force.
+    pub(super) fn record(&mut self, from: Address, stamp: Option<Stamp>, mut status: Status) {
+        if let Some(before) = self.peers.get(&from)
+            && before.status.epoch == status.epoch
+        {
+            status.request = status.request.max(before.status.request);
+        }
+        self.peers.insert(from, Report { status, stamp });
+    }
+
+    /// This shard's status for another. A request asks for the other's in return.
+    pub(super) fn status_for(&self, to: Address, position: u64, is_request: bool) -> Status {
+        let known = self
+            .peers
+            .get(&to)
+            .filter(|it| it.status.epoch == self.epoch);
+        Status {
+            epoch: self.epoch,
+            stage: self.stage as u8,
+            position,
+            request: if is_request { self.barrier } else { 0 },
+            reply: known.map_or(0, |it| it.status.request),
+        }
+    }
+
+    /// Enters the stages that have become possible, once this shard has loaded its partitions.
+    pub(super) fn advance(&mut self, view: &View) {
+        loop {
+            let (next, is_local) = match self.stage {
+                Stage::Loading => (Stage::Loaded, true),
+                Stage::Loaded => (Stage::Announced, true),
+                Stage::Announced => (Stage::Complete, false),
+                Stage::Complete => (Stage::Routing, true),
+                Stage::Routing => return,
+            };
+            let mut awaited = view
+                .shards
+                .iter()
+                .filter(|(it, _)| it.node.is_none() == is_local);
+            if next != Stage::Loaded && !awaited.all(|it| self.has_reached(*it, self.stage, 0)) {
+                return;
+            }
+            (self.stage, self.is_broadcast_due) = (next, true);
+            if next == Stage::Complete {
+                (self.complete, self.fallback) = (view.clone(), ShardSet::EMPTY);
+            }
+        }
+    }
+
+    /// Makes a request of a local shard wait until all live nodes have what this shard has announced.
+    pub(super) fn enqueue(&mut self, from: ShardId, id: RequestId) {
+        self.waiters.push_back((self.barrier + 1, from, id));
+    }
+
+    /// Takes the requests whose barrier has completed.
+    pub(super) fn take_passed(&mut self, view: &View) -> Vec<(ShardId, RequestId)> {
+        if self.stage != Stage::Routing || self.missing(view).next().is_some() {
+            return Vec::new();
+        }
+        let count = self
+            .waiters
+            .partition_point(|(number, ..)| *number <= self.barrier);
+        self.waiters
+            .drain(..count)
+            .map(|(_, from, id)| (from, id))
+            .collect()
+    }
+
+    /// The shards to send a request to now.
+    pub(super) fn recipients(&mut self, view: &View) -> Vec<Address> {
+        if self
+            .waiters
+            .front()
+            .is_some_and(|(number, ..)| *number > self.barrier)
+        {
+            self.barrier += 1;
+            self.is_retry_due = true;
+        }
+        let is_retry_due = core::mem::take(&mut self.is_retry_due);
+        if core::mem::take(&mut self.is_broadcast_due) {
+            return view.shards.iter().map(|(it, _)| *it).collect();
+        }
+        self.missing(view).take_while(|_| is_retry_due).collect()
+    }
+
+    /// The remote shards that have not passed the barrier. They must be complete too, or they would not miss this node's filters
+    /// if it is deposed.
+    fn missing(&self, view: &View) -> impl Iterator<Item = Address> {
+        let remote = view.shards.iter().filter(|(it, _)| it.node.is_some());
+        remote
+            .filter(|it| !self.has_reached(**it, Stage::Complete, self.barrier))
+            .map(|(it, _)| *it)
+    }
+
+    fn has_reached(&self, (shard, expected): (Address, Stamp), stage: Stage, barrier: u64) -> bool {
+        self.peers
+            .get(&shard)
+            .is_some_and(|Report { status, stamp }| {
+                status.epoch == self.epoch
+                    && status.stage >= stage as u8
+                    && status.reply >= barrier
+                    && stamp.is_none_or(|it| it == expected)
+            })
+    }
+}

@@ -1,0 +1,185 @@
+//! Sending QoS 1 and 2 messages to replicated sessions: the engine's side of `producer.rs`.
+
+use std::sync::Arc;
+
+use cluster_link::Peer;
+use cluster_link::link::{Content, DeliveryTag};
+use shard_replication::Stamp;
+use wire_message::{Instant, ShardId, ShardSet};
+
+use super::producer::CONFIRMED;
+use super::readiness::Stage;
+use crate::engine::Engine;
+use crate::engine::cluster::rpc::Outbox;
+use crate::engine::publish::Routed;
+use crate::interface::{GroupPick, Outputs};
+use crate::key::InboundLinkKey;
+use crate::limits::RETRANSMISSIONS_PER_TURN_MAX;
+use crate::persistence::Watermarks;
+use crate::routing::Envelope;
+
+/// The destinations of a message.
+#[derive(Clone, Copy)]
+pub(crate) struct Targets<'a> {
+    pub(crate) all: ShardSet,
+    /// Those that deliver to plain subscriptions.
+    pub(crate) plain: ShardSet,
+    /// Those that must commit.
+    pub(crate) storing: ShardSet,
+    pub(crate) picks: &'a [(ShardId, GroupPick)],
+}
+
+impl Engine {
+    /// Sends a QoS 1 or 2 message that stored sessions may want. One from another node has a tag already.
+    #[inline(never)]
+    pub(crate) fn send_replicated(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        mut targets: Targets<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Routed {
+        if let Some(full) = self.full_ring(&targets.all) {
+            self.clients.counters.ring_full += 1;
+            return Routed::NoRoom(full);
+        }
+        if let Some(tag) = envelope.tag {
+            // No backpressure, which would block the link: the sender's window is the bound.
+            return Routed::Sent(true, self.transmit(envelope, &targets, tag, now, out));
+        }
+        let state = self.cluster.replication();
+        if self.clients.store.journal().is_congested()
+            || !state
+                .producer
+                .admit(state.readiness.stage() == Stage::Routing)
+        {
+            return Routed::Behind;
+        }
+        // The filters of a failed node remain for its clean sessions.
+        let view = state.producer.view();
+        targets.storing = targets
+            .storing
+            .iter()
+            .filter(|id| view.destination(*id).is_some())
+            .collect();
+        let tag = state.producer.tag(0);
+        envelope.taking = None;
+        let waits = self.transmit(envelope, &targets, tag, now, out);
+        let (message, is_plain) = (Arc::clone(envelope.owned()), !targets.plain.is_empty());
+        Routed::Sent(
+            true,
+            self.cluster
+                .replication()
+                .producer
+                .push(message, is_plain, waits),
+        )
+    }
+
+    fn full_ring(&self, targets: &ShardSet) -> Option<ShardId> {
+        targets
+            .iter()
+            .find(|to| *to != self.info.shard && !self.rings.has_room(*to))
+    }
+
+    fn transmit(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        targets: &Targets<'_>,
+        tag: DeliveryTag,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Watermarks {
+        let mut waits = Watermarks::NONE;
+        for to in targets.all.iter() {
+            let how @ (_, is_stored) = (targets.plain.contains(to), targets.storing.contains(to));
+            let picks = targets.picks.iter().filter(|(shard, _)| *shard == to);
+            let picks: Vec<_> = picks.map(|(_, pick)| *pick).collect();
+            envelope.tag = (is_stored || !self.is_node(to)).then_some(tag);
+            let mark = if to == self.info.shard {
+                self.deliver_forwarded(envelope, how, &picks, now, out);
+                // Even if nothing was written: the removal of a subscription may be uncommitted.
+                let journal = self.clients.store.journal_mut();
+                journal.request_sync();
+                journal.written().0
+            } else {
+                let entry = self.forward(to, envelope, how, picks, out);
+                if self.is_node(to) {
+                    tag.sequence
+                } else {
+                    entry
+                }
+            };
+            if is_stored {
+                waits.add(to, mark);
+            }
+        }
+        envelope.tag = Some(tag);
+        waits
+    }
+
+    pub(super) fn retransmit(&mut self, now: Instant, out: &mut Outputs) {
+        if self.cluster.replication().readiness.stage() != Stage::Routing {
+            return;
+        }
+        for _ in 0..RETRANSMISSIONS_PER_TURN_MAX {
+            let next = self.cluster.replication().producer.next_retransmission();
+            let Some((message, all, tag)) = next.filter(|(_, to, _)| self.full_ring(to).is_none())
+            else {
+                return;
+            };
+            let targets = Targets {
+                all,
+                plain: all,
+                storing: all,
+                picks: &[],
+            };
+            let mut envelope = Envelope::shared(&message, now);
+            envelope.is_urgent = true;
+            let waits = self.transmit(&mut envelope, &targets, tag, now, out);
+            self.cluster
+                .replication()
+                .producer
+                .mark_retransmitted(&waits);
+        }
+    }
+
+    /// Confirms a transmission from another node once `waits` is committed.
+    pub(crate) fn confirm_after(
+        &mut self,
+        link: InboundLinkKey,
+        tag: DeliveryTag,
+        waits: Watermarks,
+    ) {
+        if let Some(state) = &mut self.cluster.replicated
+            && tag != DeliveryTag::default()
+        {
+            state.confirmations.push(link, tag, waits);
+        }
+    }
+
+    pub(crate) fn handle_confirmation(&mut self, from: Peer, stamp: Stamp, tag: DeliveryTag) {
+        let node = self.node_shard(from);
+        if let Some(state) = &mut self.cluster.replicated {
+            state.producer.handle_confirmation(node, stamp, tag);
+        }
+    }
+
+    /// Reports this turn's commits to other nodes, and acknowledges the messages that are committed everywhere.
+    pub(super) fn confirm_commits(&mut self, now: Instant, out: &mut Outputs) {
+        let (state, store) = (self.cluster.replication(), &self.clients.store);
+        let confirmed =
+            state
+                .producer
+                .advance(state.settings.generation.stamp(), store, self.info.shards);
+        let has_reopened =
+            state.readiness.stage() == Stage::Routing && state.producer.take_reopened();
+        for (link, tag) in state.confirmations.take_committed(store) {
+            let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
+            outbox.send_interest(link.peer, link.shard, Content::Confirm(tag), out);
+        }
+        if has_reopened {
+            self.resume_store_waiters(out);
+        }
+        self.handle_durable(CONFIRMED, confirmed, now, out);
+    }
+}

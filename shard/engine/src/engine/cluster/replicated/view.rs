@@ -1,0 +1,76 @@
+//! What routing needs of one epoch of the partition map.
+
+use shard_replication::{Member, PartitionMap, Stamp};
+use shard_topics::node_shard;
+use wire_message::ShardId;
+
+use crate::engine::cluster::members::Members;
+use crate::interface::Address;
+
+/// The live nodes of an epoch, as destinations of messages.
+#[derive(Clone, Debug, Default)]
+pub(super) struct View {
+    pub(super) epoch: u64,
+    /// The local shards, then the other nodes.
+    pub(super) destinations: Vec<Destination>,
+    /// Every other shard of the live nodes, with its node's stamp.
+    pub(super) shards: Vec<(Address, Stamp)>,
+}
+
+/// A local shard, or another node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Destination {
+    pub(super) id: ShardId,
+    pub(super) stamp: Stamp,
+    /// The highest leader epoch of its node; zero if that leads nothing.
+    pub(super) appointed: u64,
+}
+
+impl View {
+    /// Returns `None` unless `own` is live, every partition has a leader, and every live node has been linked.
+    pub(super) fn new(map: &PartitionMap, own: Member, members: &Members) -> Option<Self> {
+        if !map.is_live(own) || map.partitions().any(|(_, it)| it.leader.is_none()) {
+            return None;
+        }
+        let mut view = Self {
+            epoch: map.epoch().0,
+            ..Self::default()
+        };
+        for node in map.live_nodes().map(|it| it.member.node) {
+            let stamp = Stamp::expected(map, node)?;
+            let appointed = map.last_appointment(node).unwrap_or_default().0;
+            let destination = |id| Destination {
+                id,
+                stamp,
+                appointed,
+            };
+            if node == own.node {
+                for shard in (0..=u8::MAX).map(ShardId).take(members.own_shards()) {
+                    view.destinations.push(destination(shard));
+                    view.shards.push((Address { node: None, shard }, stamp));
+                }
+            } else {
+                let peer = members.incarnation(members.peer(node)?)?.peer;
+                view.destinations
+                    .push(destination(node_shard(peer, members.own_shards())));
+                view.shards
+                    .extend(members.shards_of(peer).map(|it| (it, stamp)));
+            }
+        }
+        view.shards.retain(|(it, _)| *it != members.own_address());
+        view.destinations.sort_unstable_by_key(|it| it.id);
+        Some(view)
+    }
+
+    pub(super) fn destination(&self, id: ShardId) -> Option<&Destination> {
+        self.destinations.iter().find(|it| it.id == id)
+    }
+
+    pub(super) fn stamp(&self, id: ShardId) -> Option<Stamp> {
+        self.destination(id).map(|it| it.stamp)
+    }
+
+    pub(super) fn own_stamp(&self) -> Option<Stamp> {
+        self.stamp(ShardId(0))
+    }
+}

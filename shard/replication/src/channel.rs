@@ -1,0 +1,270 @@
+//! Framing of the channels: one byte stream per pair of shards of different nodes.
+//!
+//! ```text
+//! length of the payload 4 | service 1 | payload
+//! ```
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, Bytes, BytesMut, TryGetError};
+use cluster_link::NodeId;
+use wire_message::ShardId;
+
+use crate::limits::{CHANNEL_BYTES_MAX, FRAME_BYTES_MAX};
+use crate::map::{Incarnation, Member, PartitionId};
+
+const HEADER_BYTES: usize = 5;
+
+/// A shard of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Endpoint {
+    /// The node.
+    pub node: NodeId,
+    /// The shard there.
+    pub shard: ShardId,
+}
+
+/// The other node has violated the protocol. The channel must be closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("malformed frame on a replication channel")]
+pub struct MalformedFrame;
+
+impl From<TryGetError> for MalformedFrame {
+    fn from(_: TryGetError) -> Self {
+        Self
+    }
+}
+
+/// The protocol that a frame belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Service {
+    /// A heartbeat, without payload.
+    Ping = 0,
+    /// Log replication.
+    Log = 1,
+    /// Claims to client IDs.
+    Claim = 2,
+    /// Proxied connections.
+    Proxy = 3,
+}
+
+/// The buffers of a shard's open channels.
+#[derive(Debug, Default)]
+pub struct Channels {
+    open: BTreeMap<Endpoint, Channel>,
+}
+
+#[derive(Debug)]
+struct Channel {
+    incarnation: Incarnation,
+    shards: u16,
+    input: BytesMut,
+    output: Vec<u8>,
+    /// The bytes of `output` that the driver has taken.
+    taken: usize,
+    /// The start of the last frame, until the driver takes bytes.
+    last: Option<usize>,
+}
+
+impl Channels {
+    /// Opens a channel to a node that has `shards` shards.
+    pub fn open(&mut self, to: Endpoint, incarnation: Incarnation, shards: u16) {
+        let channel = Channel {
+            incarnation,
+            shards: shards.max(1),
+            input: BytesMut::new(),
+            output: Vec::new(),
+            taken: 0,
+            last: None,
+        };
+        self.open.insert(to, channel);
+    }
+
+    /// Discards a channel's buffers. Returns whether it was open.
+    pub fn close(&mut self, to: Endpoint) -> bool {
+        self.open.remove(&to).is_some()
+    }
+
+    /// The open channel to the shard of `member` that holds a partition.
+    #[must_use]
+    pub fn route(&self, member: Member, partition: PartitionId) -> Option<Endpoint> {
+        let node = member.node;
+        let from_first = self.open.range(
+            Endpoint {
+                node,
+                shard: ShardId(0),
+            }..,
+        );
+        let mut of_node = from_first.take_while(|(to, _)| to.node == node);
+        let (_, any) = of_node.find(|(_, it)| it.incarnation == member.incarnation)?;
+        let shard = partition.shard(any.shards.into());
+        Some(Endpoint { node, shard }).filter(|to| self.member(*to) == Some(member))
+    }
+
+    pub(crate) fn member(&self, at: Endpoint) -> Option<Member> {
+        let (node, incarnation) = (at.node, self.open.get(&at)?.incarnation);
+        Some(Member { node, incarnation })
+    }
+
+    /// Queues a frame, whose payload `write` appends. Without a channel it is dropped.
+    pub fn send(&mut self, to: Endpoint, service: Service, write: impl FnOnce(&mut Vec<u8>)) {
+        if let Some(channel) = self.open.get_mut(&to) {
+            let start = channel.begin(service, &[]);
+            channel.write(start, write);
+        }
+    }
+
+    /// Appends to the last frame if that is unsent and its payload starts with `header`. Otherwise starts such a frame.
+    pub fn extend(
+        &mut self,
+        to: Endpoint,
+        service: Service,
+        header: &[u8],
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let Some(channel) = self.open.get_mut(&to) else {
+            return;
+        };
+        let last = channel.last.filter(|start| {
+            let (head, payload) = channel.output[*start..].split_at(HEADER_BYTES);
+            head.ends_with(&[service as u8]) && payload.starts_with(header)
+        });
+        let start = last.unwrap_or_else(|| channel.begin(service, header));
+        channel.write(start, write);
+    }
+
+    /// Queues a heartbeat on each idle channel.
+    pub fn ping(&mut self) {
+        for channel in self.open.values_mut().filter(|it| it.unsent() == 0) {
+            channel.begin(Service::Ping, &[]);
+        }
+    }
+
+    /// Whether the channel is open and takes bulk data.
+    #[must_use]
+    pub fn has_room(&self, to: Endpoint) -> bool {
+        self.open
+            .get(&to)
+            .is_some_and(|it| it.unsent() < CHANNEL_BYTES_MAX)
+    }
+
+    /// Whether bytes wait for the driver.
+    #[must_use]
+    pub fn has_output(&self, to: Endpoint) -> bool {
+        self.open.get(&to).is_some_and(|it| it.unsent() > 0)
+    }
+
+    /// Moves at most `limit` queued bytes to `bytes`.
+    pub fn take_output(&mut self, to: Endpoint, limit: usize, bytes: &mut Vec<u8>) {
+        let Some(channel) = self.open.get_mut(&to) else {
+            return;
+        };
+        let length = limit.min(channel.unsent());
+        bytes.extend_from_slice(&channel.output[channel.taken..][..length]);
+        channel.taken += length;
+        channel.last = None;
+        if channel.taken >= channel.unsent() {
+            channel.output.drain(..core::mem::take(&mut channel.taken));
+            channel.output.shrink_to(CHANNEL_BYTES_MAX);
+        }
+    }
+
+    /// Buffers received bytes for [`Self::next_frame`].
+    pub fn receive(&mut self, from: Endpoint, bytes: &[u8]) {
+        if let Some(channel) = self.open.get_mut(&from) {
+            channel.input.extend_from_slice(bytes);
+        }
+    }
+
+    /// Takes the next complete frame.
+    ///
+    /// # Errors
+    ///
+    /// If it is too long, or its service is unknown.
+    pub fn next_frame(
+        &mut self,
+        from: Endpoint,
+    ) -> Result<Option<(Service, Bytes)>, MalformedFrame> {
+        let input = self.open.get_mut(&from).map(|it| &mut it.input);
+        let Some(input) = input.filter(|it| it.len() >= HEADER_BYTES) else {
+            return Ok(None);
+        };
+        let mut header = &input[..];
+        let (length, code) = (header.get_u32() as usize, header.get_u8());
+        let services = [Service::Ping, Service::Log, Service::Claim, Service::Proxy];
+        let service = services
+            .get(usize::from(code))
+            .filter(|_| length <= FRAME_BYTES_MAX);
+        let service = *service.ok_or(MalformedFrame)?;
+        Ok((header.len() >= length).then(|| {
+            input.advance(HEADER_BYTES);
+            (service, input.split_to(length).freeze())
+        }))
+    }
+}
+
+impl Channel {
+    const fn unsent(&self) -> usize {
+        self.output.len() - self.taken
+    }
+
+    fn begin(&mut self, service: Service, header: &[u8]) -> usize {
+        let start = *self.last.insert(self.output.len());
+        self.output.extend([0, 0, 0, 0, service as u8]);
+        self.output.extend_from_slice(header);
+        start
+    }
+
+    /// Appends to the last frame, and updates its length.
+    fn write(&mut self, start: usize, write: impl FnOnce(&mut Vec<u8>)) {
+        write(&mut self.output);
+        let length = u32::try_from(self.output.len() - start - HEADER_BYTES).unwrap_or(u32::MAX);
+        self.output[start..start + 4].copy_from_slice(&length.to_be_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: Endpoint = Endpoint {
+        node: NodeId([1; 16]),
+        shard: ShardId(0),
+    };
+
+    fn opened() -> Channels {
+        let mut channels = Channels::default();
+        channels.open(PEER, Incarnation(1), 1);
+        channels
+    }
+
+    #[test]
+    fn frames_survive_any_split_and_only_equal_headers_merge() {
+        for limit in 1..30 {
+            let (mut sender, mut receiver) = (opened(), opened());
+            sender.send(PEER, Service::Log, |out| out.extend(b"a0"));
+            for (header, byte) in [(b"a", b'1'), (b"a", b'2'), (b"b", b'3')] {
+                sender.extend(PEER, Service::Proxy, header, |out| out.push(byte));
+            }
+            let mut frames = Vec::new();
+            while sender.has_output(PEER) {
+                let mut bytes = Vec::new();
+                sender.take_output(PEER, limit, &mut bytes);
+                receiver.receive(PEER, &bytes);
+                while let Some((_, payload)) = receiver.next_frame(PEER).unwrap() {
+                    frames.push(payload);
+                }
+            }
+            assert_eq!(frames, ["a0", "a12", "b3"]);
+        }
+    }
+
+    #[test]
+    fn an_unknown_service_or_excessive_length_is_malformed() {
+        for header in [[0, 0, 0, 0, 4], [0xff, 0, 0, 0, 1]] {
+            let mut channels = opened();
+            channels.receive(PEER, &header);
+            assert_eq!(channels.next_frame(PEER), Err(MalformedFrame));
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! The fencing token of a node, which tells others whether it still leads what their map says.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cluster_link::NodeId;
+
+use crate::map::{Member, PartitionMap};
+
+/// A fencing token: twice a node's generation while it is live, one more after that, and zero before its first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp(pub u64);
+
+impl Stamp {
+    /// The token that a map expects from a node, unless that has failed.
+    #[must_use]
+    pub fn expected(map: &PartitionMap, node: NodeId) -> Option<Self> {
+        map.generation(node).map(|since| Self(2 * since.0))
+    }
+}
+
+/// The token of this node. Its shards get a map at different times, and the first one changes the token for all.
+#[derive(Clone, Debug, Default)]
+pub struct NodeGeneration {
+    shared: Arc<AtomicU64>,
+    /// The token according to this shard's map.
+    own: u64,
+}
+
+impl NodeGeneration {
+    /// Follows a map, and returns whether this shard's generation has begun or ended. Call it before unloading a partition.
+    pub fn update(&mut self, map: &PartitionMap, member: Member) -> bool {
+        let live = Stamp::expected(map, member.node).filter(|_| map.is_live(member));
+        let token = live.map_or(self.own | 1, |it| it.0);
+        self.shared.fetch_max(token, Ordering::SeqCst);
+        core::mem::replace(&mut self.own, token) != token
+    }
+
+    /// The current token. It vouches for what the caller has learned from other shards before the call.
+    #[must_use]
+    pub fn stamp(&self) -> Stamp {
+        Stamp(self.shared.load(Ordering::SeqCst))
+    }
+}

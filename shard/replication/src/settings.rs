@@ -1,0 +1,21 @@
+//! What a shard needs to take part in replication.
+
+use core::time::Duration;
+
+use crate::generation::NodeGeneration;
+use crate::map::Member;
+
+/// The same for all shards of a process.
+#[derive(Clone, Debug)]
+pub struct ReplicationSettings {
+    /// This node.
+    pub member: Member,
+    /// The number of partitions, which every map must have.
+    pub partitions: u16,
+    /// The silence after which a node counts as failed, and the lag that removes a follower from the ISR.
+    pub failover_timeout: Duration,
+    /// How long a CONNECT waits for its partition's leader.
+    pub session_wait: Duration,
+    /// Shared by the shards.
+    pub generation: NodeGeneration,
+}

@@ -1,0 +1,349 @@
+//! A shard's replicas, between its journal and the local store.
+//!
+//! To the journal this is a store in which "durable" means committed.
+
+mod commits;
+mod disk;
+mod recovery;
+mod tail;
+
+use core::iter::once;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use store_model::{
+    Batch, Event, LogEncoder, LogEntry, Number, Read, RequestId, Sequence, StoreState,
+    StoredSession, WallClock,
+};
+use wire_message::{Instant, ShardId};
+
+use self::commits::Commits;
+use self::disk::Disk;
+use self::recovery::Purpose;
+use self::tail::{Tail, send_message};
+use crate::channel::{Channels, Endpoint, MalformedFrame};
+use crate::codec;
+use crate::map::{Command, Member, PartitionId, PartitionMap, Version};
+use crate::protocol::{Input, Message, Output, WriteId};
+use crate::replica::Replica;
+use crate::settings::ReplicationSettings;
+
+pub use self::disk::StoreRequest;
+
+/// What the engine must act on, in order.
+#[derive(Debug)]
+pub enum StoreEvent {
+    /// An event for the journal.
+    Journal(Event),
+    /// This shard has become a partition's leader. Call [`ReplicatedStore::load`].
+    Leading(PartitionId),
+    /// Sessions of a partition that is being loaded.
+    Sessions(Vec<StoredSession>),
+}
+
+/// The replicas of one shard.
+#[derive(Debug)]
+pub struct ReplicatedStore {
+    member: Member,
+    lag_timeout: Duration,
+    map: Option<Arc<PartitionMap>>,
+    /// The shard's partitions whose logs have been read.
+    slots: BTreeMap<PartitionId, Slot>,
+    encoder: LogEncoder,
+    disk: Disk<Purpose>,
+    has_failed: bool,
+    commits: Commits,
+    /// The last batch of the local store with unreplicated operations.
+    last_local: u64,
+    /// Log writes, with their batches of the local store.
+    unsynced: VecDeque<(u64, PartitionId, WriteId)>,
+    sending: BTreeSet<PartitionId>,
+    failed_reads: Vec<Purpose>,
+    /// Above all numbers in the entries received by this process.
+    next_number: Number,
+    events: VecDeque<StoreEvent>,
+    proposals: Vec<Command>,
+    outputs: Vec<Output>,
+}
+
+#[derive(Debug)]
+struct Slot {
+    replica: Replica,
+    tail: Tail,
+    term: Option<Term>,
+}
+
+/// An epoch in which this shard leads.
+#[derive(Clone, Copy, Debug)]
+struct Term {
+    epoch: Version,
+    /// The journal's batches up to this one may hold writes from an earlier epoch, which are dropped.
+    after: Sequence,
+    is_loaded: bool,
+}
+
+impl ReplicatedStore {
+    /// Begins to read the logs of the partitions that belong to `shard` of `shards`.
+    #[must_use]
+    pub fn new(
+        settings: &ReplicationSettings,
+        shard: ShardId,
+        shards: usize,
+        clock: WallClock,
+    ) -> Self {
+        let mut store = Self {
+            member: settings.member,
+            lag_timeout: settings.failover_timeout,
+            map: None,
+            slots: BTreeMap::new(),
+            encoder: LogEncoder::new(clock),
+            disk: Disk::new(),
+            has_failed: false,
+            commits: Commits::default(),
+            last_local: 0,
+            unsynced: VecDeque::new(),
+            sending: BTreeSet::new(),
+            failed_reads: Vec::new(),
+            next_number: Number(0),
+            events: VecDeque::new(),
+            proposals: Vec::new(),
+            outputs: Vec::new(),
+        };
+        for id in (shard.0.into()..settings.partitions).step_by(shards) {
+            store.begin_read(Purpose::State(PartitionId(id)));
+        }
+        store
+    }
+
+    /// The latest map.
+    #[must_use]
+    pub fn map(&self) -> Option<&PartitionMap> {
+        self.map.as_deref()
+    }
+
+    /// Follows a newer map. Writes to partitions that it takes away count as durable from here on, so nothing must wait for them.
+    pub fn set_map(&mut self, map: Arc<PartitionMap>, now: Instant, channels: &mut Channels) {
+        for (id, partition) in map.partitions() {
+            if let Some(slot) = self.slots.get_mut(&id) {
+                slot.tail.keep_epoch(partition.leader.map(|it| it.epoch));
+                self.step(id, Input::Map(&map), now, channels);
+            }
+        }
+        self.map = Some(map);
+    }
+
+    /// Whether this shard leads a partition, and has passed on all its sessions.
+    #[must_use]
+    pub fn is_loaded(&self, id: PartitionId) -> bool {
+        self.slots
+            .get(&id)
+            .and_then(|it| it.term)
+            .is_some_and(|it| it.is_loaded)
+    }
+
+    /// Takes a batch of the journal, whose numbers are below `next`.
+    ///
+    /// # Panics
+    ///
+    /// If the journal has more batches outstanding than a store's ring holds.
+    pub fn write(
+        &mut self,
+        batch: Batch,
+        (next, clock): (Number, WallClock),
+        now: Instant,
+        channels: &mut Channels,
+    ) {
+        let mut local = Vec::new();
+        self.encoder.set_clock(clock);
+        let entries = self.encoder.encode(batch.operations, next, &mut local);
+        if !local.is_empty() {
+            self.last_local = self.disk.write(local.into_iter(), batch.urgent);
+        } else if batch.urgent && self.last_local > self.disk.durable() {
+            self.disk.write(core::iter::empty(), true);
+        }
+        self.commits.add_batch(batch.sequence, self.last_local);
+        for (id, data) in entries {
+            let id = PartitionId(id);
+            if let Some(slot) = self.slots.get_mut(&id)
+                && slot.term.is_some_and(|term| batch.sequence > term.after)
+            {
+                let index = slot.replica.append(data, now, &mut self.outputs);
+                self.commits
+                    .add_entry(id, index.expect("a leader takes an entry of each batch"));
+                self.perform(id, channels);
+            }
+        }
+    }
+
+    /// Takes a read, which sees all earlier batches.
+    pub fn read(&mut self, id: RequestId, read: Read) {
+        self.commits.add_read(id, read);
+    }
+
+    /// Handles an event of the local store.
+    pub fn handle_event(&mut self, event: Event, now: Instant, channels: &mut Channels) {
+        match event {
+            Event::Answer(id, answer) => self.handle_answer(id, answer, now, channels),
+            Event::Durable { through } => {
+                self.disk.set_durable(through);
+                let count = self
+                    .unsynced
+                    .partition_point(|(batch, ..)| *batch <= through.0);
+                let mut synced: Vec<_> = self
+                    .unsynced
+                    .drain(..count)
+                    .map(|(_, id, write)| (id, write))
+                    .collect();
+                // Only the last write of each partition, so that it is acknowledged once.
+                synced.sort_unstable_by(|one, other| other.cmp(one));
+                synced.dedup_by_key(|(id, _)| *id);
+                for (id, write) in synced {
+                    self.step(id, Input::Synced(write), now, channels);
+                }
+            }
+            Event::State(state) => {
+                self.has_failed |= state == StoreState::Failed;
+                self.events.push_back(StoreEvent::Journal(event));
+            }
+        }
+    }
+
+    /// Handles a frame of [`Service::Log`](crate::Service::Log).
+    ///
+    /// # Errors
+    ///
+    /// If the frame or one of its entries cannot be decoded. Nothing of it is stored.
+    pub fn handle_frame(
+        &mut self,
+        from: Endpoint,
+        frame: Bytes,
+        now: Instant,
+        channels: &mut Channels,
+    ) -> Result<(), MalformedFrame> {
+        let (id, message) = codec::decode(frame)?;
+        if let Message::Append(_, entries) = &message {
+            for entry in entries {
+                let next = LogEntry::next_number(&entry.data).ok_or(MalformedFrame)?;
+                self.next_number = self.next_number.max(next);
+            }
+        }
+        if let Some(member) = channels.member(from) {
+            self.step(id, Input::Message(member, message), now, channels);
+        }
+        Ok(())
+    }
+
+    /// Repeats what is unanswered or has failed. Call it several times per second.
+    pub fn handle_timeout(&mut self, now: Instant, channels: &mut Channels) {
+        let is_due = |slot: &Slot| slot.replica.next_timeout().is_some_and(|at| at <= now);
+        let mut first = PartitionId(0);
+        while let Some((&id, slot)) = self.slots.range_mut(first..).find(|(_, it)| is_due(it)) {
+            slot.replica.handle_timeout(now, &mut self.outputs);
+            self.perform(id, channels);
+            first = PartitionId(id.0 + 1);
+        }
+        for purpose in core::mem::take(&mut self.failed_reads) {
+            self.begin_read(purpose);
+        }
+    }
+
+    /// Sends the turn's entries to the followers, and returns its requests to the local store.
+    pub fn flush(&mut self, channels: &mut Channels) -> impl Iterator<Item = StoreRequest> {
+        self.advance();
+        self.sending.retain(|id| {
+            let Some(slot) = self.slots.get_mut(id) else {
+                return false;
+            };
+            if let Some((first, read)) = slot.tail.send(channels) {
+                self.disk.read(Purpose::Entries(*id, first), read);
+            }
+            slot.tail.is_sending()
+        });
+        if self.has_failed {
+            self.disk.discard_writes();
+        }
+        core::iter::from_fn(|| self.disk.next_request())
+    }
+
+    /// Takes the next event.
+    pub fn poll(&mut self) -> Option<StoreEvent> {
+        self.advance();
+        self.events.pop_front()
+    }
+
+    /// Whether [`Self::flush`] has left an event.
+    #[must_use]
+    pub fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
+    /// Takes the commands for the consensus group.
+    pub fn take_proposals(&mut self) -> Vec<Command> {
+        core::mem::take(&mut self.proposals)
+    }
+
+    fn advance(&mut self) {
+        let applied = |id| self.slots[&id].tail.applied();
+        // A failed journal discards operations and lets them wait for an earlier batch, which must then never complete.
+        if let Some(through) = self.commits.advance(applied, self.disk.durable())
+            && !self.has_failed
+        {
+            self.events
+                .push_back(StoreEvent::Journal(Event::Durable { through }));
+        }
+        while let Some((id, read)) = self.commits.next_read() {
+            self.disk.read(Purpose::Journal(id), read);
+        }
+    }
+
+    fn step(&mut self, id: PartitionId, input: Input<'_>, now: Instant, channels: &mut Channels) {
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.replica.handle_input(input, now, &mut self.outputs);
+            self.perform(id, channels);
+        }
+    }
+
+    fn perform(&mut self, id: PartitionId, channels: &mut Channels) {
+        let slot = self
+            .slots
+            .get_mut(&id)
+            .expect("the outputs are its replica's");
+        for output in self.outputs.drain(..) {
+            match output {
+                Output::Write {
+                    id: write,
+                    after,
+                    entries,
+                } => {
+                    let batch = self.disk.write(once(slot.tail.write(after, entries)), true);
+                    self.unsynced.push_back((batch, id, write));
+                }
+                Output::Replicate(to, header, indexes) => {
+                    slot.tail.schedule(to, header, indexes);
+                    self.sending.insert(id);
+                }
+                Output::Send(to, message) => send_message(to, id, &message, channels),
+                Output::Apply(indexes) => {
+                    for _ in indexes {
+                        self.disk.write(once(slot.tail.apply()), false);
+                    }
+                }
+                Output::Propose(command) => self.proposals.push(command),
+                Output::Leading(epoch) => {
+                    slot.term = Some(Term {
+                        epoch,
+                        after: Sequence(u64::MAX),
+                        is_loaded: false,
+                    });
+                    self.events.push_back(StoreEvent::Leading(id));
+                }
+                Output::Deposed => {
+                    slot.term = None;
+                    self.commits.abandon(id);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Tracks which of the journal's batches are committed, and holds reads behind the others.
+
+use std::collections::VecDeque;
+
+use store_model::{Read, RequestId, Sequence};
+
+use crate::map::PartitionId;
+
+/// Bounded by the batches and reads that a journal may have outstanding.
+#[derive(Debug, Default)]
+pub(super) struct Commits {
+    last: Sequence,
+    /// The log entries of the batches, in order, with their indexes.
+    entries: VecDeque<(Sequence, PartitionId, u64)>,
+    /// Each batch, with the batch of the local store that holds the unreplicated operations up to it.
+    batches: VecDeque<(Sequence, u64)>,
+    reads: VecDeque<(Sequence, RequestId, Read)>,
+}
+
+impl Commits {
+    pub(super) fn add_batch(&mut self, sequence: Sequence, local: u64) {
+        self.last = sequence;
+        self.batches.push_back((sequence, local));
+    }
+
+    /// Adds an entry of the last batch.
+    pub(super) fn add_entry(&mut self, partition: PartitionId, index: u64) {
+        self.entries.push_back((self.last, partition, index));
+    }
+
+    pub(super) fn add_read(&mut self, id: RequestId, read: Read) {
+        self.reads.push_back((self.last, id, read));
+    }
+
+    /// Stops waiting for the entries of a partition that this node no longer leads.
+    pub(super) fn abandon(&mut self, partition: PartitionId) {
+        self.entries.retain(|(_, other, _)| *other != partition);
+    }
+
+    /// Returns the last batch that has become both committed and durable.
+    pub(super) fn advance(
+        &mut self,
+        applied: impl Fn(PartitionId) -> u64,
+        durable: u64,
+    ) -> Option<Sequence> {
+        while self
+            .entries
+            .pop_front_if(|(_, id, index)| *index <= applied(*id))
+            .is_some()
+        {}
+        let committed = self.committed();
+        let is_done =
+            |(batch, local): &mut (Sequence, u64)| *batch <= committed && *local <= durable;
+        let done = core::iter::from_fn(|| self.batches.pop_front_if(is_done));
+        done.last().map(|(batch, _)| batch)
+    }
+
+    /// Takes a read whose preceding entries are all applied.
+    pub(super) fn next_read(&mut self) -> Option<(RequestId, Read)> {
+        let committed = self.committed();
+        let (_, id, read) = self.reads.pop_front_if(|(after, ..)| *after <= committed)?;
+        Some((id, read))
+    }
+
+    fn committed(&self) -> Sequence {
+        self.entries
+            .front()
+            .map_or(self.last, |(batch, ..)| Sequence(batch.0 - 1))
+    }
+}

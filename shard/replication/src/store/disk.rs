@@ -1,0 +1,104 @@
+//! The queue of requests to the local store, which keeps within the limits of the store's ring.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX};
+use store_model::{Batch, Operation, Read, RequestId, Sequence};
+
+/// A request for the driver to pass to the local store, in order.
+#[derive(Debug)]
+pub enum StoreRequest {
+    /// A read.
+    Read(RequestId, Read),
+    /// A write.
+    Write(Batch),
+}
+
+/// Bounded by the journal, and by the windows of the leaders that this shard follows. `T` is the purpose of a read.
+#[derive(Debug)]
+pub(super) struct Disk<T> {
+    unsubmitted: VecDeque<Batch>,
+    last: u64,
+    durable: u64,
+    /// Each with the batch that it must follow.
+    reads: VecDeque<(u64, T, Read)>,
+    outstanding: BTreeMap<RequestId, T>,
+    last_read: u32,
+}
+
+impl<T> Disk<T> {
+    pub(super) const fn new() -> Self {
+        Self {
+            unsubmitted: VecDeque::new(),
+            last: 0,
+            durable: 0,
+            reads: VecDeque::new(),
+            outstanding: BTreeMap::new(),
+            last_read: 0,
+        }
+    }
+
+    /// Queues an atomic write, and returns its batch.
+    pub(super) fn write(
+        &mut self,
+        operations: impl ExactSizeIterator<Item = Operation>,
+        urgent: bool,
+    ) -> u64 {
+        match self.unsubmitted.back_mut() {
+            Some(open) if open.operations.len() + operations.len() <= BATCH_OPERATIONS_MAX => {
+                open.operations.extend(operations);
+                open.urgent |= urgent;
+            }
+            _ => {
+                self.last += 1;
+                self.unsubmitted.push_back(Batch {
+                    sequence: Sequence(self.last),
+                    operations: operations.collect(),
+                    urgent,
+                });
+            }
+        }
+        self.last
+    }
+
+    /// Queues a read that sees all writes so far.
+    pub(super) fn read(&mut self, purpose: T, read: Read) {
+        self.reads.push_back((self.last, purpose, read));
+    }
+
+    pub(super) fn complete_read(&mut self, id: RequestId) -> Option<T> {
+        self.outstanding.remove(&id)
+    }
+
+    pub(super) const fn durable(&self) -> u64 {
+        self.durable
+    }
+
+    pub(super) const fn set_durable(&mut self, through: Sequence) {
+        self.durable = through.0;
+    }
+
+    /// Drops the queued writes, which a failed store does not take.
+    pub(super) fn discard_writes(&mut self) {
+        self.unsubmitted.clear();
+    }
+
+    pub(super) fn next_request(&mut self) -> Option<StoreRequest> {
+        let submitted = self.last - self.unsubmitted.len() as u64;
+        let (pending, window) = (
+            submitted - self.durable,
+            (REQUESTS_MAX - PENDING_READS_MAX) as u64,
+        );
+        if let Some(mut batch) = self.unsubmitted.pop_front_if(|_| pending < window) {
+            batch.urgent |= pending > window / 2;
+            return Some(StoreRequest::Write(batch));
+        }
+        let has_room = self.outstanding.len() < PENDING_READS_MAX;
+        let (_, purpose, read) = self
+            .reads
+            .pop_front_if(|(after, ..)| has_room && *after <= submitted)?;
+        self.last_read = self.last_read.wrapping_add(1);
+        self.outstanding.insert(RequestId(self.last_read), purpose);
+        Some(StoreRequest::Read(RequestId(self.last_read), read))
+    }
+}

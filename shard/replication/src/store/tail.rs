@@ -1,0 +1,197 @@
+//! The unapplied end of a log, and the sending of entries to followers from there or from the disk.
+
+use core::ops::Range;
+use std::collections::VecDeque;
+
+use store_model::{LogEntry, Operation, Read, WriteLog};
+
+use crate::channel::{Channels, Service};
+use crate::codec;
+use crate::limits::APPEND_BYTES_MAX;
+use crate::log::{Entry, LogId};
+use crate::map::{Member, PartitionId, Version};
+use crate::protocol::{AppendHeader, Message};
+
+#[derive(Debug)]
+pub(super) struct Tail {
+    partition: PartitionId,
+    applied: u64,
+    entries: VecDeque<LogEntry>,
+    /// At most one per follower.
+    transfers: Vec<Transfer>,
+    is_reading: bool,
+}
+
+/// Entries that are due to a follower: those after `header.previous`, and before `end`.
+#[derive(Debug)]
+struct Transfer {
+    to: Member,
+    header: AppendHeader,
+    end: u64,
+}
+
+impl Tail {
+    pub(super) fn new(partition: PartitionId, applied: u64, entries: Vec<LogEntry>) -> Self {
+        Self {
+            partition,
+            applied,
+            entries: entries.into(),
+            transfers: Vec::new(),
+            is_reading: false,
+        }
+    }
+
+    pub(super) const fn applied(&self) -> u64 {
+        self.applied
+    }
+
+    pub(super) fn last(&self) -> u64 {
+        self.applied + self.entries.len() as u64
+    }
+
+    /// Replaces the entries after an index, and returns the operation that does the same on the disk.
+    pub(super) fn write(&mut self, after: u64, entries: Vec<Entry>) -> Operation {
+        let previous_last = self.last();
+        let stored = |Entry { epoch, data }| LogEntry {
+            epoch: epoch.0,
+            data,
+        };
+        let entries: Vec<_> = entries.into_iter().map(stored).collect();
+        self.entries.truncate(count(after - self.applied));
+        self.entries.extend(entries.iter().cloned());
+        Operation::WriteLog(Box::new(WriteLog {
+            partition: self.partition.0,
+            after,
+            previous_last,
+            entries,
+        }))
+    }
+
+    /// Returns the operation that applies the next entry.
+    pub(super) fn apply(&mut self) -> Operation {
+        let entry = self
+            .entries
+            .pop_front()
+            .expect("committed entries are in the log");
+        self.applied += 1;
+        Operation::ApplyLog {
+            partition: self.partition.0,
+            index: self.applied,
+            data: entry.data,
+        }
+    }
+
+    /// Schedules entries for a follower; an empty range is a probe.
+    pub(super) fn schedule(&mut self, to: Member, header: AppendHeader, indexes: Range<u64>) {
+        let end = indexes.end;
+        match self.transfers.iter_mut().find(|it| it.to == to) {
+            Some(open) if open.end == indexes.start => {
+                (open.end, open.header.committed) = (end, header.committed)
+            }
+            Some(open) => *open = Transfer { to, header, end },
+            None => self.transfers.push(Transfer { to, header, end }),
+        }
+    }
+
+    /// Cancels the transfers of other leader epochs, whose entries may be truncated.
+    pub(super) fn keep_epoch(&mut self, epoch: Option<Version>) {
+        self.transfers.retain(|it| Some(it.header.epoch) == epoch);
+    }
+
+    pub(super) const fn is_sending(&self) -> bool {
+        !self.transfers.is_empty()
+    }
+
+    /// Sends what the channels take. Returns a read, with its first index, if a follower needs applied entries.
+    pub(super) fn send(&mut self, channels: &mut Channels) -> Option<(u64, Read)> {
+        let (partition, applied, mut needed) = (self.partition, self.applied, None);
+        self.transfers.retain_mut(|transfer| {
+            // The replica probes again once there is a channel.
+            let Some(to) = channels.route(transfer.to, partition) else {
+                return false;
+            };
+            while channels.has_room(to) {
+                let first = transfer.first();
+                if first <= applied && first < transfer.end {
+                    needed = Some((first, transfer.end.min(applied + 1)));
+                    break;
+                }
+                let entries = self
+                    .entries
+                    .range(count(first.saturating_sub(applied + 1))..);
+                if !transfer.send(partition, entries, channels) {
+                    return false;
+                }
+            }
+            true
+        });
+        let (first, end) = needed.filter(|_| !self.is_reading)?;
+        self.is_reading = true;
+        Some((
+            first,
+            Read::Log {
+                partition: partition.0,
+                first,
+                end,
+            },
+        ))
+    }
+
+    /// Sends entries that were read from index `first` on. After a failed read there are none, and the replica tries again.
+    pub(super) fn send_read(&mut self, first: u64, entries: &[LogEntry], channels: &mut Channels) {
+        self.is_reading = false;
+        self.transfers.retain_mut(|it| {
+            it.first() != first
+                || !entries.is_empty() && it.send(self.partition, entries.iter(), channels)
+        });
+    }
+}
+
+impl Transfer {
+    const fn first(&self) -> u64 {
+        self.header.previous.index + 1
+    }
+
+    /// Sends one message with the first of `available`. Returns whether more entries are due.
+    fn send<'a>(
+        &mut self,
+        partition: PartitionId,
+        available: impl Iterator<Item = &'a LogEntry>,
+        channels: &mut Channels,
+    ) -> bool {
+        let (header, mut entries, mut bytes) = (self.header, Vec::new(), 0);
+        for (index, entry) in (self.first()..self.end).zip(available) {
+            let (epoch, data) = (Version(entry.epoch), entry.data.clone());
+            bytes += data.len();
+            entries.push(Entry { epoch, data });
+            self.header.previous = LogId { epoch, index };
+            if bytes >= APPEND_BYTES_MAX {
+                break;
+            }
+        }
+        send_message(
+            self.to,
+            partition,
+            &Message::Append(header, entries),
+            channels,
+        );
+        self.first() < self.end
+    }
+}
+
+pub(super) fn send_message(
+    to: Member,
+    partition: PartitionId,
+    message: &Message,
+    channels: &mut Channels,
+) {
+    if let Some(to) = channels.route(to, partition) {
+        channels.send(to, Service::Log, |out| {
+            codec::encode(partition, message, out)
+        });
+    }
+}
+
+fn count(entries: u64) -> usize {
+    usize::try_from(entries).expect("the entries are in memory")
+}
