@@ -197,6 +197,7 @@ impl Clients {
     pub(crate) fn remove(&mut self, key: SessionKey) -> Option<Session> {
         let session = self.sessions.remove(key)?;
         self.cluster.dedup_mut().end(key);
+        self.diagnostics.last_addresses_mut().remove(key);
         self.backpressure.recheck(key);
         self.of_tenants.remove(&session.client, key, self.seed);
         let hash = self.hash_of(session.client.as_str());

@@ -27,7 +27,9 @@ pub use self::control::{
     AclTrigger, AuthState, AuthenticationStep, ControlInput, ControlOutput, ControlRequestId,
     Credentials, MemoryPressure, OwnedPrincipal,
 };
-pub use self::diagnostics::{Denial, DeniedAction, DenyReason, Diagnostic};
+pub use self::diagnostics::{
+    Denial, DeniedAction, DenyReason, Diagnostic, DropSample, SampledDrop,
+};
 pub use self::input::{Input, Next, Received};
 pub use self::output::{Output, Outputs};
 pub(crate) use self::ring::Block;

@@ -194,6 +194,9 @@ pub const DIAGNOSTICS_PER_GROUP: usize = 8;
 /// Examples that are listed for each cause of drops. Full: older ones are omitted.
 pub const DROP_EXAMPLES_MAX: usize = 5;
 
+/// Time between two samples of a frequent reason for drops. Full: the drop is only counted.
+pub const DROP_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Bytes of a topic stored with a diagnostic. Full: it is truncated.
 pub const DIAGNOSTIC_TOPIC_BYTES_MAX: usize = 256;
 

@@ -45,6 +45,9 @@ pub(crate) struct Client {
     /// Missing while the client is connected
     #[serde(skip_serializing_if = "Option::is_none")]
     disconnected_at: Option<String>,
+    /// IP address of an offline client's last connection; missing after a restart or a migration
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_ip_address: Option<String>,
     /// When the session was created, or loaded on this node after a restart or a migration
     created_at: String,
     /// Session expiry interval in seconds; 4294967295: never expires
@@ -178,6 +181,7 @@ impl Client {
             connected: connection.is_some(),
             connection,
             disconnected_at,
+            last_ip_address: view.last_address.map(|it| it.to_string()),
             created_at: time::text(view.created_at),
             expiry_interval: view.expiry_s,
             durable: view.is_stored,

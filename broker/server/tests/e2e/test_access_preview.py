@@ -74,6 +74,20 @@ def test_a_preview_says_what_it_cannot_know(closed, broker):
     assert ok(broker, "GET", "/authentication") == []
 
 
+def test_a_preview_of_settings_saves_nothing_and_needs_the_system_scope(broker):
+    client = broker.client("anonymous")
+    values = {"authentication_settings.allow_anonymous": "false"}
+    assert preview(broker, values=values) == {"clients": 1, "refused_clients": 1}
+    assert preview(broker, values=values | {"listeners.tcp.default.enable_authn": False}) == {"clients": 1}
+    client.disconnect()
+    broker.client("still")
+    assert api(broker, "POST", "/authorization/preview", {"values": {"no.such.key": 1}})[0] == 400
+    key = make_key(broker, "access", role="administrator", scopes=["access_control"])
+    assert api(broker, "POST", "/authorization/preview", {}, key=key)[0] == 200
+    for change in ({"values": values}, {"gateway": "stomp", "authenticator": {"delete": True}}):
+        assert api(broker, "POST", "/authorization/preview", change, key=key)[0] == 403
+
+
 def test_a_check_names_the_deciding_authenticator_or_source(server, broker):
     def login(**credentials):
         verdict = ok(broker, "POST", "/authentication/check", {"clientid": "c"} | credentials)

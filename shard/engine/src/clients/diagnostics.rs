@@ -2,6 +2,8 @@
 
 mod congestion;
 mod denials;
+mod drop_samples;
+mod last_addresses;
 mod slow_subscribers;
 
 use shard_session::DropReason;
@@ -11,11 +13,13 @@ use wire_mqtt::ReasonCode;
 
 use self::congestion::Congestion;
 use self::denials::Denials;
+use self::drop_samples::DropSamples;
+use self::last_addresses::LastAddresses;
 use self::slow_subscribers::SlowSubscribers;
 use super::connection::Connection;
 use super::pending::Wait;
 use super::{Clients, limit};
-use crate::interface::{Cause, Diagnostic};
+use crate::interface::{AdminReply, Cause, Diagnostic, SampledDrop};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{
     DIAGNOSTIC_GROUPS, DIAGNOSTIC_TOPIC_BYTES_MAX, DIAGNOSTICS_PER_GROUP, DROP_EXAMPLES_MAX,
@@ -35,6 +39,7 @@ pub(crate) struct Diagnostics {
     slow: Option<Box<SlowSubscribers>>,
     denials: Denials,
     congestion: Congestion,
+    last_addresses: LastAddresses,
 }
 
 impl Diagnostics {
@@ -44,6 +49,7 @@ impl Diagnostics {
             slow: None,
             denials: Denials::default(),
             congestion: Congestion::default(),
+            last_addresses: LastAddresses::default(),
         }
     }
 
@@ -57,6 +63,14 @@ impl Diagnostics {
 
     pub(crate) const fn congestion_mut(&mut self) -> &mut Congestion {
         &mut self.congestion
+    }
+
+    pub(crate) const fn last_addresses(&self) -> &LastAddresses {
+        &self.last_addresses
+    }
+
+    pub(crate) const fn last_addresses_mut(&mut self) -> &mut LastAddresses {
+        &mut self.last_addresses
     }
 
     pub(crate) fn slow(&self) -> Option<&SlowSubscribers> {
@@ -114,12 +128,16 @@ pub(crate) struct RecentDiagnostics {
     seed: Seed,
     /// Consecutive groups of slots. Empty until the first diagnostic.
     slots: Vec<Option<Entry>>,
+    samples: DropSamples,
 }
 
 impl RecentDiagnostics {
-    const fn new(seed: Seed) -> Self {
-        let slots = Vec::new();
-        Self { seed, slots }
+    fn new(seed: Seed) -> Self {
+        Self {
+            seed,
+            slots: Vec::new(),
+            samples: DropSamples::default(),
+        }
     }
 
     /// Records a diagnostic for a client.
@@ -184,7 +202,7 @@ impl RecentDiagnostics {
 
     /// Records a message that was evicted from or refused by a client's queue.
     #[cold]
-    pub(super) fn note_drop(
+    pub(crate) fn note_drop(
         &mut self,
         client: &ClientId,
         reason: DropReason,
@@ -194,8 +212,15 @@ impl RecentDiagnostics {
         let cause = match reason {
             DropReason::Expired => Cause::Expired,
             DropReason::Full => Cause::QueueFull,
-            // Dropping QoS 0 for an offline client is expected.
-            DropReason::Qos0 => return,
+            // Dropping QoS 0 for an offline client is expected, so it is only sampled.
+            DropReason::Qos0 => {
+                if self.samples.is_due(SampledDrop::Qos0Offline, now) {
+                    let (client, topic) = (Some(client.clone()), message.topic().as_str());
+                    self.samples
+                        .add(SampledDrop::Qos0Offline, client, topic, now);
+                }
+                return;
+            }
         };
         let topic = Some(message.topic().as_str());
         self.note(client.as_str(), (cause, None), topic, now);
@@ -225,7 +250,7 @@ fn truncated(topic: &str) -> &str {
 
 impl Clients {
     /// The newest drops and denials of each cause. Entries hold only a hash of the client ID, which may not find a session.
-    pub(crate) fn recent_drops(&self, clock: WallClock) -> Vec<(Option<ClientId>, Diagnostic)> {
+    pub(crate) fn recent_drops(&self, clock: WallClock) -> AdminReply {
         let mut drops = Vec::new();
         let causes = Cause::ALL.iter();
         for cause in causes.filter(|cause| matches!(cause.kind(), "denial" | "drop")) {
@@ -238,7 +263,7 @@ impl Clients {
                 drops.push((session.map(|it| it.client.clone()), entry.view(clock)));
             }
         }
-        drops
+        AdminReply::Drops(drops, self.drop_samples(clock))
     }
 
     /// Records a diagnostic for a client.

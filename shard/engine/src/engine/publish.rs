@@ -278,7 +278,7 @@ impl Engine {
         let held = self.take_pinned_route(key);
         match self.route(&mut envelope, held.as_deref(), Scope::All, now, out) {
             Routed::Sent(any, mut waits) => {
-                self.count_published(any);
+                self.count_published(&message, any);
                 waits.join(&retained);
                 if let Some(dedup_tag) = &envelope.taking {
                     self.note_exchange(session, dedup_tag, &waits);

@@ -113,7 +113,8 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let sent = self.clients.counters.messages_sent;
-        let (unwanted, done) = self.packets_forwarded(&packets.borrowed(), done, now, out);
+        let (unwanted, done) =
+            self.packets_forwarded(&packets.borrowed(), done, packets.has_guess, now, out);
         if packets.has_guess {
             self.clients.counters.messages_dropped += unwanted;
             self.clients.counters.messages_dropped_no_subscribers += unwanted;

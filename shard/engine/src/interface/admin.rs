@@ -11,7 +11,7 @@ use wire_message::{ClientId, Qos, TopicFilter, TopicName};
 use wire_mqtt::ReasonCode;
 
 use super::control::OwnedPrincipal;
-use super::diagnostics::Diagnostic;
+use super::diagnostics::{Diagnostic, DropSample};
 use super::ring::RetainedQuery;
 use super::trace::TopicCounts;
 use crate::access::AclRequest;
@@ -106,8 +106,8 @@ pub enum AdminReply {
     Delayed(Vec<DelayedView>),
     /// Whether the target existed on this shard.
     Done(bool),
-    /// The newest first, each with its client if the session is found.
-    Drops(Vec<(Option<ClientId>, Diagnostic)>),
+    /// The newest first, each with its client if the session is found; and the sampled drops.
+    Drops(Vec<(Option<ClientId>, Diagnostic)>, Vec<DropSample>),
     /// For each client that is connected here, its ID and a JSON result or an error message.
     Gateway(Vec<(Box<str>, Result<String, String>)>),
     /// All slow subscriber records, unordered.

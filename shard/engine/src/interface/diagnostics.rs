@@ -1,6 +1,7 @@
 //! Denials and client diagnostics as the control plane gets them.
 
 use store_model::UnixMillis;
+use wire_message::ClientId;
 use wire_mqtt::ReasonCode;
 
 use super::cause::Cause;
@@ -82,4 +83,37 @@ pub struct Diagnostic {
     pub first: UnixMillis,
     /// The latest occurrence.
     pub last: UnixMillis,
+}
+
+/// A reason for drops that are sampled, and are not client diagnostics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SampledDrop {
+    /// The queue of internal publishes was full.
+    BacklogFull,
+    /// The message expired before it reached a queue.
+    Expired,
+    /// The subscription excludes the client's own messages.
+    NoLocal,
+    /// No subscription matched.
+    NoSubscribers,
+    /// The session is offline, and does not queue QoS 0.
+    Qos0Offline,
+}
+
+impl SampledDrop {
+    /// The number of variants.
+    pub(crate) const COUNT: usize = 5;
+}
+
+/// One dropped message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DropSample {
+    /// Why it was dropped.
+    pub reason: SampledDrop,
+    /// The subscriber of a delivery, or else the publisher if its session is on this shard.
+    pub client: Option<ClientId>,
+    /// The topic, truncated if long.
+    pub topic: Box<str>,
+    /// When it was dropped.
+    pub at: UnixMillis,
 }

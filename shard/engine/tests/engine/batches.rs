@@ -2,12 +2,13 @@
 
 use core::num::NonZeroU16;
 
-use shard_engine::Settings;
+use shard_engine::{AdminQuery, AdminReply, Settings};
 use wire_message::Qos;
 use wire_mqtt::{FilterRequest, Packet, Publish, ReasonCode, UserProperties, Version};
 
 use super::clients::{id, subscribe_packet, topic};
 use super::harness::{Broker, Client};
+use super::inquiries::inquire;
 use super::rights::forbidding;
 
 impl Broker {
@@ -105,6 +106,11 @@ fn one_off_topics_without_a_subscriber_count_as_dropped_on_whichever_shard() {
             broker.count(|it| it.messages_dropped_no_subscribers) - before,
             30
         );
+        let AdminReply::Drops(_, samples) = inquire(&mut broker, shard, AdminQuery::Drops) else {
+            unreachable!("drops were asked for")
+        };
+        assert_eq!(samples.len(), 1, "{samples:?}");
+        assert!(samples[0].topic.ends_with("/no"), "{samples:?}");
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use utoipa::ToSchema;
 
-use super::{Entries, List};
+use super::{Entries, List, shape};
 use crate::request::{Audited, Body, Problem, run_blocking};
 use crate::routes::context::Context;
 use crate::routes::node::configs::guard;
@@ -76,6 +76,20 @@ impl AccessEdit {
         }
         Ok((entries, id))
     }
+
+    /// Returns the chain of a gateway after this edit, which replaces or deletes all of it.
+    pub(super) fn into_gateway_chain(self) -> Result<Value, Problem> {
+        match (self.settings, self.delete) {
+            (_, true) => Ok(Value::Array(Vec::new())),
+            (Some(settings), false) => {
+                let mut entry =
+                    shape::nested(List::Authenticators, settings.into_iter().collect())?;
+                shape::add_defaults(List::Authenticators, &mut entry);
+                Ok(Value::Array(vec![entry]))
+            }
+            (None, false) => Err(Problem::bad_request("give `settings` or `delete`")),
+        }
+    }
 }
 
 pub(super) fn test_permit() -> Result<SemaphorePermit<'static>, Problem> {
@@ -84,17 +98,16 @@ pub(super) fn test_permit() -> Result<SemaphorePermit<'static>, Problem> {
         .map_err(|_| Problem::unavailable("too many tests are running; try again"))
 }
 
-/// Builds the access chain with these values by key, if the caller would be allowed to save them.
+/// Builds the access chain with these values by key, if the caller would be allowed to save them. Null resets a key.
 pub(super) async fn load(
     context: &Context,
-    values: Vec<(&'static str, Value)>,
+    values: Vec<(String, Value)>,
 ) -> Result<AccessChain, Problem> {
     let mut change = ConfigChange::default();
     for (key, value) in values {
-        guard::check(context, key, &value)?;
-        change
-            .values
-            .insert(key.to_owned(), Some(value.to_string()));
+        guard::check(context, &key, &value)?;
+        let text = (!value.is_null()).then(|| value.to_string());
+        change.values.insert(key, text);
     }
     let candidate = context.broker.candidate_access(change).await;
     candidate.map_err(Problem::bad_request)
@@ -117,7 +130,7 @@ async fn probe(
     let values = if is_saved {
         Vec::new()
     } else {
-        vec![(list.key(), entries)]
+        vec![(list.key().to_owned(), entries)]
     };
     let access = load(context, values).await?;
     run_blocking(move || {

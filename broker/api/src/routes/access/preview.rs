@@ -1,10 +1,12 @@
 //! The effect that a change of access control would have on connected clients.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
 use broker_access::Policy;
+use broker_config::{Changes, GatewayKind, is_part};
 use broker_control::{BrokerHandle, OnExisting, RulesChange};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -19,7 +21,8 @@ use wire_message::ShardId;
 use super::List;
 use super::acl::OwnRules;
 use super::candidate::{self, AccessEdit};
-use crate::request::{Audited, Body, Problem, run_blocking, time};
+use crate::auth::Scope;
+use crate::request::{Audited, Body, ErrorCode, Problem, run_blocking, time};
 use crate::routes::context::Context;
 
 /// Time limit for examining the clients of a node. The shards that are unfinished by then are counted as incomplete.
@@ -30,6 +33,8 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
 #[serde(deny_unknown_fields)]
 pub(crate) struct AccessChange {
     authenticator: Option<AccessEdit>,
+    /// The name of a gateway, whose own chain `authenticator` replaces or deletes. Needs the scope `system`
+    gateway: Option<String>,
     source: Option<AccessEdit>,
     /// `allow` or `deny`
     no_match: Option<String>,
@@ -39,9 +44,62 @@ pub(crate) struct AccessChange {
     /// Delete all built-in rules instead
     #[serde(default)]
     clear_rules: bool,
+    /// Configuration values as in `PUT /configs`. Needs the scope `system`
+    values: Option<BTreeMap<String, Value>>,
 }
 
 impl Audited for AccessChange {}
+
+impl AccessChange {
+    /// Takes the changes of the configuration, by key.
+    fn take_values(&mut self, context: &Context) -> Result<Vec<(String, Value)>, Problem> {
+        let needs_system = self.gateway.is_some() || self.values.is_some();
+        if needs_system && !context.caller.scopes.contains(Scope::System) {
+            let message = "`gateway` and `values` need the scope `system`";
+            return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
+        }
+        let mut values = Vec::new();
+        for (key, value) in self.values.take().unwrap_or_default() {
+            values.push((Changes::key(&key).unwrap_or(key), value));
+        }
+        if let Some(name) = &self.gateway
+            && let Some(edit) = self.authenticator.take()
+        {
+            values.push((chain_key(name), edit.into_gateway_chain()?));
+        }
+        for (list, edit) in [
+            (List::Authenticators, self.authenticator.take()),
+            (List::Sources, self.source.take()),
+        ] {
+            if let Some(edit) = edit {
+                let (entries, _) = edit.apply(list, context)?;
+                values.push((list.key().to_owned(), entries.into_value()));
+            }
+        }
+        if let Some(no_match) = self.no_match.take() {
+            values.push(("authorization.no_match".to_owned(), Value::String(no_match)));
+        }
+        Ok(values)
+    }
+}
+
+fn chain_key(gateway: &str) -> String {
+    format!("gateway.{gateway}.authentication")
+}
+
+/// Whether a chain refuses every client without credentials. A server or a `cinfo` check might accept one.
+fn needs_credentials(chain: &Value) -> bool {
+    let is_strict = |entry: &Value| {
+        let has_users = matches!(
+            entry["backend"].as_str(),
+            Some("built_in_database" | "file")
+        );
+        entry["mechanism"] == "jwt" || has_users && entry["mechanism"] != "cinfo"
+    };
+    chain
+        .as_array()
+        .is_some_and(|all| all.iter().all(is_strict))
+}
 
 /// The effect of a change on connected clients
 #[derive(Default, Serialize, ToSchema)]
@@ -68,7 +126,8 @@ pub(crate) struct AccessImpact {
 struct Comparison {
     before: Arc<dyn Access>,
     after: Arc<dyn Access>,
-    changes_authenticators: bool,
+    /// The changes of the configuration, by key.
+    values: Vec<(String, Value)>,
     deadline: Instant,
     impact: AccessImpact,
 }
@@ -110,7 +169,7 @@ impl Comparison {
 
     fn count_client(&mut self, client: &Principal<'_>) {
         self.impact.clients += 1;
-        if !self.changes_authenticators {
+        if self.values.is_empty() {
             return;
         }
         // A connection does not record which credentials it presented.
@@ -123,11 +182,35 @@ impl Comparison {
         };
         let now = time::now();
         let before = self.before.authenticate(client, proof, now);
-        match self.after.authenticate(client, proof, now) {
-            AuthDecision::Accept => {}
-            after @ AuthDecision::Refuse(_) if after != before => self.impact.refused_clients += 1,
-            AuthDecision::Defer | AuthDecision::Refuse(_) => self.impact.unverified_clients += 1,
+        let after = self.after.authenticate(client, proof, now);
+        let chain = self.changed_chain(client.listener);
+        let is_refused = match after {
+            AuthDecision::Accept => return,
+            _ if after == before && chain.is_none() => return,
+            AuthDecision::Refuse(_) => after != before,
+            // A gateway's own chain gets the anonymous clients too.
+            AuthDecision::Defer => {
+                after != before
+                    && matches!(proof, CredentialKind::Nothing)
+                    && self.after.has_own_chain(client.listener)
+                    && chain.is_some_and(needs_credentials)
+            }
+        };
+        if is_refused {
+            self.impact.refused_clients += 1;
+        } else {
+            self.impact.unverified_clients += 1;
         }
+    }
+
+    /// The new value of the authenticator chain that a listener uses, or of a section that contains it.
+    fn changed_chain(&self, listener: &str) -> Option<&Value> {
+        let has_own = self.before.has_own_chain(listener) || self.after.has_own_chain(listener);
+        let own = GatewayKind::of_listener(listener).filter(|_| has_own);
+        let own = own.map(|gateway| chain_key(gateway.name));
+        let chain = own.as_deref().unwrap_or("authentication");
+        let (_, value) = self.values.iter().find(|(key, _)| is_part(chain, key))?;
+        Some(value)
     }
 
     /// Decides as a shard does after a change, and returns whether any subscription would be revoked.
@@ -154,22 +237,10 @@ impl Comparison {
 #[utoipa::path(post, path = "/authorization/preview", tag = "Access", request_body = AccessChange, responses((status = 200, body = AccessImpact)))]
 pub(crate) async fn preview_access(
     context: Context,
-    Body(change): Body<AccessChange>,
+    Body(mut change): Body<AccessChange>,
 ) -> Result<Json<AccessImpact>, Problem> {
     let _permit = candidate::test_permit()?;
-    let changes_authenticators = change.authenticator.is_some();
-    let mut values = Vec::new();
-    for (list, edit) in [
-        (List::Authenticators, change.authenticator),
-        (List::Sources, change.source),
-    ] {
-        if let Some(edit) = edit {
-            values.push((list.key(), edit.apply(list, &context)?.0.into_value()));
-        }
-    }
-    if let Some(no_match) = change.no_match {
-        values.push(("authorization.no_match", Value::String(no_match)));
-    }
+    let values = change.take_values(&context)?;
     let rules = if change.clear_rules {
         Some(RulesChange::Clear)
     } else if change.rules.is_empty() {
@@ -183,7 +254,7 @@ pub(crate) async fn preview_access(
         ))
     };
     let before = context.broker.access_chain().await;
-    let mut chain = candidate::load(&context, values).await?;
+    let mut chain = candidate::load(&context, values.clone()).await?;
     // Large rule sets and user files are slow to build and to free.
     let after = run_blocking(move || {
         if let Some(rules) = rules {
@@ -196,7 +267,7 @@ pub(crate) async fn preview_access(
     let mut comparison = Comparison {
         before: before.with_hooks(Arc::<Policy>::clone(&before.policy)),
         after,
-        changes_authenticators,
+        values,
         deadline: Instant::now() + SCAN_TIMEOUT,
         impact: AccessImpact::default(),
     };

@@ -6,14 +6,14 @@ use axum::Json;
 use broker_control::BrokerHandle;
 use serde::Serialize;
 use shard_engine::limits::DROP_EXAMPLES_MAX;
-use shard_engine::{AdminQuery, AdminReply, Cause, Counters, Diagnostic};
+use shard_engine::{AdminQuery, AdminReply, Cause, Counters, Diagnostic, SampledDrop};
 use utoipa::ToSchema;
 use wire_message::ClientId;
 
 use crate::request::{Problem, time};
 
 /// Why a message or a delivery was dropped. `refused`: by authorization, a limit, a rule or a hook
-#[derive(Clone, Copy, Serialize, ToSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum DropReason {
     BacklogFull,
@@ -28,6 +28,18 @@ enum DropReason {
     SessionEnded,
     TooLarge,
     WaitingFull,
+}
+
+impl From<SampledDrop> for DropReason {
+    fn from(reason: SampledDrop) -> Self {
+        match reason {
+            SampledDrop::BacklogFull => Self::BacklogFull,
+            SampledDrop::Expired => Self::MessageExpired,
+            SampledDrop::NoLocal => Self::NoLocal,
+            SampledDrop::NoSubscribers => Self::NoSubscribers,
+            SampledDrop::Qos0Offline => Self::Qos0Offline,
+        }
+    }
 }
 
 impl DropReason {
@@ -62,7 +74,7 @@ struct DropCount {
     reason: DropReason,
     /// Since the start of each node
     count: u64,
-    /// At most five, the newest first. Some reasons are only counted
+    /// At most five, the newest first
     examples: Vec<DropExample>,
 }
 
@@ -70,7 +82,7 @@ struct DropCount {
 #[derive(Serialize, ToSchema)]
 struct DropExample {
     node: String,
-    /// Missing if the session has ended, or belongs to an isolated tenant
+    /// Missing if the session has ended, belongs to an isolated tenant, or is on another shard than the drop
     #[serde(skip_serializing_if = "Option::is_none")]
     clientid: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -78,19 +90,25 @@ struct DropExample {
     /// Number of occurrences
     times: u64,
     last_at: String,
+    /// Whether it is a single drop, sampled at most once per second and shard
+    sampled: bool,
 }
 
 /// Count dropped messages by reason, with recent examples
 #[utoipa::path(get, path = "/drops", tag = "Figures", responses((status = 200, body = Drops)))]
 pub(crate) async fn list_drops(broker: BrokerHandle) -> Result<Json<Drops>, Problem> {
     let mut recent: Vec<(Option<ClientId>, Diagnostic)> = Vec::new();
+    let mut samples = Vec::new();
     for shard in broker.shards() {
-        let Some(AdminReply::Drops(found)) = broker.query_shard(shard, AdminQuery::Drops).await
+        let Some(AdminReply::Drops(found, more)) =
+            broker.query_shard(shard, AdminQuery::Drops).await
         else {
             return Err(Problem::shard_timeout());
         };
         recent.extend(found);
+        samples.extend(more);
     }
+    samples.sort_by_key(|sample| Reverse(sample.at));
     recent.sort_by_key(|(_, diagnostic)| Reverse(diagnostic.last));
     let snapshot = broker.snapshot().await;
     if snapshot.shards.iter().any(Option::is_none) {
@@ -99,17 +117,30 @@ pub(crate) async fn list_drops(broker: BrokerHandle) -> Result<Json<Drops>, Prob
     let node = broker.node().name;
     let mut data = Vec::new();
     for (reason, count) in counts(&snapshot.counters()) {
+        let own = samples
+            .iter()
+            .filter(|it| reason == DropReason::from(it.reason));
+        let own = own.map(|it| DropExample {
+            node: node.clone(),
+            clientid: it.client.as_ref().map(|id| id.as_str().to_owned()),
+            topic: Some(it.topic.clone()),
+            times: 1,
+            last_at: time::text(it.at),
+            sampled: true,
+        });
         let examples = recent
             .iter()
             .filter(|(_, it)| reason.causes().contains(&it.cause))
-            .take(DROP_EXAMPLES_MAX)
             .map(|(client, it)| DropExample {
                 node: node.clone(),
                 clientid: client.as_ref().map(|id| id.as_str().to_owned()),
                 topic: it.topic.clone(),
                 times: it.times,
                 last_at: time::text(it.last),
+                sampled: false,
             })
+            .chain(own)
+            .take(DROP_EXAMPLES_MAX)
             .collect();
         data.push(DropCount {
             reason,

@@ -10,7 +10,7 @@ use wire_message::{Message, Qos};
 
 use crate::clients::Clients;
 use crate::clients::session::Session;
-use crate::interface::Cause;
+use crate::interface::{Cause, SampledDrop};
 use crate::key::SessionKey;
 use crate::persistence::{Qos0, ReadKind};
 
@@ -73,6 +73,8 @@ impl Clients {
         let is_acknowledged = qos != Qos::AtMostOnce;
         if !is_acknowledged && !limits.store_qos0 {
             self.counters.count_drop(DropReason::Qos0, qos);
+            let (client, topic) = (session.publisher, message.topic().as_str());
+            self.sample_drop(SampledDrop::Qos0Offline, client, topic.as_bytes());
             self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Qos0);
             return Room::Dropped;
         }

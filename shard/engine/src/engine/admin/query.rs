@@ -82,7 +82,7 @@ impl Engine {
             AdminQuery::Cancel(id) => AdminReply::Done(self.cancel_delayed(id)),
             AdminQuery::Clients(wanted) => AdminReply::Clients(self.list_clients(&wanted)),
             AdminQuery::Delayed(behind) => AdminReply::Delayed(self.list_delayed(behind)),
-            AdminQuery::Drops => AdminReply::Drops(self.clients.recent_drops(self.info.clock)),
+            AdminQuery::Drops => self.clients.recent_drops(self.info.clock),
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
             AdminQuery::DeleteRetained(topic) => {
                 AdminReply::Done(self.forget_retained(&topic, now))

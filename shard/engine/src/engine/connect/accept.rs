@@ -246,6 +246,8 @@ impl Engine {
     ) {
         self.clients.live += 1;
         self.clients.counters.client_connected += 1;
+        let addresses = self.clients.diagnostics.last_addresses_mut();
+        addresses.remove(session);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             // Date the connection from now, so that it begins after the one that it replaces has
             // ended.

@@ -197,6 +197,8 @@ impl Engine {
         self.save_will_principal(session_key, &connection, now);
         if let Some(session) = self.clients.sessions.get_mut(session_key) {
             session.set_identity(Identity::default());
+            let addresses = self.clients.diagnostics.last_addresses_mut();
+            addresses.insert(session_key, connection.peer.ip());
         }
         self.clients.evict_queue(session_key);
         if let Some(due) = self.session_due(session_key, now) {

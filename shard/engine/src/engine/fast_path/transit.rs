@@ -6,16 +6,17 @@ use wire_mqtt::RawPublish;
 use super::FastPublish;
 use crate::clients::is_within_limits;
 use crate::engine::Engine;
-use crate::interface::{Outputs, PublishBatchRef};
+use crate::interface::{Outputs, PublishBatchRef, SampledDrop};
 use crate::routing::{Envelope, Receivers};
 
 impl Engine {
     /// Delivers a batch from another shard, from offset `done` until the budget is spent. Returns
-    /// the number of unmatched publishes and the new offset.
+    /// the number of unmatched publishes and the new offset. With `has_guess`, those are drops.
     pub(crate) fn packets_forwarded(
         &mut self,
         packets: &PublishBatchRef<'_>,
         mut done: usize,
+        has_guess: bool,
         now: Instant,
         out: &mut Outputs,
     ) -> (u64, usize) {
@@ -25,7 +26,14 @@ impl Engine {
                 self.packet_forwarded(packets, done, (packet, &plain), out)
             {
                 done += size;
-                unwanted += u64::from(dropped);
+                if dropped > 0 {
+                    unwanted += u64::from(dropped);
+                    if has_guess {
+                        let client = packets.sender.publisher;
+                        self.clients
+                            .sample_drop(SampledDrop::NoSubscribers, client, plain.topic);
+                    }
+                }
             } else {
                 self.forwarded_on_general_path(packets, &plain, now, out);
                 done += packet.len();

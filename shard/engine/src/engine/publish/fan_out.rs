@@ -8,7 +8,7 @@ use wire_mqtt::{ReasonCode, Version};
 use super::backpressure::Shedding;
 use crate::clients::{Clients, Delivered, Dropped};
 use crate::engine::Engine;
-use crate::interface::{GroupPick, Outputs};
+use crate::interface::{GroupPick, Outputs, SampledDrop};
 use crate::key::SessionKey;
 use crate::routing::{DeliveryOptions, Envelope, Receivers};
 use crate::settings::Overlap;
@@ -223,6 +223,9 @@ impl Engine {
         if expired {
             self.clients.counters.messages_dropped += 1;
             self.clients.counters.messages_dropped_expired += 1;
+            let topic = message.topic.as_str().as_bytes();
+            self.clients
+                .sample_drop(SampledDrop::Expired, message.publisher, topic);
         }
         expired
     }
@@ -298,6 +301,8 @@ impl Clients {
         if own && (no_local || self.settings.mqtt.ignore_loop_deliver && self.is_v3(key)) {
             self.counters.delivery_dropped += 1;
             self.counters.delivery_dropped_no_local += 1;
+            let topic = message.topic.as_str().as_bytes();
+            self.sample_drop(SampledDrop::NoLocal, message.publisher, topic);
             self.raise_delivery_dropped(key, message, Dropped::NO_LOCAL);
             return None;
         }

@@ -332,7 +332,7 @@ impl Engine {
                 self.internal.push_job(Arc::clone(&message), Box::new(job));
                 return false;
             };
-            self.count_published(any);
+            self.count_published(envelope.message(), any);
             job.waits.join(&waits);
             self.tap_republished(envelope.message(), origin, any, &mut job.effects);
         }

@@ -43,7 +43,9 @@ impl Clients {
         // own bound.
         waiting_bytes += outbound.deliveries().map(part_of).sum::<u64>();
         let (kept, bytes) = (queue.len() as u64, queue.bytes());
-        for _ in &lost {
+        for delivery in &lost {
+            let (recent, message) = (self.diagnostics.recent_mut(), delivery.message());
+            recent.note_drop(&session.client, DropReason::Qos0, message, self.now);
             self.counters.count_drop(DropReason::Qos0, Qos::AtMostOnce);
         }
         self.queued = self.queued - length + kept;

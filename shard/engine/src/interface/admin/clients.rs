@@ -68,6 +68,8 @@ pub struct ClientView {
     pub mountpoint: Box<str>,
     /// The connection, or the time of the disconnect.
     pub connection: Result<ConnectionView, UnixMillis>,
+    /// The address of an offline client, unless the session was loaded after a restart or a migration.
+    pub last_address: Option<IpAddr>,
     /// When the session began, or was loaded after a restart or a migration.
     pub created_at: UnixMillis,
     /// The Session Expiry Interval in seconds. [`u32::MAX`] means never.

@@ -216,6 +216,7 @@ mod tests {
             attributes: ClientAttributes::default(),
             mountpoint: "m/".into(),
             connection: Err(UnixMillis(0)),
+            last_address: None,
             created_at: UnixMillis(0),
             expiry_s: 60,
             is_stored: true,

@@ -8,7 +8,7 @@ use crate::engine::Engine;
 use crate::interface::{
     ClientFilter, ClientView, ConnectionView, ListCursor, ListPage, PageRequest,
 };
-use crate::key::ConnectionKey;
+use crate::key::{ConnectionKey, SessionKey};
 
 impl Engine {
     /// The connection of a client, if it is connected to this shard.
@@ -49,7 +49,7 @@ impl Engine {
                 && let Some(session) = sessions.get(key)
                 && self.fits(session, &wanted.filter)
             {
-                search.found(|| self.view(session));
+                search.found(|| self.view(key, session));
             }
             return search.part;
         }
@@ -64,7 +64,7 @@ impl Engine {
             if let Some(session) = sessions.get(key)
                 && self.fits(session, &wanted.filter)
             {
-                search.found(|| self.view(session));
+                search.found(|| self.view(key, session));
             }
             next = sessions.key_from(key.index() + 1);
         }
@@ -122,7 +122,7 @@ impl Engine {
         })
     }
 
-    fn view(&self, session: &Session) -> ClientView {
+    fn view(&self, key: SessionKey, session: &Session) -> ClientView {
         let mqtt = self.clients.settings.zone(session.zone);
         let clock = self.info.clock;
         let connection = self.connection_of(session).map(|connection| {
@@ -151,6 +151,7 @@ impl Engine {
                 .unwrap_or_default(),
             mountpoint: session.mount().into(),
             connection: connection.ok_or_else(|| clock.at(session.detached_at)),
+            last_address: self.clients.diagnostics.last_addresses().of(key),
             created_at: clock.at(session.created_at),
             expiry_s: session.expiry.interval_s(),
             is_stored: session.is_stored(),

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use shard_topics::{Pending, TopicKey};
-use wire_message::{Instant, Message, TopicRef};
+use wire_message::{Instant, Message, MessageRef};
 
 use super::Ready;
 use crate::engine::Engine;
 use crate::engine::publish::route::{Routed, Scope};
 use crate::engine::publish::rules::Job;
-use crate::interface::Outputs;
+use crate::interface::{Outputs, SampledDrop};
 use crate::key::InternalKey;
 use crate::limits::PUMP_MESSAGES_MAX;
 use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
@@ -22,6 +22,9 @@ impl Engine {
         } else {
             self.clients.counters.messages_dropped += 1;
             self.clients.counters.messages_dropped_backlog_full += 1;
+            let topic = message.topic().as_str().as_bytes();
+            self.clients
+                .sample_drop(SampledDrop::BacklogFull, message.publisher(), topic);
         }
     }
 
@@ -109,7 +112,7 @@ impl Engine {
                         self.write_after(waits, after);
                     }
                 }
-                self.note_published(message.topic(), any);
+                self.note_published(envelope.message(), any);
             }
             Routed::NoRoom(_) | Routed::Behind => {
                 if let Some(item) = self.internal.items.get_mut(key) {
@@ -125,10 +128,11 @@ impl Engine {
     }
 
     /// Counts a routed internal publish. `any` is whether it had a subscriber.
-    fn note_published(&mut self, topic: TopicRef<'_>, any: bool) {
+    fn note_published(&mut self, message: &MessageRef<'_>, any: bool) {
+        let topic = message.topic;
         let is_system = topic.as_str().starts_with("$SYS/");
         // A `$SYS` message without subscribers does not count as dropped.
-        self.count_published(any || is_system);
+        self.count_published(message, any || is_system);
         if is_system {
             // Most `$SYS` topics contain a client ID and are used once. Caching their routes would
             // take more memory than the clients do.
@@ -183,12 +187,15 @@ impl Engine {
     }
 
     /// Counts a publish. `any` is whether it had a subscriber.
-    pub(crate) fn count_published(&mut self, any: bool) {
+    pub(crate) fn count_published(&mut self, message: &MessageRef<'_>, any: bool) {
         let counters = &mut self.clients.counters;
         counters.messages_publish += 1;
         if !any {
             counters.messages_dropped += 1;
             counters.messages_dropped_no_subscribers += 1;
+            let topic = message.topic.as_str().as_bytes();
+            self.clients
+                .sample_drop(SampledDrop::NoSubscribers, message.publisher, topic);
         }
     }
 }
