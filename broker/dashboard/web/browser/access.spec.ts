@@ -186,3 +186,29 @@ test("a ban names its author, and replaces another only after asking", async ({ 
   await answer(page, "Delete", "cannot be undone");
   await expect(page.getByText("No bans.")).toBeVisible();
 });
+
+test("ACL explanations and errors are in Chinese, and an error stays at its field", async ({ page, broker }) => {
+  await broker.api("POST", "/authorization/sources", { type: "file", rules: "deny all publish secret/#" });
+  const client = await broker.connect({ clientId: "meter" });
+  await expect(client.publishAsync("other", "x", { qos: 1 })).rejects.toThrow();
+  await open(page, broker, "/authorization");
+  await button(page, "中文").click();
+  await fill(page, { "客户端 ID": "meter", 主题: "secret/1" });
+  await button(page, "检查").click();
+  await expect(page.locator(".banner")).toContainText("第 1 行：deny all publish secret/#");
+  await fill(page, { 主题: "secret/#" });
+  await button(page, "检查").click();
+  await expect(field(page, "主题")).toHaveAccessibleDescription(/^输入无效：`topic`/);
+
+  await expect.poll(async () => (await broker.api("GET", "/audit?kind=denial")).data.length).toBe(1);
+  await page.goto(`${broker.url}/audit?tab=denial`);
+  await expect(page.getByRole("row", { name: "meter" })).toContainText("没有规则允许此操作");
+  await page.goto(`${broker.url}/settings?search=mqtt.max_packet_size`);
+  await page
+    .getByRole("row", { name: /^mqtt.max_packet_size/ })
+    .getByRole("button", { name: "编辑" })
+    .click();
+  await fill(page, { 值: "big" });
+  await button(page, "保存").click();
+  await expect(page.getByRole("dialog")).toContainText(/必须是.*字节数.*big/);
+});

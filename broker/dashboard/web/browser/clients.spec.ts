@@ -1,5 +1,5 @@
 import { expect } from "@playwright/test";
-import { answer, button, field, fill, open, setUp, test } from "./fixtures";
+import { answer, button, field, fill, open, PASSWORD, setUp, test } from "./fixtures";
 
 test("a client ID with markup stays text, and the client can be kicked", async ({ page, broker }) => {
   const clientId = '<img src=x onerror="alert(1)">/../%2F?#';
@@ -111,4 +111,51 @@ test("a drop leads to its reason and its client, also in Chinese", async ({ page
   await button(page, "中文").click();
   await expect(page.getByText("消息超过了客户端的最大报文长度。")).toBeVisible();
   await expect(page.locator(".banner.good")).toContainText("连接到 tcp:default");
+});
+
+const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
+
+test("frequent drops have a sample with its client and topic", async ({ page, brokers }) => {
+  const broker = brokers();
+  await broker.start({ "mqtt.mqueue_store_qos0": "false" });
+  const away = await broker.connect({ clientId: "away", ...PERSISTENT });
+  await away.subscribeAsync("news", { qos: 1 });
+  await away.endAsync();
+  await expect.poll(async () => (await broker.api("GET", "/clients/away")).connected).toBe(false);
+  const client = await broker.connect({ clientId: "meter" });
+  await client.subscribeAsync("echo", { qos: 0, nl: true });
+  for (const topic of ["news", "echo", "typo"]) await client.publishAsync(topic, "x");
+  await client.publishAsync("typo", "x", { qos: 1 });
+  await client.endAsync();
+  await open(page, broker, "/");
+  await page.getByRole("link", { name: "Dropped", exact: true }).click();
+  for (const name of [
+    /^No subscribers.*meter typo Sample/,
+    /^No Local.*meter echo Sample/,
+    /^QoS 0 to an offline.*away news Sample/,
+  ])
+    await expect(page.getByRole("row", { name })).toBeVisible();
+});
+
+test("an offline session shows its last address, which is unknown after a restart", async ({ page, broker }) => {
+  const address = async () => (await broker.api("GET", "/clients/away")).last_ip_address;
+  for (let round = 0; round < 2; round += 1) {
+    const client = await broker.connect({ clientId: "away", ...PERSISTENT });
+    await client.subscribeAsync("t", { qos: 1 });
+    expect(await address()).toBeUndefined();
+    await client.endAsync();
+    await expect.poll(address).toBe("127.0.0.1");
+  }
+  await setUp(page, broker);
+  await page.goto(`${broker.url}/clients`);
+  await expect(page.getByRole("row", { name: /^away/ })).toContainText("127.0.0.1");
+  await page.getByRole("link", { name: "away" }).click();
+  await expect(page.locator("main")).toContainText("Address127.0.0.1");
+
+  await broker.kill();
+  await broker.start();
+  await page.goto(`${broker.url}/clients/detail?id=away`);
+  await fill(page, { Username: "admin", Password: PASSWORD });
+  await button(page, "Log in").click();
+  await expect(page.locator("main")).toContainText("AddressUnknown");
 });

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
-import { button, expectAccessible, field, fill, setUp, test } from "./fixtures";
+import { button, expectAccessible, field, fill, listen, open, save, setUp, test } from "./fixtures";
 
 const node = (page: Page, title: string) => page.locator(".step", { has: page.getByText(title, { exact: true }) });
 
@@ -103,4 +103,32 @@ test("the editor marks an error, and SQL written by hand opens on the canvas", a
   await page.getByRole("link", { name: "Flows" }).click();
   await node(page, "by_hand").click();
   await expect(page.locator(".step")).toHaveText(["Topict/#", "Filterqos = 1", "Transformtopic"]);
+});
+
+test("a flow creates its connector and its action in place", async ({ page, broker }) => {
+  const bodies: unknown[] = [];
+  const address = await listen(
+    createServer(async (request, response) => {
+      bodies.push(JSON.parse(await text(request)));
+      response.end();
+    }),
+  );
+  await open(page, broker, "/flows");
+  await button(page, "New flow").click();
+  await drop(page, "Topic", 160, 100);
+  await fill(page, { "Topic filter": "sensors/#" });
+  await drop(page, "Action", 480, 300);
+  await button(page, "New action").click();
+  await page.getByRole("button", { name: /^HTTP/ }).click();
+  await fill(page.getByRole("dialog"), { Name: "web", URL: `http://${address}` });
+  await save(page);
+  await fill(page.getByRole("dialog", { name: /^Add action/ }), { Name: "hook" });
+  await save(page);
+  await expect(field(page, "Action")).toHaveValue("http:hook");
+  await link(page, "Topic", "Action");
+  await fill(page, { "Flow name": "relay" });
+  await button(page, "Save").click();
+  await expect(page.getByRole("heading", { name: "relay" })).toBeVisible();
+  await (await broker.connect()).publishAsync("sensors/1", "on", { qos: 1 });
+  await expect.poll(() => bodies).toMatchObject([{ topic: "sensors/1", payload: "on" }]);
 });

@@ -31,8 +31,20 @@ test("a gateway is started, shows its client, and is stopped", async ({ page, br
   await button(page, "Add authenticator").click();
   await page.getByRole("button", { name: "Built-in database" }).click();
   await save(page);
-  await answer(page, "Apply", "when they reconnect: 1.", "Cancel");
-  await button(page, "Cancel").click();
+  await answer(page, "Apply", "Connected clients1Refused when they reconnect1", "Cancel");
+  expect(await broker.api("GET", "/gateways/stomp/authentication")).toBe("");
+  // The gateway's chain does not affect an MQTT client.
+  await broker.connect();
+  await save(page);
+  await answer(page, "Apply", "Connected clients2Refused when they reconnect1Unknown until they reconnect0");
+  await expect(page.getByText("built_in_database", { exact: true })).toBeVisible();
+  const refused = connect(Number(port), "127.0.0.1");
+  refused.write("CONNECT\naccept-version:1.2\n\n\0");
+  expect(String(await once(refused, "data"))).toMatch(/^ERROR/);
+  refused.destroy();
+  await button(page, "Delete").last().click();
+  await answer(page, "Delete", "Refused when they reconnect0");
+  await expect(page.getByText("Its clients are authenticated like MQTT clients.")).toBeVisible();
 
   await button(page, "Stop").click();
   await page.getByRole("dialog").getByRole("button", { name: "Stop" }).click();

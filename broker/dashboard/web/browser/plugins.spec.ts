@@ -7,7 +7,14 @@ import { button, expectAccessible, fill, setUp, test } from "./fixtures";
 const MODULE = Buffer.from("0061736d010000000503010001070a01066d656d6f72790200", "hex");
 
 test("a plugin is uploaded, configured in the form of its schema, started and deleted", async ({ page, broker }) => {
-  const schema = { type: "object", properties: { unit: { type: "string", maxLength: 3 } }, required: ["unit"] };
+  const unit = {
+    type: "string",
+    maxLength: 3,
+    pattern: "^[A-Za-z ]+$",
+    "x-i18n": { zh: { title: "单位", description: "读数的单位。" } },
+  };
+  const note = { type: "string", title: "Remark", "x-i18n": { zh: { title: {} } } };
+  const schema = { type: "object", properties: { unit, note }, required: ["unit"] };
   const files = {
     "plugin.json": JSON.stringify({ name: "demo", version: "1.0.0", abi: 1 }),
     "plugin.wasm": MODULE,
@@ -34,6 +41,16 @@ test("a plugin is uploaded, configured in the form of its schema, started and de
   await expect(page.getByText("Running")).toBeVisible();
   expect(await broker.api("GET", "/plugins/demo/config")).toEqual({ unit: "kWh" });
   await expectAccessible(page);
+  await test.step("in Chinese, the form uses the translations that the schema has", async () => {
+    await button(page, "中文").click();
+    await button(page, "编辑").click();
+    await expect(page.getByText("读数的单位。")).toBeVisible();
+    await fill(page, { 单位: "1", Remark: "x" });
+    await button(page, "保存").click();
+    await expect(page.getByText("不匹配正则表达式")).toBeVisible();
+    await button(page, "取消").click();
+    await button(page, "EN").click();
+  });
   await button(page, "View").click();
   await expect(page.getByText("Does nothing at all.")).toBeVisible();
   await page.keyboard.press("Escape");

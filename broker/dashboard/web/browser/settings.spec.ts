@@ -1,22 +1,13 @@
 import { expect } from "@playwright/test";
 import mqtt from "mqtt";
-import { execFileSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { declarations, listFields, plainDescription } from "../src/pages/manage/keys";
 import { freePorts } from "./broker";
+import { issue } from "./certificates";
 import { answer, button, field, fill, listen, open, save, test } from "./fixtures";
-
-/** A certificate for loopback, or without `issuer` that of a CA. */
-function issue(folder: string, name: string, issuer?: string) {
-  const own = `req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=${name} -keyout ${name}.key -out ${name}.pem`;
-  const signed = `${own} -CA ${issuer}.pem -CAkey ${issuer}.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1`;
-  execFileSync("openssl", (issuer ? signed : own).split(" "), { cwd: folder, stdio: "pipe" });
-  const [cert, key] = ["pem", "key"].map((ending) => readFileSync(join(folder, `${name}.${ending}`), "utf8"));
-  return { cert, key };
-}
 
 test("a listener gets certificates by upload and paste, then mutual TLS, and its name is not reused", async ({
   page,
@@ -126,4 +117,33 @@ test("a secret header is masked, and outlasts a change of its authenticator", as
   await expect(page.getByRole("dialog")).toHaveCount(0);
   await expect(row).toContainText("Connected");
   await broker.connect({ username: "a", password: "b" });
+});
+
+test("access keys show whom they would cut off, also when they are reset", async ({ page, broker }) => {
+  const client = await broker.connect();
+  await client.subscribeAsync(["a", "b"]);
+  await open(page, broker, "/settings?search=authentication_settings.allow_anonymous");
+  await page
+    .getByRole("row", { name: /^authentication_settings.allow_anonymous/ })
+    .getByRole("button", { name: "Edit" })
+    .click();
+  await field(page, "Value").selectOption("false");
+  await save(page);
+  await answer(page, "Apply", "Connected clients1Refused when they reconnect1", "Cancel");
+  await broker.connect();
+  await save(page);
+  await answer(page, "Apply", "Refused when they reconnect2");
+  await button(page, "Done").click();
+  await expect(broker.connect()).rejects.toThrow();
+
+  await broker.api("PUT", "/configs", { "authorization.no_match": "allow" });
+  await broker.api("POST", "/authorization/sources", { type: "built_in_database" });
+  await page.goto(`${broker.url}/settings?search=authorization.no_match`);
+  await page
+    .getByRole("row", { name: /^authorization.no_match/ })
+    .getByRole("button", { name: "Reset" })
+    .click();
+  await answer(page, "Reset", "authorization.no_match");
+  await answer(page, "Apply", "revoked2 / 2Clients that would lose one1 / 2", "Cancel");
+  expect((await broker.api("GET", "/subscriptions")).data).toHaveLength(2);
 });

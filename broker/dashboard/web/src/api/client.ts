@@ -1,6 +1,7 @@
 /** HTTP access to the broker. Every function here throws an `ApiError` unless the status is 2xx. */
 import createClient, { defaultPathSerializer } from "openapi-fetch";
 import { BASE_PATH } from "../base";
+import { describeError } from "../locale/errors";
 import { t } from "../locale/translate";
 import { noteFailedNodes } from "./failedNodes";
 import type { components, paths } from "./schema";
@@ -17,6 +18,8 @@ export class ApiError extends Error {
     message: string,
     /** A node did not answer, so a 404 does not prove absence. */
     readonly isPartial = false,
+    /** The message before translation, for finding the field or the position that it names. */
+    readonly original = message,
   ) {
     super(message);
   }
@@ -24,13 +27,16 @@ export class ApiError extends Error {
 
 export const messageOf = (error: unknown) => (error instanceof Error ? error.message : String(error));
 
-/** Rewords what an error says to the author of a program. */
-function explain(status: number, message?: string) {
-  if (message === undefined) return t("The server answered with status {status}.", { status });
-  if (/(use|with) PUT\b/.test(message)) return t("This name is already in use.");
-  return message
-    .replace(/^changed by .+? at \S+Z: /, "")
+/** Rewords what an error says to the author of a program, and translates it. */
+function errorOf({ status, headers }: Response, { code, message }: Partial<Schemas["Error"]>) {
+  const error = (text: string, original?: string) =>
+    new ApiError(status, text, headers.has("Skein-Failed-Nodes"), original);
+  if (message === undefined) return error(t("The server answered with status {status}.", { status }));
+  if (/(use|with) PUT\b/.test(message)) return error(t("This name is already in use."));
+  const original = message
+    .replace(/^changed by .+? at \S+Z: /gm, "")
     .replace(/^Failed to deserialize the JSON body into the target type: (.*?)( at line \d+ column \d+)?$/, "$1");
+  return error(describeError(code, original), original);
 }
 
 /** A browser resolves `.` and `..` in a path even if they are percent-encoded. The API removes this prefix again. */
@@ -61,11 +67,7 @@ async function checkedFetch(request: Request): Promise<Response> {
     if (token && token === session.get()?.token) expireSession();
     throw loggedOut();
   }
-  throw new ApiError(
-    response.status,
-    explain(response.status, body.message),
-    response.headers.has("Skein-Failed-Nodes"),
-  );
+  throw errorOf(response, body);
 }
 
 /** The client generated from `openapi.json`. */

@@ -43,7 +43,7 @@ async function diagnose({ state: { doc } }: EditorView): Promise<Diagnostic[]> {
     return [];
   } catch (error) {
     if (!(error instanceof ApiError) || error.status !== 400) return [];
-    const [, row = "1", column = "1"] = /line (\d+), column (\d+)/.exec(error.message) ?? [];
+    const [, row = "1", column = "1"] = /line (\d+), column (\d+)/.exec(error.original) ?? [];
     const line = doc.line(Math.min(Number(row), doc.lines));
     const offset = Array.from(line.text)
       .slice(0, Number(column) - 1)

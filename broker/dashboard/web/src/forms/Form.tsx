@@ -1,6 +1,6 @@
 import { Button } from "@mantine/core";
 import { useState, type ReactNode } from "react";
-import { messageOf, type Json } from "../api/client";
+import { ApiError, messageOf, type Json } from "../api/client";
 import { refresh } from "../api/queries";
 import { t } from "../locale/translate";
 import { plain } from "../ui/format";
@@ -56,8 +56,9 @@ export function Form<T = Json>({
       if (success) setOutcome({ message: success, good: true });
     } catch (error) {
       const message = messageOf(error);
+      const original = error instanceof ApiError ? error.original : message;
       if (!(error instanceof Cancelled))
-        setOutcome({ message, field: error instanceof FieldError ? error.field : blamedField(shown, message) });
+        setOutcome({ message, field: error instanceof FieldError ? error.field : blamedField(shown, original) });
     }
     setBusy(false);
   }

@@ -1,9 +1,13 @@
 /** Draws a form from a JSON Schema without references. */
+import { language } from "../locale/translate";
 import { valueAt, type Field } from "./fields";
 
 export interface JsonSchema {
   type?: string | string[];
+  title?: string;
   description?: string;
+  /** Translations by language, which the schema of a plugin may have. */
+  "x-i18n"?: Record<string, { title?: unknown; description?: unknown }>;
   format?: string;
   default?: unknown;
   examples?: unknown[];
@@ -48,6 +52,11 @@ function labelOf(name: string): string {
   return words.charAt(0).toUpperCase() + words.slice(1);
 }
 
+function textOf(schema: JsonSchema, key: "title" | "description") {
+  const translated = schema["x-i18n"]?.[language()]?.[key];
+  return typeof translated === "string" ? translated : schema[key];
+}
+
 /** Required fields come first. A default is a placeholder, so that the request has only what the user chose. */
 export function fieldsOf(schema: JsonSchema, prefix = "", isNeeded = true, example = schema.examples?.[0]): Field[] {
   const fields = Object.entries(schema.properties ?? {}).flatMap(([key, member]): Field[] => {
@@ -62,8 +71,8 @@ export function fieldsOf(schema: JsonSchema, prefix = "", isNeeded = true, examp
         name,
         kind,
         required,
-        label: labelOf(name),
-        help: member.description?.replaceAll("`", "").replaceAll("\n", " "),
+        label: textOf(member, "title") || labelOf(name),
+        help: textOf(member, "description")?.replaceAll("`", "").replaceAll("\n", " "),
         advanced: !required && ADVANCED.test(name),
         options: options && (required || member.default != null ? options : ["", ...options]),
         initial: kind === "switch" || options ? member.default : undefined,

@@ -1,9 +1,11 @@
 /** Translation. The English text is the key; `{name}` is a placeholder. */
+import { messageTranslator } from "./messages";
 
 export type Language = "en" | "zh";
 
 const STORAGE_KEY = "skein.language";
 let dictionary: Record<string, string> = {};
+let translateMessage = messageTranslator({});
 let current: Language = "en";
 
 export const language = () => current;
@@ -12,7 +14,10 @@ export const language = () => current;
 export async function loadLanguage() {
   current = (localStorage.getItem(STORAGE_KEY) ?? navigator.language).startsWith("zh") ? "zh" : "en";
   document.documentElement.lang = current === "zh" ? "zh-CN" : "en";
-  if (current === "zh") dictionary = (await import("./zh.json")).default;
+  if (current !== "zh") return;
+  const [texts, messages] = await Promise.all([import("./zh.json"), import("./zh-messages.json")]);
+  dictionary = texts.default;
+  translateMessage = messageTranslator(messages.default);
 }
 
 export function switchLanguage(next: Language) {
@@ -23,3 +28,6 @@ export function switchLanguage(next: Language) {
 export function t(text: string, values: Record<string, string | number> = {}): string {
   return (dictionary[text] ?? text).replace(/\{(\w+)\}/g, (whole, name: string) => String(values[name] ?? whole));
 }
+
+/** Translates the lines of a text from the broker. Unknown ones stay as they are. */
+export const brokerText = (text: string) => text.replace(/.+/g, (line) => translateMessage(line) ?? line);

@@ -11,7 +11,9 @@ type Impact = Schemas["AccessImpact"] & { failed_nodes?: unknown[] };
 
 const isPartial = (impact: Impact) => impact.incomplete_shards > 0 || !!impact.failed_nodes?.length;
 
-function Counts({ impact, isLogin }: { impact: Impact; isLogin: boolean }) {
+function Counts({ impact, change }: { impact: Impact; change: Schemas["AccessChange"] }) {
+  const keys = Object.keys(change.values ?? {});
+  const isLogin = !!change.authenticator || keys.some((key) => !key.startsWith("authorization."));
   const loss = (n: number, tone = "bad") => <b className={n > 0 ? tone : undefined}>{count(n)}</b>;
   return (
     <>
@@ -28,7 +30,11 @@ function Counts({ impact, isLogin }: { impact: Impact; isLogin: boolean }) {
             ]}
           />
           <p className="muted">
-            {t("Clients stay connected. The broker does not keep their passwords, so it cannot check them in advance.")}
+            {keys.includes("banned.file")
+              ? t("Banned clients are disconnected at once.")
+              : t(
+                  "Clients stay connected. The broker does not keep their passwords, so it cannot check them in advance.",
+                )}
           </p>
         </>
       )}
@@ -64,8 +70,7 @@ function Counts({ impact, isLogin }: { impact: Impact; isLogin: boolean }) {
 /** Asks, unless there is neither a connected client nor a warning. */
 export async function approveChange(change: Schemas["AccessChange"], warning?: string, verb = t("Apply")) {
   const effect = await send<Impact>("POST", "/authorization/preview", change).then(
-    (impact) =>
-      (impact.clients > 0 || isPartial(impact)) && <Counts impact={impact} isLogin={!!change.authenticator} />,
+    (impact) => (impact.clients > 0 || isPartial(impact)) && <Counts impact={impact} change={change} />,
     (error: unknown) => {
       // An invalid change cannot be saved either, but a busy broker must not prevent a valid one.
       if (error instanceof ApiError && error.status < 500) throw error;

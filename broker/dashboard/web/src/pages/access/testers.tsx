@@ -4,7 +4,7 @@ import { find, send, url, type Json, type Schemas } from "../../api/client";
 import { canWrite } from "../../api/session";
 import { Form } from "../../forms/Form";
 import { keywords } from "../../locale/keywords";
-import { t } from "../../locale/translate";
+import { brokerText, t } from "../../locale/translate";
 import { Banner, Card, Details } from "../../ui/layout";
 
 const toneOf = (result: string) => (result === "allow" ? "good" : result === "deny" ? "bad" : "warn");
@@ -59,7 +59,7 @@ export function LoginTester() {
             {loginReasons()[verdict.code]} {verdict.is_superuser && t("A superuser is not subject to ACL rules.")}
           </div>
           {verdict.authenticator && <div>{t("Decided by: {name}", { name: verdict.authenticator })}</div>}
-          <Details>{verdict.reason}</Details>
+          <Details>{brokerText(verdict.reason)}</Details>
         </Banner>
       )}
     </Card>
@@ -93,7 +93,7 @@ export function TopicTester() {
       {verdict && (
         <Banner tone={toneOf(verdict.result)}>
           <b>{titleOf(verdict.result)}</b>
-          <div>{topicReasons()[verdict.reason] ?? verdict.reason.replaceAll("`", "")}</div>
+          <div>{topicReasons()[verdict.reason] ?? brokerText(verdict.reason).replaceAll("`", "")}</div>
           {verdict.connected && <div>{t("The client is connected, so its real identity was used.")}</div>}
         </Banner>
       )}

@@ -31,7 +31,12 @@ function Summary({ client }: { client: Schemas["Client"] }) {
         <Facts
           items={[
             [t("Username"), client.username],
-            [t("Address"), client.ip_address && `${client.ip_address}:${client.port ?? ""}`],
+            [
+              t("Address"),
+              client.ip_address
+                ? `${client.ip_address}:${client.port ?? ""}`
+                : (client.last_ip_address ?? t("Unknown")),
+            ],
             [t("Protocol"), protocolName(client.proto_ver)],
             [t("Listener"), client.listener],
             [t("Keep alive"), client.keepalive === undefined ? undefined : `${client.keepalive} s`],

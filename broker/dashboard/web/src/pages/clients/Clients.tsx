@@ -88,7 +88,7 @@ export function Clients() {
             [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
             [t("Username"), (row) => row.username ?? (row.connected ? undefined : <StoredUsername {...row} />)],
             [t("Status"), (row) => <Presence connected={row.connected} />],
-            [t("IP address"), (row) => <Mono>{row.ip_address}</Mono>],
+            [t("IP address"), (row) => <Mono>{row.ip_address ?? row.last_ip_address ?? t("Unknown")}</Mono>],
             nodes.length > 1 ? [t("Node"), (row) => row.node] : [t("Protocol"), (row) => protocolName(row.proto_ver)],
             [t("Subscriptions"), (row) => count(row.subscriptions_cnt), "number"],
             [

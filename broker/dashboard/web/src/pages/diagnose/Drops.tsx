@@ -10,11 +10,11 @@ import { ClientLink } from "../clients/ClientLink";
 
 function examples({ examples }: Schemas["DropCount"]) {
   if (examples.length === 0) return <span className="muted">{t("No example is recorded.")}</span>;
-  return examples.map(({ clientid, topic, times, last_at }, index) => (
+  return examples.map(({ clientid, topic, times, sampled, last_at }, index) => (
     <div key={index}>
       {clientid && <ClientLink id={clientid} tab="why" />} {topic && <Mono>{topic}</Mono>}{" "}
       <span className="muted">
-        ×{count(times)}, {time(last_at)}
+        {sampled ? t("Sample") : `×${count(times)}`}, {time(last_at)}
       </span>
     </div>
   ));

@@ -1,6 +1,6 @@
 import { useGet } from "../../api/queries";
 import { keyword } from "../../locale/keywords";
-import { t } from "../../locale/translate";
+import { brokerText, t } from "../../locale/translate";
 import { useTabs } from "../../ui/filters";
 import { count, time } from "../../ui/format";
 import { Card, Mono, Page, Status } from "../../ui/layout";
@@ -48,7 +48,7 @@ export function Audit() {
                   [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
                   [t("Operation"), (row) => keyword(row.action)],
                   [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
-                  [t("Reason"), (row) => row.reason, "wrap"],
+                  [t("Reason"), (row) => brokerText(row.reason), "wrap"],
                   [t("Count"), (row) => count(row.times), "number"],
                 ]}
               />

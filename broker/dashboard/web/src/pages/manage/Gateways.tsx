@@ -1,22 +1,23 @@
+import { Trash2 } from "lucide-react";
 import { Link } from "react-router";
-import { send, url, type Json } from "../../api/client";
+import { send, url, type Json, type Schemas } from "../../api/client";
 import { numbersIn } from "../../api/failedNodes";
 import { SLOW, useDocument, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { serverTls } from "../../forms/tls";
 import { t } from "../../locale/translate";
-import { Add, Command, confirm, Delete } from "../../ui/controls";
+import { Add, Command, confirm, Delete, IconCommand } from "../../ui/controls";
 import { useParam } from "../../ui/filters";
 import { count } from "../../ui/format";
 import { Card, Facts, Health, Mono, Page, Tags } from "../../ui/layout";
-import { approve, perform } from "../../ui/overlays";
+import { perform } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { Loaded } from "../../ui/states";
 import { QueryTable, Table } from "../../ui/Table";
 import { authenticators } from "../access/backends";
 import { addEntry, isOfKind } from "../access/Chain";
-import { authenticatorChain } from "../access/impact";
+import { approveChange, authenticatorChain } from "../access/impact";
 import { ClientLink } from "../clients/ClientLink";
 
 interface Gateway {
@@ -27,7 +28,7 @@ interface Gateway {
 }
 
 interface Clients {
-  data: { clientid: string; username?: string; ip_address?: string; node: string }[];
+  data: { clientid: string; username?: string; ip_address?: string; last_ip_address?: string; node: string }[];
   meta: { hasnext: boolean };
 }
 
@@ -88,19 +89,19 @@ function Listeners({ gateway }: { gateway: Gateway }) {
   );
 }
 
-function Authentication({ name, connections }: { name: string; connections?: number }) {
+function Authentication({ name }: { name: string }) {
   const path = url`/gateways/${name}/authentication`;
   const query = useDocument<Json | Json[] | null>(path);
   const shared = useGet("/authentication").data;
-  const effect = t("Connected clients that must pass the changed authentication when they reconnect: {n}.", {
-    n: count(connections),
-  });
-  const review = async () => {
-    if (connections !== 0) await approve(t("Apply"), effect);
-  };
+  const review = (authenticator: Schemas["AccessEdit"]) => approveChange({ gateway: name, authenticator });
+  async function remove() {
+    const warning = t("Delete {name}? This cannot be undone.", { name: t("Authentication") });
+    await approveChange({ gateway: name, authenticator: { delete: true } }, warning, t("Delete"));
+    await send("DELETE", path);
+  }
   const testAs = (identity: Json) => shared?.find((entry) => isOfKind(entry, identity))?.id;
   const actions = query.data ? (
-    <Delete name={t("Authentication")} effect={effect} run={() => send("DELETE", path)} />
+    <IconCommand label={t("Delete")} icon={<Trash2 />} onClick={() => perform(remove, t("Done"))} />
   ) : (
     <Command
       label={t("Add authenticator")}
@@ -140,7 +141,7 @@ function Activity({ name }: { name: string }) {
           columns={[
             [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
             [t("Username"), (row) => row.username],
-            [t("Address"), (row) => <Mono>{row.ip_address}</Mono>],
+            [t("Address"), (row) => <Mono>{row.ip_address ?? row.last_ip_address ?? t("Unknown")}</Mono>],
             [t("Node"), (row) => row.node],
           ]}
         />
@@ -183,7 +184,7 @@ export function Gateways() {
         actions={isLoaded && <Controls gateway={gateway} />}
       >
         <Listeners gateway={gateway} />
-        {isLoaded && <Authentication name={gateway.name} connections={gateway.current_connections} />}
+        {isLoaded && <Authentication name={gateway.name} />}
         {isLoaded && <Activity name={gateway.name} />}
       </Page>
     );

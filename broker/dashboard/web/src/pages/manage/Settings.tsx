@@ -12,22 +12,18 @@ import { Command, confirm, Edit, IconCommand } from "../../ui/controls";
 import { Filter, useParam } from "../../ui/filters";
 import { plain, time } from "../../ui/format";
 import { Banner, Card, CodeBlock, Details, Mono, Page, Status, Tags } from "../../ui/layout";
-import { approve, closeDialog, openDialog, perform } from "../../ui/overlays";
+import { closeDialog, openDialog, perform } from "../../ui/overlays";
 import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
 import { approveChange } from "../access/impact";
 import { declarations, listFields, plainDescription } from "./keys";
 
+const ACCESS_KEY =
+  /(^|\.)(authentication|authorization\.(sources|no_match|deny_action)|allow_anonymous|enable_authn|banned\.file)\b/;
+
 async function change(key: string, value: unknown) {
-  if (key === "authorization.no_match" && typeof value === "string") await approveChange({ no_match: value });
-  else if (
-    /(^|\.)(authentication|authorization\.(sources|no_match|deny_action)|allow_anonymous|enable_authn)\b/.test(key)
-  )
-    await approve(
-      t("Apply"),
-      t("This changes access control at once, without a preview. The pages under Access show the effect first."),
-    );
+  if (ACCESS_KEY.test(key)) await approveChange({ values: { [key]: value } });
   return send<Schemas["ConfigReport"]>("PUT", "/configs", { [key]: value });
 }
 

@@ -1,1 +1,0 @@
-import "../../assets/index-_pB1jNqD.js";
