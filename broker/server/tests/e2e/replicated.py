@@ -1,11 +1,9 @@
-"""A cluster of three nodes that replicates its sessions. Tests import the fixture `cluster`, or call `form`."""
+"""A cluster of three nodes that replicates its sessions."""
 
 import itertools
 import json
 import urllib.error
 from urllib.parse import quote
-
-import pytest
 
 import wire
 from broker import HOST, free_port, until
@@ -41,11 +39,6 @@ def form(start, tmp_path, idle, more=None, text=""):
         nodes[-1].expect_log("A node is down")
     wait_until_serving(nodes)
     return nodes
-
-
-@pytest.fixture
-def cluster(start, tmp_path, idle):
-    return form(start, tmp_path, idle)
 
 
 def try_connect(node, client_id, **arguments):

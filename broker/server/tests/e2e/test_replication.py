@@ -1,0 +1,293 @@
+"""Replicated sessions on three real processes: failover, restarts, minorities, and refusals to start."""
+
+import itertools
+import re
+import shutil
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+
+import wire
+from bridges import call, ok
+from broker import HOST, free_port, until
+from raw import Closed, Timeout
+from replicated import ENVIRONMENT, PERSISTENT, SERVER_UNAVAILABLE, client_led_by, connect, form, leader, try_connect
+from test_cluster_management import group, settle
+
+pytestmark = pytest.mark.skein
+
+SESSION_TAKEN_OVER = 0x8E
+QUOTA_EXCEEDED = 0x97
+WINDOW = 4
+
+
+@pytest.fixture
+def nodes(start, tmp_path, idle):
+    return form(start, tmp_path, idle)
+
+
+def crash(node):
+    """Kills the process, and leaves its clients to notice."""
+    node.terminate(signal.SIGKILL)
+    node.process = None
+    node.check_log()
+
+
+def wait_until_in_sync(node):
+    def is_in_sync():
+        return re.findall(r"live_nodes=(\d+) under_replicated=(\d+)", node.log())[-1] == ("3", "0")
+
+    until(is_in_sync, "three replicas of each partition are in sync", 40, 0.1)
+
+
+def refusal(node):
+    """What a node prints when it refuses to start."""
+    node.check_log()
+    node.log_path.write_text("")
+    node.spawn()
+    assert node.process.wait(20) != 0
+    node.process, printed = None, node.log()
+    node.log_path.write_text("")
+    return printed
+
+
+class Load:
+    """QoS 1 traffic. Each node leads a publisher, two online subscribers and an offline one, and has a clean publisher.
+
+    Clients reconnect to the nodes in `targets`. A payload is its publisher's ID and a sequence number.
+    """
+
+    def __init__(self, nodes):
+        self.targets, self.is_publishing, self.is_receiving = nodes, True, True
+        self.acknowledged, self.received, self.offline, self.jobs = {}, {}, [], []
+        for index, node in enumerate(nodes):
+            roles = ("local", "proxied", "offline", "publisher")
+            local, proxied, offline, publisher = (client_led_by(nodes, node, role) for role in roles)
+            for name in (local, proxied, offline):
+                client = connect(node, name)
+                assert client.subscribe(("load/#", 1)).codes == [1]
+                client.disconnect()
+                self.received[name] = {}
+            self.offline.append(offline)
+            self.acknowledged |= {publisher: [], f"clean-{index}": []}
+            self.jobs += [
+                (self.receive, local, index),
+                (self.receive, proxied, index + 1),
+                (self.publish, publisher, index + 1, {}),
+                (self.publish, f"clean-{index}", index, {"clean": True, "props": None}),
+            ]
+
+    def __enter__(self):
+        self.pool = ThreadPoolExecutor(len(self.jobs) + len(self.offline))
+        self.futures = [self.pool.submit(*job) for job in self.jobs]
+        return self
+
+    def __exit__(self, *_):
+        self.is_publishing = self.is_receiving = False
+        self.pool.shutdown()
+        self.check_clients()
+
+    def check_clients(self):
+        for future in self.futures:
+            if future.done():
+                future.result()
+
+    def reconnect(self, name, index, arguments):
+        def attempt():
+            targets = self.targets
+            node = targets[index % len(targets)]
+            with suppress(OSError, Timeout):
+                client = try_connect(node, name, **arguments)
+                return client and (node, client)
+
+        return until(attempt, f"{name} reconnects", 40, 0.1)
+
+    def next_packet(self, node, client):
+        while self.is_receiving and node in self.targets:
+            with suppress(Timeout):
+                packet = client.recv(0.2)
+                if packet.kind == wire.DISCONNECT:
+                    break
+                return packet
+        raise Closed
+
+    def publish(self, name, index, arguments):
+        payloads = (f"{name} {number}".encode() for number in itertools.count())
+        while self.is_publishing:
+            node, client = self.reconnect(name, index, arguments)
+            with client, suppress(Closed, OSError):
+                while self.is_publishing:
+                    window = {client.next_id(): next(payloads) for _ in range(WINDOW)}
+                    client.send(b"".join(wire.publish(f"load/{name}", it, 1, key) for key, it in window.items()))
+                    for packet_id, payload in window.items():
+                        packet = self.next_packet(node, client)
+                        assert (packet.kind, packet.packet_id) == (wire.PUBACK, packet_id), packet
+                        if packet.code < 0x80:
+                            self.acknowledged[name].append(payload)
+                    # Limits the rate to what the subscribers' threads can read.
+                    with suppress(Timeout):
+                        client.expect(wire.DISCONNECT, 0.1)
+
+    def receive(self, name, index):
+        while self.is_receiving:
+            node, client = self.reconnect(name, index, {})
+            assert client.resumed, f"{name} has lost its session"
+            with client, suppress(Closed, OSError):
+                while True:
+                    packet = self.next_packet(node, client)
+                    assert packet.kind == wire.PUBLISH, packet
+                    self.received[name].setdefault(packet.payload)
+                    client.acknowledge(packet)
+
+    def advance(self):
+        """Waits until every publisher has had several more windows acknowledged."""
+        goals = {name: len(payloads) + 4 * WINDOW for name, payloads in self.acknowledged.items()}
+
+        def has_advanced():
+            self.check_clients()
+            return all(len(self.acknowledged[name]) >= goal for name, goal in goals.items())
+
+        until(has_advanced, "all publishers get acknowledgements", 40)
+
+    def audit(self):
+        """Every subscriber gets every acknowledged message, and the first copies in their publisher's order."""
+        self.is_publishing = False
+        for job, future in zip(self.jobs, self.futures, strict=True):
+            if job[0] == self.publish:
+                future.result(20)
+        self.futures += [self.pool.submit(self.receive, name, index) for index, name in enumerate(self.offline)]
+        expected = set().union(*self.acknowledged.values())
+
+        def missing():
+            gaps = {name: sorted(expected - set(received))[:5] for name, received in self.received.items()}
+            return {name: gap for name, gap in gaps.items() if gap}
+
+        with suppress(AssertionError):
+            until(lambda: not missing(), "the assertion below names what is missing", 20, 0.1)
+        self.check_clients()
+        assert not missing()
+        for (name, received), payloads in itertools.product(self.received.items(), self.acknowledged.values()):
+            own = set(payloads)
+            assert [payload for payload in list(received) if payload in own] == payloads, name
+
+
+def test_sessions_survive_the_loss_of_a_node_with_its_data(nodes):
+    controller = group(nodes[0])["leader"]
+    victim = next(node for node in nodes if node.settings["node.name"] == controller)
+    survivors = [node for node in nodes if node is not victim]
+    former_id = (victim.folder / "data/node").read_text().split()[0]
+    with Load(nodes) as load:
+        load.advance()
+        crash(victim)
+        shutil.rmtree(victim.folder / "data")
+        load.targets = survivors
+        load.advance()
+
+        # The emptied node gets all clients from its first moment.
+        load.targets = [victim]
+        victim.start()
+        load.advance()
+
+        removal = f"/cluster/{former_id}/force_leave"
+        until(lambda: call(survivors[0], "DELETE", removal)[0] == 200, "the lost node is removed", 30, 0.2)
+        wait_until_in_sync(victim)
+        settle(*nodes)
+        crash(survivors[0])
+        load.advance()
+        load.audit()
+
+
+def test_sessions_survive_a_pause_of_one_node_and_a_crash_of_all(nodes):
+    with Load(nodes) as load:
+        load.advance()
+        nodes[1].process.send_signal(signal.SIGSTOP)
+        try:
+            load.targets = [nodes[0], nodes[2]]
+            load.advance()
+        finally:
+            nodes[1].process.send_signal(signal.SIGCONT)
+        load.targets = [nodes[1]]
+        load.advance()
+        wait_until_in_sync(nodes[0])
+
+        for node in nodes:
+            crash(node)
+        load.targets = nodes
+        for node, shards in zip(nodes, (2, 3, 1), strict=True):
+            node.settings["node.shards"] = shards
+            node.start()
+        load.advance()
+        load.audit()
+
+
+def test_a_minority_refuses_until_a_majority_is_back(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, {"cluster.session_wait": "3s", "store.wait_max": "1s"})
+    alone, returning, lost = nodes
+    names = [client_led_by(nodes, node) for node in nodes]
+    for name in names:
+        client = connect(alone, name)
+        client.subscribe(("stored", 1))
+        client.disconnect()
+    publisher = alone.client("publisher")
+    assert publisher.publish("stored", "before", 1).code == 0
+    crash(returning)
+    crash(lost)
+
+    publisher.send(wire.publish("stored", "during", 1, publisher.next_id()))
+    clients = [alone.dial() for _ in names]
+    for name, client in zip(names, clients, strict=True):
+        client.send(wire.connect(wire.V5, name, **PERSISTENT))
+    assert [client.expect(wire.CONNACK).code for client in clients] == [SERVER_UNAVAILABLE] * 3
+    # A message that was routed before the failure was noticed waits for the majority.
+    with suppress(Timeout):
+        assert publisher.recv(0.1).code == QUOTA_EXCEEDED
+
+    returning.environment = {}
+    assert "the store holds replicated partitions" in refusal(returning)
+    returning.environment = ENVIRONMENT
+    returning.start()
+    for name in names:
+        client = connect(alone, name)
+        assert client.resumed and client.message().payload == b"before"
+
+
+def test_a_client_id_has_one_connection_in_the_cluster(nodes):
+    name = client_led_by(nodes, nodes[0])
+    previous = nodes[1].client(name)
+    for node in (nodes[2], nodes[0], nodes[1]):
+        client = node.client(name)
+        previous.expect_disconnect(SESSION_TAKEN_OVER)
+        previous = client
+    stored = connect(nodes[2], name)
+    previous.expect_disconnect(SESSION_TAKEN_OVER)
+    clean = nodes[1].client(name)
+    stored.expect_disconnect(SESSION_TAKEN_OVER)
+    clean.disconnect()
+    stored = connect(nodes[2], name)
+    assert not stored.resumed
+
+    assert leader(nodes[::-1], name) is nodes[0]
+    ok(nodes[1], "DELETE", f"/clients/{name}")
+    stored.expect(wire.DISCONNECT)
+    for path in ("/load_rebalance/n0/evacuation/start", "/load_rebalance/n0/start", "/cluster/leave"):
+        status, answer = call(nodes[0], "POST", path, {})
+        assert status == 400 and "replicated sessions" in answer["message"], answer
+
+
+def test_the_modes_do_not_mix(start, tmp_path, idle):
+    idle.environment = ENVIRONMENT
+    assert "needs `cluster.key_file`" in refusal(idle)
+    key = str(tmp_path / "cluster.key")
+    assert idle.cli("cluster", "keygen", key).returncode == 0
+    default, replicating = (
+        start({"cluster.key_file": key, "cluster.bind": f"{HOST}:{free_port()}"}, it) for it in ({}, ENVIRONMENT)
+    )
+    joined = default.cli("cluster", "join", replicating.settings["cluster.bind"], "--config", "skein.conf")
+    assert joined.returncode != 0 and "(replicated)" in joined.stderr
+
+    default.client("local", **PERSISTENT).disconnect()
+    default.stop()
+    default.environment = ENVIRONMENT
+    assert "sessions that are not replicated" in refusal(default)
