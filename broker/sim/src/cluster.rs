@@ -9,9 +9,9 @@
 
 mod calls;
 mod groups;
-mod inlet;
+pub(crate) mod inlet;
 mod link;
-mod machine;
+pub(crate) mod machine;
 mod network;
 mod node;
 mod oracle;
@@ -20,11 +20,9 @@ mod plan;
 mod round;
 mod world;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use self::plan::ClusterPlan;
 use self::world::World;
-use crate::violation::Violation;
+use crate::violation::{Violation, catch_panic};
 
 pub use self::plan::ClusterDefect;
 pub use self::world::ClusterStats;
@@ -39,16 +37,7 @@ pub fn run_cluster(
     defect: Option<ClusterDefect>,
 ) -> Result<ClusterStats, Box<(Violation, String)>> {
     let mut world = World::new(ClusterPlan::new(seed, defect));
-    let outcome = catch_unwind(AssertUnwindSafe(|| world.run()));
-    let outcome = outcome.unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        Err(Violation::new(
-            "panics",
-            text.unwrap_or("a panic").to_owned(),
-        ))
-    });
-    match outcome {
+    match catch_panic(|| world.run()) {
         Ok(()) => Ok(world.stats),
         Err(violation) => Err(Box::new((violation, world.trace.text()))),
     }

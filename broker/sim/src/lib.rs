@@ -7,7 +7,8 @@
 //!
 //! Most runs have a store, which survives process kills and power losses.
 //!
-//! Several nodes of a cluster are simulated by [`run_cluster`], see `cluster.rs`.
+//! Several nodes of a cluster are simulated by [`run_cluster`], see `cluster.rs`, and with session
+//! replication by [`run_replicated`].
 //!
 //! Sockets and threads are not covered. Start with [`run()`]; `world` has the phases of a run.
 
@@ -22,6 +23,7 @@ mod pipe;
 mod plan;
 mod process;
 mod property;
+mod replicated;
 mod rings;
 mod rules;
 mod run;
@@ -35,6 +37,7 @@ mod world;
 
 pub use cluster::{ClusterDefect, ClusterStats, run_cluster};
 pub use defect::Defect;
+pub use replicated::{ReplicatedRun, ReplicatedStats, run_replicated};
 pub use run::{Failure, run};
 pub use stats::Stats;
 pub use violation::Violation;

@@ -1,6 +1,7 @@
 //! Property violations.
 
 use core::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// A property that did not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +27,18 @@ impl fmt::Display for Violation {
 
 /// The result of a check.
 pub(crate) type Checked = Result<(), Violation>;
+
+/// Reports a panic in `run` as a violation.
+pub(crate) fn catch_panic(run: impl FnOnce() -> Checked) -> Checked {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+        Err(Violation::new(
+            "panics",
+            text.unwrap_or("a panic").to_owned(),
+        ))
+    })
+}
 
 /// Returns a violation unless `holds`; `text` is evaluated lazily.
 pub(crate) fn ensure(

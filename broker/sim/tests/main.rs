@@ -5,4 +5,5 @@ mod seeds;
 
 mod cluster;
 mod defects;
+mod replicated;
 mod sim;

@@ -11,7 +11,7 @@ const WINDOW: u64 = 256 << 10;
 
 /// Receiver state, which persists across reconnects.
 #[derive(Debug, Default)]
-pub(super) struct InboundLink {
+pub(crate) struct InboundLink {
     receiver: Option<Receiver>,
     /// Buffers the handshake until it is complete.
     beginning: Vec<u8>,
@@ -23,14 +23,14 @@ pub(super) struct InboundLink {
 
 impl InboundLink {
     /// Resets the per-connection state.
-    pub(super) fn disconnect(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.beginning.clear();
         self.answer.clear();
         self.is_open = false;
     }
 
     /// Feeds bytes from `partner` to a shard, dropping the frames that `loses` selects.
-    pub(super) fn take(
+    pub(crate) fn take(
         &mut self,
         bytes: &[u8],
         (partner, sender): (PeerIncarnation, ShardId),
@@ -84,7 +84,7 @@ impl InboundLink {
     }
 
     /// Returns the acknowledgements for the sender.
-    pub(super) fn answer(
+    pub(crate) fn answer(
         &mut self,
         machine: &Machine,
         shard: ShardId,

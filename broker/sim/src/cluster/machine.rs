@@ -2,6 +2,7 @@
 
 mod perform;
 mod restore;
+mod stepped;
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,24 +13,25 @@ use shard_engine::{
     ConnectionKey, Engine, Handover, Input, ListenerId, Next, Outputs, RingMessage, RingReply,
     Settings, ShardInfo,
 };
+use shard_replication::ReplicationSettings;
 use shard_topics::Epochs;
 use store_memory::{Disk, FaultPlan, MemoryStore, Rng};
-use store_model::WallClock;
+use store_model::{Event, Operation, Sequence, WallClock};
 use wire_message::{Instant, Seed, ShardId};
 
 /// The same on all nodes, as a cluster's key file says.
-pub(super) const SEED: Seed = Seed(7);
+pub(crate) const SEED: Seed = Seed(7);
 
 /// Slots of a ring.
 const ROOM: usize = 4096;
 
 /// A client's connection; never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LineId(pub(super) usize);
+pub(crate) struct LineId(pub(super) usize);
 
 #[derive(Debug)]
-pub(super) struct Machine {
-    pub(super) engines: Vec<Engine>,
+pub(crate) struct Machine {
+    pub(crate) engines: Vec<Engine>,
     store: MemoryStore,
     /// Decides how far the store advances per tick.
     rng: Rng,
@@ -41,6 +43,10 @@ pub(super) struct Machine {
     posted: Vec<(ShardId, Peer, RingMessage)>,
     /// Send completions, delivered after all current outputs are performed.
     taken: Vec<(ShardId, Input)>,
+    /// Per shard: whether it has had input since it last ended a turn.
+    has_input: Vec<bool>,
+    /// Submitted operations that are not synced yet. Recorded only with replication.
+    unsynced: Option<Vec<(ShardId, Sequence, Vec<Operation>)>>,
 }
 
 #[derive(Debug)]
@@ -49,6 +55,7 @@ enum Item {
     Answer(RingReply),
     Durable(u64),
     Entry(RingMessage),
+    Store(Event),
 }
 
 /// The broker's end of a connection.
@@ -63,15 +70,27 @@ struct Line {
 }
 
 /// Startup parameters.
-pub(super) struct Start {
-    pub(super) disk: Disk,
-    pub(super) shards: usize,
-    pub(super) clock: WallClock,
-    pub(super) chance: u64,
+pub(crate) struct Start {
+    pub(crate) disk: Disk,
+    pub(crate) shards: usize,
+    pub(crate) clock: WallClock,
+    pub(crate) chance: u64,
 }
 
 impl Machine {
-    pub(super) fn new(start: Start, settings: Settings, now: Instant) -> Self {
+    pub(crate) fn new(start: Start, settings: Settings, now: Instant) -> Self {
+        let mut machine = Self::boot(start, settings, None, now);
+        machine.settle(now);
+        machine
+    }
+
+    /// Opens the store and restores the engines, without running a turn.
+    pub(crate) fn boot(
+        start: Start,
+        settings: Settings,
+        replication: Option<&ReplicationSettings>,
+        now: Instant,
+    ) -> Self {
         let Start {
             disk,
             shards,
@@ -92,7 +111,11 @@ impl Machine {
                 store: Some(opened.first),
                 chance: chance.wrapping_add(shard.index() as u64),
             };
-            Engine::new(Arc::clone(&settings), place, now)
+            let mut engine = Engine::new(Arc::clone(&settings), place, now);
+            if let Some(replication) = replication {
+                engine.enable_replication(replication.clone());
+            }
+            engine
         };
         let all = (0..=u8::MAX).map(ShardId).take(shards);
         let mut machine = Self {
@@ -105,23 +128,24 @@ impl Machine {
             lines: BTreeMap::new(),
             posted: Vec::new(),
             taken: Vec::new(),
+            has_input: vec![true; shards],
+            unsynced: replication.map(|_| Vec::new()),
         };
         machine.restore(clock, now);
-        machine.settle(now);
         machine
     }
 
     /// Simulates a power loss and returns the surviving disk.
-    pub(super) fn crash(self) -> Disk {
+    pub(crate) fn crash(self) -> Disk {
         self.store.crash()
     }
 
-    pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+    pub(crate) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         (0..=u8::MAX).map(ShardId).take(self.engines.len())
     }
 
     /// Calls an engine and performs its outputs.
-    pub(super) fn call<T>(
+    pub(crate) fn call<T>(
         &mut self,
         shard: ShardId,
         now: Instant,
@@ -132,20 +156,17 @@ impl Machine {
         result
     }
 
-    pub(super) fn input(&mut self, shard: ShardId, input: Input, now: Instant) {
+    pub(crate) fn input(&mut self, shard: ShardId, input: Input, now: Instant) {
+        self.has_input[shard.index()] = true;
         self.call(shard, now, |engine, now, out| {
             engine.handle_input(input, now, out);
         });
     }
 
     /// Fires due timers and processes their effects.
-    pub(super) fn tick(&mut self, now: Instant) {
+    pub(crate) fn tick(&mut self, now: Instant) {
         for shard in self.shards() {
-            let others = self.shards().filter(|to| *to != shard);
-            for to in others {
-                let slots = ROOM;
-                self.input(shard, Input::Room { to, slots }, now);
-            }
+            self.report_room(shard, now);
             let due = self.engines[shard.index()].next_timeout();
             if due.is_some_and(|due| due <= now) {
                 self.call(shard, now, Engine::handle_timeout);
@@ -154,8 +175,15 @@ impl Machine {
         self.settle(now);
     }
 
+    /// Tells a shard that its rings are empty.
+    pub(crate) fn report_room(&mut self, shard: ShardId, now: Instant) {
+        for to in self.shards().filter(|to| *to != shard) {
+            self.input(shard, Input::Room { to, slots: ROOM }, now);
+        }
+    }
+
     /// Drains the rings and advances the store by a random number of steps.
-    pub(super) fn settle(&mut self, now: Instant) {
+    pub(crate) fn settle(&mut self, now: Instant) {
         loop {
             self.settle_rings(now);
             for shard in self.shards() {
@@ -178,12 +206,12 @@ impl Machine {
     }
 
     /// Takes the pending messages for other nodes.
-    pub(super) fn take_posted(&mut self) -> Vec<(ShardId, Peer, RingMessage)> {
+    pub(crate) fn take_posted(&mut self) -> Vec<(ShardId, Peer, RingMessage)> {
         core::mem::take(&mut self.posted)
     }
 
     /// A client connects.
-    pub(super) fn open(&mut self, line: LineId, now: Instant) {
+    pub(crate) fn open(&mut self, line: LineId, now: Instant) {
         let shard = ShardId(0);
         let peer = SocketAddr::from(([127, 0, 0, 1], 4000));
         let accepted = self.engines[shard.index()].accepted(ListenerId(0), peer, now);
@@ -201,7 +229,7 @@ impl Machine {
     }
 
     /// A client sends bytes.
-    pub(super) fn send(&mut self, line: LineId, bytes: &[u8], now: Instant) {
+    pub(crate) fn send(&mut self, line: LineId, bytes: &[u8], now: Instant) {
         if let Some(state) = self.lines.get_mut(&line) {
             state.unread.extend_from_slice(bytes);
             self.read(line, now);
@@ -209,7 +237,7 @@ impl Machine {
     }
 
     /// Takes the bytes for a client, and returns whether the broker then closed the connection.
-    pub(super) fn take(&mut self, line: LineId) -> (Vec<u8>, bool) {
+    pub(crate) fn take(&mut self, line: LineId) -> (Vec<u8>, bool) {
         let Some(state) = self.lines.get_mut(&line) else {
             return (Vec::new(), true);
         };
@@ -221,7 +249,7 @@ impl Machine {
     }
 
     /// A client's connection is lost.
-    pub(super) fn lose(&mut self, line: LineId, now: Instant) {
+    pub(crate) fn lose(&mut self, line: LineId, now: Instant) {
         let state = self.lines.remove(&line);
         if let Some(place) = state.and_then(|state| state.place) {
             self.keys.remove(&place);
@@ -238,6 +266,7 @@ impl Machine {
             let Some((shard, key)) = state.place.filter(|_| !state.is_paused) else {
                 return;
             };
+            self.has_input[shard.index()] = true;
             let bytes = core::mem::take(&mut state.unread);
             let engine = &mut self.engines[shard.index()];
             let received = engine.received(key, &bytes, now, &mut self.out);

@@ -157,6 +157,7 @@ impl Driver {
             | RingMessage::ExclusiveRelease(..)
             | RingMessage::InterestAdd(..)
             | RingMessage::Barrier(_)
+            | RingMessage::StoredBarrier(_)
             | RingMessage::GroupBacklog(..)
             | RingMessage::InterestRemove(_)
             | RingMessage::Spooled(_)

@@ -66,6 +66,7 @@ impl Driver {
             | RingMessage::ExclusiveClaim(..)
             | RingMessage::ExclusiveRelease(..)
             | RingMessage::Barrier(_)
+            | RingMessage::StoredBarrier(_)
             | RingMessage::GroupBacklog(..)
             | RingMessage::InterestRemove(_)
             | RingMessage::Spooled(_)

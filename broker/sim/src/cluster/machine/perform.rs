@@ -9,25 +9,31 @@ use super::{Item, Machine};
 impl Machine {
     pub(super) fn settle_rings(&mut self, now: Instant) {
         while let Some((from, to, item)) = self.rings.pop_front() {
-            match item {
-                Item::Adopt(handover, line) => {
-                    let key = self.engines[to.index()].accept_handover(&handover, now);
-                    if let Some(state) = self.lines.get_mut(&line) {
-                        state.place = Some((to, key));
-                        self.keys.insert((to, key), line);
-                        self.read(line, now);
-                    } else {
-                        self.input(to, Input::Closed { connection: key }, now);
-                    }
+            self.deliver(from, to, item, now);
+        }
+    }
+
+    pub(super) fn deliver(&mut self, from: ShardId, to: ShardId, item: Item, now: Instant) {
+        match item {
+            Item::Adopt(handover, line) => {
+                let key = self.engines[to.index()].accept_handover(&handover, now);
+                if let Some(state) = self.lines.get_mut(&line) {
+                    state.place = Some((to, key));
+                    self.keys.insert((to, key), line);
+                    self.read(line, now);
+                } else {
+                    self.input(to, Input::Closed { connection: key }, now);
                 }
-                Item::Answer(answer) => self.input(to, Input::Answer { from, answer }, now),
-                Item::Durable(through) => self.input(to, Input::Durable { from, through }, now),
-                Item::Entry(entry) => self.input(to, Input::Entry { from, entry }, now),
             }
+            Item::Answer(answer) => self.input(to, Input::Answer { from, answer }, now),
+            Item::Durable(through) => self.input(to, Input::Durable { from, through }, now),
+            Item::Entry(entry) => self.input(to, Input::Entry { from, entry }, now),
+            Item::Store(event) => self.input(to, Input::Store(event), now),
         }
     }
 
     pub(super) fn perform(&mut self, shard: ShardId, now: Instant) {
+        self.engines[shard.index()].divert_proxied(&mut self.out);
         let mut out = core::mem::take(&mut self.out);
         let mut resumed = Vec::new();
         for action in out.actions.drain(..) {
@@ -104,6 +110,9 @@ impl Machine {
                 message,
             } => self.sent(shard, connection, message.payload()),
             Output::Store(batch) => {
+                if let Some(unsynced) = &mut self.unsynced {
+                    unsynced.push((shard, batch.sequence, batch.operations.clone()));
+                }
                 let taken = self.store.submit(shard, batch);
                 taken.expect("the engine counts the room");
             }

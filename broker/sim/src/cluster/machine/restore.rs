@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use shard_topics::TopicKey;
-use store_model::{Answer, Read, Reader, WallClock};
+use store_model::{Answer, Number, Read, Reader, WallClock};
 use wire_message::{ClientId, Instant};
 
 use super::{Machine, SEED};
@@ -14,7 +14,7 @@ impl Machine {
         let mut reader = Reader::new(&image, clock);
         let mut next = Some(Read::Sessions {
             after: None,
-            until: None,
+            until: self.local_end(),
         });
         while let Some(read) = next.take() {
             let answer: Result<_, Infallible> = reader.answer(&read);
@@ -23,19 +23,29 @@ impl Machine {
         }
     }
 
+    /// The end of the sessions to restore. Replicated ones are loaded by their leader.
+    fn local_end(&self) -> Option<Number> {
+        self.unsynced.is_some().then_some(Number::FIRST_REPLICATED)
+    }
+
     /// Restores one chunk and returns the next read.
     fn restore_part(&mut self, answer: Answer, now: Instant) -> Option<Read> {
         let shards = self.engines.len();
         match answer {
             Answer::Sessions(chunk) => {
+                let until = self.local_end();
                 for session in &chunk.sessions {
-                    let home = ClientId::home(session.client.as_str(), shards, SEED);
+                    let client = session.client.as_str();
+                    let home = if until.is_some() {
+                        self.engines[0].home_of_client(client)
+                    } else {
+                        ClientId::home(client, shards, SEED)
+                    };
                     let others = self.engines[home.index()].restore_session(session, now);
                     for (to, restored) in others {
                         self.engines[to.index()].restore_for(home, &restored);
                     }
                 }
-                let until = None;
                 let after = chunk.after;
                 Some(if after.is_some() {
                     Read::Sessions { after, until }
@@ -62,6 +72,8 @@ impl Machine {
                     .map(|after| Read::Delayed { after: Some(after) })
             }
             Answer::Flights(_)
+            | Answer::Log(_)
+            | Answer::LogState(_)
             | Answer::Measured { .. }
             | Answer::Oldest(_)
             | Answer::Queue(_)

@@ -1,0 +1,52 @@
+//! Simulation of a cluster that replicates its sessions.
+//!
+//! Engines, stores, the controller and the partition map are real. Consensus, gossip, TCP and the
+//! drivers are models. Time advances by milliseconds, and only a shard with work takes a turn.
+//! Faults overlap freely; then they end, and the cluster must recover.
+//!
+//! | Property | Meaning |
+//! | --- | --- |
+//! | `acknowledged` | An acknowledged message reaches each stored subscription that was in force. |
+//! | `ordered` | Those messages first arrive in their publisher's order. |
+//! | `session` | A session is present unless it was discarded or can have expired. |
+//! | `copies` | At PUBACK the message is in the synced log of two disks. |
+//! | `replicas` | Applied entries never differ or change, and in-sync replicas become equal. |
+//! | `liveness` | Service returns, with one connection per client ID. |
+//! | `once` | A clean subscriber gets no duplicate of a message that was sent once. |
+
+mod client;
+mod consensus;
+mod context;
+mod faults;
+mod logs;
+mod network;
+mod node;
+mod oracle;
+mod world;
+
+pub use self::context::ReplicatedStats;
+use self::world::World;
+use crate::violation::{Violation, catch_panic};
+
+/// The result of one seed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicatedRun {
+    /// The first violated property, or a panic.
+    pub violation: Option<Violation>,
+    /// What the run covered.
+    pub stats: ReplicatedStats,
+    /// One line per event, if requested. It names clients `c1`, messages `m1`, nodes `n1` and partitions `p1`.
+    pub trace: String,
+}
+
+/// Runs one seed.
+#[must_use]
+pub fn run_replicated(seed: u64, with_trace: bool) -> ReplicatedRun {
+    let mut world = World::new(seed, with_trace);
+    let violation = catch_panic(|| world.run()).err();
+    ReplicatedRun {
+        violation,
+        stats: world.context.stats,
+        trace: world.context.trace.text(),
+    }
+}

@@ -1,0 +1,270 @@
+//! What a client does of its own accord.
+
+use core::time::Duration;
+
+use shard_replication::PartitionMap;
+use wire_message::{Qos, TopicRef};
+use wire_mqtt::{
+    Connect, Disconnect, FilterRequest, Publish, SubscribeProperties, UserProperties, Version,
+};
+
+use super::{Client, Connection, Environment, LONG_EXPIRY_S, Request, TOPICS};
+use crate::cluster::machine::LineId;
+use crate::replicated::context::{Context, label};
+use crate::replicated::faults::Trigger;
+use crate::replicated::logs::payload;
+use crate::replicated::oracle::{State, is_match};
+use crate::replicated::world::running;
+
+/// How long a client waits for an answer, or for a sign of a subscription that is in doubt.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+const PINGREQ: [u8; 2] = [0xC0, 0];
+
+impl Client {
+    pub(super) fn act(&mut self, environment: &mut Environment<'_>) {
+        let context = &mut *environment.context;
+        let (now, has_faults) = (context.now, context.has_faults);
+        self.act_at = context.after(1, if has_faults { 400 } else { 100 });
+        let Some(connection) = &mut self.connection else {
+            self.connect(environment);
+            return;
+        };
+        if connection.request.is_none() && self.in_flight.is_empty() {
+            connection.progress_at = now;
+        }
+        // After the faults a client never gives up, since reconnecting would hide a hang.
+        if has_faults && now.since(connection.progress_at) >= PATIENCE && context.rng.chance(200) {
+            self.leave("times out", true, context);
+            return;
+        }
+        if connection.request.is_some() {
+            return;
+        }
+        let roams = has_faults
+            && context
+                .rng
+                .chance(if self.home.is_some() { 10 } else { 40 });
+        if roams || connection.expiry_s != self.expiry_s {
+            let closes = context.rng.chance(500);
+            self.leave(
+                if closes {
+                    "closes its connection"
+                } else {
+                    "abandons its connection"
+                },
+                closes,
+                context,
+            );
+        } else if self.filters.is_empty() {
+            self.act_as_publisher(environment);
+        } else if self.expiry_s > 0 {
+            self.act_as_stored_subscriber(environment);
+        } else if !connection.has_subscribed {
+            self.subscribe(self.filters[0], environment);
+        }
+    }
+
+    fn connect(&mut self, environment: &mut Environment<'_>) {
+        let context = &mut *environment.context;
+        let (now, number) = (context.now, self.number);
+        let place = self
+            .home
+            .unwrap_or(context.rng.below(environment.nodes.len()));
+        let Some(node) = environment.nodes[place]
+            .as_mut()
+            .filter(|it| it.is_reading(now))
+        else {
+            self.act_at = context.after(1, 50);
+            return;
+        };
+        let is_v5 = self.version == Version::V5;
+        let is_clean = self.discards_session && (!is_v5 || context.rng.chance(500));
+        let expiry_s = if is_clean { 0 } else { self.expiry_s };
+        let clean_start = self.discards_session || expiry_s == 0;
+        if clean_start {
+            environment.oracle.end_session(number);
+        }
+        let mut connect = Connect {
+            clean_start,
+            keep_alive_s: 0,
+            ..Connect::new(self.version, &self.id)
+        };
+        connect.properties.session_expiry_interval_s = is_v5.then_some(expiry_s);
+        let mut unsent = Vec::new();
+        self.protocol
+            .connect(&connect, now, &mut unsent)
+            .expect("the packet is valid");
+        self.connects += 1;
+        let line = LineId(self.connects * 100 + number);
+        node.machine.open(line, now);
+        context.log(format_args!(
+            "c{number} CONNECT n{} id {} p{} {:?} clean {clean_start} expiry {expiry_s}",
+            label(node.process.member.node),
+            self.id,
+            self.partition().0,
+            self.version
+        ));
+        self.connection = Some(Connection {
+            node: node.process.member,
+            line,
+            expiry_s,
+            leader: None,
+            connected_at: None,
+            request: Some((Request::Connect, now)),
+            progress_at: now,
+            has_subscribed: false,
+            unsent,
+            is_closing: false,
+        });
+    }
+
+    fn act_as_publisher(&mut self, environment: &mut Environment<'_>) {
+        if environment.context.has_faults {
+            let rng = &mut environment.context.rng;
+            let focus = environment.schedule.focus.filter(|_| rng.chance(400));
+            let topics: Vec<_> = TOPICS
+                .into_iter()
+                .filter(|it| is_match(focus.unwrap_or("#"), it))
+                .collect();
+            let mut topic = rng.pick(&topics);
+            for _ in 0..rng.pick(&[0, 1, 1, 1, 3]) {
+                self.publish(topic, environment);
+                if environment.context.rng.chance(400) {
+                    topic = environment.context.rng.pick(&TOPICS);
+                }
+            }
+        } else if self.probes > 0 && self.in_flight.is_empty() {
+            self.publish(
+                TOPICS[(2 * self.number + self.probes) % TOPICS.len()],
+                environment,
+            );
+        }
+    }
+
+    /// Lets a publisher send a message at once that matches a filter which has just changed.
+    pub(in crate::replicated) fn publish_to(
+        &mut self,
+        filter: &str,
+        environment: &mut Environment<'_>,
+    ) {
+        if self.filters.is_empty()
+            && let Some(topic) = TOPICS.into_iter().find(|it| is_match(filter, it))
+        {
+            self.publish(topic, environment);
+        }
+    }
+
+    fn publish(&mut self, topic: &'static str, environment: &mut Environment<'_>) {
+        let Some(connection) = self
+            .connection
+            .as_mut()
+            .filter(|it| it.connected_at.is_some())
+        else {
+            return;
+        };
+        let (now, message) = (environment.context.now, environment.oracle.next_message());
+        let text = payload(message);
+        let name = TopicRef::new(topic).expect("the topic is valid");
+        let publish = Publish {
+            qos: Qos::AtLeastOnce,
+            ..Publish::new(name, text.as_bytes())
+        };
+        if let Ok(Some(id)) = self.protocol.publish(&publish, now, &mut connection.unsent) {
+            let (number, host) = (self.number, connection.host());
+            self.in_flight.insert(id, message);
+            environment.oracle.published(number, topic, host, now);
+            environment.context.log(format_args!(
+                "c{number} PUBLISH m{message} {topic} on n{}",
+                label(host)
+            ));
+        }
+    }
+
+    fn act_as_stored_subscriber(&mut self, environment: &mut Environment<'_>) {
+        let Some(connection) = &mut self.connection else {
+            return;
+        };
+        let context = &mut *environment.context;
+        let filter = context.rng.pick(self.filters);
+        let state = environment.oracle.state(self.number, filter);
+        let has_waited = context.has_faults
+            && connection
+                .connected_at
+                .is_some_and(|at| context.now.since(at) >= PATIENCE);
+        // Giving up a subscription while a message is owed would hide the loss of that message.
+        let may_give_up = context.has_faults && !environment.oracle.is_owed(self.number);
+        let unsubscribes = if environment.schedule.awaits_subscriber() {
+            400
+        } else {
+            60
+        };
+        if state == State::Ended || state == State::InDoubt && has_waited {
+            self.subscribe(filter, environment);
+        } else if may_give_up && state == State::Active && context.rng.chance(unsubscribes) {
+            let sent = self.protocol.unsubscribe(
+                &[filter],
+                UserProperties::default(),
+                context.now,
+                &mut connection.unsent,
+            );
+            sent.expect("the client is connected");
+            connection.request = Some((Request::Unsubscribe(filter), context.now));
+            context.log(format_args!("c{} UNSUBSCRIBE {filter}", self.number));
+            environment
+                .oracle
+                .set_state(self.number, filter, State::InDoubt);
+            environment
+                .schedule
+                .observe(Trigger::Unsubscribe, connection.host());
+            environment.schedule.filter_changed(filter);
+        } else if may_give_up && context.rng.chance(70) {
+            self.go_offline(context);
+        } else if self.expiry_s < LONG_EXPIRY_S {
+            connection.unsent.extend(PINGREQ);
+            connection.request = Some((Request::Ping, context.now));
+        }
+    }
+
+    fn go_offline(&mut self, context: &mut Context) {
+        if let Some(connection) = &mut self.connection {
+            let sent = self
+                .protocol
+                .disconnect(&Disconnect::default(), &mut connection.unsent);
+            sent.expect("the client is connected");
+        }
+        self.leave("DISCONNECT", true, context);
+        self.discards_session = context.rng.chance(200);
+        self.act_at = context.after(1, if self.discards_session { 300 } else { 3000 });
+    }
+
+    fn subscribe(&mut self, filter: &'static str, environment: &mut Environment<'_>) {
+        let (now, partition) = (environment.context.now, self.partition());
+        let Some(connection) = &mut self.connection else {
+            return;
+        };
+        let version = connection.leader.map(|leader| {
+            let map = running(environment.nodes, leader.member).and_then(|it| it.map_of(partition));
+            map.map_or(leader.epoch, PartitionMap::version)
+        });
+        let request = FilterRequest::new(filter, Qos::AtLeastOnce);
+        let sent = self.protocol.subscribe(
+            &[request],
+            SubscribeProperties::default(),
+            now,
+            &mut connection.unsent,
+        );
+        sent.expect("the client is connected");
+        connection.request = Some((Request::Subscribe(filter, version.unwrap_or_default()), now));
+        // From here on a delivery proves nothing about an earlier subscription.
+        environment
+            .oracle
+            .set_state(self.number, filter, State::Ended);
+        environment
+            .schedule
+            .observe(Trigger::Subscribe, connection.host());
+        environment
+            .context
+            .log(format_args!("c{} SUBSCRIBE {filter}", self.number));
+    }
+}

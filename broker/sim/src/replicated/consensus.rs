@@ -1,0 +1,178 @@
+//! A model of Raft: one sequence of maps, which grows only while a leader reaches a majority.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster_link::NodeId;
+use shard_replication::{Command, Controller, Heartbeat, Member, PartitionMap, Registration};
+use wire_message::Instant;
+
+use super::context::{Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, label};
+use super::network::{Network, Process};
+
+pub(super) struct Consensus {
+    /// Every version, in order.
+    pub(super) maps: Vec<Arc<PartitionMap>>,
+    /// Per machine: until when it is cut off from consensus only.
+    pub(super) cut_until: Vec<Instant>,
+    /// Nodes whose disk is lost, and when the operator starts to remove each.
+    pub(super) lost: BTreeMap<NodeId, Instant>,
+    leader: Option<(Process, Controller)>,
+    proposals: Vec<(Instant, Command)>,
+}
+
+fn registration(member: Member) -> Registration {
+    Registration {
+        member,
+        rack: String::new(),
+        weight: 1,
+        lost_data: false,
+    }
+}
+
+impl Consensus {
+    pub(super) fn new(founders: &[Member], context: &mut Context) -> Self {
+        let map = PartitionMap::new(
+            PARTITIONS,
+            REPLICAS,
+            founders.iter().copied().map(registration),
+        );
+        let map = map.expect("the sizes are valid");
+        log_map(&map, None, context);
+        Self {
+            maps: vec![Arc::new(map)],
+            cut_until: vec![Instant::ZERO; founders.len()],
+            lost: BTreeMap::new(),
+            leader: None,
+            proposals: Vec::new(),
+        }
+    }
+
+    pub(super) fn map(&self) -> &Arc<PartitionMap> {
+        self.maps.last().expect("there is a first map")
+    }
+
+    /// Whether every partition has all its replicas in sync, on disks that exist.
+    pub(super) fn is_fully_replicated(&self) -> bool {
+        self.map().partitions().all(|(_, it)| {
+            it.isr.len() == REPLICAS && !it.isr.iter().any(|node| self.lost.contains_key(node))
+        })
+    }
+
+    fn connects(&self, from: Process, to: Process, network: &Network, now: Instant) -> bool {
+        now >= self.cut_until[from.place()].max(self.cut_until[to.place()])
+            && network.reaches(from, to)
+    }
+
+    fn has_majority(&self, leader: Process, network: &Network, now: Instant) -> bool {
+        let voters = network
+            .responsive
+            .iter()
+            .filter(|it| self.connects(**it, leader, network, now));
+        voters.count() * 2 > self.cut_until.len()
+    }
+
+    pub(super) fn is_reachable(&self, from: Process, network: &Network, now: Instant) -> bool {
+        self.leader
+            .as_ref()
+            .is_some_and(|(leader, _)| self.connects(from, *leader, network, now))
+    }
+
+    fn can_commit(&self, network: &Network, now: Instant) -> bool {
+        self.leader
+            .as_ref()
+            .is_some_and(|(leader, _)| self.has_majority(*leader, network, now))
+    }
+
+    pub(super) fn propose(&mut self, command: Command, context: &mut Context) {
+        if !(context.has_faults && context.rng.chance(100)) {
+            self.proposals.push((context.arrival(100, 1000), command));
+        }
+    }
+
+    pub(super) fn heartbeat(
+        &mut self,
+        member: Member,
+        unreachable: BTreeSet<NodeId>,
+        now: Instant,
+    ) {
+        if let Some((_, controller)) = &mut self.leader {
+            let heartbeat = Heartbeat {
+                registration: registration(member),
+                store_failed: false,
+                unreachable,
+            };
+            controller.handle_heartbeat(heartbeat, now);
+        }
+    }
+
+    /// Runs elections, the controller and the operator, once per heartbeat interval.
+    pub(super) fn tick(&mut self, network: &Network, context: &mut Context) {
+        let now = context.now;
+        if !self.can_commit(network, now) && !network.responsive.is_empty() {
+            let candidate = context.rng.pick(&network.responsive);
+            self.leader = None;
+            if self.has_majority(candidate, network, now) {
+                context.log(format_args!(
+                    "n{} is the controller",
+                    label(candidate.member.node)
+                ));
+                self.leader = Some((candidate, Controller::new(FAILOVER_TIMEOUT, now)));
+            }
+        }
+        let map = Arc::clone(self.map());
+        let Some((_, controller)) = &mut self.leader else {
+            return;
+        };
+        let due = self.lost.iter().filter(|(_, at)| **at <= now);
+        let mut commands: Vec<_> = due.map(|(node, _)| Command::Remove(*node)).collect();
+        controller.reconcile(&map, now, &mut commands);
+        for command in commands {
+            self.propose(command, context);
+        }
+    }
+
+    /// Applies the commands that are due. Returns a newly appointed leader, if any.
+    pub(super) fn commit(&mut self, network: &Network, context: &mut Context) -> Option<NodeId> {
+        let (now, mut appointed) = (context.now, None);
+        while let Some(index) = self.proposals.iter().position(|(at, _)| *at <= now) {
+            let (_, command) = self.proposals.remove(index);
+            let mut map = PartitionMap::clone(self.map());
+            if !self.can_commit(network, now) || map.apply(command).is_err() {
+                continue;
+            }
+            log_map(&map, Some(self.map().as_ref()), context);
+            for leader in map.partitions().filter_map(|(_, it)| it.leader) {
+                if leader.epoch == map.version() {
+                    context.stats.failovers += 1;
+                    appointed = Some(leader.member.node);
+                }
+            }
+            self.maps.push(Arc::new(map));
+        }
+        appointed
+    }
+}
+
+fn log_map(map: &PartitionMap, previous: Option<&PartitionMap>, context: &mut Context) {
+    let version = map.version().0;
+    if map.epoch() == map.version() {
+        let members = map.live_nodes().map(|it| it.member);
+        let live: Vec<_> = members
+            .map(|it| (label(it.node), it.incarnation.0))
+            .collect();
+        context.log(format_args!("map v{version} new epoch, live {live:?}"));
+    }
+    for (id, partition) in map.partitions() {
+        if previous.and_then(|it| it.partition(id)) != Some(partition) {
+            let isr: Vec<_> = partition.isr.iter().copied().map(label).collect();
+            let leader = partition
+                .leader
+                .map(|it| (label(it.member.node), it.epoch.0));
+            context.log(format_args!(
+                "map v{version} p{} leader and epoch {leader:?} isr {isr:?}",
+                id.0
+            ));
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The parameters, clock, randomness and trace of a run.
+
+use core::fmt::Arguments;
+use core::time::Duration;
+
+use cluster_link::NodeId;
+use store_memory::Rng;
+use wire_message::Instant;
+
+use crate::trace::Trace;
+
+pub(super) const PARTITIONS: u16 = 8;
+pub(super) const REPLICAS: usize = 3;
+pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const SESSION_WAIT: Duration = Duration::from_millis(1500);
+
+/// The largest difference between two wall clocks.
+pub(super) const CLOCK_SKEW_MS: u32 = 100;
+
+/// Coverage counters for the events that the properties depend on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReplicatedStats {
+    /// Leaders appointed after the first map.
+    pub failovers: u64,
+    /// Disks lost.
+    pub disk_losses: u64,
+    /// Nodes that gossip forgot.
+    pub forgotten: u64,
+    /// Connections whose session ran on another node.
+    pub proxied: u64,
+    /// Connections that had to find their session present.
+    pub resumed: u64,
+    /// Sessions that expired.
+    pub expired: u64,
+    /// Subscriptions that outlived an unanswered UNSUBSCRIBE or a possible expiry.
+    pub survived: u64,
+    /// Pairs of an acknowledged message and a subscription in force.
+    pub obligations: u64,
+}
+
+pub(super) struct Context {
+    pub(super) now: Instant,
+    pub(super) rng: Rng,
+    pub(super) trace: Trace,
+    pub(super) stats: ReplicatedStats,
+    /// Whether the fault phase is running.
+    pub(super) has_faults: bool,
+    /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
+    pub(super) gossip_timeout: Duration,
+}
+
+impl Context {
+    pub(super) fn new(seed: u64, with_trace: bool) -> Self {
+        let mut rng = Rng::new(seed);
+        let gossip_timeout = Duration::from_millis(rng.pick(&[500, 800, 1500, 3000]));
+        Self {
+            now: Instant::from_secs(1_000),
+            rng,
+            trace: Trace::new(with_trace),
+            stats: ReplicatedStats::default(),
+            has_faults: false,
+            gossip_timeout,
+        }
+    }
+
+    pub(super) fn log(&mut self, text: Arguments<'_>) {
+        self.trace.line(self.now, text);
+    }
+
+    /// A random time in the future.
+    pub(super) fn after(&mut self, low_ms: u32, high_ms: u32) -> Instant {
+        self.now + Duration::from_millis(self.rng.between(low_ms, high_ms).into())
+    }
+
+    /// A time that is soon, or during faults up to `late_ms` away in `per_mille` of the cases.
+    pub(super) fn arrival(&mut self, per_mille: u32, late_ms: u32) -> Instant {
+        let is_late = self.has_faults && self.rng.chance(per_mille);
+        self.after(1, if is_late { late_ms } else { 3 })
+    }
+}
+
+/// The number of a node in the trace. Its last digit is the machine.
+pub(super) const fn label(node: NodeId) -> u8 {
+    node.0[0]
+}
+
+/// The index of the machine that runs a node.
+pub(super) fn place(node: NodeId) -> usize {
+    usize::from(label(node) % 10) - 1
+}
+
+/// The node that replaces one whose disk is lost.
+pub(super) const fn successor(node: NodeId) -> NodeId {
+    NodeId([label(node) + 10; 16])
+}

@@ -1,0 +1,256 @@
+//! Injects faults, preferably at the instants at which an invariant matters.
+
+use cluster_link::NodeId;
+use wire_message::Instant;
+
+use super::context::{Context, label, place, successor};
+use super::network::{Role, Segment};
+use super::node::Persisted;
+use super::world::World;
+
+/// An event that the next fault waits for. The fault hits the node concerned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trigger {
+    Appointment,
+    Connack,
+    Delivery,
+    Puback,
+    Suback,
+    Subscribe,
+    Unsubscribe,
+}
+
+const TRIGGERS: [Trigger; 8] = [
+    Trigger::Appointment,
+    Trigger::Connack,
+    Trigger::Delivery,
+    Trigger::Puback,
+    Trigger::Suback,
+    Trigger::Subscribe,
+    Trigger::Unsubscribe,
+    Trigger::Unsubscribe,
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    BrokenPair,
+    ConsensusCut,
+    Crash,
+    DiskLoss,
+    Isolation,
+    Pause,
+    PowerLoss,
+    QuickRestart,
+    Reset,
+    SlowSockets(Role),
+    Split,
+    StalledDisk,
+    StalledShard,
+}
+
+/// The faults and their weights.
+const FAULTS: [(Fault, usize); 14] = [
+    (Fault::BrokenPair, 2),
+    (Fault::ConsensusCut, 4),
+    (Fault::Crash, 2),
+    (Fault::DiskLoss, 3),
+    (Fault::Isolation, 4),
+    (Fault::Pause, 2),
+    (Fault::PowerLoss, 1),
+    (Fault::QuickRestart, 4),
+    (Fault::Reset, 2),
+    (Fault::SlowSockets(Role::Channel), 2),
+    (Fault::SlowSockets(Role::Outbound), 3),
+    (Fault::Split, 1),
+    (Fault::StalledDisk, 3),
+    (Fault::StalledShard, 2),
+];
+
+/// When and where the next fault happens.
+#[derive(Default)]
+pub(super) struct Schedule {
+    /// The filter that changed as a fault began. Publishers prefer its topics.
+    pub(super) focus: Option<&'static str>,
+    /// A filter that has just been subscribed or unsubscribed.
+    pub(super) changed: Option<&'static str>,
+    due: Instant,
+    trigger: Option<Trigger>,
+    target: Option<usize>,
+}
+
+impl Schedule {
+    pub(super) fn observe(&mut self, event: Trigger, node: NodeId) {
+        if self.trigger == Some(event) {
+            (self.due, self.target) = (Instant::ZERO, Some(place(node)));
+        }
+    }
+
+    pub(super) fn filter_changed(&mut self, filter: &'static str) {
+        self.changed = Some(filter);
+        if self.due == Instant::ZERO {
+            self.focus = Some(filter);
+        }
+    }
+
+    pub(super) const fn awaits_subscriber(&self) -> bool {
+        matches!(
+            self.trigger,
+            Some(Trigger::Suback | Trigger::Subscribe | Trigger::Unsubscribe)
+        )
+    }
+
+    /// The machine that a fault hits now, if any.
+    fn poll(&mut self, machines: usize, context: &mut Context) -> Option<usize> {
+        if context.now < self.due {
+            return None;
+        }
+        if self.trigger.take().is_none() && self.target.is_none() && context.rng.chance(800) {
+            self.trigger = Some(context.rng.pick(&TRIGGERS));
+            self.due = context.after(500, 1000);
+            return None;
+        }
+        let target = self.target.take().unwrap_or(context.rng.below(machines));
+        self.due = match context.rng.below(5) {
+            0 => {
+                // A second fault destroys what the first has held up.
+                self.target = Some(target);
+                context.after(5, 500)
+            }
+            1 => context.after(1, 1200),
+            _ => context.after(1000, 3000),
+        };
+        Some(target)
+    }
+}
+
+impl World {
+    pub(super) fn inject_fault(&mut self) {
+        let (machines, context) = (self.nodes.len(), &mut self.context);
+        let Some(target) = self.schedule.poll(machines, context) else {
+            return;
+        };
+        let faults = FAULTS
+            .into_iter()
+            .flat_map(|(fault, weight)| core::iter::repeat_n(fault, weight));
+        let possible = faults.filter(|it| *it != Fault::DiskLoss || self.may_lose_disk);
+        let fault = context.rng.pick(&possible.collect::<Vec<_>>());
+        let until = match fault {
+            Fault::QuickRestart => context.after(1, 30),
+            Fault::PowerLoss | Fault::SlowSockets(_) | Fault::StalledShard => {
+                context.after(20, 1300)
+            }
+            Fault::ConsensusCut | Fault::Isolation => context.after(900, 4500),
+            Fault::BrokenPair
+            | Fault::Crash
+            | Fault::DiskLoss
+            | Fault::Pause
+            | Fault::Reset
+            | Fault::Split
+            | Fault::StalledDisk => context.after(50, 3000),
+        };
+        let other = (target + 1 + context.rng.below(machines - 1)) % machines;
+        let [name, second] = [target, other].map(|it| label(self.hosts[it].process.member.node));
+        let length = until.since(context.now);
+        context.log(format_args!(
+            "fault {fault:?} on n{name} for {length:?} (second node: {second})"
+        ));
+        self.apply_fault(fault, [target, other], until);
+    }
+
+    fn apply_fault(&mut self, fault: Fault, pair: [usize; 2], until: Instant) {
+        let [target, other] = pair;
+        match (fault, self.nodes[target].as_mut()) {
+            (Fault::BrokenPair, _) => self.network.cut(target, other, until),
+            (Fault::ConsensusCut, _) => self.consensus.cut_until[target] = until,
+            (Fault::Crash | Fault::QuickRestart, _) => self.crash(target, until),
+            (Fault::DiskLoss, _) => self.lose_disk(target, until),
+            (Fault::Isolation, _) => self.split(&[target], until),
+            (Fault::Split, _) => self.split(&pair, until),
+            (Fault::PowerLoss, _) => {
+                for machine in 0..self.nodes.len() {
+                    let restart_at = until.min(self.context.after(1, 1300));
+                    self.crash(machine, restart_at);
+                }
+            }
+            (_, None) => {}
+            (Fault::Pause, Some(node)) => node.paused_until = until,
+            (Fault::Reset, Some(node)) => {
+                let mask = self.context.rng.number();
+                node.close_where(
+                    |it| (mask >> (it.id % 64)) & 1 == 1,
+                    &mut self.network,
+                    &mut self.context,
+                );
+            }
+            (Fault::SlowSockets(role), Some(node)) => {
+                for socket in node.shards.iter_mut().flat_map(|it| &mut it.sockets) {
+                    if socket.role == role && self.context.rng.chance(700) {
+                        socket.busy_until = socket.busy_until.max(until);
+                    }
+                }
+            }
+            (Fault::StalledDisk, Some(node)) => node.disk_stalled_until = until,
+            (Fault::StalledShard, Some(node)) => {
+                let shard = self.context.rng.below(node.shards.len());
+                node.shards[shard].stalled_until = until;
+            }
+        }
+    }
+
+    fn split(&mut self, side: &[usize], until: Instant) {
+        for outside in (0..self.nodes.len()).filter(|it| !side.contains(it)) {
+            for inside in side {
+                self.network.cut(*inside, outside, until);
+            }
+        }
+    }
+
+    fn crash(&mut self, target: usize, restart_at: Instant) {
+        let (host, context) = (&mut self.hosts[target], &mut self.context);
+        host.start_at = restart_at;
+        let Some(mut node) = self.nodes[target].take() else {
+            return;
+        };
+        // Otherwise its peers notice only the silence.
+        if context.rng.chance(500) {
+            for socket in node.shards.iter_mut().flat_map(|it| &mut it.sockets) {
+                self.network.send(socket, Segment::Close, context);
+            }
+        }
+        host.persisted = node.crash();
+        // Clearing a link uses the numbers after the incarnation's.
+        host.process.member.incarnation.0 += 1000;
+        if context.rng.chance(300) {
+            host.process.shards = context.rng.pick(&[1, 2, 3]);
+        }
+    }
+
+    fn lose_disk(&mut self, target: usize, restart_at: Instant) {
+        self.crash(target, restart_at);
+        let host = &mut self.hosts[target];
+        let lost = host.process.member.node;
+        host.persisted = Persisted::default();
+        host.process.member.node = successor(lost);
+        self.consensus
+            .lost
+            .insert(lost, self.context.after(100, 3000));
+        self.may_lose_disk = false;
+        self.context.stats.disk_losses += 1;
+    }
+
+    pub(super) fn end_faults(&mut self) {
+        self.context.log(format_args!("faults end"));
+        self.context.has_faults = false;
+        self.network.heal();
+        self.consensus.cut_until.fill(Instant::ZERO);
+        for host in &mut self.hosts {
+            host.start_at = Instant::ZERO;
+        }
+        for node in self.nodes.iter_mut().flatten() {
+            (node.paused_until, node.disk_stalled_until) = (Instant::ZERO, Instant::ZERO);
+        }
+        for client in &mut self.clients {
+            client.wake();
+        }
+    }
+}

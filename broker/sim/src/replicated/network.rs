@@ -1,0 +1,151 @@
+//! TCP connections between shards: ordered, delayed, and stalled during a network partition.
+
+use std::collections::BTreeMap;
+
+use shard_replication::{Endpoint, Member};
+use wire_message::{Instant, ShardId};
+
+use super::context::{Context, place};
+
+/// A running node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Process {
+    pub(super) member: Member,
+    pub(super) shards: u8,
+}
+
+impl Process {
+    pub(super) fn place(self) -> usize {
+        place(self.member.node)
+    }
+}
+
+/// What a socket carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Role {
+    Channel,
+    Inbound,
+    Outbound,
+}
+
+/// One end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Socket {
+    /// Later connections have higher numbers.
+    pub(super) id: u64,
+    pub(super) role: Role,
+    pub(super) local: (Process, ShardId),
+    pub(super) remote: (Process, ShardId),
+    pub(super) heard_at: Instant,
+    /// When the last segment sent arrives.
+    pub(super) busy_until: Instant,
+}
+
+impl Socket {
+    pub(super) const fn endpoint(&self) -> Endpoint {
+        Endpoint {
+            node: self.remote.0.member.node,
+            shard: self.remote.1,
+        }
+    }
+
+    fn other_end(&self) -> Self {
+        let role = match self.role {
+            Role::Channel => Role::Channel,
+            Role::Inbound => Role::Outbound,
+            Role::Outbound => Role::Inbound,
+        };
+        Self {
+            role,
+            local: self.remote,
+            remote: self.local,
+            ..*self
+        }
+    }
+}
+
+pub(super) enum Segment {
+    Open,
+    Data(Vec<u8>),
+    Close,
+}
+
+/// A segment and the socket that receives it.
+pub(super) type Arrival = (Socket, Segment);
+
+#[derive(Default)]
+pub(super) struct Network {
+    /// The nodes that run and are not paused.
+    pub(super) responsive: Vec<Process>,
+    /// When each broken pair of machines heals.
+    cuts: BTreeMap<(usize, usize), Instant>,
+    in_transit: BTreeMap<Instant, Vec<Arrival>>,
+    stalled: Vec<Arrival>,
+    connections: u64,
+}
+
+impl Network {
+    pub(super) fn cut(&mut self, one: usize, other: usize, until: Instant) {
+        if one != other {
+            self.cuts.insert((one.min(other), one.max(other)), until);
+        }
+    }
+
+    pub(super) fn heal(&mut self) {
+        for until in self.cuts.values_mut() {
+            *until = Instant::ZERO;
+        }
+    }
+
+    pub(super) fn is_open(&self, one: usize, other: usize) -> bool {
+        !self.cuts.contains_key(&(one.min(other), one.max(other)))
+    }
+
+    pub(super) fn reaches(&self, from: Process, to: Process) -> bool {
+        self.responsive.contains(&to) && self.is_open(from.place(), to.place())
+    }
+
+    pub(super) fn connect(
+        &mut self,
+        role: Role,
+        local: (Process, ShardId),
+        remote: (Process, ShardId),
+        context: &mut Context,
+    ) -> Socket {
+        self.connections += 1;
+        let mut socket = Socket {
+            id: self.connections,
+            role,
+            local,
+            remote,
+            heard_at: context.now,
+            busy_until: context.now,
+        };
+        self.send(&mut socket, Segment::Open, context);
+        socket
+    }
+
+    pub(super) fn send(&mut self, socket: &mut Socket, segment: Segment, context: &mut Context) {
+        socket.busy_until = socket.busy_until.max(context.arrival(4, 300));
+        let due = self.in_transit.entry(socket.busy_until).or_default();
+        due.push((socket.other_end(), segment));
+    }
+
+    /// Ends the cuts that are over, and returns what arrives now.
+    pub(super) fn step(&mut self, now: Instant) -> Vec<Arrival> {
+        let cuts = self.cuts.len();
+        self.cuts.retain(|_, until| now < *until);
+        let mut due = self.in_transit.remove(&now).unwrap_or_default();
+        if self.cuts.len() < cuts {
+            self.stalled.append(&mut due);
+            due = core::mem::take(&mut self.stalled);
+        }
+        if cuts == 0 {
+            return due;
+        }
+        let is_open = |(it, _): &Arrival| self.is_open(it.local.0.place(), it.remote.0.place());
+        let (arrived, stalled): (Vec<_>, Vec<_>) = due.into_iter().partition(is_open);
+        self.stalled.extend(stalled);
+        arrived
+    }
+}

@@ -1,0 +1,241 @@
+//! A node: its machine, and a model of the drivers of its shards.
+
+mod gossip;
+mod sockets;
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use shard_engine::{OutboundLink, Settings};
+use shard_replication::{
+    Endpoint, NodeGeneration, PartitionId, PartitionMap, ReplicationSettings, Version,
+};
+use store_memory::Disk;
+use store_model::{UnixMillis, WallClock};
+use wire_message::{Instant, ShardId};
+
+use self::gossip::KnownPeer;
+use super::consensus::Consensus;
+use super::context::{CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label};
+use super::network::{Arrival, Network, Process, Socket};
+use crate::cluster::inlet::InboundLink;
+use crate::cluster::machine::{Machine, Start};
+
+/// What survives a crash.
+#[derive(Default)]
+pub(super) struct Persisted {
+    disk: Disk,
+    peers: Vec<Process>,
+    map: Option<Arc<PartitionMap>>,
+}
+
+/// The driver of one shard.
+#[derive(Default)]
+pub(super) struct Shard {
+    pub(super) inbox: Vec<Arrival>,
+    pub(super) sockets: Vec<Socket>,
+    pub(super) stalled_until: Instant,
+    /// Indexed by peer number.
+    outbound: Vec<OutboundLink>,
+    inbound: BTreeMap<Endpoint, InboundLink>,
+    /// The last link accepted from each shard.
+    accepted: BTreeMap<Endpoint, u64>,
+    map: Option<Arc<PartitionMap>>,
+    pending_maps: VecDeque<(Instant, Arc<PartitionMap>)>,
+    wake_at: Option<Instant>,
+}
+
+pub(super) struct Node {
+    pub(super) process: Process,
+    pub(super) machine: Machine,
+    pub(super) shards: Vec<Shard>,
+    pub(super) paused_until: Instant,
+    pub(super) disk_stalled_until: Instant,
+    /// Indexed by peer number.
+    peers: Vec<KnownPeer>,
+    map: Option<Arc<PartitionMap>>,
+    /// When it learns the latest map.
+    map_due: Option<Instant>,
+}
+
+impl Node {
+    pub(super) fn start(process: Process, persisted: Persisted, context: &mut Context) -> Self {
+        let Process { member, shards } = process;
+        let (name, run) = (label(member.node), member.incarnation.0);
+        context.log(format_args!(
+            "n{name} starts incarnation {run} with {shards} shards"
+        ));
+        let mut settings = Settings::default();
+        if context.rng.chance(300) {
+            settings.mqtt.queue.spill_bytes = 200;
+        }
+        if context.rng.chance(200) {
+            settings.store_wait_max = Duration::from_secs(2);
+        }
+        let skew = u64::from(context.rng.between(0, CLOCK_SKEW_MS));
+        let start = Start {
+            disk: persisted.disk,
+            shards: shards.into(),
+            clock: WallClock::new(UnixMillis(1_700_000_000_000 + skew)),
+            chance: context.rng.number(),
+        };
+        let replication = ReplicationSettings {
+            member,
+            partitions: PARTITIONS,
+            failover_timeout: FAILOVER_TIMEOUT,
+            session_wait: SESSION_WAIT,
+            generation: NodeGeneration::default(),
+        };
+        let mut node = Self {
+            process,
+            machine: Machine::boot(start, settings, Some(&replication), context.now),
+            shards: (0..shards).map(|_| Shard::default()).collect(),
+            paused_until: Instant::ZERO,
+            disk_stalled_until: Instant::ZERO,
+            peers: Vec::new(),
+            map: None,
+            map_due: None,
+        };
+        node.recall(&persisted.peers, context.now);
+        if let Some(map) = persisted.map
+            && context.rng.chance(500)
+        {
+            node.distribute(map, context);
+        }
+        node
+    }
+
+    /// Ends the process and loses unsynced writes.
+    pub(super) fn crash(self) -> Persisted {
+        let peers = self.remembered();
+        Persisted {
+            disk: self.machine.crash(),
+            peers,
+            map: self.map,
+        }
+    }
+
+    /// Whether it reads from its clients.
+    pub(super) fn is_reading(&self, now: Instant) -> bool {
+        now >= self.paused_until && self.shards.iter().all(|it| now >= it.stalled_until)
+    }
+
+    /// The map of the shard that holds a partition.
+    pub(super) fn map_of(&self, partition: PartitionId) -> Option<&PartitionMap> {
+        self.shards[partition.shard(self.shards.len()).index()]
+            .map
+            .as_deref()
+    }
+
+    /// The oldest map among its shards, if it is live in all their maps.
+    pub(super) fn live_version(&self) -> Option<Version> {
+        let versions = self.shards.iter().map(|shard| {
+            let map = shard.map.as_ref()?;
+            map.is_live(self.process.member).then(|| map.version())
+        });
+        versions.min().flatten()
+    }
+
+    fn distribute(&mut self, map: Arc<PartitionMap>, context: &mut Context) {
+        for shard in &mut self.shards {
+            shard
+                .pending_maps
+                .push_back((context.arrival(150, 400), Arc::clone(&map)));
+        }
+        self.map = Some(map);
+    }
+
+    /// Learns the latest map and hands maps to the shards. Returns whether a shard got one.
+    pub(super) fn update_maps(
+        &mut self,
+        consensus: &Consensus,
+        network: &Network,
+        context: &mut Context,
+    ) -> bool {
+        let (now, latest) = (context.now, consensus.map());
+        if self
+            .map
+            .as_ref()
+            .is_none_or(|it| it.version() < latest.version())
+            && consensus.is_reachable(self.process, network, now)
+            && now
+                >= *self
+                    .map_due
+                    .get_or_insert_with(|| context.arrival(200, 600))
+        {
+            self.map_due = None;
+            self.distribute(Arc::clone(latest), context);
+        }
+        let mut has_changed = false;
+        for (id, shard) in (0..self.process.shards).map(ShardId).zip(&mut self.shards) {
+            if now >= shard.stalled_until
+                && let Some((_, map)) = shard.pending_maps.pop_front_if(|(at, _)| *at <= now)
+            {
+                let name = label(self.process.member.node);
+                context.log(format_args!("n{name} shard {id} has v{}", map.version().0));
+                shard.map = Some(Arc::clone(&map));
+                shard.wake_at = Some(now);
+                self.machine.call(id, now, |engine, now, out| {
+                    engine.set_partition_map(map, now, out);
+                });
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
+    /// Gives a turn to each shard that has work.
+    pub(super) fn run_shards(
+        &mut self,
+        consensus: &mut Consensus,
+        network: &mut Network,
+        context: &mut Context,
+    ) {
+        let now = context.now;
+        for id in (0..self.process.shards).map(ShardId) {
+            let shard = &self.shards[id.index()];
+            let has_work = !shard.inbox.is_empty()
+                || shard.wake_at.is_some_and(|at| at <= now)
+                || self.machine.needs_turn(id);
+            if !has_work || now < shard.stalled_until {
+                continue;
+            }
+            self.turn(id, network, context);
+            for command in self.machine.engines[id.index()].take_proposals() {
+                if consensus.is_reachable(self.process, network, now) {
+                    consensus.propose(command, context);
+                }
+            }
+        }
+    }
+
+    fn turn(&mut self, id: ShardId, network: &mut Network, context: &mut Context) {
+        let now = context.now;
+        for arrival in core::mem::take(&mut self.shards[id.index()].inbox) {
+            self.receive(arrival, network, context);
+        }
+        self.machine.begin_turn(id, now);
+        self.push_to_links(now);
+        for link in &mut self.shards[id.index()].outbound {
+            self.machine.call(id, now, |engine, now, out| {
+                engine.serve_node(link, now, out);
+            });
+        }
+        self.machine.end_turn(id, now);
+        self.shards[id.index()].wake_at = self.machine.engines[id.index()].next_timeout();
+        self.push_to_links(now);
+        self.flush(id, network, context);
+    }
+
+    fn push_to_links(&mut self, now: Instant) {
+        for (id, peer, entry) in self.machine.take_posted() {
+            let shard = &mut self.shards[id.index()];
+            shard.wake_at = Some(now);
+            let link = &mut shard.outbound[usize::from(peer.0)];
+            self.machine.call(id, now, |engine, now, _| {
+                engine.push_to_node(link, entry, now, &mut Vec::new())
+            });
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! A model of gossip, and of the control plane's reaction to it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_link::{NodeId, Peer};
+use shard_engine::{MemberInfo, MemberSet, Origin, OutboundLink, PeerIncarnation};
+use wire_message::Instant;
+
+use super::Node;
+use crate::replicated::context::{Context, FAILOVER_TIMEOUT, SESSION_WAIT, label};
+use crate::replicated::network::{Network, Process, Role, Socket};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Up,
+    Down,
+    Forgotten,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct KnownPeer {
+    number: Peer,
+    process: Process,
+    state: State,
+    heard_at: Instant,
+    /// When all links and channels to it were last open.
+    connected_at: Instant,
+}
+
+impl Node {
+    /// Registers the peers of the previous incarnation as down.
+    pub(super) fn recall(&mut self, peers: &[Process], now: Instant) {
+        for id in self.machine.shards() {
+            self.machine.engines[id.index()].await_members();
+            self.machine.report_room(id, now);
+        }
+        for process in peers {
+            let peer = self.identify(*process, now).peer;
+            for (engine, shard) in self.machine.engines.iter_mut().zip(&mut self.shards) {
+                engine.recall_node(peer);
+                engine.mark_node_away(&mut shard.outbound[usize::from(peer.0)], now);
+            }
+        }
+        self.update_members(now);
+    }
+
+    pub(super) fn remembered(&self) -> Vec<Process> {
+        let peers = self.peers.iter().filter(|it| it.state != State::Forgotten);
+        peers.map(|it| it.process).collect()
+    }
+
+    /// A process as the engines know it. Its peer number is allocated on first use.
+    pub(super) fn identify(&mut self, process: Process, now: Instant) -> PeerIncarnation {
+        let known = self
+            .peers
+            .iter()
+            .find(|it| it.process.member.node == process.member.node);
+        let number = known.map(|it| it.number);
+        PeerIncarnation {
+            peer: number.unwrap_or_else(|| self.add_peer(process, now)),
+            run: process.member.incarnation.0,
+            shards: process.shards.into(),
+        }
+    }
+
+    fn add_peer(&mut self, process: Process, now: Instant) -> Peer {
+        let number = Peer(u8::try_from(self.peers.len()).expect("there are few nodes"));
+        self.peers.push(KnownPeer {
+            number,
+            process,
+            state: State::Down,
+            heard_at: now,
+            connected_at: now,
+        });
+        for shard in self.machine.shards() {
+            let origin = Origin {
+                node: self.process.member.node,
+                run: self.process.member.incarnation.0,
+                shard,
+                shards: self.process.shards.into(),
+            };
+            self.machine.engines[shard.index()].expect_node(number);
+            self.shards[shard.index()]
+                .outbound
+                .push(OutboundLink::new(origin, number, now));
+        }
+        number
+    }
+
+    fn update_members(&mut self, now: Instant) {
+        let info = |it: Process| MemberInfo {
+            node: it.member.node,
+            run: it.member.incarnation.0,
+            weight: 1,
+        };
+        let others: Vec<_> = self
+            .peers
+            .iter()
+            .map(|it| (info(it.process), it.state == State::Up))
+            .collect();
+        let members = Arc::new(MemberSet::new(info(self.process), &others, SESSION_WAIT));
+        for id in self.machine.shards() {
+            self.machine.call(id, now, |engine, now, out| {
+                engine.set_members(Arc::clone(&members), now, out);
+            });
+        }
+    }
+
+    /// Runs the control plane for one heartbeat interval. Returns the unreachable nodes.
+    pub(in crate::replicated) fn tick(
+        &mut self,
+        network: &mut Network,
+        context: &mut Context,
+    ) -> BTreeSet<NodeId> {
+        let (now, own) = (context.now, self.process);
+        for other in network.responsive.clone() {
+            // Gossip also probes through a third node.
+            let is_heard = network
+                .responsive
+                .iter()
+                .any(|via| network.reaches(own, *via) && network.reaches(*via, other));
+            if other != own && is_heard && !(context.has_faults && context.rng.chance(200)) {
+                self.hear(other, network, context);
+            }
+        }
+        let is_silent =
+            |it: &Socket| it.role == Role::Channel && now.since(it.heard_at) >= FAILOVER_TIMEOUT;
+        self.close_where(is_silent, network, context);
+        let mut unreachable = BTreeSet::new();
+        for index in 0..self.peers.len() {
+            self.age_peer(index, network, context);
+            let peer = self.peers[index];
+            let is_reachable = network.reaches(own, peer.process);
+            if self.is_connected(peer.process) {
+                self.peers[index].connected_at = now;
+            } else if is_reachable && peer.state == State::Up {
+                self.dial(peer.process, network, context);
+            }
+            if now.since(self.peers[index].connected_at) >= FAILOVER_TIMEOUT {
+                unreachable.insert(peer.process.member.node);
+                if !is_reachable {
+                    self.close_where(|it| it.remote.0 == peer.process, network, context);
+                }
+            }
+        }
+        let compares = context.rng.chance(5);
+        for id in self.machine.shards() {
+            self.shards[id.index()].wake_at = Some(now);
+            self.machine.report_room(id, now);
+            if compares {
+                self.machine
+                    .call(id, now, |engine, _, out| engine.compare_interest(out));
+            }
+        }
+        unreachable
+    }
+
+    fn hear(&mut self, other: Process, network: &mut Network, context: &mut Context) {
+        let index = usize::from(self.identify(other, context.now).peer.0);
+        let peer = &mut self.peers[index];
+        peer.heard_at = context.now;
+        if peer.state != State::Up || peer.process != other {
+            peer.process = other;
+            let is_stale = |it: &Socket| {
+                it.role == Role::Outbound
+                    && it.endpoint().node == other.member.node
+                    && it.remote.0 != other
+            };
+            self.close_where(is_stale, network, context);
+            self.set_state(index, State::Up, context);
+        }
+    }
+
+    fn set_state(&mut self, index: usize, state: State, context: &mut Context) {
+        let [own, other] =
+            [self.process, self.peers[index].process].map(|it| label(it.member.node));
+        context.log(format_args!(
+            "n{own} gossip: n{other} (peer {index}) is {state:?}"
+        ));
+        self.peers[index].state = state;
+        self.update_members(context.now);
+    }
+
+    /// Reports a silent peer as down, and later forgets it unless it is live in the map.
+    fn age_peer(&mut self, index: usize, network: &mut Network, context: &mut Context) {
+        let (now, peer) = (context.now, self.peers[index]);
+        let (node, silence) = (peer.process.member.node, now.since(peer.heard_at));
+        let may_forget = silence >= context.gossip_timeout * 2
+            && self
+                .map
+                .as_ref()
+                .is_some_and(|it| it.live_node(node).is_none())
+            && self.shards.iter().all(|it| it.pending_maps.is_empty());
+        let state = match peer.state {
+            State::Up if silence >= context.gossip_timeout => State::Down,
+            State::Down if may_forget => State::Forgotten,
+            State::Up | State::Down | State::Forgotten => return,
+        };
+        self.push_to_links(now);
+        self.close_where(
+            |it| it.role != Role::Channel && it.endpoint().node == node,
+            network,
+            context,
+        );
+        for (engine, shard) in self.machine.engines.iter_mut().zip(&mut self.shards) {
+            engine.mark_node_away(&mut shard.outbound[index], now);
+            if state == State::Forgotten {
+                engine.forget(peer.number);
+                engine.clear_outbound_link(&mut shard.outbound[index], now);
+            }
+        }
+        context.stats.forgotten += u64::from(state == State::Forgotten);
+        self.set_state(index, state, context);
+    }
+}

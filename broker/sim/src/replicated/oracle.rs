@@ -1,0 +1,327 @@
+//! What the cluster owes its subscribers, derived from what the clients have seen.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster_link::NodeId;
+use shard_replication::{PartitionId, PartitionMap, Version};
+use wire_message::Instant;
+
+use super::context::{CLOCK_SKEW_MS, Context};
+use super::logs::Logs;
+use crate::violation::{Checked, Violation, ensure};
+
+/// Whether a filter matches a topic. All topics have two levels.
+pub(super) fn is_match(filter: &str, topic: &str) -> bool {
+    filter
+        .split('/')
+        .zip(topic.split('/'))
+        .all(|(wanted, level)| wanted == level || wanted == "+" || wanted == "#")
+}
+
+struct Message {
+    publisher: usize,
+    topic: &'static str,
+    sent_at: Instant,
+    is_repeated: bool,
+    is_acknowledged: bool,
+    /// The subscriptions in force when it was sent.
+    subscriptions: Vec<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Active,
+    /// It may have ended. Its obligations accrue, and count if it turns out to exist.
+    InDoubt,
+    Ended,
+}
+
+/// A stored subscription, from its SUBACK. The filters of one client never overlap.
+struct Subscription {
+    client: usize,
+    partition: PartitionId,
+    filter: &'static str,
+    state: State,
+    /// From the leader's map at SUBSCRIBE to the latest at SUBACK.
+    maps: Vec<Arc<PartitionMap>>,
+    /// Acknowledged messages that have not arrived.
+    owed: BTreeSet<usize>,
+    /// The first message that was acknowledged with fewer than two copies.
+    unreplicated: Option<usize>,
+    /// The position of the client's last delivery while it lasted.
+    last_delivery: usize,
+}
+
+impl Subscription {
+    /// To be called whenever the subscription is known to exist.
+    fn check_copies(&self) -> Checked {
+        let Some(message) = self.unreplicated else {
+            return Ok(());
+        };
+        let (client, filter, partition) = (self.client, self.filter, self.partition.0);
+        let text = format!(
+            "m{message} for c{client} {filter} was not on two disks of p{partition} at PUBACK"
+        );
+        Err(Violation::new("copies", text))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Oracle {
+    pub(super) logs: Logs,
+    /// Per node: the latest map version at which all its shards knew it to be live.
+    pub(super) live_versions: BTreeMap<NodeId, Version>,
+    messages: Vec<Message>,
+    subscriptions: Vec<Subscription>,
+    /// Per client and message: the position of the first delivery.
+    deliveries: BTreeMap<(usize, usize), usize>,
+    /// Per client with a stored session: the earliest time at which that can expire.
+    expiries: BTreeMap<usize, Instant>,
+}
+
+impl Oracle {
+    pub(super) const fn next_message(&self) -> usize {
+        self.messages.len()
+    }
+
+    /// Whether a subscription is in force for publishers whose session runs on `host`.
+    fn is_in_force(&self, subscription: usize, host: NodeId) -> bool {
+        let mut maps = self.subscriptions[subscription].maps.iter();
+        let failed = maps.rfind(|map| map.live_node(host).is_none());
+        failed.is_none_or(|map| self.live_versions.get(&host) > Some(&map.version()))
+    }
+
+    pub(super) fn published(
+        &mut self,
+        publisher: usize,
+        topic: &'static str,
+        host: NodeId,
+        now: Instant,
+    ) {
+        let in_force = (0..self.subscriptions.len()).filter(|index| {
+            let it = &self.subscriptions[*index];
+            it.state != State::Ended && is_match(it.filter, topic) && self.is_in_force(*index, host)
+        });
+        let subscriptions = in_force.collect();
+        self.messages.push(Message {
+            publisher,
+            topic,
+            sent_at: now,
+            is_repeated: false,
+            is_acknowledged: false,
+            subscriptions,
+        });
+    }
+
+    /// The publisher sends a message again, through a session that now runs on `host`.
+    pub(super) fn repeated(&mut self, message: usize, host: NodeId) {
+        let mut subscriptions = core::mem::take(&mut self.messages[message].subscriptions);
+        subscriptions.retain(|it| self.is_in_force(*it, host));
+        self.messages[message].subscriptions = subscriptions;
+        self.messages[message].is_repeated = true;
+    }
+
+    pub(super) fn acknowledged(&mut self, message: usize, context: &mut Context) -> Checked {
+        self.messages[message].is_acknowledged = true;
+        for index in &self.messages[message].subscriptions {
+            let it = &mut self.subscriptions[*index];
+            if it.state == State::Ended {
+                continue;
+            }
+            if !self.deliveries.contains_key(&(it.client, message)) {
+                it.owed.insert(message);
+            }
+            if it.unreplicated.is_none() && self.logs.copies(it.partition, message) < 2 {
+                it.unreplicated = Some(message);
+            }
+            if it.state == State::Active && self.expiries.get(&it.client) > Some(&context.now) {
+                context.stats.obligations += 1;
+                it.check_copies()?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn delivered(&mut self, client: usize, message: usize, is_clean: bool) -> Checked {
+        let position = self.deliveries.len();
+        let is_first = *self.deliveries.entry((client, message)).or_insert(position) == position;
+        for it in self.subscriptions_of(client) {
+            it.owed.remove(&message);
+            if is_first {
+                it.last_delivery = position;
+            }
+        }
+        ensure(
+            is_first || !is_clean || self.messages[message].is_repeated,
+            "once",
+            || format!("c{client} got m{message} twice"),
+        )
+    }
+
+    /// A delivered message proves that its subscription exists, if it was published after the client
+    /// connected and the client is not `unsubscribing` from that.
+    pub(super) fn confirm(
+        &mut self,
+        (client, connected_at): (usize, Instant),
+        message: usize,
+        unsubscribing: Option<&str>,
+        context: &mut Context,
+    ) -> Checked {
+        let Message { topic, sent_at, .. } = self.messages[message];
+        for it in self.subscriptions_of(client) {
+            if it.state == State::InDoubt
+                && sent_at > connected_at
+                && unsubscribing != Some(it.filter)
+                && is_match(it.filter, topic)
+            {
+                context.log(format_args!("c{client} still has {}", it.filter));
+                context.stats.survived += 1;
+                it.state = State::Active;
+                it.check_copies()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn subscriptions_of(&mut self, client: usize) -> impl Iterator<Item = &mut Subscription> {
+        self.subscriptions
+            .iter_mut()
+            .filter(move |it| it.client == client && it.state != State::Ended)
+    }
+
+    pub(super) fn subscribed(
+        &mut self,
+        client: usize,
+        partition: PartitionId,
+        filter: &'static str,
+        maps: Vec<Arc<PartitionMap>>,
+    ) {
+        self.subscriptions.push(Subscription {
+            client,
+            partition,
+            filter,
+            state: State::Active,
+            maps,
+            owed: BTreeSet::new(),
+            unreplicated: None,
+            last_delivery: 0,
+        });
+    }
+
+    pub(super) fn state(&self, client: usize, filter: &str) -> State {
+        let last = self
+            .subscriptions
+            .iter()
+            .rfind(|it| it.client == client && it.filter == filter);
+        last.map_or(State::Ended, |it| it.state)
+    }
+
+    pub(super) fn set_state(&mut self, client: usize, filter: &str, state: State) {
+        for it in self
+            .subscriptions_of(client)
+            .filter(|it| it.filter == filter)
+        {
+            it.state = state;
+        }
+    }
+
+    pub(super) fn end_session(&mut self, client: usize) {
+        self.expiries.remove(&client);
+        for it in self.subscriptions_of(client) {
+            it.state = State::Ended;
+        }
+    }
+
+    /// The session was connected on its leader at `at` or later.
+    pub(super) fn renew_session(&mut self, client: usize, at: Instant, expiry_s: u32) {
+        let lifetime = Duration::from_millis(u64::from(expiry_s * 1000 - CLOCK_SKEW_MS));
+        self.expiries.insert(client, at + lifetime);
+    }
+
+    /// Checks Session Present. An earlier, unanswered CONNECT may have replaced an expired session.
+    pub(super) fn connected(
+        &mut self,
+        client: usize,
+        is_present: bool,
+        has_unanswered_connect: bool,
+        context: &mut Context,
+    ) -> Checked {
+        let Some(expiry) = self.expiries.get(&client) else {
+            return Ok(());
+        };
+        let may_have_expired = context.now >= *expiry;
+        ensure(is_present || may_have_expired, "session", || {
+            format!("c{client} lost its session")
+        })?;
+        context.stats.resumed += u64::from(!may_have_expired);
+        if !is_present {
+            context.stats.expired += 1;
+            self.end_session(client);
+        }
+        for it in self.subscriptions_of(client) {
+            if may_have_expired && has_unanswered_connect {
+                it.state = State::InDoubt;
+            } else if it.state == State::Active {
+                it.check_copies()?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_owed(&self, client: usize) -> bool {
+        self.subscriptions
+            .iter()
+            .any(|it| it.client == client && it.state == State::Active && !it.owed.is_empty())
+    }
+
+    /// Whether a client has received the message `first` or a later one.
+    pub(super) fn has_received_since(&self, client: usize, first: usize) -> bool {
+        self.deliveries
+            .range((client, first)..(client + 1, 0))
+            .next()
+            .is_some()
+    }
+
+    /// To be called while all clients are connected.
+    pub(super) fn check_delivered(&self) -> Checked {
+        for it in self
+            .subscriptions
+            .iter()
+            .filter(|it| it.state == State::Active)
+        {
+            if let Some(first) = it.owed.first() {
+                let (client, filter, count) = (it.client, it.filter, it.owed.len());
+                let text = format!("c{client} {filter} misses {count} messages, first m{first}");
+                return Err(Violation::new("acknowledged", text));
+            }
+            it.check_copies()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_order(&self) -> Checked {
+        let mut latest = BTreeMap::new();
+        for (number, message) in self
+            .messages
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.is_acknowledged)
+        {
+            for index in &message.subscriptions {
+                let client = self.subscriptions[*index].client;
+                if let Some(position) = self.deliveries.get(&(client, number)).copied()
+                    && position <= self.subscriptions[*index].last_delivery
+                    && let Some((before, earlier)) =
+                        latest.insert((*index, message.publisher), (position, number))
+                {
+                    ensure(before < position, "ordered", || {
+                        format!("c{client} got m{number} before m{earlier}")
+                    })?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,282 @@
+//! The simulated cluster, its step and the phases of a run.
+
+use core::time::Duration;
+
+use cluster_link::NodeId;
+use shard_replication::{Incarnation, Member};
+use wire_message::Instant;
+
+use super::client::{Client, Environment};
+use super::consensus::Consensus;
+use super::context::{Context, label, place};
+use super::faults::{Schedule, Trigger};
+use super::logs::sessions;
+use super::network::{Network, Process, Segment};
+use super::node::{Node, Persisted};
+use super::oracle::Oracle;
+use crate::violation::{Checked, ensure};
+
+const HEARTBEAT_MS: u64 = 100;
+const WARM_UP_MS: u64 = 700;
+const FAULTS_MS: u64 = 10_000;
+
+/// The time after the faults within which service must have returned.
+const RECOVERY: Duration = Duration::from_secs(12);
+
+/// A machine, with the process that it runs or will start next.
+pub(super) struct Host {
+    pub(super) process: Process,
+    pub(super) persisted: Persisted,
+    pub(super) start_at: Instant,
+}
+
+pub(super) struct World {
+    pub(super) context: Context,
+    pub(super) hosts: Vec<Host>,
+    /// Per machine; `None` while it is down.
+    pub(super) nodes: Vec<Option<Node>>,
+    pub(super) network: Network,
+    pub(super) consensus: Consensus,
+    pub(super) clients: Vec<Client>,
+    pub(super) schedule: Schedule,
+    /// Whether all replicas have been in sync since the last loss of a disk.
+    pub(super) may_lose_disk: bool,
+    oracle: Oracle,
+}
+
+/// A node, unless that incarnation has ended.
+pub(super) fn running(nodes: &mut [Option<Node>], member: Member) -> Option<&mut Node> {
+    nodes[place(member.node)]
+        .as_mut()
+        .filter(|it| it.process.member.incarnation == member.incarnation)
+}
+
+impl World {
+    pub(super) fn new(seed: u64, with_trace: bool) -> Self {
+        let mut context = Context::new(seed, with_trace);
+        let numbers = 1..=context.rng.pick(&[3_u8, 3, 3, 4, 4, 5]);
+        let founders: Vec<_> = numbers
+            .map(|number| Member {
+                node: NodeId([number; 16]),
+                incarnation: Incarnation(1000),
+            })
+            .collect();
+        let hosts = founders.iter().map(|member| Host {
+            process: Process {
+                member: *member,
+                shards: context.rng.pick(&[1, 1, 2, 2, 3]),
+            },
+            persisted: Persisted::default(),
+            start_at: Instant::ZERO,
+        });
+        Self {
+            hosts: hosts.collect(),
+            nodes: founders.iter().map(|_| None).collect(),
+            network: Network::default(),
+            consensus: Consensus::new(&founders, &mut context),
+            clients: Client::all(founders.len(), &mut context),
+            schedule: Schedule::default(),
+            may_lose_disk: true,
+            oracle: Oracle::default(),
+            context,
+        }
+    }
+
+    pub(super) fn run(&mut self) -> Checked {
+        self.advance(WARM_UP_MS)?;
+        self.context.has_faults = true;
+        self.advance(FAULTS_MS)?;
+        self.end_faults();
+        let deadline = self.context.now + RECOVERY;
+        let first_probe = self.oracle.next_message();
+        self.wait_for(deadline, Self::check_recovered)?;
+        // A late command can still cause a failover, in which clean subscribers miss a round of probes.
+        loop {
+            self.clients.iter_mut().for_each(Client::probe);
+            self.wait_for(deadline, Self::check_recovered)?;
+            let probed = self
+                .clients
+                .iter()
+                .try_for_each(|it| it.check_probed(&self.oracle, first_probe));
+            if probed.is_ok() || self.context.now >= deadline {
+                probed?;
+                break;
+            }
+        }
+        self.wait_for(deadline, Self::check_replicas)?;
+        for node in self.nodes.iter().flatten() {
+            self.oracle
+                .logs
+                .reload(node.process.member.node, node.machine.image())?;
+        }
+        self.oracle.check_order()
+    }
+
+    fn wait_for(&mut self, deadline: Instant, check: fn(&Self) -> Checked) -> Checked {
+        loop {
+            self.advance(HEARTBEAT_MS)?;
+            let result = check(self);
+            if result.is_ok() || self.context.now >= deadline {
+                return result;
+            }
+        }
+    }
+
+    fn advance(&mut self, milliseconds: u64) -> Checked {
+        for _ in 0..milliseconds {
+            self.context.now = self.context.now + Duration::from_millis(1);
+            self.start_nodes()?;
+            self.deliver();
+            if self.context.now.as_millis().is_multiple_of(HEARTBEAT_MS) {
+                self.consensus.tick(&self.network, &mut self.context);
+                self.may_lose_disk |= self.consensus.is_fully_replicated();
+            }
+            if let Some(leader) = self.consensus.commit(&self.network, &mut self.context) {
+                self.schedule.observe(Trigger::Appointment, leader);
+            }
+            self.run_nodes()?;
+            self.run_clients()?;
+            if self.context.has_faults {
+                self.inject_fault();
+            }
+            for client in &mut self.clients {
+                client.flush(&mut self.nodes, self.context.now);
+            }
+        }
+        Ok(())
+    }
+
+    fn start_nodes(&mut self) -> Checked {
+        let now = self.context.now;
+        self.network.responsive.clear();
+        for (host, slot) in self.hosts.iter_mut().zip(&mut self.nodes) {
+            if slot.is_none() && now >= host.start_at {
+                let node = Node::start(
+                    host.process,
+                    core::mem::take(&mut host.persisted),
+                    &mut self.context,
+                );
+                self.oracle
+                    .logs
+                    .reload(host.process.member.node, node.machine.image())?;
+                *slot = Some(node);
+            }
+            if slot.as_ref().is_some_and(|it| now >= it.paused_until) {
+                self.network.responsive.push(host.process);
+            }
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self) {
+        for (mut socket, segment) in self.network.step(self.context.now) {
+            let (process, shard) = socket.local;
+            let Some(node) = &mut self.nodes[process.place()] else {
+                continue;
+            };
+            if node.process == process {
+                node.shards[shard.index()].inbox.push((socket, segment));
+            } else if !matches!(segment, Segment::Close) {
+                self.network
+                    .send(&mut socket, Segment::Close, &mut self.context);
+            }
+        }
+    }
+
+    fn run_nodes(&mut self) -> Checked {
+        let Self {
+            context,
+            nodes,
+            network,
+            consensus,
+            oracle,
+            ..
+        } = self;
+        let now = context.now;
+        for node in nodes
+            .iter_mut()
+            .flatten()
+            .filter(|it| now >= it.paused_until)
+        {
+            let member = node.process.member;
+            if now >= node.disk_stalled_until {
+                for operation in node.machine.step_store() {
+                    oracle.logs.synced(member.node, operation)?;
+                }
+            }
+            if node.update_maps(consensus, network, context)
+                && let Some(version) = node.live_version()
+            {
+                oracle.live_versions.insert(member.node, version);
+            }
+            let phase = 17 * u64::from(label(member.node));
+            if (now.as_millis() + phase).is_multiple_of(HEARTBEAT_MS) {
+                let unreachable = node.tick(network, context);
+                if consensus.is_reachable(node.process, network, now) {
+                    consensus.heartbeat(member, unreachable, now);
+                }
+            }
+            node.run_shards(consensus, network, context);
+        }
+        Ok(())
+    }
+
+    fn run_clients(&mut self) -> Checked {
+        let changed = self
+            .schedule
+            .changed
+            .take()
+            .filter(|_| self.context.has_faults);
+        let mut environment = Environment {
+            nodes: &mut self.nodes,
+            consensus: &self.consensus,
+            oracle: &mut self.oracle,
+            schedule: &mut self.schedule,
+            context: &mut self.context,
+        };
+        for client in &mut self.clients {
+            client.step(&mut environment)?;
+            if let Some(filter) = changed
+                && environment.context.rng.chance(350)
+            {
+                client.publish_to(filter, &mut environment);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_recovered(&self) -> Checked {
+        let version = self.consensus.map().version();
+        for node in self.nodes.iter().flatten() {
+            let is_connected = self
+                .hosts
+                .iter()
+                .all(|it| it.process == node.process || node.is_connected(it.process));
+            ensure(
+                is_connected && node.live_version() == Some(version),
+                "liveness",
+                || format!("n{} has not rejoined", label(node.process.member.node)),
+            )?;
+        }
+        ensure(self.consensus.is_fully_replicated(), "liveness", || {
+            "a partition stays under-replicated".to_owned()
+        })?;
+        self.clients.iter().try_for_each(Client::check_served)?;
+        self.oracle.check_delivered()
+    }
+
+    fn check_replicas(&self) -> Checked {
+        self.check_recovered()?;
+        for (id, partition) in self.consensus.map().partitions() {
+            let nodes = partition
+                .isr
+                .iter()
+                .filter_map(|it| self.nodes[place(*it)].as_ref());
+            let copies: Vec<_> = nodes.map(|it| sessions(it.machine.image(), id)).collect();
+            ensure(copies.iter().all(|it| *it == copies[0]), "replicas", || {
+                format!("the in-sync replicas of p{} hold different sessions", id.0)
+            })?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! Clusters that replicate their sessions. `SIM_SEEDS=500..600` selects seeds, and
+//! `SIM_SEED=7 cargo nextest run -p broker-sim --no-capture replicated::` prints the trace of one.
+
+#![allow(clippy::print_stdout, reason = "a test reports")]
+
+use std::collections::BTreeMap;
+
+use broker_sim::run_replicated;
+
+use crate::seeds::{default_seeds, selected};
+
+/// Number of parallel tests that share the seeds.
+const PARTS: u64 = 4;
+
+/// The number of seeds from which each part must reach every counted situation.
+const COVERING_SEEDS: u64 = 200;
+
+fn part(part: u64) {
+    let seeds = selected().unwrap_or_else(default_seeds);
+    let count = seeds.end - seeds.start;
+    let mut totals = BTreeMap::<&str, u64>::new();
+    let mut failed = Vec::new();
+    for seed in seeds.filter(|seed| seed % PARTS == part) {
+        let run = run_replicated(seed, count == 1);
+        print!("{}", run.trace);
+        if let Some(violation) = run.violation {
+            failed.push(format!("SIM_SEED={seed}: {violation}").replace('\n', " "));
+        }
+        for (name, value) in [
+            ("failovers", run.stats.failovers),
+            ("disk losses", run.stats.disk_losses),
+            ("forgotten", run.stats.forgotten),
+            ("proxied", run.stats.proxied),
+            ("resumed", run.stats.resumed),
+            ("expired", run.stats.expired),
+            ("survived", run.stats.survived),
+            ("obligations", run.stats.obligations),
+        ] {
+            *totals.entry(name).or_default() += value;
+        }
+    }
+    println!("{totals:?}");
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    if count >= COVERING_SEEDS {
+        assert!(
+            totals.values().all(|total| *total > 0),
+            "not met: {totals:?}"
+        );
+    }
+}
+
+macro_rules! parts {
+    ($($name:ident = $part:literal,)+) => {
+        $(#[test] fn $name() { part($part); })+
+    };
+}
+
+parts! {
+    sessions_survive_faults_in_part_0 = 0,
+    sessions_survive_faults_in_part_1 = 1,
+    sessions_survive_faults_in_part_2 = 2,
+    sessions_survive_faults_in_part_3 = 3,
+}
+
+#[test]
+fn a_seed_repeats_exactly() {
+    let [first, second] = [1, 1].map(|seed| run_replicated(seed, true));
+    for (one, other) in first.trace.lines().zip(second.trace.lines()) {
+        assert_eq!(one, other);
+    }
+    assert_eq!(
+        (first.violation, first.stats),
+        (second.violation, second.stats)
+    );
+}
