@@ -179,7 +179,9 @@ impl Engine {
             Connection::new(handover.listener, handover.peer, handover.accepted_at);
         connection.tls = handover.tls;
         if handover.partition.is_some() {
-            connection.pending_mut().partition = handover.partition;
+            let pending = connection.pending_mut();
+            (pending.partition, pending.is_redirected) =
+                (handover.partition, handover.is_redirected);
         }
         if let Some(transport_info) = &handover.transport_info {
             connection.pending_mut().transport_info = Some(Arc::clone(transport_info));

@@ -390,18 +390,5 @@ pub const WITNESSES_MAX: usize = 1024;
 /// several. Full: further ones may get a retransmitted QoS 2 message twice.
 pub const GROUPS_SEARCHED_MAX: usize = 10;
 
-/// Bytes of a proxied client that its leader has not consumed; the last packet may exceed it. Full:
-/// reading from the client pauses.
-pub const PROXY_WINDOW_BYTES: u32 = 64 << 10;
-
-/// How long after the connect timeout a proxied CONNECT is refused if its leader has not answered.
-pub const PROXY_OPEN_GRACE: Duration = Duration::from_secs(30);
-
-/// Bytes of a shard's messages for replicated sessions that await their commit. Full: such publishes are parked, as for the store.
-pub(crate) const UNCONFIRMED_BYTES_MAX: usize = 16 << 20;
-
-/// Messages retransmitted to new leaders in a turn. Full: the next turn continues.
-pub(crate) const RETRANSMISSIONS_PER_TURN_MAX: usize = 1024;
-
-/// Sessions whose claims are reported to their leaders in a tick. Full: the next tick continues.
-pub(crate) const CLAIM_REPORTS_PER_TICK_MAX: usize = 4096;
+/// Addresses of offline clients that a shard keeps. Full: one replaces another, which is then unknown.
+pub const LAST_ADDRESSES_MAX: usize = 4096;

@@ -345,7 +345,10 @@ impl Interest {
             return;
         };
         let first = was_added && self.depths.add(depth);
-        let last = was_removed && self.depths.remove(depth);
+        // Publishers must keep querying this shard, whose fallback replaces the filters of a deposed leader.
+        let last = was_removed
+            && self.remote.as_ref().is_none_or(|it| it.fallback.is_none())
+            && self.depths.remove(depth);
         if first != last {
             self.publish_depths();
         }

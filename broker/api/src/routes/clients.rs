@@ -45,7 +45,7 @@ pub(crate) struct Client {
     /// Missing while the client is connected
     #[serde(skip_serializing_if = "Option::is_none")]
     disconnected_at: Option<String>,
-    /// IP address of an offline client's last connection; missing after a restart or a migration
+    /// IP address of an offline client's last connection; missing if it is no longer cached
     #[serde(skip_serializing_if = "Option::is_none")]
     last_ip_address: Option<String>,
     /// When the session was created, or loaded on this node after a restart or a migration

@@ -97,7 +97,7 @@ impl Partitions {
                 follows: self.follower.id.get().copied(),
                 heartbeat: Heartbeat {
                     registration: self.follower.registration.clone(),
-                    store_failed: self.store.has_failed(),
+                    store_failed: self.store.refuses_writes(),
                     unreachable: nodes.unreachable_for(self.failover_timeout),
                 },
                 proposals,

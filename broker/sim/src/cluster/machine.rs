@@ -27,7 +27,7 @@ const ROOM: usize = 4096;
 
 /// A client's connection; never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LineId(pub(super) usize);
+pub(crate) struct LineId(pub(crate) usize);
 
 #[derive(Debug)]
 pub(crate) struct Machine {

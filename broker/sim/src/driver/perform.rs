@@ -158,6 +158,7 @@ impl Driver {
             | RingMessage::InterestAdd(..)
             | RingMessage::Barrier(_)
             | RingMessage::StoredBarrier(_)
+            | RingMessage::StoredBarrierPassed(_)
             | RingMessage::GroupBacklog(..)
             | RingMessage::InterestRemove(_)
             | RingMessage::Spooled(_)

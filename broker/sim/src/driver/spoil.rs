@@ -67,6 +67,7 @@ impl Driver {
             | RingMessage::ExclusiveRelease(..)
             | RingMessage::Barrier(_)
             | RingMessage::StoredBarrier(_)
+            | RingMessage::StoredBarrierPassed(_)
             | RingMessage::GroupBacklog(..)
             | RingMessage::InterestRemove(_)
             | RingMessage::Spooled(_)

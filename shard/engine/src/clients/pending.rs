@@ -61,6 +61,8 @@ pub(crate) struct Pending {
     pub(crate) claimed: Option<Claimed>,
     /// The partition on whose leader the CONNECT runs. `None` for a session that stays on the accepting node.
     pub(crate) partition: Option<PartitionId>,
+    /// Whether a leader has redirected the CONNECT to that partition.
+    pub(crate) is_redirected: bool,
     /// The control plane's ACL decisions.
     pub(crate) authorized: Option<Authorized>,
     /// The policy that deferred the decisions.

@@ -17,7 +17,7 @@ use core::num::NonZeroU32;
 use std::sync::Arc;
 
 use shard_session::{Negotiated, negotiate};
-use wire_message::{ClientId, Instant, ShardId};
+use wire_message::{ClientId, Instant};
 use wire_mqtt::{
     Connack, ConnackProperties, Connect, DecodeError, Packet, ReasonCode, UserProperties, Version,
     Will,
@@ -30,8 +30,8 @@ use super::receive::Step;
 use super::shutdown::Stopping;
 use crate::access::{Granted, TransportInfo};
 use crate::admission::RETRY_AFTER;
-use crate::clients::{Clients, Wait, is_within_limits, limit, reference};
-use crate::interface::{Cause, DenyReason, Handover, Output, Outputs};
+use crate::clients::{Clients, is_within_limits, limit, reference};
+use crate::interface::{Cause, DenyReason, Outputs};
 use crate::key::ConnectionKey;
 
 pub(crate) use self::disconnect::Detach;

@@ -7,11 +7,12 @@ use wire_message::Instant;
 use wire_mqtt::{AckKind, PacketId, ReasonCode, Version};
 
 use super::Engine;
+use super::cluster::PROXY_OPEN_GRACE;
 use super::connect::Detach;
 use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, limit};
 use crate::interface::{DeniedAction, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::{PAUSE_GRACE_MAX, PROXY_OPEN_GRACE, TIMERS_PER_TURN_MAX};
+use crate::limits::{PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
 
 impl Engine {
     /// Does what is due at `now`. Early or repeated calls are harmless.

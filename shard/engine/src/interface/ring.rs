@@ -51,6 +51,7 @@ pub struct Handover {
     pub(crate) granted: Option<Granted>,
     /// The partition on whose leader the session runs.
     pub(crate) partition: Option<PartitionId>,
+    pub(crate) is_redirected: bool,
 }
 
 /// One message in the ring from one shard to another.

@@ -72,7 +72,7 @@ impl ReplicatedStore {
                 }
             }
             (Purpose::Sessions(id, epoch, _), Answer::Sessions(page)) => {
-                self.handle_page(id, epoch, page)
+                self.handle_page(id, epoch, page);
             }
             (Purpose::State(id), Answer::LogState(state)) => {
                 self.create_replica(id, state);

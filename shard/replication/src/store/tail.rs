@@ -86,7 +86,7 @@ impl Tail {
         let end = indexes.end;
         match self.transfers.iter_mut().find(|it| it.to == to) {
             Some(open) if open.end == indexes.start => {
-                (open.end, open.header.committed) = (end, header.committed)
+                (open.end, open.header.committed) = (end, header.committed);
             }
             Some(open) => *open = Transfer { to, header, end },
             None => self.transfers.push(Transfer { to, header, end }),
@@ -187,7 +187,7 @@ pub(super) fn send_message(
 ) {
     if let Some(to) = channels.route(to, partition) {
         channels.send(to, Service::Log, |out| {
-            codec::encode(partition, message, out)
+            codec::encode(partition, message, out);
         });
     }
 }

@@ -3,7 +3,7 @@
 use core::ops::Range;
 use std::collections::VecDeque;
 
-use shard_replication::{Entry, Log, WriteId, LogId};
+use shard_replication::{Entry, Log, LogId, WriteId};
 
 #[derive(Clone, Default)]
 pub(super) struct Contents {
@@ -18,9 +18,9 @@ impl Contents {
 
     pub(super) fn recover(&self) -> Log {
         let ids = self.log.iter().map(|entry| entry.epoch).zip(1..);
-let mut epochs: Vec<_> = ids.map(|(epoch, index)| LogId { epoch, index }).collect();
-epochs.dedup_by_key(|id| id.epoch);
-Log::recover(epochs, self.log.len() as u64, self.applied)
+        let mut epochs: Vec<_> = ids.map(|(epoch, index)| LogId { epoch, index }).collect();
+        epochs.dedup_by_key(|id| id.epoch);
+        Log::recover(epochs, self.log.len() as u64, self.applied)
     }
 
     fn execute(&mut self, operation: &Operation) {

@@ -79,6 +79,17 @@ impl StoreHandle {
         store.is_ok_and(|store| store.as_ref().map(Store::state) == Some(StoreState::Failed))
     }
 
+    /// Whether the store has failed or is full. Never waits for the disk.
+    #[must_use]
+    pub fn refuses_writes(&self) -> bool {
+        let store = self.0.try_read();
+        store.is_ok_and(|store| {
+            store
+                .as_ref()
+                .is_some_and(|it| it.state() != StoreState::Healthy)
+        })
+    }
+
     /// Copies the running store to the new directory `to`, whose parent must exist, and returns the estimated record
     /// count. Blocks until it is done, and delays closing the store.
     ///

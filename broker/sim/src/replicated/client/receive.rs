@@ -68,13 +68,13 @@ impl Client {
                     self.in_flight.remove(&id);
                 }
                 Incoming::Answer(has_failed) => {
-                    self.answered(&mut connection, has_failed, environment)
+                    self.answered(&mut connection, has_failed, environment);
                 }
                 Incoming::Connected(is_present) => {
-                    self.connected(&mut connection, is_present, environment)?
+                    self.connected(&mut connection, is_present, environment)?;
                 }
                 Incoming::Delivered(message) => {
-                    self.delivered(&connection, message, environment)?
+                    self.delivered(&connection, message, environment)?;
                 }
                 Incoming::Ended(packet, reason) => {
                     environment

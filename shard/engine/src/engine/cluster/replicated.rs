@@ -12,6 +12,7 @@ mod claimant;
 mod claims;
 mod interest;
 mod leadership;
+mod limits;
 mod placement;
 mod producer;
 mod proxy;
@@ -35,7 +36,9 @@ use super::Cluster;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
+use crate::persistence::Watermarks;
 
+pub(crate) use self::limits::PROXY_OPEN_GRACE;
 pub(crate) use self::routing::Targets;
 
 /// How often heartbeats are sent and unanswered requests repeated.
@@ -64,6 +67,11 @@ pub(crate) struct Replicated {
 impl Replicated {
     pub(crate) fn partition_of(&self, client: &str) -> PartitionId {
         PartitionId::of(client, self.settings.partitions)
+    }
+
+    /// What the acknowledgement of a repeated QoS 2 PUBLISH waits for: its original may be unconfirmed.
+    pub(crate) fn unconfirmed(&self) -> Watermarks {
+        self.producer.watermark()
     }
 }
 
@@ -179,10 +187,10 @@ impl Engine {
                 Some((Service::Log, frame)) => {
                     state
                         .store
-                        .handle_frame(from, frame, now, &mut state.channels)?
+                        .handle_frame(from, frame, now, &mut state.channels)?;
                 }
                 Some((Service::Claim, frame)) => {
-                    self.handle_claim_message(from, ClaimMessage::decode(&frame)?, out)
+                    self.handle_claim_message(from, ClaimMessage::decode(&frame)?, out);
                 }
                 Some((Service::Proxy, frame)) => self.proxy_frame(from, frame, now, out)?,
             }

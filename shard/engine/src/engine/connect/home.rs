@@ -78,6 +78,7 @@ impl Engine {
             certificate: pending.certificate,
             tls: connection.tls,
             partition: pending.partition,
+            is_redirected: pending.is_redirected,
             granted: pending.authenticated.and_then(Result::ok),
         });
         out.actions.push(Output::HandOver {

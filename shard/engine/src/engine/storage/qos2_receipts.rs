@@ -216,6 +216,9 @@ impl Engine {
 
     /// What the PUBREC of a repeated message waits for.
     pub(crate) fn exchange_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
+        if let Some(state) = &self.cluster.replicated {
+            return state.unconfirmed();
+        }
         let session = self.clients.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
         let exchange = disk.and_then(|disk| disk.exchanges.get(&id));

@@ -68,7 +68,7 @@ pub struct ClientView {
     pub mountpoint: Box<str>,
     /// The connection, or the time of the disconnect.
     pub connection: Result<ConnectionView, UnixMillis>,
-    /// The address of an offline client, unless the session was loaded after a restart or a migration.
+    /// The address of an offline client, if it is still cached.
     pub last_address: Option<IpAddr>,
     /// When the session began, or was loaded after a restart or a migration.
     pub created_at: UnixMillis,

@@ -1,6 +1,6 @@
 //! Delivery of frames from other nodes to the sessions of this one.
 
-use cluster_link::link::{Freight, LinkError, Ticket, Witness};
+use cluster_link::link::{DeliveryTag, Freight, LinkError, Ticket, Witness};
 use shard_topics::Pending;
 use wire_message::{Instant, Qos};
 
@@ -53,10 +53,8 @@ impl Engine {
         let (partner, payload) = (inbound_link.partner, Freight::read(content)?);
         let has_ticks = self.cluster.members.is_joined();
         let is_lazy_ack = has_ticks && payload.as_ref().is_some_and(Freight::is_patient);
-        if inbound_link
-            .progress
-            .puts_off(number, content.len(), is_lazy_ack)
-        {
+        let progress = &mut inbound_link.progress;
+        if progress.puts_off(number, content.len(), is_lazy_ack) {
             self.tick_soon(now);
         }
         let mut ticket = None;
@@ -301,8 +299,11 @@ impl Engine {
         let key = inbound.key;
         envelope.is_urgent = envelope.message().qos != Qos::AtMostOnce;
         if envelope.is_urgent && self.cluster.is_replicated() {
-            // Without a tag it is only for clean sessions.
-            envelope.tag.get_or_insert_default();
+            // The sender knows of no stored subscription, and wants no confirmation.
+            envelope.tag.get_or_insert(DeliveryTag {
+                last_epoch: u64::MAX,
+                ..DeliveryTag::default()
+            });
         }
         let route = inbound.route.take();
         let seen = inbound

@@ -1,14 +1,14 @@
 //! Keeping the client IDs of clean sessions unique, as claimant and as leader. No claim ever deletes a stored session.
 
-use shard_replication::{Claim, ClaimMessage, Endpoint, Service};
+use shard_replication::{Claim, ClaimMessage, Endpoint, PartitionId, Service};
 use wire_message::{ClientId, Instant};
 
 use super::claimant::ClaimRequest;
+use super::limits::CLAIM_REPORTS_PER_TICK_MAX;
 use crate::clients::Wait;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::CLAIM_REPORTS_PER_TICK_MAX;
 
 impl Engine {
     /// Returns true once the claim is granted or has timed out, and otherwise parks the CONNECT.
@@ -160,7 +160,7 @@ impl Engine {
             ClaimMessage::Report(client) => (client, false),
             ClaimMessage::Release => return state.claims.release(from, claim),
             ClaimMessage::Granted | ClaimMessage::Hosted | ClaimMessage::Evicted => {
-                return self.handle_claim_answer(claim, &message, out);
+                return self.handle_claim_answer(from, claim, &message, out);
             }
         };
         if !state.store.is_loaded(state.partition_of(client.as_str())) {
@@ -184,7 +184,13 @@ impl Engine {
         }
     }
 
-    fn handle_claim_answer(&mut self, claim: Claim, answer: &ClaimMessage, out: &mut Outputs) {
+    fn handle_claim_answer(
+        &mut self,
+        from: Endpoint,
+        claim: Claim,
+        answer: &ClaimMessage,
+        out: &mut Outputs,
+    ) {
         let state = self.cluster.replication();
         let Some(request) = state
             .claimant
@@ -202,16 +208,23 @@ impl Engine {
             return;
         };
         let key = request.connection;
+        let partition = PartitionId::of(request.client.as_str(), state.settings.partitions);
+        let leader = state
+            .store
+            .map()
+            .and_then(|map| map.partition(partition)?.leader);
+        if leader.is_none_or(|it| it.member.node != from.node) {
+            // The request is repeated to the current leader.
+            return;
+        }
         request.is_granted = *answer == ClaimMessage::Granted;
-        if !request.is_granted
-            && let Some(request) = state.claimant.remove(claim.client)
-        {
+        if !request.is_granted {
+            state.claimant.remove(claim.client);
             if *answer == ClaimMessage::Evicted {
                 return self.close_claimant(key, out);
             }
             if let Some(connection) = self.clients.connections.get_mut(key) {
-                connection.pending_mut().partition =
-                    Some(state.partition_of(request.client.as_str()));
+                connection.pending_mut().partition = Some(partition);
             }
         }
         self.resume(key, Wait::Claimed, out);

@@ -26,7 +26,7 @@ impl Engine {
     pub(crate) fn withdraw_ended(&mut self, interested: Interested, out: &mut Outputs) {
         match &mut self.cluster.replicated {
             Some(state) if interested.wish == InterestOptions::Plain(Mark::Persistent) => {
-                state.withdrawals.of_turn.push(interested)
+                state.withdrawals.of_turn.push(interested);
             }
             _ => self.withdraw(&interested, out),
         }
@@ -72,7 +72,7 @@ impl Engine {
     /// Stamps an interest update for another node. Returns whether the entry must be kept even if the link is full.
     pub(crate) fn stamp_entry(&mut self, entry: &mut RingMessage) -> bool {
         let RingMessage::NodeInterest(update) = entry else {
-            return matches!(entry, RingMessage::Publish(publish) if publish.tag().is_some());
+            return matches!(entry, RingMessage::Publish(publish) if publish.tag().is_some_and(|it| it.sequence > 0));
         };
         let stamp = self.cluster.replication().settings.generation.stamp();
         let content = core::mem::replace(&mut update.content, Content::Status(Status::default()));

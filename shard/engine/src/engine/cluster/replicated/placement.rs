@@ -2,10 +2,11 @@
 
 use shard_replication::{Endpoint, PartitionId};
 use store_model::{Number, Operation};
-use wire_message::{ClientId, Instant, ShardId};
+use wire_message::{ClientId, ShardId};
 use wire_mqtt::ReasonCode;
 
 use super::Replicated;
+use super::readiness::Stage;
 use crate::clients::Wait;
 use crate::engine::Engine;
 use crate::engine::receive::Step;
@@ -15,12 +16,9 @@ use crate::key::{ConnectionKey, SessionKey};
 impl Replicated {
     /// Whether this shard leads a partition, and its sessions' filters are in force.
     pub(super) fn serves(&self, partition: PartitionId) -> bool {
-        let leader = self
-            .store
-            .map()
-            .and_then(|map| map.partition(partition)?.leader);
         self.store.is_loaded(partition)
-            && leader.is_some_and(|it| it.epoch.0 <= self.producer.view().epoch)
+            && self.readiness.stage() == Stage::Routing
+            && self.isolated_since.is_none()
     }
 
     /// The shard that leads a partition of shard `here`, if it can be reached.
@@ -68,14 +66,14 @@ impl Engine {
         if home != here {
             return Some(self.send_home(key, home, out));
         }
-        if !is_hosted || state.serves(partition) && state.isolated_since.is_none() {
+        if !is_hosted || state.serves(partition) {
             return None;
         }
         let leader = state
             .leader(partition, here)
             .filter(|it| *it != state.endpoint(here));
         if let Some(leader) = leader.filter(|_| !is_tunneled) {
-            return Some(self.open_proxy(key, leader, partition, out));
+            return Some(self.open_proxy(key, leader, partition));
         }
         if now
             >= *pending

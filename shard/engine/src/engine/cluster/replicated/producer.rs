@@ -7,9 +7,9 @@ use cluster_link::link::DeliveryTag;
 use shard_replication::Stamp;
 use wire_message::{Message, ShardId, ShardSet};
 
+use super::limits::UNCONFIRMED_BYTES_MAX;
 use super::view::View;
 use crate::key::InboundLinkKey;
-use crate::limits::UNCONFIRMED_BYTES_MAX;
 use crate::persistence::{Persistence, Watermarks};
 
 /// The pseudo shard whose watermark counts the confirmed messages. Acknowledgements wait for it.
@@ -114,6 +114,11 @@ impl Producer {
             epoch: self.view.epoch,
             waits,
         });
+        self.watermark()
+    }
+
+    /// Is reached when all messages so far are confirmed.
+    pub(super) fn watermark(&self) -> Watermarks {
         Watermarks::on(CONFIRMED, self.confirmed + self.messages.len() as u64)
     }
 

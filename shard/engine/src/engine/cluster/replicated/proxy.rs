@@ -21,7 +21,7 @@ use shard_replication::{Channels, Endpoint, MalformedFrame};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
-use self::codec::{Frame, ListenerIdentity, Request, Stream};
+use self::codec::{Frame, ListenerIdentity, Request, Response, Stream};
 use self::proxied::Proxied;
 use self::tunnels::Tunnels;
 use crate::clients::Clients;
@@ -58,7 +58,12 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<(), MalformedFrame> {
         let stream = Stream::decode(from, &mut frame)?;
+        let partitions = self.cluster.replication().settings.partitions;
         match Frame::decode(&frame)? {
+            Frame::Request(Request::Open(open)) if open.partition.0 >= partitions => {
+                Err(MalformedFrame)
+            }
+            Frame::Response(Response::Redirect(to)) if to.0 >= partitions => Err(MalformedFrame),
             Frame::Request(request) => self.handle_proxy_request(stream, request, now, out),
             Frame::Response(response) => self.handle_proxy_response(stream, response, now, out),
         }

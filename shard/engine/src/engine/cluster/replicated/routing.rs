@@ -7,6 +7,7 @@ use cluster_link::link::{Content, DeliveryTag};
 use shard_replication::Stamp;
 use wire_message::{Instant, ShardId, ShardSet};
 
+use super::limits::RETRANSMISSIONS_PER_TURN_MAX;
 use super::producer::CONFIRMED;
 use super::readiness::Stage;
 use crate::engine::Engine;
@@ -14,7 +15,6 @@ use crate::engine::cluster::rpc::Outbox;
 use crate::engine::publish::Routed;
 use crate::interface::{GroupPick, Outputs};
 use crate::key::InboundLinkKey;
-use crate::limits::RETRANSMISSIONS_PER_TURN_MAX;
 use crate::persistence::Watermarks;
 use crate::routing::Envelope;
 
@@ -94,7 +94,13 @@ impl Engine {
             let how @ (_, is_stored) = (targets.plain.contains(to), targets.storing.contains(to));
             let picks = targets.picks.iter().filter(|(shard, _)| *shard == to);
             let picks: Vec<_> = picks.map(|(_, pick)| *pick).collect();
-            envelope.tag = (is_stored || !self.is_node(to)).then_some(tag);
+            // The default tag is only for clean sessions, and is not confirmed.
+            let is_clean = !is_stored && self.is_node(to);
+            envelope.tag = Some(if is_clean {
+                DeliveryTag::default()
+            } else {
+                tag
+            });
             let mark = if to == self.info.shard {
                 self.deliver_forwarded(envelope, how, &picks, now, out);
                 // Even if nothing was written: the removal of a subscription may be uncommitted.
@@ -151,7 +157,7 @@ impl Engine {
         waits: Watermarks,
     ) {
         if let Some(state) = &mut self.cluster.replicated
-            && tag != DeliveryTag::default()
+            && tag.sequence > 0
         {
             state.confirmations.push(link, tag, waits);
         }

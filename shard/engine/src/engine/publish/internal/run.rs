@@ -51,7 +51,10 @@ impl Engine {
     /// Reschedules all blocked work.
     pub(crate) fn unblock_internal(&mut self) {
         let blocked = core::mem::take(&mut self.internal.blocked);
-        self.internal.ready.extend(blocked);
+        // In front, because it is older than the work that is ready.
+        for work in blocked.into_iter().rev() {
+            self.internal.ready.push_front(work);
+        }
     }
 
     /// The number of work items ready to run.

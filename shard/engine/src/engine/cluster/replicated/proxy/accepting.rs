@@ -30,7 +30,6 @@ impl Engine {
         key: ConnectionKey,
         to: Endpoint,
         partition: PartitionId,
-        _out: &mut Outputs,
     ) -> Step {
         if let Some((proxy, _)) = self.proxy_mut() {
             proxy.proxied.insert(key, Proxied::new(to, partition));
@@ -251,12 +250,9 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
-        if connection
-            .pending_mut()
-            .partition
-            .replace(partition)
-            .is_some()
-        {
+        let pending = connection.pending_mut();
+        pending.partition = Some(partition);
+        if core::mem::replace(&mut pending.is_redirected, true) {
             let why = "the authenticator assigns a different client ID each time";
             self.refuse_unavailable(key, why, now, out);
         } else {

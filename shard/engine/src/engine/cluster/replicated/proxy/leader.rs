@@ -12,11 +12,11 @@ use super::listener_identity;
 use super::tunnels::Tunnel;
 use crate::clients::Connection;
 use crate::engine::Engine;
+use crate::engine::cluster::replicated::limits::PROXY_WINDOW_BYTES;
 use crate::engine::receive::Step;
 use crate::engine::shutdown::Stopping;
 use crate::interface::{Input, Next, Outputs, Received};
 use crate::key::ConnectionKey;
-use crate::limits::PROXY_WINDOW_BYTES;
 use crate::routing::index;
 
 impl Engine {

@@ -7,8 +7,8 @@ use wire_mqtt::{Frame, Packet, PacketId, PacketType, Side, frame};
 
 use super::codec::Stream;
 use crate::engine::StreamInfo;
+use crate::engine::cluster::replicated::limits::PROXY_WINDOW_BYTES;
 use crate::key::ConnectionKey;
-use crate::limits::PROXY_WINDOW_BYTES;
 use crate::routing::index;
 
 /// A connection whose session runs on another node.

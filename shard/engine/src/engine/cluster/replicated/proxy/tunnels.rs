@@ -6,9 +6,9 @@ use bytes::BytesMut;
 use shard_replication::{Channels, Endpoint};
 
 use super::codec::{Response, Stream};
+use crate::engine::cluster::replicated::limits::PROXY_WINDOW_BYTES;
 use crate::interface::{Output, Outputs};
 use crate::key::ConnectionKey;
-use crate::limits::PROXY_WINDOW_BYTES;
 
 /// The tunneled connections of a shard.
 ///

@@ -1,0 +1,19 @@
+//! Bounds of session replication, and what happens at each.
+
+use core::time::Duration;
+
+/// Bytes of a proxied client that its leader has not consumed; the last packet may exceed it. Full:
+/// reading from the client pauses.
+pub(crate) const PROXY_WINDOW_BYTES: u32 = 64 << 10;
+
+/// How long a proxied CONNECT waits for its leader after the connect timeout. Full: it is refused.
+pub(crate) const PROXY_OPEN_GRACE: Duration = Duration::from_secs(30);
+
+/// Bytes of a shard's messages for replicated sessions that await their commit. Full: such publishes are parked, as for the store.
+pub(crate) const UNCONFIRMED_BYTES_MAX: usize = 16 << 20;
+
+/// Messages retransmitted to new leaders in a turn. Full: the next turn continues.
+pub(crate) const RETRANSMISSIONS_PER_TURN_MAX: usize = 1024;
+
+/// Sessions whose claims are reported to their leaders in a tick. Full: the next tick continues.
+pub(crate) const CLAIM_REPORTS_PER_TICK_MAX: usize = 4096;
