@@ -12,7 +12,7 @@
 //! | `copies` | At PUBACK the message is in the synced log of two disks. |
 //! | `replicas` | Applied entries never differ or change, and in-sync replicas become equal. |
 //! | `liveness` | Service returns, with one connection per client ID. |
-//! | `once` | A clean subscriber gets no duplicate of a message that was sent once. |
+//! | `once` | A clean session gets no duplicate of a message that was sent once. |
 
 mod client;
 mod consensus;

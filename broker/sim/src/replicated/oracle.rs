@@ -79,6 +79,8 @@ pub(super) struct Oracle {
     deliveries: BTreeMap<(usize, usize), usize>,
     /// Per client with a stored session: the earliest time at which that can expire.
     expiries: BTreeMap<usize, Instant>,
+    /// The deliveries to clean sessions: client, start of the session, message.
+    clean_deliveries: BTreeSet<(usize, Instant, usize)>,
 }
 
 impl Oracle {
@@ -144,7 +146,12 @@ impl Oracle {
         Ok(())
     }
 
-    pub(super) fn delivered(&mut self, client: usize, message: usize, is_clean: bool) -> Checked {
+    pub(super) fn delivered(
+        &mut self,
+        client: usize,
+        message: usize,
+        clean_since: Option<Instant>,
+    ) -> Checked {
         let position = self.deliveries.len();
         let is_first = *self.deliveries.entry((client, message)).or_insert(position) == position;
         for it in self.subscriptions_of(client) {
@@ -153,11 +160,11 @@ impl Oracle {
                 it.last_delivery = position;
             }
         }
-        ensure(
-            is_first || !is_clean || self.messages[message].is_repeated,
-            "once",
-            || format!("c{client} got m{message} twice"),
-        )
+        let is_new =
+            clean_since.is_none_or(|since| self.clean_deliveries.insert((client, since, message)));
+        ensure(is_new || self.messages[message].is_repeated, "once", || {
+            format!("c{client} got m{message} twice")
+        })
     }
 
     /// A delivered message proves that its subscription exists, if it was published after the client

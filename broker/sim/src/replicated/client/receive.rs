@@ -161,9 +161,11 @@ impl Client {
         environment
             .schedule
             .observe(Trigger::Delivery, connection.host());
-        environment
-            .oracle
-            .delivered(number, message, self.expiry_s == 0)?;
+        environment.oracle.delivered(
+            number,
+            message,
+            connection.connected_at.filter(|_| self.expiry_s == 0),
+        )?;
         let unsubscribing = if let Some((Request::Unsubscribe(filter), _)) = connection.request {
             Some(filter)
         } else {
