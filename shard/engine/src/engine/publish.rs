@@ -82,7 +82,7 @@ impl Engine {
                 self.clients.counters.packets_publish_inuse += 1;
                 let waits = publish
                     .packet_id
-                    .map(|id| self.exchange_watermarks(session, id));
+                    .map(|id| self.duplicate_watermarks(session, id));
                 let waits = waits.unwrap_or_default();
                 self.acknowledge(key, publish, ReasonCode::Success, waits, out);
                 Step::Done

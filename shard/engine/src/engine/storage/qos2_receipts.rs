@@ -215,10 +215,15 @@ impl Engine {
     }
 
     /// What the PUBREC of a repeated message waits for.
-    pub(crate) fn exchange_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
+    pub(crate) fn duplicate_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
+        let mut waits = self.exchange_watermarks(key, id);
         if let Some(state) = &self.cluster.replicated {
-            return state.unconfirmed();
+            waits.join(&state.unconfirmed());
         }
+        waits
+    }
+
+    fn exchange_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
         let session = self.clients.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
         let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
