@@ -309,7 +309,16 @@ impl Clients {
         // Queued acknowledgements were never sent, so they can be discarded.
         connection.acks = None;
         if connection.silent {
-            if connection.version == Version::V5 && reason == ReasonCode::QuotaExceeded {
+            let session = connection.session.and_then(|it| self.sessions.get(it));
+            let is_replicated = session.is_some_and(|it| it.number.partition().is_some());
+            if is_replicated
+                || connection.version == Version::V5 && reason == ReasonCode::QuotaExceeded
+            {
+                let reason = if is_replicated {
+                    ReasonCode::ServerUnavailable
+                } else {
+                    reason
+                };
                 let connack = Connack {
                     session_present: false,
                     reason,

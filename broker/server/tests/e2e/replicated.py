@@ -92,7 +92,7 @@ def client_led_by(nodes, node, prefix="client"):
     """A client ID without a session, whose partition `node` leads. Every other node proxies it."""
     for number in itertools.count():
         assert number < 100, "the node leads no partition"
-        client_id = f"{prefix}-{number}"
+        client_id = f"{prefix}-{nodes.index(node)}-{number}"
         client = connect(nodes[0], client_id)
         found = leader(nodes, client_id)
         discard(client)

@@ -240,9 +240,7 @@ def test_a_minority_refuses_until_a_majority_is_back(start, tmp_path, idle):
     for name, client in zip(names, clients, strict=True):
         client.send(wire.connect(wire.V5, name, **PERSISTENT))
     assert [client.expect(wire.CONNACK).code for client in clients] == [SERVER_UNAVAILABLE] * 3
-    # A message that was routed before the failure was noticed waits for the majority.
-    with suppress(Timeout):
-        assert publisher.recv(0.1).code == QUOTA_EXCEEDED
+    assert publisher.expect(wire.PUBACK).code == QUOTA_EXCEEDED
 
     returning.environment = {}
     assert "the store holds replicated partitions" in refusal(returning)

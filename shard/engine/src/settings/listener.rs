@@ -93,6 +93,11 @@ impl ListenerSettings {
         self.name.starts_with("quic:")
     }
 
+    /// Whether it belongs to a gateway, whose name precedes the transport.
+    pub(crate) fn is_gateway(&self) -> bool {
+        self.name.matches(':').count() > 1
+    }
+
     /// Whether any inbound rate limit applies.
     pub(crate) const fn limits_rates(&self) -> bool {
         self.messages_rate.is_some()

@@ -48,7 +48,12 @@ impl Engine {
     /// Refuses a CONNECT whose session could not be read in time.
     pub(crate) fn refuse_unloaded(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
         self.clients.counters.store_refused += 1;
-        self.refuse_connect(key, ReasonCode::QuotaExceeded, None, now, out);
+        let reason = if self.cluster.is_replicated() {
+            ReasonCode::ServerUnavailable
+        } else {
+            ReasonCode::QuotaExceeded
+        };
+        self.refuse_connect(key, reason, None, now, out);
     }
 
     /// Whether the parked packet has timed out waiting for the store.

@@ -14,7 +14,13 @@ impl Engine {
     /// The connection of a client, if it is connected to this shard.
     #[must_use]
     pub fn connection_of_client(&self, client: &str) -> Option<ConnectionKey> {
-        let session = self.clients.find(client)?;
+        let Some(session) = self.clients.find(client) else {
+            // Only the leader knows the tenant of a proxied client.
+            return self
+                .proxied_devices(client)
+                .pop()
+                .filter(|_| self.placement() == Placement::ById);
+        };
         self.clients.sessions.get(session)?.connection
     }
 
@@ -24,7 +30,9 @@ impl Engine {
         let candidates = clients.of_tenants.candidates(client, clients.seed);
         let sessions = candidates.filter_map(|index| Some(clients.sessions.at(index)?.1));
         let sessions = sessions.filter(move |session| session.own_id() == client);
-        sessions.filter_map(|session| session.connection)
+        sessions
+            .filter_map(|session| session.connection)
+            .chain(self.proxied_devices(client))
     }
 
     /// The shard that has the session of a client ID.

@@ -73,7 +73,7 @@ impl Engine {
             .leader(partition, here)
             .filter(|it| *it != state.endpoint(here));
         if let Some(leader) = leader.filter(|_| !is_tunneled) {
-            return Some(self.open_proxy(key, leader, partition));
+            return Some(self.open_proxy(key, client, leader, partition));
         }
         if now
             >= *pending

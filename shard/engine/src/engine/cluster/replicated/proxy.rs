@@ -9,6 +9,7 @@
 
 mod accepting;
 mod codec;
+mod devices;
 mod leader;
 mod proxied;
 mod tunnels;
@@ -22,6 +23,7 @@ use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use self::codec::{Frame, ListenerIdentity, Request, Response, Stream};
+use self::devices::Devices;
 use self::proxied::Proxied;
 use self::tunnels::Tunnels;
 use crate::clients::Clients;
@@ -34,6 +36,7 @@ use crate::settings::ListenerId;
 #[derive(Debug, Default)]
 pub(crate) struct Proxy {
     proxied: BTreeMap<ConnectionKey, Proxied>,
+    devices: Devices,
     tunnels: Tunnels,
     /// Whether the proxy is calling one of the engine's entry points.
     is_driving: bool,
@@ -89,6 +92,7 @@ impl Engine {
         if let Some((proxy, channels)) = self.proxy_mut()
             && let Some(proxied) = proxy.proxied.remove(&key)
         {
+            proxy.devices.remove(key);
             proxied.stream(key).request(&Request::Closed, channels);
         }
     }

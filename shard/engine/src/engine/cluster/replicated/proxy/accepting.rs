@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 
 use shard_replication::{Channels, Endpoint, MalformedFrame, PartitionId};
 use shard_session::Aside;
-use wire_message::Instant;
+use wire_message::{ClientId, Instant};
 use wire_mqtt::{Frame, PacketId, PacketType, ReasonCode, frame};
 
 use super::codec::{Open, Request, Response, Stream};
@@ -28,11 +28,18 @@ impl Engine {
     pub(crate) fn open_proxy(
         &mut self,
         key: ConnectionKey,
+        client: &ClientId,
         to: Endpoint,
         partition: PartitionId,
     ) -> Step {
+        let connection = self.clients.connections.get(key);
+        let is_device =
+            connection.is_some_and(|it| self.clients.listeners.of(it.listener).is_gateway());
         if let Some((proxy, _)) = self.proxy_mut() {
             proxy.proxied.insert(key, Proxied::new(to, partition));
+            if is_device {
+                proxy.devices.insert(key, client);
+            }
         }
         self.park(key, Wait::Proxy);
         Step::Parked
@@ -66,6 +73,20 @@ impl Engine {
     #[inline]
     pub(crate) fn is_proxied(&self, key: ConnectionKey) -> bool {
         self.proxied(key).is_some()
+    }
+
+    /// The proxied gateway connections whose leader has accepted this client ID.
+    pub(crate) fn proxied_devices(&self, client: &str) -> Vec<ConnectionKey> {
+        let keys = self
+            .proxy()
+            .into_iter()
+            .flat_map(|it| it.devices.find(client))
+            .copied();
+        keys.filter(|key| {
+            self.proxied(*key)
+                .is_some_and(|it| it.client == ClientState::Connected)
+        })
+        .collect()
     }
 
     /// Whether a proxied connection waits for the leader to consume its CONNECT.
