@@ -13,6 +13,10 @@ pub struct DeliveryTag {
     pub last_epoch: u64,
     /// The sequence number that the publisher's shard assigned.
     pub sequence: u64,
+    /// The ID of the outbox or shard that has numbered a QoS 2 message.
+    pub producer: u64,
+    /// The message's number there, the same in all transmissions. Zero if duplicates are allowed.
+    pub number: u64,
 }
 
 /// A shard's progress in adopting a partition map.
@@ -31,19 +35,31 @@ pub struct Status {
 }
 
 impl DeliveryTag {
-    const BYTES: usize = 24;
+    const BYTES: usize = 40;
 
     pub(super) fn write(self, out: &mut Vec<u8>) {
-        words::write([self.first_epoch, self.last_epoch, self.sequence], out);
+        words::write(
+            [
+                self.first_epoch,
+                self.last_epoch,
+                self.sequence,
+                self.producer,
+                self.number,
+            ],
+            out,
+        );
     }
 
     /// Decodes the tag at the start of `bytes`, and returns it with the remaining bytes.
     pub(super) fn read(bytes: &[u8]) -> Result<(Self, &[u8]), LinkError> {
-        let [first_epoch, last_epoch, sequence] = words::read(bytes).ok_or(LinkError::Malformed)?;
+        let [first_epoch, last_epoch, sequence, producer, number] =
+            words::read(bytes).ok_or(LinkError::Malformed)?;
         let tag = Self {
             first_epoch,
             last_epoch,
             sequence,
+            producer,
+            number,
         };
         Ok((tag, &bytes[Self::BYTES..]))
     }

@@ -10,6 +10,7 @@ mod cluster_sessions;
 mod connection;
 mod dedup;
 mod deliver;
+mod delivery_filter;
 mod delivery_rate;
 
 mod diagnostics;

@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_link::link::DeliveryTag;
-use shard_replication::PartitionMap;
 use shard_session::Lane;
 use store_model::Number;
 
 use super::dedup::MergeDedup;
+use super::delivery_filter::DeliveryFilter;
 use super::residency::Residencies;
 use crate::interface::Evacuation;
 use crate::key::SessionKey;
@@ -27,10 +26,9 @@ pub(crate) struct ClusterSessions {
     dedup: MergeDedup,
     /// `Some`: clients are redirected to other nodes.
     evacuation: Option<Arc<Evacuation>>,
-    /// The leader epoch of each partition, if sessions are replicated.
-    leader_epochs: Vec<u64>,
-    /// The tag of the message that is being delivered.
-    tag: Option<DeliveryTag>,
+    filter: DeliveryFilter,
+    /// Whether the outbox holds messages, which the fast paths would overtake.
+    has_outbox: bool,
 }
 
 impl ClusterSessions {
@@ -99,23 +97,15 @@ impl ClusterSessions {
         self.evacuation = evacuation;
     }
 
-    pub(crate) fn set_leader_epochs(&mut self, map: &PartitionMap) {
-        let leaders = map.partitions().map(|(_, it)| it.leader);
-        self.leader_epochs = leaders.map(|it| it.map_or(0, |it| it.epoch.0)).collect();
+    pub(crate) const fn filter_mut(&mut self) -> &mut DeliveryFilter {
+        &mut self.filter
     }
 
-    pub(crate) const fn restrict_delivery(&mut self, tag: Option<DeliveryTag>) {
-        self.tag = tag;
+    pub(crate) const fn has_outbox(&self) -> bool {
+        self.has_outbox
     }
 
-    /// Whether another transmission of the current message covers a session. Unreplicated sessions have epoch zero.
-    #[inline]
-    pub(crate) fn is_excluded(&self, session: Number) -> bool {
-        self.tag.as_ref().is_some_and(|tag| {
-            let epoch = session
-                .partition()
-                .map_or(0, |it| self.leader_epochs[usize::from(it)]);
-            !(tag.first_epoch..=tag.last_epoch).contains(&epoch)
-        })
+    pub(crate) const fn set_has_outbox(&mut self, has_outbox: bool) {
+        self.has_outbox = has_outbox;
     }
 }

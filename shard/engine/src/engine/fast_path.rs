@@ -126,6 +126,7 @@ impl Clients {
     /// Turns the fast paths off while anything needs to see every publish.
     pub(crate) fn update_fast_path(&mut self) {
         self.fast = self.settings.allows_fast_path()
+            && !self.cluster.has_outbox()
             && self.memory.pressure() < MemoryPressure::Critical
             && !self.authorizer.is_traced()
             && !self.rules.needs_general_path();

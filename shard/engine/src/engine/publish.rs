@@ -5,6 +5,7 @@ mod allowed;
 mod backpressure;
 mod delayed;
 mod delivery_ack;
+mod dispatch;
 mod fan_out;
 mod group_backlog;
 mod internal;
@@ -20,14 +21,13 @@ use shard_session::Arrival;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
 use wire_mqtt::{PayloadFormat, Publish, ReasonCode};
 
-use self::route::Scope;
 use super::Engine;
 use super::receive::Step;
-use crate::clients::{EffectiveTopic, Wait, is_within_limits, limit};
+use crate::clients::{EffectiveTopic, is_within_limits, limit};
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
-use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
+
 use crate::settings::RewriteAction;
 
 pub(crate) use self::backpressure::Shedding;
@@ -233,92 +233,6 @@ impl Engine {
             publisher: session.map_or(PublisherId::BROKER, |session| session.publisher),
             received_at: self.clients.rules.stamp(now),
         }
-    }
-
-    /// Delays an authorized PUBLISH, or retains and routes it.
-    fn dispatch_publish(
-        &mut self,
-        key: ConnectionKey,
-        session: SessionKey,
-        publish: &Publish<'_>,
-        message: MessageRef<'_>,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> Step {
-        let is_kept = publish.retain || self.is_delayed_topic(message.topic);
-        if let Some(step) = self.hold_back_publish((key, session), publish, &message, now, out) {
-            return step;
-        }
-        if is_kept && self.clients.store.journal().is_congested() {
-            return self.park_for_store(key, now);
-        }
-        if let Some(step) = self.delay_publish(key, session, publish, &message, now, out) {
-            return step;
-        }
-        let mut envelope = Envelope::borrowed(message, now);
-        let mut retained = Watermarks::NONE;
-        if publish.retain {
-            match self.retain(key, publish, &mut envelope, now, out) {
-                Err(step) => return step,
-                Ok(waits) => retained = waits,
-            }
-        }
-        let silent = self.clients.settings.retained.clear_is_silent;
-        if publish.retain && publish.payload.is_empty() && silent {
-            let outcome = (ReasonCode::Success, retained);
-            return self.finish_publish((key, session), publish, &message, outcome, now, out);
-        }
-        envelope.taking = self.dedup_tag_for(session, publish, now);
-        if let Some(dedup_tag) = &mut envelope.taking
-            && self.awaits_delivery_evidence((key, session), dedup_tag, &message, now, out)
-        {
-            return Step::Parked;
-        }
-        envelope.is_urgent = self.clients.is_strict(key);
-        let held = self.take_pinned_route(key);
-        match self.route(&mut envelope, held.as_deref(), Scope::All, now, out) {
-            Routed::Sent(any, mut waits) => {
-                self.count_published(&message, any);
-                waits.join(&retained);
-                if let Some(dedup_tag) = &envelope.taking {
-                    self.note_exchange(session, dedup_tag, &waits);
-                }
-                // [v5 3.4.2.1]: tell an MQTT 5 publisher if there are no subscribers.
-                let none = ReasonCode::NoMatchingSubscribers;
-                let reason = if any { ReasonCode::Success } else { none };
-                self.finish_publish((key, session), publish, &message, (reason, waits), now, out)
-            }
-            Routed::Behind => {
-                if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.pending_mut().route = held;
-                }
-                self.park_for_store(key, now)
-            }
-            Routed::NoRoom(shard) => {
-                if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.pending_mut().route = held;
-                }
-                self.rings.wait(shard, key);
-                self.park(key, Wait::Room);
-                Step::Parked
-            }
-            Routed::Unknown => {
-                self.park(key, Wait::Route);
-                let topic = envelope.message().topic.to_owned();
-                self.query_route(&topic, RouteWaiter::Connection(key), false, out);
-                Step::Parked
-            }
-        }
-    }
-
-    /// Takes the route that the packet has waited for, and passes those for the next packets to the cache.
-    fn take_pinned_route(&mut self, key: ConnectionKey) -> Option<Box<PinnedRoute>> {
-        let pending = self.clients.connections.get_mut(key)?.pending.as_mut()?;
-        if let Some(prefetch) = pending.prefetch.take() {
-            let (routes, index) = self.router.routes_mut();
-            routes.set_prefetch(prefetch.routes, index);
-        }
-        pending.route.take()
     }
 
     /// The topic, through its alias if the packet has one.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cluster_link::link::{DeliveryTag, Leavers, Witness};
 use shard_session::Delivery;
+use store_model::Number;
 use wire_message::{Instant, Message, MessageRef, Qos, TopicRef};
 use wire_mqtt::forward::Form;
 use wire_mqtt::{PacketId, Version, forward};
@@ -28,6 +29,8 @@ pub(crate) struct Envelope<'a> {
     pub(crate) leavers: Option<&'a Leavers>,
     /// Restricts delivery to the sessions of some leader epochs.
     pub(crate) tag: Option<DeliveryTag>,
+    /// The outbox record that is being forwarded.
+    pub(crate) outbox_record: Option<Number>,
     /// Whether a client waits for durability.
     pub(crate) is_urgent: bool,
     /// The hash by which merging sessions detect duplicates, computed on first use.
@@ -97,6 +100,7 @@ impl<'a> Envelope<'a> {
             taking: None,
             leavers: None,
             tag: None,
+            outbox_record: None,
             is_urgent: false,
             twin: None,
             arrived_at: message.received_at,

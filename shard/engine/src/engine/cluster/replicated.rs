@@ -4,15 +4,18 @@
 //! | --- | --- | --- |
 //! | [`ReplicatedStore`] | replicas and commits | `leadership` |
 //! | `readiness` | when all stored filters are known | `interest` |
+//! | `outbox` | QoS 2 messages and wills of stored sessions | `forwarding` |
 //! | `producer` | unconfirmed messages | `routing` |
 //! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims` |
 //! | `proxy` | connections to sessions on other nodes | `placement` |
 
 mod claimant;
 mod claims;
+mod forwarding;
 mod interest;
 mod leadership;
 mod limits;
+mod outbox;
 mod placement;
 mod producer;
 mod proxy;
@@ -30,6 +33,7 @@ use wire_message::Instant;
 
 use self::claimant::Claimant;
 use self::interest::Withdrawals;
+use self::outbox::Outbox;
 use self::producer::{CONFIRMED, Confirmations, Producer};
 use self::readiness::Readiness;
 use super::Cluster;
@@ -52,6 +56,7 @@ pub(crate) struct Replicated {
     store: ReplicatedStore,
     readiness: Readiness,
     withdrawals: Withdrawals,
+    outbox: Outbox,
     producer: Producer,
     confirmations: Confirmations,
     claims: ClaimTable,
@@ -108,6 +113,7 @@ impl Engine {
             settings,
             channels: Channels::default(),
             withdrawals: Withdrawals::default(),
+            outbox: Outbox::default(),
             producer: Producer::default(),
             confirmations: Confirmations::default(),
             claims: ClaimTable::default(),
@@ -220,8 +226,12 @@ impl Engine {
         self.run_proxy(now, out);
         self.advance_readiness(now, out);
         self.retransmit(now, out);
+        self.advance_outbox();
         self.confirm_commits(now, out);
         self.settle(now, out);
+        if self.cluster.replication().outbox.take_reopened() {
+            self.resume_store_waiters(out);
+        }
         self.withdraw_committed(out);
         let first = out.actions.len();
         self.commit_turn(out);

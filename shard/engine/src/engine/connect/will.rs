@@ -192,6 +192,10 @@ impl Engine {
     ) -> InternalKey {
         // Wills bypass the queue limit: their number is bounded by the sessions.
         let message = Arc::new(will.message_at(now).to_message());
+        if let Some(item) = session.and_then(|it| self.will_to_outbox(it, &message)) {
+            self.internal.mark_will(item, retaining);
+            return item;
+        }
         let mut record = record_of(will);
         if let Some(session) = session {
             self.clients.store.journal_mut().begin();

@@ -242,7 +242,9 @@ impl Session {
         if plain.qos == Qos::AtLeastOnce {
             self.inbound.allows_qos1(&limits)
         } else {
-            self.inbound.publish_qos2(id, &limits, now) == Arrival::New
+            // That of a replicated session goes through the outbox.
+            self.number.partition().is_none()
+                && self.inbound.publish_qos2(id, &limits, now) == Arrival::New
         }
     }
 }

@@ -288,7 +288,7 @@ impl Clients {
             ..
         } = subscriber.subscription;
         let (key, session) = self.sessions.at_mut(subscriber.session.0)?;
-        if self.cluster.is_excluded(session.number) {
+        if !self.cluster.filter_mut().admits(session.number) {
             return None;
         }
         if message.retain

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use shard_table::Slab;
-use store_model::Operation;
+use store_model::{DelayedKey, Number, Operation};
 use wire_message::{Instant, Message};
 
 use super::route::Scope;
@@ -50,6 +50,8 @@ struct InternalPublish {
     author: Option<Arc<Publisher>>,
     /// Present if a rule republishes it.
     job: Option<Box<Job>>,
+    /// Present if it comes from an outbox.
+    outbox_record: Option<Number>,
 }
 
 /// Publishes of the engine itself.
@@ -136,6 +138,34 @@ impl InternalPublishes {
             job: Some(job),
             ..InternalPublish::new(message, Scope::All, Vec::new())
         });
+    }
+
+    /// Adds an outbox record, which is deleted once its deliveries are confirmed. The caller must call [`Self::make_ready`].
+    pub(crate) fn insert_record(
+        &mut self,
+        message: Arc<Message>,
+        key: DelayedKey,
+        is_will: bool,
+    ) -> InternalKey {
+        let DelayedKey { due, number } = key;
+        self.items.insert(InternalPublish {
+            stored: !is_will || !message.retain(),
+            outbox_record: Some(number),
+            ..InternalPublish::new(
+                message,
+                Scope::All,
+                vec![Operation::DropDelayed { due, number }],
+            )
+        })
+    }
+
+    pub(crate) fn contains(&self, key: InternalKey) -> bool {
+        self.items.contains(key)
+    }
+
+    /// Drops a publish that has not been routed.
+    pub(crate) fn cancel(&mut self, key: InternalKey) {
+        self.finish(key);
     }
 
     fn push_ready(&mut self, item: InternalPublish) {
@@ -237,6 +267,7 @@ impl InternalPublish {
             will: None,
             author: None,
             job: None,
+            outbox_record: None,
         }
     }
 }

@@ -73,7 +73,10 @@ impl Engine {
                     self.clients.counters.route_hits += 1;
                     let here = self.info.shard;
                     let wants_ticket = envelope.taking.as_ref().is_some_and(|it| it.wants_ticket);
-                    let is_plain = scope == Scope::All && route.groups.is_empty() && !wants_ticket;
+                    let is_plain = scope == Scope::All
+                        && route.groups.is_empty()
+                        && !wants_ticket
+                        && envelope.outbox_record.is_none();
                     if is_plain && route.shards.is_only(here) && route.persistent.is_empty() {
                         // The common single-shard case needs no copy of the route.
                         let before = self.clients.store.journal().operations();
@@ -133,7 +136,9 @@ impl Engine {
         if envelope.message().qos == Qos::AtMostOnce {
             storing = ShardSet::EMPTY;
             self.leave_out_slow_nodes(&mut targets);
-        } else if !storing.is_empty() && self.cluster.is_replicated() {
+        } else if self.cluster.is_replicated()
+            && (!storing.is_empty() || envelope.outbox_record.is_some())
+        {
             let (all, plain) = (targets, if plain { route.shards } else { ShardSet::EMPTY });
             return self.send_replicated(
                 envelope,
@@ -228,10 +233,15 @@ impl Engine {
         }
         if let Some(leavers) = envelope.leavers {
             self.deliver_relayed(envelope, matches, *leavers, now, out);
-        } else if plain {
-            self.clients.cluster.restrict_delivery(envelope.tag);
+        } else if plain && let Some(tag) = envelope.tag {
+            self.clients.store.journal_mut().begin();
+            self.clients.cluster.filter_mut().begin(tag);
             self.deliver_plain(envelope, matches, stored, now, out);
-            self.clients.cluster.restrict_delivery(None);
+            if let Some(operation) = self.clients.cluster.filter_mut().end() {
+                self.clients.store.push(operation);
+            }
+        } else if plain {
+            self.deliver_plain(envelope, matches, stored, now, out);
         }
         // Groups that have the message already were not picked.
         self.clients.end_skipping();

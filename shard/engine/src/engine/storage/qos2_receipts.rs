@@ -32,7 +32,7 @@ impl Engine {
         publish: &Publish<'_>,
         now: Instant,
     ) -> Option<Box<DedupTag>> {
-        if publish.qos != Qos::ExactlyOnce || self.cluster.is_replicated() {
+        if publish.qos != Qos::ExactlyOnce {
             return None;
         }
         let (number, id) = (self.clients.stored(key)?, publish.packet_id?);
@@ -217,7 +217,9 @@ impl Engine {
     /// What the PUBREC of a repeated message waits for.
     pub(crate) fn duplicate_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
         let mut waits = self.exchange_watermarks(key, id);
-        if let Some(state) = &self.cluster.replicated {
+        if let Some(state) = &self.cluster.replicated
+            && self.clients.stored(key).is_none()
+        {
             waits.join(&state.unconfirmed());
         }
         waits

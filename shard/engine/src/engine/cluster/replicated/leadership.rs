@@ -33,12 +33,14 @@ impl Engine {
             .generation
             .update(&map, state.settings.member);
         state.readiness.set_epoch(map.epoch().0);
-        self.clients.cluster.set_leader_epochs(&map);
+        self.clients.cluster.filter_mut().set_leader_epochs(&map);
         state.store.set_map(map, now, &mut state.channels);
         if is_deposed {
             state.claims = ClaimTable::default();
             self.update_fallback();
             self.unload_sessions(now, out);
+            self.unload_outbox();
+            self.clients.cluster.filter_mut().unload();
         }
         for node in deposed {
             self.proxy_leader_deposed(node, now, out);
@@ -69,6 +71,10 @@ impl Engine {
                         .load(partition, journal.written());
                     journal.numbers_mut().raise(first);
                 }
+                StoreEvent::Sequences(partition, numbers) => {
+                    self.clients.cluster.filter_mut().load(partition.0, numbers);
+                }
+                StoreEvent::Outbox(records) => self.load_outbox(&records),
                 StoreEvent::Sessions(sessions) => {
                     for stored in &sessions {
                         self.load_session(stored, now, out);

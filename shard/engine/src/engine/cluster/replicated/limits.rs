@@ -17,3 +17,9 @@ pub(crate) const RETRANSMISSIONS_PER_TURN_MAX: usize = 1024;
 
 /// Sessions whose claims are reported to their leaders in a tick. Full: the next tick continues.
 pub(crate) const CLAIM_REPORTS_PER_TICK_MAX: usize = 4096;
+
+/// Records in a shard's outboxes that are not forwarded yet. Full: QoS 2 publishes are parked, as for the store.
+pub(crate) const OUTBOX_RECORDS_MAX: usize = 16_384;
+
+/// Bytes of those records. Full: the same.
+pub(crate) const OUTBOX_BYTES_MAX: usize = 16 << 20;

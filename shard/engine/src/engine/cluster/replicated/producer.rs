@@ -28,6 +28,8 @@ pub(super) struct Producer {
     confirmed: u64,
     /// Counts transmissions.
     sequence: u64,
+    /// The number of the last QoS 2 message that came from no outbox.
+    last_number: u64,
     /// The last transmission that each node has confirmed.
     reached: BTreeMap<ShardId, u64>,
     /// Whether a publish has been turned away.
@@ -39,6 +41,8 @@ struct Unconfirmed {
     message: Arc<Message>,
     /// Otherwise it is only for shared subscriptions, which get no retransmission.
     is_plain: bool,
+    /// Its first transmission.
+    tag: DeliveryTag,
     /// It has been sent to the leaders up to this epoch.
     epoch: u64,
     /// Watermarks of local shards, and transmissions to other nodes.
@@ -90,13 +94,25 @@ impl Producer {
     }
 
     /// The tag of a transmission to the leader epochs from `first_epoch` on. Zero includes the clean sessions.
-    pub(super) const fn tag(&mut self, first_epoch: u64) -> DeliveryTag {
+    pub(super) const fn tag(
+        &mut self,
+        first_epoch: u64,
+        (producer, number): (u64, u64),
+    ) -> DeliveryTag {
         self.sequence += 1;
         DeliveryTag {
             first_epoch,
             last_epoch: self.view.epoch,
             sequence: self.sequence,
+            producer,
+            number,
         }
+    }
+
+    /// Numbers a QoS 2 message. The epoch keeps the numbers growing across restarts.
+    pub(super) fn take_number(&mut self) -> u64 {
+        self.last_number = (self.last_number + 1).max(self.view.epoch << 40);
+        self.last_number
     }
 
     /// Keeps a message that has been sent, and returns what its acknowledgement waits for.
@@ -104,6 +120,7 @@ impl Producer {
         &mut self,
         message: Arc<Message>,
         is_plain: bool,
+        tag: DeliveryTag,
         waits: Watermarks,
     ) -> Watermarks {
         self.bytes += message.cost_bytes();
@@ -111,6 +128,7 @@ impl Producer {
         self.messages.push_back(Unconfirmed {
             message,
             is_plain,
+            tag,
             epoch: self.view.epoch,
             waits,
         });
@@ -133,7 +151,7 @@ impl Producer {
         Some((
             Arc::clone(&one.message),
             new.map(|it| it.id).collect(),
-            self.tag(one.epoch + 1),
+            self.tag(one.epoch + 1, (one.tag.producer, one.tag.number)),
         ))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_link::Peer;
 use cluster_link::link::{Content, DeliveryTag};
 use shard_replication::Stamp;
-use wire_message::{Instant, ShardId, ShardSet};
+use wire_message::{Instant, Qos, Seed, ShardId, ShardSet};
 
 use super::limits::RETRANSMISSIONS_PER_TURN_MAX;
 use super::producer::CONFIRMED;
@@ -62,16 +62,23 @@ impl Engine {
             .iter()
             .filter(|id| view.destination(*id).is_some())
             .collect();
-        let tag = state.producer.tag(0);
+        let identity = match envelope.outbox_record {
+            Some(record) => (record.partition().map_or(0, u64::from), record.0),
+            None if envelope.message().qos == Qos::ExactlyOnce => {
+                // The highest bit sets shards apart from partitions.
+                let shard = Seed(self.info.shard.0.into()).hash(&state.settings.member.node.0);
+                (shard | 1 << 63, state.producer.take_number())
+            }
+            None => (0, 0),
+        };
+        let tag = state.producer.tag(0, identity);
         envelope.taking = None;
         let waits = self.transmit(envelope, &targets, tag, now, out);
         let (message, is_plain) = (Arc::clone(envelope.owned()), !targets.plain.is_empty());
+        let producer = &mut self.cluster.replication().producer;
         Routed::Sent(
-            true,
-            self.cluster
-                .replication()
-                .producer
-                .push(message, is_plain, waits),
+            !targets.all.is_empty(),
+            producer.push(message, is_plain, tag, waits),
         )
     }
 
@@ -94,10 +101,14 @@ impl Engine {
             let how @ (_, is_stored) = (targets.plain.contains(to), targets.storing.contains(to));
             let picks = targets.picks.iter().filter(|(shard, _)| *shard == to);
             let picks: Vec<_> = picks.map(|(_, pick)| *pick).collect();
-            // The default tag is only for clean sessions, and is not confirmed.
+            // What is only for the clean sessions of a node is not confirmed.
             let is_clean = !is_stored && self.is_node(to);
             envelope.tag = Some(if is_clean {
-                DeliveryTag::default()
+                DeliveryTag {
+                    last_epoch: 0,
+                    sequence: 0,
+                    ..tag
+                }
             } else {
                 tag
             });

@@ -40,7 +40,12 @@ impl Engine {
             match turn {
                 Ready::Connection(key) => self.resume_behind_will(key, out),
                 Ready::InboundLink(key) => self.run_inbound_link(key, now, out),
-                Ready::Item(key) => self.run_item(key, now, out),
+                Ready::Item(key) => {
+                    self.run_item(key, now, out);
+                    if self.clients.cluster.has_outbox() {
+                        self.advance_outbox();
+                    }
+                }
             }
             if self.budget.is_spent() {
                 return self.budget.defer_internal();
@@ -72,7 +77,7 @@ impl Engine {
             return;
         };
         let message = Arc::clone(&item.message);
-        let (scope, route) = (item.scope, item.route.take());
+        let (scope, route, record) = (item.scope, item.route.take(), item.outbox_record);
         let is_urgent = item.job.as_deref().is_some_and(Job::is_urgent);
         if !item.stored && !self.retain_item(key, now, out) {
             return;
@@ -93,7 +98,7 @@ impl Engine {
             return;
         }
         let mut envelope = Envelope::shared(&message, now);
-        envelope.is_urgent = is_urgent;
+        (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record);
         let once = self.internal.once(key).cloned();
         envelope.taking = once.as_ref().map(|once| Box::new(once.taking(self, now)));
         // The removal of the old copy must be in the same batch as the new one.
@@ -106,7 +111,9 @@ impl Engine {
                         None => item.after,
                     };
                     waits.join(&item.waits);
-                    let is_tapped = scope == Scope::All && self.clients.rules.is_active();
+                    // Rules have seen a client's message when it entered the outbox.
+                    let is_new = record.is_none() || item.will.is_some();
+                    let is_tapped = scope == Scope::All && is_new && self.clients.rules.is_active();
                     if is_tapped || item.job.is_some() {
                         let (message, sequel) =
                             ((envelope.message(), item.author), (item.job, after));

@@ -1,0 +1,83 @@
+//! Decides which sessions get a transmission of a message, when sessions are replicated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_link::link::DeliveryTag;
+use shard_replication::PartitionMap;
+use store_model::{Number, Operation, PutSequence};
+
+/// Unreplicated sessions count as one more partition, `None`, with leader epoch zero.
+#[derive(Debug, Default)]
+pub(crate) struct DeliveryFilter {
+    leader_epochs: Vec<u64>,
+    /// The highest number delivered, by partition and producer. Producers are the partitions and the shards of all nodes.
+    delivered: BTreeMap<(Option<u16>, u64), u64>,
+    /// The tag of the message that is being delivered.
+    tag: Option<DeliveryTag>,
+    /// The partitions that get it, if it is numbered.
+    entered: BTreeSet<Option<u16>>,
+}
+
+impl DeliveryFilter {
+    pub(crate) fn set_leader_epochs(&mut self, map: &PartitionMap) {
+        let leaders = map.partitions().map(|(_, it)| it.leader);
+        self.leader_epochs = leaders.map(|it| it.map_or(0, |it| it.epoch.0)).collect();
+    }
+
+    /// Restores the committed numbers of a partition, by producer.
+    pub(crate) fn load(&mut self, partition: u16, numbers: Vec<(u64, u64)>) {
+        for (producer, number) in numbers {
+            self.delivered.insert((Some(partition), producer), number);
+        }
+    }
+
+    /// Forgets the numbers of all partitions, some of which may never be committed.
+    pub(crate) fn unload(&mut self) {
+        self.delivered
+            .retain(|(partition, _), _| partition.is_none());
+    }
+
+    pub(crate) const fn begin(&mut self, tag: DeliveryTag) {
+        self.tag = Some(tag);
+    }
+
+    /// Whether a session gets the current message.
+    #[inline]
+    pub(crate) fn admits(&mut self, session: Number) -> bool {
+        self.tag.is_none() || self.enter(session.partition())
+    }
+
+    #[inline(never)]
+    fn enter(&mut self, partition: Option<u16>) -> bool {
+        let tag = self.tag.unwrap_or_default();
+        let epoch = partition.map_or(0, |it| self.leader_epochs[usize::from(it)]);
+        if !(tag.first_epoch..=tag.last_epoch).contains(&epoch) {
+            return false;
+        }
+        if tag.number > 0 {
+            if self.delivered.get(&(partition, tag.producer)) >= Some(&tag.number) {
+                return false;
+            }
+            self.entered.insert(partition);
+        }
+        true
+    }
+
+    /// Ends a message. Returns what must be written atomically with its queue entries.
+    pub(crate) fn end(&mut self) -> Option<Operation> {
+        let DeliveryTag {
+            producer, number, ..
+        } = self.tag.take()?;
+        let mut partitions = Vec::new();
+        while let Some(partition) = self.entered.pop_first() {
+            self.delivered.insert((partition, producer), number);
+            partitions.extend(partition);
+        }
+        let put = PutSequence {
+            producer,
+            sequence: number,
+            partitions,
+        };
+        (!put.partitions.is_empty()).then(|| Operation::PutSequence(Box::new(put)))
+    }
+}

@@ -1,0 +1,99 @@
+//! The transactional outboxes of a shard's partitions: releases records one by one, in order, once they are committed.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+
+use wire_message::{Message, PublisherId};
+
+use super::limits::{OUTBOX_BYTES_MAX, OUTBOX_RECORDS_MAX};
+use crate::key::InternalKey;
+
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    records: VecDeque<Record>,
+    bytes: usize,
+    /// The number of records of each publisher.
+    publishers: BTreeMap<PublisherId, u32>,
+    /// Whether the first record is being routed.
+    is_released: bool,
+    /// Whether a publish has been turned away.
+    has_blocked: bool,
+    has_shrunk: bool,
+}
+
+#[derive(Debug)]
+struct Record {
+    item: InternalKey,
+    /// The journal's batch that holds it.
+    batch: u64,
+    publisher: PublisherId,
+    bytes: usize,
+}
+
+impl Outbox {
+    pub(super) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    /// Whether a publish may proceed: one for the outbox needs room, and any other must not overtake its publisher's records.
+    pub(super) fn admit(&mut self, publisher: PublisherId, is_for_outbox: bool) -> bool {
+        let is_open = if is_for_outbox {
+            self.records.len() < OUTBOX_RECORDS_MAX && self.bytes < OUTBOX_BYTES_MAX
+        } else {
+            !self.publishers.contains_key(&publisher)
+        };
+        self.has_blocked |= !is_open;
+        is_open
+    }
+
+    /// Returns true once when the publishes that were turned away may try again.
+    pub(super) fn take_reopened(&mut self) -> bool {
+        core::mem::take(&mut self.has_shrunk) && core::mem::take(&mut self.has_blocked)
+    }
+
+    pub(super) fn push(&mut self, item: InternalKey, message: &Message, batch: u64) {
+        let (publisher, bytes) = (message.publisher(), message.cost_bytes());
+        self.bytes += bytes;
+        *self.publishers.entry(publisher).or_default() += 1;
+        self.records.push_back(Record {
+            item,
+            batch,
+            publisher,
+            bytes,
+        });
+    }
+
+    /// The next record to route, given the last committed batch.
+    pub(super) fn release(&mut self, committed: u64) -> Option<InternalKey> {
+        let first = self
+            .records
+            .front()
+            .filter(|it| !self.is_released && it.batch <= committed)?;
+        self.is_released = true;
+        Some(first.item)
+    }
+
+    /// Removes the released record if it has been routed.
+    pub(super) fn finish(&mut self, is_routed: impl FnOnce(InternalKey) -> bool) {
+        if let Some(first) = self
+            .records
+            .pop_front_if(|it| self.is_released && is_routed(it.item))
+        {
+            (self.is_released, self.has_shrunk) = (false, true);
+            self.bytes -= first.bytes;
+            if let Entry::Occupied(mut count) = self.publishers.entry(first.publisher) {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                }
+            }
+        }
+    }
+
+    /// Takes all records, which the next leaders forward if they are committed.
+    pub(super) fn clear(&mut self) -> Vec<InternalKey> {
+        let before = core::mem::take(self);
+        (self.has_blocked, self.has_shrunk) = (before.has_blocked, true);
+        before.records.into_iter().map(|it| it.item).collect()
+    }
+}
