@@ -2,17 +2,20 @@
 //!
 //! Engines, stores, the controller and the partition map are real. Consensus, gossip, TCP and the
 //! drivers are models. Time advances by milliseconds, and only a shard with work takes a turn.
-//! Faults overlap freely; then they end, and the cluster must recover.
+//! Faults overlap freely; then they end, and the cluster must recover. Seeds that are
+//! divisible by three use only QoS 1; the others add QoS 2 and wills.
 //!
 //! | Property | Meaning |
 //! | --- | --- |
 //! | `acknowledged` | An acknowledged message reaches each stored subscription that was in force. |
-//! | `ordered` | Those messages first arrive in their publisher's order. |
+//! | `ordered` | Those messages first arrive in their publisher's order, but QoS 2 may overtake QoS 1. |
+//! | `wills` | A due will reaches each stored subscription that was in force before its connection ended. |
 //! | `session` | A session is present unless it was discarded or can have expired. |
-//! | `copies` | At PUBACK the message is in the synced log of two disks. |
+//! | `copies` | At PUBACK or PUBREC the message is in the synced log of two disks. |
 //! | `replicas` | Applied entries never differ or change, and in-sync replicas become equal. |
 //! | `liveness` | Service returns, with one connection per client ID. |
 //! | `once` | A clean session gets no duplicate of a message that was sent once. |
+//! | `exactly_once` | No session gets a QoS 2 message or a will twice. |
 
 mod client;
 mod consensus;

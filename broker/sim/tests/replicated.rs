@@ -35,6 +35,9 @@ fn part(part: u64) {
             ("expired", run.stats.expired),
             ("survived", run.stats.survived),
             ("obligations", run.stats.obligations),
+            ("QoS 2 obligations", run.stats.qos2_obligations),
+            ("QoS 2 repeats", run.stats.qos2_repeats),
+            ("will obligations", run.stats.will_obligations),
         ] {
             *totals.entry(name).or_default() += value;
         }

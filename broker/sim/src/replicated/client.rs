@@ -63,6 +63,8 @@ struct Connection {
     /// Where a stored session runs.
     leader: Option<Leader>,
     connected_at: Option<Instant>,
+    /// The message number of its will.
+    will: Option<usize>,
     request: Option<(Request, Instant)>,
     /// When it last had no request or message to wait for, or got an answer.
     progress_at: Instant,
@@ -118,6 +120,8 @@ pub(super) struct Client {
     discards_session: bool,
     has_unanswered_connect: bool,
     in_flight: BTreeMap<PacketId, usize>,
+    /// The number of QoS 2 deliveries that await PUBREL.
+    unreleased: usize,
     /// Messages that it must still get acknowledged after the faults.
     probes: usize,
     act_at: Instant,
@@ -166,6 +170,7 @@ impl Client {
                     discards_session: false,
                     has_unanswered_connect: false,
                     in_flight: BTreeMap::new(),
+                    unreleased: 0,
                     probes: 0,
                     act_at: Instant::ZERO,
                 }
@@ -188,7 +193,7 @@ impl Client {
                 self.receive(&bytes, environment)?;
             }
             if has_ended || self.protocol.state() == wire_client::State::Closed {
-                self.leave("is disconnected", true, environment.context);
+                self.leave("is disconnected", true, environment);
             }
         }
         if environment.context.now >= self.act_at {
@@ -207,7 +212,8 @@ impl Client {
     }
 
     /// Stops using the connection. Unless the client `closes` it, the broker must, at a takeover.
-    fn leave(&mut self, reason: &str, closes: bool, context: &mut Context) {
+    fn leave(&mut self, reason: &str, closes: bool, environment: &mut Environment<'_>) {
+        let context = &mut *environment.context;
         let Some(mut connection) = self.connection.take() else {
             return;
         };
@@ -215,6 +221,10 @@ impl Client {
         self.protocol.connection_lost();
         self.act_at = context.after(1, 150);
         let is_unanswered = connection.connected_at.is_none();
+        if let Some(will) = connection.will.filter(|_| !is_unanswered) {
+            context.log(format_args!("c{} will m{will} is due", self.number));
+            environment.oracle.will_due(will, context);
+        }
         connection.is_closing = closes;
         self.abandoned.push(connection);
         self.has_unanswered_connect |= is_unanswered;
@@ -265,7 +275,7 @@ impl Client {
             "liveness",
             || {
                 format!(
-                    "c{number} gets no successful PUBACK: {:?}",
+                    "c{number} gets no successful PUBACK or PUBCOMP: {:?}",
                     self.in_flight.values()
                 )
             },

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use cluster_link::NodeId;
 use store_memory::Rng;
-use wire_message::Instant;
+use wire_message::{Instant, Qos};
 
 use crate::trace::Trace;
 
@@ -34,8 +34,14 @@ pub struct ReplicatedStats {
     pub expired: u64,
     /// Subscriptions that outlived an unanswered UNSUBSCRIBE or a possible expiry.
     pub survived: u64,
-    /// Pairs of an acknowledged message and a subscription in force.
+    /// Pairs of an acknowledged QoS 1 message and a subscription in force.
     pub obligations: u64,
+    /// The same for QoS 2.
+    pub qos2_obligations: u64,
+    /// QoS 2 messages that were sent again on a resumed session.
+    pub qos2_repeats: u64,
+    /// Pairs of a due will and a subscription in force.
+    pub will_obligations: u64,
 }
 
 pub(super) struct Context {
@@ -45,6 +51,8 @@ pub(super) struct Context {
     pub(super) stats: ReplicatedStats,
     /// Whether the fault phase is running.
     pub(super) has_faults: bool,
+    /// The QoS of all subscriptions. Only runs with QoS 2 have wills.
+    pub(super) qos_max: Qos,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
     pub(super) gossip_timeout: Duration,
 }
@@ -59,8 +67,17 @@ impl Context {
             trace: Trace::new(with_trace),
             stats: ReplicatedStats::default(),
             has_faults: false,
+            qos_max: if seed.is_multiple_of(3) {
+                Qos::AtLeastOnce
+            } else {
+                Qos::ExactlyOnce
+            },
             gossip_timeout,
         }
+    }
+
+    pub(super) fn has_qos2(&self) -> bool {
+        self.qos_max == Qos::ExactlyOnce
     }
 
     pub(super) fn log(&mut self, text: Arguments<'_>) {

@@ -15,6 +15,9 @@ pub(super) enum Trigger {
     Connack,
     Delivery,
     Puback,
+    Pubrec,
+    Pubrel,
+    Qos2Publish,
     Suback,
     Subscribe,
     Unsubscribe,
@@ -29,6 +32,13 @@ const TRIGGERS: [Trigger; 8] = [
     Trigger::Subscribe,
     Trigger::Unsubscribe,
     Trigger::Unsubscribe,
+];
+
+const QOS2_TRIGGERS: [Trigger; 4] = [
+    Trigger::Pubrec,
+    Trigger::Pubrel,
+    Trigger::Qos2Publish,
+    Trigger::Qos2Publish,
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +95,13 @@ impl Schedule {
         }
     }
 
+    /// Like [`Self::observe`], but the fault hits at some step of the work that the event starts.
+    pub(super) fn observe_start(&mut self, event: Trigger, node: NodeId, context: &mut Context) {
+        if self.trigger == Some(event) && self.target.is_none() {
+            (self.due, self.target) = (context.after(1, 20), Some(place(node)));
+        }
+    }
+
     pub(super) fn filter_changed(&mut self, filter: &'static str) {
         self.changed = Some(filter);
         if self.due == Instant::ZERO {
@@ -105,7 +122,11 @@ impl Schedule {
             return None;
         }
         if self.trigger.take().is_none() && self.target.is_none() && context.rng.chance(800) {
-            self.trigger = Some(context.rng.pick(&TRIGGERS));
+            let mut triggers = TRIGGERS.to_vec();
+            if context.has_qos2() {
+                triggers.extend(QOS2_TRIGGERS);
+            }
+            self.trigger = Some(context.rng.pick(&triggers));
             self.due = context.after(500, 1000);
             return None;
         }

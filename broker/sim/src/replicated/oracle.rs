@@ -1,12 +1,15 @@
 //! What the cluster owes its subscribers, derived from what the clients have seen.
 
+mod order;
+mod wills;
+
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_link::NodeId;
 use shard_replication::{PartitionId, PartitionMap, Version};
-use wire_message::Instant;
+use wire_message::{Instant, Qos};
 
 use super::context::{CLOCK_SKEW_MS, Context};
 use super::logs::Logs;
@@ -20,8 +23,27 @@ pub(super) fn is_match(filter: &str, topic: &str) -> bool {
         .all(|(wanted, level)| wanted == level || wanted == "+" || wanted == "#")
 }
 
+/// How a message is published.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Qos1,
+    /// With the partition that holds the outbox of a stored publisher.
+    Qos2(Option<PartitionId>),
+    Will,
+}
+
+impl Kind {
+    pub(super) const fn qos(self) -> Qos {
+        match self {
+            Self::Qos1 => Qos::AtLeastOnce,
+            Self::Qos2(_) | Self::Will => Qos::ExactlyOnce,
+        }
+    }
+}
+
 struct Message {
     publisher: usize,
+    kind: Kind,
     topic: &'static str,
     sent_at: Instant,
     is_repeated: bool,
@@ -43,10 +65,11 @@ struct Subscription {
     client: usize,
     partition: PartitionId,
     filter: &'static str,
+    since: Instant,
     state: State,
     /// From the leader's map at SUBSCRIBE to the latest at SUBACK.
     maps: Vec<Arc<PartitionMap>>,
-    /// Acknowledged messages that have not arrived.
+    /// Acknowledged messages and due wills that have not arrived.
     owed: BTreeSet<usize>,
     /// The first message that was acknowledged with fewer than two copies.
     unreplicated: Option<usize>,
@@ -62,7 +85,7 @@ impl Subscription {
         };
         let (client, filter, partition) = (self.client, self.filter, self.partition.0);
         let text = format!(
-            "m{message} for c{client} {filter} was not on two disks of p{partition} at PUBACK"
+            "m{message} for c{client} {filter} was acknowledged without two copies in p{partition}"
         );
         Err(Violation::new("copies", text))
     }
@@ -81,6 +104,8 @@ pub(super) struct Oracle {
     expiries: BTreeMap<usize, Instant>,
     /// The deliveries to clean sessions: client, start of the session, message.
     clean_deliveries: BTreeSet<(usize, Instant, usize)>,
+    /// Per client: the QoS 2 messages that its current session has received.
+    qos2_deliveries: BTreeMap<usize, BTreeSet<usize>>,
 }
 
 impl Oracle {
@@ -98,6 +123,7 @@ impl Oracle {
     pub(super) fn published(
         &mut self,
         publisher: usize,
+        kind: Kind,
         topic: &'static str,
         host: NodeId,
         now: Instant,
@@ -109,6 +135,7 @@ impl Oracle {
         let subscriptions = in_force.collect();
         self.messages.push(Message {
             publisher,
+            kind,
             topic,
             sent_at: now,
             is_repeated: false,
@@ -118,15 +145,31 @@ impl Oracle {
     }
 
     /// The publisher sends a message again, through a session that now runs on `host`.
-    pub(super) fn repeated(&mut self, message: usize, host: NodeId) {
+    pub(super) fn repeated(&mut self, message: usize, host: NodeId, context: &mut Context) {
+        context.stats.qos2_repeats +=
+            u64::from(matches!(self.messages[message].kind, Kind::Qos2(Some(_))));
         let mut subscriptions = core::mem::take(&mut self.messages[message].subscriptions);
         subscriptions.retain(|it| self.is_in_force(*it, host));
         self.messages[message].subscriptions = subscriptions;
         self.messages[message].is_repeated = true;
     }
 
+    pub(super) fn sent_at(&self, message: usize) -> Instant {
+        self.messages[message].sent_at
+    }
+
+    pub(super) fn is_acknowledged(&self, message: usize) -> bool {
+        self.messages[message].is_acknowledged
+    }
+
     pub(super) fn acknowledged(&mut self, message: usize, context: &mut Context) -> Checked {
         self.messages[message].is_acknowledged = true;
+        let kind = self.messages[message].kind;
+        if let Kind::Qos2(Some(outbox)) = kind {
+            ensure(self.logs.copies(outbox, message) >= 2, "copies", || {
+                format!("m{message} was not on two disks of p{} at PUBREC", outbox.0)
+            })?;
+        }
         for index in &self.messages[message].subscriptions {
             let it = &mut self.subscriptions[*index];
             if it.state == State::Ended {
@@ -135,11 +178,15 @@ impl Oracle {
             if !self.deliveries.contains_key(&(it.client, message)) {
                 it.owed.insert(message);
             }
-            if it.unreplicated.is_none() && self.logs.copies(it.partition, message) < 2 {
+            if !matches!(kind, Kind::Qos2(Some(_)))
+                && it.unreplicated.is_none()
+                && self.logs.copies(it.partition, message) < 2
+            {
                 it.unreplicated = Some(message);
             }
             if it.state == State::Active && self.expiries.get(&it.client) > Some(&context.now) {
-                context.stats.obligations += 1;
+                context.stats.obligations += u64::from(kind == Kind::Qos1);
+                context.stats.qos2_obligations += u64::from(kind != Kind::Qos1);
                 it.check_copies()?;
             }
         }
@@ -159,6 +206,13 @@ impl Oracle {
             if is_first {
                 it.last_delivery = position;
             }
+        }
+        let kind = self.messages[message].kind;
+        if kind != Kind::Qos1 {
+            let received = self.qos2_deliveries.entry(client).or_default();
+            return ensure(received.insert(message), "exactly_once", || {
+                format!("c{client} got m{message} twice: {kind:?}")
+            });
         }
         let is_new =
             clean_since.is_none_or(|since| self.clean_deliveries.insert((client, since, message)));
@@ -204,11 +258,13 @@ impl Oracle {
         partition: PartitionId,
         filter: &'static str,
         maps: Vec<Arc<PartitionMap>>,
+        since: Instant,
     ) {
         self.subscriptions.push(Subscription {
             client,
             partition,
             filter,
+            since,
             state: State::Active,
             maps,
             owed: BTreeSet::new(),
@@ -236,6 +292,7 @@ impl Oracle {
 
     pub(super) fn end_session(&mut self, client: usize) {
         self.expiries.remove(&client);
+        self.qos2_deliveries.remove(&client);
         for it in self.subscriptions_of(client) {
             it.state = State::Ended;
         }
@@ -301,33 +358,11 @@ impl Oracle {
             if let Some(first) = it.owed.first() {
                 let (client, filter, count) = (it.client, it.filter, it.owed.len());
                 let text = format!("c{client} {filter} misses {count} messages, first m{first}");
-                return Err(Violation::new("acknowledged", text));
+                let is_will = self.messages[*first].kind == Kind::Will;
+                let property = if is_will { "wills" } else { "acknowledged" };
+                return Err(Violation::new(property, text));
             }
             it.check_copies()?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn check_order(&self) -> Checked {
-        let mut latest = BTreeMap::new();
-        for (number, message) in self
-            .messages
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| it.is_acknowledged)
-        {
-            for index in &message.subscriptions {
-                let client = self.subscriptions[*index].client;
-                if let Some(position) = self.deliveries.get(&(client, number)).copied()
-                    && position <= self.subscriptions[*index].last_delivery
-                    && let Some((before, earlier)) =
-                        latest.insert((*index, message.publisher), (position, number))
-                {
-                    ensure(before < position, "ordered", || {
-                        format!("c{client} got m{number} before m{earlier}")
-                    })?;
-                }
-            }
         }
         Ok(())
     }

@@ -3,9 +3,10 @@
 use core::time::Duration;
 
 use shard_replication::PartitionMap;
-use wire_message::{Qos, TopicRef};
+use wire_message::{Instant, Qos, TopicRef};
 use wire_mqtt::{
     Connect, Disconnect, FilterRequest, Publish, SubscribeProperties, UserProperties, Version,
+    Will, WillProperties,
 };
 
 use super::{Client, Connection, Environment, LONG_EXPIRY_S, Request, TOPICS};
@@ -13,7 +14,7 @@ use crate::cluster::machine::LineId;
 use crate::replicated::context::{Context, label};
 use crate::replicated::faults::Trigger;
 use crate::replicated::logs::payload;
-use crate::replicated::oracle::{State, is_match};
+use crate::replicated::oracle::{Kind, State, is_match};
 use crate::replicated::world::running;
 
 /// How long a client waits for an answer, or for a sign of a subscription that is in doubt.
@@ -35,7 +36,7 @@ impl Client {
         }
         // After the faults a client never gives up, since reconnecting would hide a hang.
         if has_faults && now.since(connection.progress_at) >= PATIENCE && context.rng.chance(200) {
-            self.leave("times out", true, context);
+            self.leave("times out", true, environment);
             return;
         }
         if connection.request.is_some() {
@@ -54,7 +55,7 @@ impl Client {
                     "abandons its connection"
                 },
                 closes,
-                context,
+                environment,
             );
         } else if self.filters.is_empty() {
             self.act_as_publisher(environment);
@@ -84,17 +85,18 @@ impl Client {
         let clean_start = self.discards_session || expiry_s == 0;
         if clean_start {
             environment.oracle.end_session(number);
+            self.protocol.forget_unreleased();
+            self.unreleased = 0;
         }
-        let mut connect = Connect {
-            clean_start,
-            keep_alive_s: 0,
-            ..Connect::new(self.version, &self.id)
-        };
-        connect.properties.session_expiry_interval_s = is_v5.then_some(expiry_s);
-        let mut unsent = Vec::new();
-        self.protocol
-            .connect(&connect, now, &mut unsent)
-            .expect("the packet is valid");
+        // A will from after the faults would pass for a probe.
+        let may_have_will = context.has_qos2() && (context.has_faults || self.connects == 0);
+        let will = (may_have_will && expiry_s > 0 && context.rng.chance(500)).then(|| {
+            let topic = context.rng.pick(&TOPICS);
+            let will = environment.oracle.add_will(number, topic, now);
+            context.log(format_args!("c{number} has will m{will} {topic}"));
+            (will, topic)
+        });
+        let unsent = self.encode_connect(clean_start, expiry_s, will, now);
         self.connects += 1;
         let line = LineId(self.connects * 100 + number);
         node.machine.open(line, now);
@@ -111,12 +113,42 @@ impl Client {
             expiry_s,
             leader: None,
             connected_at: None,
+            will: will.map(|(message, _)| message),
             request: Some((Request::Connect, now)),
             progress_at: now,
             has_subscribed: false,
             unsent,
             is_closing: false,
         });
+    }
+
+    fn encode_connect(
+        &mut self,
+        clean_start: bool,
+        expiry_s: u32,
+        will: Option<(usize, &str)>,
+        now: Instant,
+    ) -> Vec<u8> {
+        let will = will.map(|(message, topic)| (payload(message), topic));
+        let mut connect = Connect {
+            clean_start,
+            keep_alive_s: 0,
+            will: will.as_ref().map(|(text, topic)| Will {
+                topic: TopicRef::new(topic).expect("the topic is valid"),
+                payload: text.as_bytes(),
+                qos: Qos::ExactlyOnce,
+                retain: false,
+                properties: WillProperties::default(),
+            }),
+            ..Connect::new(self.version, &self.id)
+        };
+        connect.properties.session_expiry_interval_s =
+            (self.version == Version::V5).then_some(expiry_s);
+        let mut bytes = Vec::new();
+        self.protocol
+            .connect(&connect, now, &mut bytes)
+            .expect("the packet is valid");
+        bytes
     }
 
     fn act_as_publisher(&mut self, environment: &mut Environment<'_>) {
@@ -155,7 +187,18 @@ impl Client {
         }
     }
 
+    /// Mixes QoS 1 and 2, if the run has both. Of two probes, the first has QoS 2.
+    fn next_kind(&self, context: &mut Context) -> Kind {
+        if context.has_qos2() && (self.probes == 2 || context.has_faults && context.rng.chance(500))
+        {
+            Kind::Qos2((self.expiry_s > 0).then(|| self.partition()))
+        } else {
+            Kind::Qos1
+        }
+    }
+
     fn publish(&mut self, topic: &'static str, environment: &mut Environment<'_>) {
+        let kind = self.next_kind(environment.context);
         let Some(connection) = self
             .connection
             .as_mut()
@@ -167,15 +210,20 @@ impl Client {
         let text = payload(message);
         let name = TopicRef::new(topic).expect("the topic is valid");
         let publish = Publish {
-            qos: Qos::AtLeastOnce,
+            qos: kind.qos(),
             ..Publish::new(name, text.as_bytes())
         };
         if let Ok(Some(id)) = self.protocol.publish(&publish, now, &mut connection.unsent) {
             let (number, host) = (self.number, connection.host());
             self.in_flight.insert(id, message);
-            environment.oracle.published(number, topic, host, now);
+            environment.oracle.published(number, kind, topic, host, now);
+            if kind != Kind::Qos1 {
+                environment
+                    .schedule
+                    .observe_start(Trigger::Qos2Publish, host, environment.context);
+            }
             environment.context.log(format_args!(
-                "c{number} PUBLISH m{message} {topic} on n{}",
+                "c{number} PUBLISH m{message} {topic} {kind:?} on n{}",
                 label(host)
             ));
         }
@@ -200,7 +248,12 @@ impl Client {
             60
         };
         if state == State::Ended || state == State::InDoubt && has_waited {
-            self.subscribe(filter, environment);
+            if self.unreleased > 0 && self.has_unanswered_connect && self.expiry_s < LONG_EXPIRY_S {
+                // That CONNECT may have begun a new session, which would reuse the packet identifiers.
+                self.go_offline(true, environment);
+            } else {
+                self.subscribe(filter, environment);
+            }
         } else if may_give_up && state == State::Active && context.rng.chance(unsubscribes) {
             let sent = self.protocol.unsubscribe(
                 &[filter],
@@ -219,22 +272,25 @@ impl Client {
                 .observe(Trigger::Unsubscribe, connection.host());
             environment.schedule.filter_changed(filter);
         } else if may_give_up && context.rng.chance(70) {
-            self.go_offline(context);
+            self.go_offline(false, environment);
         } else if self.expiry_s < LONG_EXPIRY_S {
             connection.unsent.extend(PINGREQ);
             connection.request = Some((Request::Ping, context.now));
         }
     }
 
-    fn go_offline(&mut self, context: &mut Context) {
+    fn go_offline(&mut self, must_discard: bool, environment: &mut Environment<'_>) {
         if let Some(connection) = &mut self.connection {
+            // The will is still published if a fault loses the DISCONNECT.
+            connection.will = None;
             let sent = self
                 .protocol
                 .disconnect(&Disconnect::default(), &mut connection.unsent);
             sent.expect("the client is connected");
         }
-        self.leave("DISCONNECT", true, context);
-        self.discards_session = context.rng.chance(200);
+        self.leave("DISCONNECT", true, environment);
+        let context = &mut *environment.context;
+        self.discards_session = must_discard || context.rng.chance(200);
         self.act_at = context.after(1, if self.discards_session { 300 } else { 3000 });
     }
 
@@ -247,7 +303,7 @@ impl Client {
             let map = running(environment.nodes, leader.member).and_then(|it| it.map_of(partition));
             map.map_or(leader.epoch, PartitionMap::version)
         });
-        let request = FilterRequest::new(filter, Qos::AtLeastOnce);
+        let request = FilterRequest::new(filter, environment.context.qos_max);
         let sent = self.protocol.subscribe(
             &[request],
             SubscribeProperties::default(),

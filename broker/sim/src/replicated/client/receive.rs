@@ -1,7 +1,8 @@
 //! Reports the broker's packets to the oracle.
 
 use wire_client::Event;
-use wire_mqtt::{PacketId, ReasonCode};
+use wire_message::{Instant, Qos};
+use wire_mqtt::{PacketId, PacketType, ReasonCode};
 
 use super::{Client, Connection, Environment, Request};
 use crate::replicated::context::label;
@@ -18,21 +19,26 @@ enum Incoming {
     Answer(bool),
     /// With Session Present.
     Connected(bool),
-    Delivered(usize),
+    Delivered(usize, Qos),
     Ended(&'static str, ReasonCode),
+    /// PUBACK, PUBCOMP, or a PUBREC that reports a failure.
     Published(PacketId, ReasonCode),
+    /// A successful PUBREC.
+    Received(PacketId),
+    /// PUBREL, and whether it is the first for its message.
+    Released(bool),
     Unexpected(String),
 }
 
 impl Incoming {
-    fn new(event: &Event<'_>) -> Self {
+    fn new(event: &Event<'_>, is_stored: bool) -> Self {
         let unexpected = || Self::Unexpected(format!("{event:?}"));
         match *event {
             Event::Abandoned(id) => Self::Abandoned(id),
             Event::Connected(connack) => Self::Connected(connack.session_present),
             Event::Delivered(delivery) => messages_in(delivery.publish.payload)
                 .next()
-                .map_or_else(unexpected, Self::Delivered),
+                .map_or_else(unexpected, |it| Self::Delivered(it, delivery.publish.qos)),
             Event::Disconnected(disconnect) => Self::Ended("DISCONNECT", disconnect.reason),
             Event::Pong => Self::Answer(false),
             Event::Published(id, reason) => Self::Published(id, reason),
@@ -43,9 +49,13 @@ impl Incoming {
             Event::Unsubscribed(unsuback) => {
                 Self::Answer(unsuback.codes.iter().any(ReasonCode::is_error))
             }
-            Event::Auth(_) | Event::Received(..) | Event::Released(_) | Event::Stray(..) => {
-                unexpected()
+            Event::Received(id, _) => Self::Received(id),
+            Event::Released(_) => Self::Released(true),
+            // A resumed session repeats PUBREL if the PUBCOMP was lost.
+            Event::Stray(PacketType::Pubrel, _, ReasonCode::Success) if is_stored => {
+                Self::Released(false)
             }
+            Event::Auth(_) | Event::Stray(..) => unexpected(),
         }
     }
 }
@@ -57,7 +67,7 @@ impl Client {
         let result = self
             .protocol
             .handle_input(bytes, now, &mut connection.unsent, |event| {
-                events.push(Incoming::new(&event));
+                events.push(Incoming::new(&event, self.expiry_s > 0));
             });
         if let Err(error) = result {
             events.push(Incoming::Unexpected(error.to_string()));
@@ -73,7 +83,8 @@ impl Client {
                 Incoming::Connected(is_present) => {
                     self.connected(&mut connection, is_present, environment)?;
                 }
-                Incoming::Delivered(message) => {
+                Incoming::Delivered(message, qos) => {
+                    self.unreleased += usize::from(qos == Qos::ExactlyOnce);
                     self.delivered(&connection, message, environment)?;
                 }
                 Incoming::Ended(packet, reason) => {
@@ -83,22 +94,17 @@ impl Client {
                 }
                 Incoming::Published(id, reason) => {
                     connection.progress_at = now;
-                    let message = self
-                        .in_flight
-                        .remove(&id)
-                        .expect("the message is in flight");
+                    self.published(&connection, id, reason, environment)?;
+                }
+                Incoming::Received(id) => {
+                    connection.progress_at = now;
+                    self.received(&connection, id, environment)?;
+                }
+                Incoming::Released(is_first) => {
+                    self.unreleased -= usize::from(is_first);
                     environment
-                        .context
-                        .log(format_args!("c{number} PUBACK m{message} {reason:?}"));
-                    if !reason.is_error() {
-                        self.probes = self.probes.saturating_sub(1);
-                        environment
-                            .schedule
-                            .observe(Trigger::Puback, connection.host());
-                        environment
-                            .oracle
-                            .acknowledged(message, environment.context)?;
-                    }
+                        .schedule
+                        .observe(Trigger::Pubrel, connection.host());
                 }
                 Incoming::Unexpected(text) => {
                     return Err(Violation::new("well_formed", format!("c{number}: {text}")));
@@ -107,6 +113,86 @@ impl Client {
         }
         self.connection = Some(connection);
         Ok(())
+    }
+
+    fn published(
+        &mut self,
+        connection: &Connection,
+        id: PacketId,
+        reason: ReasonCode,
+        environment: &mut Environment<'_>,
+    ) -> Checked {
+        let message = self
+            .in_flight
+            .remove(&id)
+            .expect("the message is in flight");
+        let is_pubcomp = environment.oracle.is_acknowledged(message);
+        let packet = if is_pubcomp {
+            "PUBCOMP"
+        } else if reason.is_error() {
+            "is refused"
+        } else {
+            "PUBACK"
+        };
+        environment.context.log(format_args!(
+            "c{} {packet} m{message} {reason:?}",
+            self.number
+        ));
+        if is_pubcomp || reason.is_error() {
+            return Ok(());
+        }
+        environment
+            .schedule
+            .observe(Trigger::Puback, connection.host());
+        self.acknowledged(connection, message, environment)
+    }
+
+    fn received(
+        &mut self,
+        connection: &Connection,
+        id: PacketId,
+        environment: &mut Environment<'_>,
+    ) -> Checked {
+        let (message, host) = (self.in_flight[&id], connection.host());
+        environment
+            .context
+            .log(format_args!("c{} PUBREC m{message}", self.number));
+        environment.schedule.observe(Trigger::Pubrec, host);
+        environment
+            .schedule
+            .observe_start(Trigger::Pubrel, host, environment.context);
+        self.acknowledged(connection, message, environment)
+    }
+
+    fn acknowledged(
+        &mut self,
+        connection: &Connection,
+        message: usize,
+        environment: &mut Environment<'_>,
+    ) -> Checked {
+        self.probes = self.probes.saturating_sub(1);
+        if connection.will.is_some() && self.has_current_leader(connection, environment) {
+            let sent_at = environment.oracle.sent_at(message);
+            self.renew(connection, sent_at, environment);
+        }
+        environment
+            .oracle
+            .acknowledged(message, environment.context)
+    }
+
+    /// The successor of a deposed leader may have started the expiry interval and published the will.
+    fn has_current_leader(&self, connection: &Connection, environment: &Environment<'_>) -> bool {
+        let latest = environment.consensus.map().partition(self.partition());
+        latest.is_some_and(|it| it.leader == connection.leader)
+    }
+
+    /// The stored session had this connection at `at` or later.
+    fn renew(&self, connection: &Connection, at: Instant, environment: &mut Environment<'_>) {
+        let oracle = &mut *environment.oracle;
+        oracle.renew_session(self.number, at, connection.expiry_s);
+        if let Some(will) = connection.will {
+            oracle.renew_will(will, connection.host(), at);
+        }
     }
 
     fn connected(
@@ -121,6 +207,9 @@ impl Client {
         connection.connected_at = Some(context.now);
         connection.progress_at = context.now;
         self.discards_session = false;
+        if !is_present {
+            self.unreleased = 0;
+        }
         if connection.expiry_s > 0 {
             // A node proxies to the leader in its own map, and closes the connection if that changes.
             connection.leader = running(environment.nodes, connection.node)
@@ -135,15 +224,15 @@ impl Client {
         environment
             .oracle
             .connected(number, is_present, self.has_unanswered_connect, context)?;
-        if connection.expiry_s > 0 {
-            environment
-                .oracle
-                .renew_session(number, sent_at, connection.expiry_s);
-            environment.schedule.observe(Trigger::Connack, host);
-        }
         for message in self.in_flight.values() {
-            context.log(format_args!("c{number} PUBLISH m{message} again"));
-            environment.oracle.repeated(*message, host);
+            if !environment.oracle.is_acknowledged(*message) {
+                context.log(format_args!("c{number} PUBLISH m{message} again"));
+                environment.oracle.repeated(*message, host, context);
+            }
+        }
+        if connection.expiry_s > 0 {
+            self.renew(connection, sent_at, environment);
+            environment.schedule.observe(Trigger::Connack, host);
         }
         Ok(())
     }
@@ -189,12 +278,8 @@ impl Client {
         let (number, partition) = (self.number, self.partition());
         let (request, sent_at) = connection.request.take().expect("a request was sent");
         let is_stored = connection.expiry_s > 0;
-        // The successor of a deposed leader may have started the expiry interval already.
-        let latest = environment.consensus.map().partition(partition);
-        if is_stored && latest.is_some_and(|it| it.leader == connection.leader) {
-            environment
-                .oracle
-                .renew_session(number, sent_at, connection.expiry_s);
+        if is_stored && self.has_current_leader(connection, environment) {
+            self.renew(connection, sent_at, environment);
         }
         match request {
             Request::Connect | Request::Ping => {}
@@ -214,6 +299,7 @@ impl Client {
                         partition,
                         filter,
                         maps.cloned().collect(),
+                        environment.context.now,
                     );
                     environment
                         .schedule
