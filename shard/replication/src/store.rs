@@ -15,7 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use store_model::{
     Batch, Event, LogEncoder, LogEntry, Number, Read, RequestId, Sequence, StoreState,
-    StoredSession, WallClock,
+    StoredDelayed, StoredSession, WallClock,
 };
 use wire_message::{Instant, ShardId};
 
@@ -39,7 +39,11 @@ pub enum StoreEvent {
     Journal(Event),
     /// This shard has become a partition's leader. Call [`ReplicatedStore::load`].
     Leading(PartitionId),
-    /// Sessions of a partition that is being loaded.
+    /// Producers and their highest sequence numbers in a partition that is being loaded. These come first.
+    Sequences(PartitionId, Vec<(u64, u64)>),
+    /// Its outbox follows, in the order of the numbers.
+    Outbox(Vec<StoredDelayed>),
+    /// Its sessions come last.
     Sessions(Vec<StoredSession>),
 }
 

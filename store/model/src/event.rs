@@ -57,6 +57,13 @@ pub enum Read {
         /// Whether to return only QoS 0 entries. If so, keys before `after` are not scanned.
         only_qos0: bool,
     },
+    /// The messages in a partition's outbox, in the order of their numbers.
+    Outbox {
+        /// The partition.
+        partition: u16,
+        /// Cursor: the last key already read.
+        after: Option<DelayedKey>,
+    },
     /// A session's entries, with their messages.
     Queue {
         /// The session.
@@ -73,6 +80,13 @@ pub enum Read {
     Retained {
         /// Cursor: the last topic already read.
         after: Option<Box<str>>,
+    },
+    /// The highest sequence numbers in a partition, in the order of their producers.
+    Sequences {
+        /// The partition.
+        partition: u16,
+        /// Cursor: the last producer already read.
+        after: Option<u64>,
     },
     /// Sessions with their subscriptions and wills, in the order of their numbers.
     Sessions {
@@ -100,7 +114,7 @@ pub enum Event {
 /// An answer to a [`Read`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// To [`Read::Delayed`].
+    /// To [`Read::Delayed`] and [`Read::Outbox`].
     Delayed(DelayedChunk),
     /// To [`Read::Flights`].
     Flights(Vec<StoredFlight>),
@@ -129,6 +143,9 @@ pub enum Answer {
     Receipts(Vec<StoredReceipt>),
     /// To [`Read::Retained`].
     Retained(RetainedChunk),
+    /// To [`Read::Sequences`]: producers with their sequence numbers. More may follow a page of
+    /// [`crate::limits::CHUNK_ENTRIES_MAX`].
+    Sequences(Vec<(u64, u64)>),
     /// To [`Read::Sessions`].
     Sessions(SessionsChunk),
     /// To any read that failed with an I/O error. No data is lost, and the read may be retried. Also to a read

@@ -30,11 +30,15 @@ pub enum Family {
     Buffers = 11,
     /// Replication logs of partitions, and their applied indexes. Since format 3.
     Log = 12,
+    /// Messages that a partition's leader must forward. Since format 3.
+    Outbox = 13,
+    /// The highest sequence number of each producer in a partition. Since format 3.
+    Producers = 14,
 }
 
 impl Family {
     /// Every family, in the order of their tags.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::Meta,
         Self::Sessions,
         Self::Queue,
@@ -48,16 +52,20 @@ impl Family {
         Self::Quarantine,
         Self::Buffers,
         Self::Log,
+        Self::Outbox,
+        Self::Producers,
     ];
 
     /// The families that log entries write to. Their keys begin with a number, which names the partition.
-    pub const PARTITIONED: [Self; 7] = [
+    pub const PARTITIONED: [Self; 9] = [
         Self::Sessions,
         Self::Queue,
         Self::Bodies,
         Self::Holders,
         Self::Flight,
         Self::Receipts,
+        Self::Outbox,
+        Self::Producers,
         Self::Dropped,
     ];
 
@@ -78,6 +86,8 @@ impl Family {
             Self::Quarantine => "quarantine",
             Self::Buffers => "buffers",
             Self::Log => "log",
+            Self::Outbox => "outbox",
+            Self::Producers => "producers",
         }
     }
 
@@ -105,6 +115,6 @@ mod tests {
             assert_eq!(Family::from_tag(family.tag()), Some(family));
             assert!(names.insert(family.name()), "{}", family.name());
         }
-        assert_eq!(Family::from_tag(13), None);
+        assert_eq!(Family::from_tag(15), None);
     }
 }

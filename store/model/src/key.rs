@@ -208,6 +208,7 @@ impl ReceiptKey {
 ///
 /// ```text
 /// due 8 | number 8
+/// number 8 | due 8      in the outbox
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DelayedKey {
@@ -218,6 +219,18 @@ pub struct DelayedKey {
 }
 
 impl DelayedKey {
+    /// Appends the key for [`crate::Family::Outbox`].
+    pub(crate) fn write_outbox(self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.number.0.to_be_bytes());
+        out.extend_from_slice(&self.due.0.to_be_bytes());
+    }
+
+    pub(crate) fn decode_outbox(bytes: &[u8]) -> Result<Self, KeyError> {
+        let mut whole: [u8; 16] = all(bytes)?;
+        whole.rotate_left(8);
+        Self::decode(&whole)
+    }
+
     /// Appends the key.
     pub fn write_to(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.due.0.to_be_bytes());
@@ -237,4 +250,37 @@ impl DelayedKey {
             number: number(all(rest)?),
         })
     }
+}
+
+/// A key of [`crate::Family::Producers`].
+///
+/// ```text
+/// lowest number of the partition 8 | producer 8
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerKey {
+    /// The partition that receives the producer's messages.
+    pub partition: u16,
+    /// The producer ID.
+    pub producer: u64,
+}
+
+impl ProducerKey {
+    pub(crate) fn write_to(self, out: &mut Vec<u8>) {
+        BodyKey(Number(0).in_partition(self.partition)).write_to(out);
+        out.extend_from_slice(&self.producer.to_be_bytes());
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, KeyError> {
+        let [_, _, _, _, _, _, _, _, producer @ ..] = all::<16>(bytes)?;
+        Ok(Self {
+            partition: partition_of(bytes).ok_or(KeyError::Unknown { what: "partition" })?,
+            producer: u64::from_be_bytes(producer),
+        })
+    }
+}
+
+/// The partition of a key in one of the [partitioned families](crate::Family::PARTITIONED).
+pub(crate) fn partition_of(key: &[u8]) -> Option<u16> {
+    number(*key.first_chunk()?).partition()
 }

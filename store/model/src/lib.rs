@@ -50,15 +50,15 @@ pub use format::{FORMAT, FormatError, check_format, format_bytes};
 pub use gc::Gc;
 pub use home::Home;
 pub use key::{
-    BodyKey, DelayedKey, EntryKey, FlightKey, KeyError, MetaKey, QuarantineKey, ReceiptKey,
-    RetainedKey, SessionKey, SessionPart,
+    BodyKey, DelayedKey, EntryKey, FlightKey, KeyError, MetaKey, ProducerKey, QuarantineKey,
+    ReceiptKey, RetainedKey, SessionKey, SessionPart,
 };
 pub use log::{LogEncoder, LogEntry, LogKey, LogState, WriteLog};
 pub use luggage::Record;
 pub use number::{Number, Numbers};
 pub use operation::{
-    Batch, Enqueue, EntryPlace, Operation, Origin, PutSession, PutSubscription, PutWill, Queued,
-    Sequence,
+    Batch, Enqueue, EntryPlace, Operation, Origin, PutSequence, PutSession, PutSubscription,
+    PutWill, Queued, Sequence,
 };
 pub use reader::Reader;
 pub use record::{

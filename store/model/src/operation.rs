@@ -46,7 +46,7 @@ pub enum Operation {
         /// The entry's data, which must be [valid](crate::LogEntry::next_number).
         data: Bytes,
     },
-    /// Store a message to be published at `due`.
+    /// Store a message to be published at `due`. If its number has a partition, it goes into that partition's outbox.
     Delay {
         /// Its number, from [`crate::Numbers::take`].
         number: Number,
@@ -125,6 +125,8 @@ pub enum Operation {
     },
     /// Retain a message, in place of the one on its topic.
     PutRetained(Arc<Message>),
+    /// Record a producer's highest sequence number.
+    PutSequence(Box<PutSequence>),
     /// Create or update a session record.
     PutSession(Box<PutSession>),
     /// Create or update a subscription.
@@ -204,6 +206,17 @@ impl EntryPlace {
             number: self.number,
         }
     }
+}
+
+/// A producer's highest sequence number, which is stored once in each partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PutSequence {
+    /// The producer ID.
+    pub producer: u64,
+    /// Replaces the stored sequence number.
+    pub sequence: u64,
+    /// The partitions that have received the message.
+    pub partitions: Vec<u16>,
 }
 
 /// The content of a session record.

@@ -65,9 +65,13 @@ impl<'a, S: Source> Reader<'a, S> {
                 priority,
                 only_qos0,
             } => Answer::Oldest(self.oldest(*after, *priority, *only_qos0)?),
+            Read::Outbox { partition, after } => Answer::Delayed(self.outbox(*partition, *after)?),
             Read::Queue { session, after } => Answer::Queue(self.queue(*session, *after)?),
             Read::Receipts { origin } => Answer::Receipts(self.receipts(*origin)?),
             Read::Retained { after } => Answer::Retained(self.retained(after.as_deref())?),
+            Read::Sequences { partition, after } => {
+                Answer::Sequences(self.sequences(*partition, *after)?)
+            }
             Read::Sessions { after, until } => Answer::Sessions(self.sessions(*after, *until)?),
         })
     }

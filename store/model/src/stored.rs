@@ -4,8 +4,8 @@ use thiserror::Error;
 use wire_message::FilterTarget;
 
 use crate::key::{
-    BodyKey, DelayedKey, EntryKey, FlightKey, KeyError, MetaKey, QuarantineKey, ReceiptKey,
-    RetainedKey, SessionKey, SessionPart,
+    BodyKey, DelayedKey, EntryKey, FlightKey, KeyError, MetaKey, ProducerKey, QuarantineKey,
+    ReceiptKey, RetainedKey, SessionKey, SessionPart,
 };
 use crate::record::{
     Body, Entry, Flight, Receipt, RecordError, Refcount, Session, Subscription, Will, read_number,
@@ -22,7 +22,7 @@ pub enum Stored<'a> {
     Body(Number, Body<'a>),
     /// An output of a rule that waits for an external system.
     Buffered(BufferKey<'a>, BufferEntry<'a>),
-    /// A message to be published later.
+    /// A message to be published later, or one in an outbox.
     Delayed(DelayedKey, Body<'a>),
     /// The tombstone of an ended session that may still have records.
     Dropped(Number),
@@ -50,6 +50,8 @@ pub enum Stored<'a> {
     Retained(Body<'a>),
     /// The secret that keys hashes.
     Seed(u64),
+    /// A producer's highest sequence number.
+    Sequence(ProducerKey, u64),
     /// A session record.
     Session(Number, Session<'a>),
     /// A subscription of a session to a filter, which is valid.
@@ -112,6 +114,8 @@ fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'
         Family::Holders => Stored::Refcount(BodyKey::decode(key)?.0, Refcount::decode(value)?),
         Family::Log => log(key, value)?,
         Family::Meta => meta(key, value)?,
+        Family::Outbox => Stored::Delayed(DelayedKey::decode_outbox(key)?, Body::read(key, value)?),
+        Family::Producers => Stored::Sequence(ProducerKey::decode(key)?, read_number(key, value)?),
         Family::Quarantine => Stored::Quarantine(QuarantineKey::decode(key)?, value),
         Family::Queue => Stored::Entry(EntryKey::decode(key)?, Entry::read(key, value)?),
         Family::Receipts => Stored::Receipt(ReceiptKey::decode(key)?, Receipt::read(key, value)?),

@@ -11,11 +11,11 @@ use wire_mqtt::PacketId;
 
 pub use self::queue::Purged;
 use crate::key::{
-    BodyKey, DelayedKey, FlightKey, MetaKey, QuarantineKey, ReceiptKey, RetainedKey, SessionKey,
-    SessionPart,
+    BodyKey, DelayedKey, FlightKey, MetaKey, ProducerKey, QuarantineKey, ReceiptKey, RetainedKey,
+    SessionKey, SessionPart,
 };
 use crate::limits::SWEEP_RELEASES;
-use crate::operation::{Operation, Origin, PutSession, PutWill};
+use crate::operation::{Operation, Origin, PutSequence, PutSession, PutWill};
 use crate::recent_refcounts::RecentRefcounts;
 use crate::record::{Body, Flight, Receipt, Refcount, Session, Stays, Will, write_number};
 use crate::{Append, BufferKey, Family, Home, Number, Release, UnixMillis, WallClock};
@@ -128,6 +128,7 @@ impl Writer {
                 self.begin(|key| RetainedKey(message.topic().as_str()).write_to(key));
                 self.put_message(Family::Retained, message, sink);
             }
+            Operation::PutSequence(put) => self.put_sequence(put, sink),
             Operation::PutSession(session) => self.put_session(session, sink),
             Operation::PutSubscription(put) => {
                 self.begin_part(put.session, SessionPart::Subscription(&put.filter));
@@ -184,13 +185,35 @@ impl Writer {
         sink: &mut impl Sink,
     ) {
         self.mark_used(number);
-        self.begin(|key| DelayedKey { due, number }.write_to(key));
-        self.put_message(Family::Delayed, message, sink);
+        let family = self.begin_delayed(DelayedKey { due, number });
+        self.put_message(family, message, sink);
     }
 
     fn drop_delayed(&mut self, due: UnixMillis, number: Number, sink: &mut impl Sink) {
-        self.begin(|key| DelayedKey { due, number }.write_to(key));
-        sink.delete(Family::Delayed, &self.key);
+        let family = self.begin_delayed(DelayedKey { due, number });
+        sink.delete(family, &self.key);
+    }
+
+    fn begin_delayed(&mut self, key: DelayedKey) -> Family {
+        if key.number.partition().is_some() {
+            self.begin(|out| key.write_outbox(out));
+            Family::Outbox
+        } else {
+            self.begin(|out| key.write_to(out));
+            Family::Delayed
+        }
+    }
+
+    fn put_sequence(&mut self, put: &PutSequence, sink: &mut impl Sink) {
+        for &partition in &put.partitions {
+            let key = ProducerKey {
+                partition,
+                producer: put.producer,
+            };
+            self.begin(|out| key.write_to(out));
+            write_number(&self.key, put.sequence, &mut self.value);
+            sink.put(Family::Producers, &self.key, &self.value);
+        }
     }
 
     fn put_flight(

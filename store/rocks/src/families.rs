@@ -118,6 +118,7 @@ const fn is_short_lived(family: Family) -> bool {
             | Family::Receipts
             | Family::Buffers
             | Family::Delayed
+            | Family::Outbox
             | Family::Dropped
     )
 }
@@ -126,12 +127,13 @@ const fn is_short_lived(family: Family) -> bool {
 const fn table_bytes(family: Family) -> usize {
     match family {
         Family::Bodies | Family::Buffers | Family::Log | Family::Queue => 64 << 20,
-        Family::Retained | Family::Sessions => 32 << 20,
+        Family::Outbox | Family::Retained | Family::Sessions => 32 << 20,
         Family::Delayed
         | Family::Dropped
         | Family::Flight
         | Family::Holders
         | Family::Meta
+        | Family::Producers
         | Family::Quarantine
         | Family::Receipts => 8 << 20,
     }

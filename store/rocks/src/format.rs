@@ -7,8 +7,7 @@ use crate::{Database, DiskError, Group};
 /// Adds the writes that upgrade a store by one format version.
 type Step = fn(&Database, &mut Group<'_>) -> Result<(), DiskError>;
 
-/// The upgrade steps, by source format. Formats 2 and 3 add the families `buffers` and `log`, which opening the
-/// database creates.
+/// The upgrade steps, by source format. Formats 2 and 3 only add families, which opening the database creates.
 const STEPS: &[(u32, Step)] = &[(1, |_, _| Ok(())), (2, |_, _| Ok(()))];
 
 /// Upgrades a store to [`FORMAT`]. `found` must have passed [`store_model::check_format`].

@@ -193,7 +193,14 @@ impl Database {
     ) -> Result<Self, OpenError> {
         let (mut all, mut families) = layout(&options);
         let names = DB::list_cf(&all, path).map_err(|error| database_error(folder, &error))?;
-        for added in [Family::Buffers, Family::Log].map(Family::name) {
+        for added in [
+            Family::Buffers,
+            Family::Log,
+            Family::Outbox,
+            Family::Producers,
+        ]
+        .map(Family::name)
+        {
             if !names.iter().any(|name| name == added) {
                 families.retain(|family| family.name() != added);
             }

@@ -319,6 +319,7 @@ fn size_bytes(operation: &Operation) -> u64 {
         | Operation::DropWill { .. }
         | Operation::PutFlight { .. }
         | Operation::PutReceipt { .. }
+        | Operation::PutSequence(_)
         | Operation::PutSession(_)
         | Operation::PutSubscription(_)
         | Operation::ApplyLog { .. }

@@ -1,6 +1,7 @@
 //! Reads of the local store: a log's state at startup, a new leader's sessions, and entries for a lagging follower.
 
-use store_model::{Answer, Event, LogState, Number, Read, RequestId, Sequence, SessionsChunk};
+use store_model::limits::CHUNK_ENTRIES_MAX;
+use store_model::{Answer, DelayedKey, Event, LogState, Number, Read, RequestId, Sequence};
 use wire_message::Instant;
 
 use super::tail::Tail;
@@ -17,9 +18,17 @@ pub(super) enum Purpose {
     /// Entries from an index on.
     Entries(PartitionId, u64),
     Journal(RequestId),
-    /// In a leader epoch, the sessions after a number.
-    Sessions(PartitionId, Version, Number),
+    /// In a leader epoch, a page of the partition.
+    Load(PartitionId, Version, Cursor),
     State(PartitionId),
+}
+
+/// What a new leader has read last.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Cursor {
+    Sequences(Option<u64>),
+    Outbox(Option<DelayedKey>),
+    Sessions(Number),
 }
 
 impl ReplicatedStore {
@@ -27,7 +36,7 @@ impl ReplicatedStore {
     pub fn load(&mut self, id: PartitionId, after: Sequence) -> Number {
         if let Some(term) = self.slots.get_mut(&id).and_then(|it| it.term.as_mut()) {
             term.after = after;
-            let first = Purpose::Sessions(id, term.epoch, Number(0).in_partition(id.0));
+            let first = Purpose::Load(id, term.epoch, Cursor::Sequences(None));
             self.begin_read(first);
         }
         self.next_number
@@ -35,7 +44,15 @@ impl ReplicatedStore {
 
     pub(super) fn begin_read(&mut self, purpose: Purpose) {
         let read = match purpose {
-            Purpose::Sessions(id, _, after) => Read::Sessions {
+            Purpose::Load(id, _, Cursor::Sequences(after)) => Read::Sequences {
+                partition: id.0,
+                after,
+            },
+            Purpose::Load(id, _, Cursor::Outbox(after)) => Read::Outbox {
+                partition: id.0,
+                after,
+            },
+            Purpose::Load(id, _, Cursor::Sessions(after)) => Read::Sessions {
                 after: Some(after),
                 until: Some(Number::partition_end(id.0)),
             },
@@ -71,8 +88,21 @@ impl ReplicatedStore {
                     slot.tail.send_read(first, &entries, channels);
                 }
             }
-            (Purpose::Sessions(id, epoch, _), Answer::Sessions(page)) => {
-                self.handle_page(id, epoch, page);
+            (Purpose::Load(id, epoch, _), Answer::Sequences(page)) => {
+                let last = page.get(CHUNK_ENTRIES_MAX - 1);
+                let next = last.map_or(Cursor::Outbox(None), |it| Cursor::Sequences(Some(it.0)));
+                self.handle_page(id, epoch, StoreEvent::Sequences(id, page), Some(next));
+            }
+            (Purpose::Load(id, epoch, _), Answer::Delayed(page)) => {
+                let next = match page.after {
+                    Some(_) => Cursor::Outbox(page.after),
+                    None => Cursor::Sessions(Number(0).in_partition(id.0)),
+                };
+                self.handle_page(id, epoch, StoreEvent::Outbox(page.messages), Some(next));
+            }
+            (Purpose::Load(id, epoch, _), Answer::Sessions(page)) => {
+                let next = page.after.map(Cursor::Sessions);
+                self.handle_page(id, epoch, StoreEvent::Sessions(page.sessions), next);
             }
             (Purpose::State(id), Answer::LogState(state)) => {
                 self.create_replica(id, state);
@@ -80,18 +110,24 @@ impl ReplicatedStore {
                     self.step(id, Input::Map(&map), now, channels);
                 }
             }
-            (Purpose::Sessions(..) | Purpose::State(_), _) => self.failed_reads.push(purpose),
+            (Purpose::Load(..) | Purpose::State(_), _) => self.failed_reads.push(purpose),
         }
     }
 
-    fn handle_page(&mut self, id: PartitionId, epoch: Version, page: SessionsChunk) {
+    fn handle_page(
+        &mut self,
+        id: PartitionId,
+        epoch: Version,
+        page: StoreEvent,
+        next: Option<Cursor>,
+    ) {
         let term = self.slots.get_mut(&id).and_then(|it| it.term.as_mut());
         let Some(term) = term.filter(|it| it.epoch == epoch) else {
             return;
         };
-        self.events.push_back(StoreEvent::Sessions(page.sessions));
-        match page.after {
-            Some(after) => self.begin_read(Purpose::Sessions(id, epoch, after)),
+        self.events.push_back(page);
+        match next {
+            Some(next) => self.begin_read(Purpose::Load(id, epoch, next)),
             None => term.is_loaded = true,
         }
     }

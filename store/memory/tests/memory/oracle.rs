@@ -35,6 +35,7 @@ impl Oracle {
             }
             Operation::Append(_)
             | Operation::ApplyLog { .. }
+            | Operation::PutSequence(_)
             | Operation::Release(_)
             | Operation::WriteLog(_) => {
                 unreachable!("the scripts have no action buffers or logs")
@@ -193,6 +194,7 @@ impl Oracle {
             | Stored::Buffered(..)
             | Stored::LogApplied(..)
             | Stored::LogEntry(..)
+            | Stored::Sequence(..)
             | Stored::Seed(_) => {}
         }
     }

@@ -2,7 +2,8 @@
 
 use store_model::limits::CHUNK_BYTES_MAX;
 use store_model::{
-    Answer, LogEncoder, LogEntry, LogState, Number, Operation, Read, WallClock, WriteLog,
+    Answer, LogEncoder, LogEntry, LogState, Number, Operation, PutSequence, Read, UnixMillis,
+    WallClock, WriteLog,
 };
 
 use crate::operations::{enqueue, message, put_session};
@@ -71,6 +72,23 @@ pub(crate) fn state(epochs: &[(u64, u64)], applied: u64, unapplied: &[LogEntry])
         applied,
         unapplied: unapplied.to_vec(),
     })
+}
+
+/// An outbox record. Higher numbers are due earlier.
+pub(crate) fn put_outbox(partition: u16, number: u64) -> Operation {
+    Operation::Delay {
+        number: Number(number).in_partition(partition),
+        due: UnixMillis(NEXT.0 - number),
+        message: message("a", b"out"),
+    }
+}
+
+pub(crate) fn put_sequence(producer: u64, sequence: u64, partitions: &[u16]) -> Operation {
+    Operation::PutSequence(Box::new(PutSequence {
+        producer,
+        sequence,
+        partitions: partitions.to_vec(),
+    }))
 }
 
 /// Message 9 with this payload.
@@ -150,5 +168,61 @@ fn messages_of_different_leaders_may_have_the_same_number() {
     }
     for (sessions, payload) in messages {
         assert_eq!(payloads(&mut rig, sessions[1]), [payload]);
+    }
+}
+
+#[test]
+fn an_outbox_is_paged_by_number_within_its_partition() {
+    let mut rig = Rig::new();
+    let mut operations: Vec<_> = (1..=300).map(|number| put_outbox(3, number)).collect();
+    let (number, due) = (Number(session(3, 1)), UnixMillis(NEXT.0 - 1));
+    operations.extend([
+        put_outbox(2, 1),
+        put_outbox(4, 1),
+        Operation::DropDelayed { due, number },
+    ]);
+    rig.write(replicate(1, operations));
+    let mut after = None;
+    for expected in [2..258, 258..301] {
+        let Answer::Delayed(page) = rig.ask(Read::Outbox {
+            partition: 3,
+            after,
+        }) else {
+            unreachable!("an outbox was read");
+        };
+        let numbers = page.messages.iter().map(|it| it.key.number.0);
+        assert!(numbers.eq(expected.map(|number| session(3, number))));
+        after = page.after;
+    }
+    assert_eq!(after, None);
+    assert!(
+        matches!(rig.ask(Read::Delayed { after }), Answer::Delayed(page) if page.messages.is_empty())
+    );
+}
+
+#[test]
+fn a_sequence_number_goes_into_the_log_of_each_partition() {
+    let mut rig = Rig::new();
+    let operations = replicate(
+        1,
+        vec![
+            put_sequence(0, 5, &[3, 4]),
+            put_sequence(0, 6, &[3]),
+            put_sequence(u64::MAX, 7, &[3]),
+            put_sequence(1, 8, &[]),
+        ],
+    );
+    assert_eq!(operations.len(), 4, "two entries are written and applied");
+    rig.write(operations);
+    for (partition, after, expected) in [
+        (2, None, vec![]),
+        (3, None, vec![(0, 6), (u64::MAX, 7)]),
+        (3, Some(0), vec![(u64::MAX, 7)]),
+        (4, None, vec![(0, 5)]),
+    ] {
+        assert_eq!(
+            rig.ask(Read::Sequences { partition, after }),
+            Answer::Sequences(expected)
+        );
     }
 }

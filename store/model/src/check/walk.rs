@@ -194,6 +194,8 @@ where
             Family::Dropped,
             Family::Quarantine,
             Family::Buffers,
+            Family::Outbox,
+            Family::Producers,
         ] {
             self.each(family, |walk, key, stored| {
                 if let Stored::Delayed(DelayedKey { number, .. }, _) | Stored::Dropped(number) =

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::writes::WriteBuffer;
-use crate::{Enqueue, Number, Operation, WallClock, Writer};
+use crate::{Enqueue, Number, Operation, PutSequence, WallClock, Writer};
 
 /// Encodes operations on a partition's leader, so that all replicas store the same bytes.
 ///
@@ -53,6 +53,15 @@ impl LogEncoder {
                 && spans_partitions(enqueue)
             {
                 split(enqueue).for_each(&mut route);
+            } else if let Operation::PutSequence(put) = &operation
+                && put.partitions.len() != 1
+            {
+                for &partition in &put.partitions {
+                    route(Operation::PutSequence(Box::new(PutSequence {
+                        partitions: vec![partition],
+                        ..**put
+                    })));
+                }
             } else {
                 route(operation);
             }
@@ -75,14 +84,16 @@ fn partition_of(operation: &Operation) -> Option<u16> {
             origin.number.partition()
         }
         Operation::Enqueue(enqueue) => partitions(enqueue).next()?,
+        Operation::Delay { number, .. } | Operation::DropDelayed { number, .. } => {
+            number.partition()
+        }
+        Operation::PutSequence(put) => put.partitions.first().copied(),
         Operation::PutSession(put) => put.session.partition(),
         Operation::PutSubscription(put) => put.session.partition(),
         Operation::PutWill(put) => put.session.partition(),
         Operation::Remove(place) => place.session.partition(),
         Operation::Append(_)
         | Operation::ApplyLog { .. }
-        | Operation::Delay { .. }
-        | Operation::DropDelayed { .. }
         | Operation::DropRetained(_)
         | Operation::PutReplica { .. }
         | Operation::PutRetained(_)

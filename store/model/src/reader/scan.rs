@@ -1,16 +1,16 @@
-//! Startup scans of sessions, retained messages and delayed messages.
+//! Startup scans of sessions, retained messages, delayed messages, outboxes and producers.
 
 use core::ops::{Bound, ControlFlow};
 use std::collections::BTreeMap;
 
 use wire_message::ClientId;
 
-use super::{Reader, key_bytes};
+use super::{Reader, continue_if, key_bytes};
 use crate::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX};
 use crate::{
-    DelayedChunk, DelayedKey, Family, LwwTimestamp, Number, RetainedChunk, SessionsChunk, Source,
-    Stays, Stored, StoredDelayed, StoredRetained, StoredSession, StoredSubscription, StoredWill,
-    WallClock,
+    DelayedChunk, DelayedKey, Family, LwwTimestamp, Number, ProducerKey, RetainedChunk,
+    SessionsChunk, Source, Stays, Stored, StoredDelayed, StoredRetained, StoredSession,
+    StoredSubscription, StoredWill, WallClock,
 };
 
 impl<S: Source> Reader<'_, S> {
@@ -44,23 +44,71 @@ impl<S: Source> Reader<'_, S> {
     }
 
     pub(super) fn delayed(&mut self, after: Option<DelayedKey>) -> Result<DelayedChunk, S::Error> {
-        let source = self.source;
         let after = after.map(|key| key_bytes(|out| key.write_to(out)));
         let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        self.messages(Family::Delayed, from, None)
+    }
+
+    pub(super) fn outbox(
+        &mut self,
+        partition: u16,
+        after: Option<DelayedKey>,
+    ) -> Result<DelayedChunk, S::Error> {
+        let start = Number(0).in_partition(partition).0.to_be_bytes();
+        let end = Number::partition_end(partition).0.to_be_bytes();
+        let after = after.map(|key| key_bytes(|out| key.write_outbox(out)));
+        let from = Bound::Excluded(after.as_deref().unwrap_or(&start));
+        self.messages(Family::Outbox, from, Some(&end))
+    }
+
+    pub(super) fn sequences(
+        &mut self,
+        partition: u16,
+        after: Option<u64>,
+    ) -> Result<Vec<(u64, u64)>, S::Error> {
+        let (source, family) = (self.source, Family::Producers);
+        let prefix = Number(0).in_partition(partition).0.to_be_bytes();
+        let after = after.map(|producer| ProducerKey {
+            partition,
+            producer,
+        });
+        let after = after.map(|key| key_bytes(|out| key.write_to(out)));
+        let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut page = Vec::new();
+        source.walk(family, &prefix, from, &mut |key, value| {
+            match Stored::decode(family, key, value) {
+                Ok(Stored::Sequence(key, sequence)) => page.push((key.producer, sequence)),
+                _ => self.quarantine(family, key),
+            }
+            continue_if(page.len() < CHUNK_ENTRIES_MAX)
+        })?;
+        Ok(page)
+    }
+
+    fn messages(
+        &mut self,
+        family: Family,
+        from: Bound<&[u8]>,
+        end: Option<&[u8]>,
+    ) -> Result<DelayedChunk, S::Error> {
+        let source = self.source;
         let mut chunk = DelayedChunk::default();
         let mut bytes = 0;
-        source.walk(Family::Delayed, &[], from, &mut |key, value| {
+        source.walk(family, &[], from, &mut |key, value| {
+            if end.is_some_and(|end| key >= end) {
+                return ControlFlow::Break(());
+            }
             if chunk.messages.len() == CHUNK_ENTRIES_MAX || bytes >= CHUNK_BYTES_MAX {
                 chunk.after = chunk.messages.last().map(|one| one.key);
                 return ControlFlow::Break(());
             }
-            if let Ok(Stored::Delayed(due, body)) = Stored::decode(Family::Delayed, key, value) {
+            if let Ok(Stored::Delayed(due, body)) = Stored::decode(family, key, value) {
                 let message = self.message(&body);
                 bytes += message.cost_bytes();
                 chunk.messages.push(StoredDelayed { key: due, message });
             } else {
                 chunk.damaged += 1;
-                self.quarantine(Family::Delayed, key);
+                self.quarantine(family, key);
             }
             ControlFlow::Continue(())
         })?;

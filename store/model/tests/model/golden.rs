@@ -278,6 +278,7 @@ fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
         | Stored::Quarantine(..)
         | Stored::LogApplied(..)
         | Stored::LogEntry(..)
+        | Stored::Sequence(..)
         | Stored::Seed(_) => {
             unreachable!("not among the samples")
         }

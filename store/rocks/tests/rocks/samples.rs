@@ -14,7 +14,7 @@ use wire_message::Seed;
 
 use crate::buffers::append;
 use crate::operations::{enqueue, message, put_session};
-use crate::replication::{entry, replicate, session, write_log};
+use crate::replication::{entry, put_outbox, put_sequence, replicate, session, write_log};
 use crate::rig::{OPTIONS, ask, image, numbers, queue, start, stored, write};
 
 /// A folder for each format, named by its number.
@@ -90,6 +90,7 @@ fn write_sample() {
     write(&mut ports[0], 1, more);
     let mut applied = Vec::from(REPLICATED.map(put_session));
     applied.push(enqueue(1_001, &REPLICATED, 0));
+    applied.extend([put_outbox(3, 1_003), put_sequence(7, 8, &[3])]);
     write(&mut ports[0], 2, replicate(1, applied));
     let remove = Operation::Remove(EntryPlace {
         session: Number(REPLICATED[0]),
