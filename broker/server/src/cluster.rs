@@ -86,6 +86,7 @@ fn replication(config: &Config) -> anyhow::Result<Option<ReplicatedMode>> {
         replicas: 3,
         failover_timeout: Duration::from_secs(3),
         session_wait: config.cluster.session_wait.0,
+        log_bytes_max: config.cluster.max_kept_bytes.0,
     }))
 }
 

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! partition 2 | kind 1 | four fields of 8 | for each entry: epoch 8, length 8, data
+//! partition 2 | kind 1 | eight fields of 8 | data of a snapshot chunk
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
@@ -9,11 +10,13 @@ use bytes::{Buf, BufMut, Bytes};
 use crate::channel::MalformedFrame;
 use crate::log::{Entry, LogId};
 use crate::map::{PartitionId, Version};
-use crate::protocol::{AppendHeader, Message};
+use crate::protocol::{AppendHeader, ChunkHeader, Message, SnapshotMessage};
 
 const APPEND: u8 = 0;
 const ACK: u8 = 1;
 const REJECT: u8 = 2;
+const CHUNK: u8 = 3;
+const CHUNK_ACK: u8 = 4;
 
 pub(crate) fn encode(partition: PartitionId, message: &Message, out: &mut Vec<u8>) {
     let (kind, fields) = match *message {
@@ -70,6 +73,61 @@ pub(crate) fn decode(mut frame: Bytes) -> Result<(PartitionId, Message), Malform
         _ => return Err(MalformedFrame),
     };
     Ok((partition, message))
+}
+
+pub(crate) fn is_snapshot(frame: &[u8]) -> bool {
+    matches!(frame, [_, _, CHUNK | CHUNK_ACK, ..])
+}
+
+pub(crate) fn encode_snapshot(
+    partition: PartitionId,
+    message: &SnapshotMessage,
+    out: &mut Vec<u8>,
+) {
+    let (kind, header, data): (_, _, &[u8]) = match message {
+        SnapshotMessage::Chunk(header, data) => (CHUNK, header, &data[..]),
+        SnapshotMessage::Ack(header) => (CHUNK_ACK, header, &[][..]),
+    };
+    let fields = [
+        header.epoch.0,
+        header.snapshot,
+        header.chunk,
+        header.trimmed.epoch.0,
+        header.trimmed.index,
+        header.applied.epoch.0,
+        header.applied.index,
+        u64::from(header.is_last),
+    ];
+    out.put_u16(partition.0);
+    out.put_u8(kind);
+    out.extend_from_slice(fields.map(u64::to_be_bytes).as_flattened());
+    out.put_slice(data);
+}
+
+pub(crate) fn decode_snapshot(
+    mut frame: Bytes,
+) -> Result<(PartitionId, SnapshotMessage), MalformedFrame> {
+    let (partition, kind) = (PartitionId(frame.try_get_u16()?), frame.try_get_u8()?);
+    let mut field = || frame.try_get_u64();
+    let header = ChunkHeader {
+        epoch: Version(field()?),
+        snapshot: field()?,
+        chunk: field()?,
+        trimmed: LogId {
+            epoch: Version(field()?),
+            index: field()?,
+        },
+        applied: LogId {
+            epoch: Version(field()?),
+            index: field()?,
+        },
+        is_last: field()? != 0,
+    };
+    match kind {
+        CHUNK => Ok((partition, SnapshotMessage::Chunk(header, frame))),
+        CHUNK_ACK => Ok((partition, SnapshotMessage::Ack(header))),
+        _ => Err(MalformedFrame),
+    }
 }
 
 fn decode_entries(mut frame: Bytes) -> Result<Vec<Entry>, MalformedFrame> {

@@ -28,3 +28,12 @@ pub(crate) const FRAME_BYTES_MAX: usize = 1 << 31;
 
 /// Bytes of entries in one message; a single entry may be larger. Full: the rest goes into the next.
 pub(crate) const APPEND_BYTES_MAX: usize = 1 << 20;
+
+/// Entries in a segment, the unit in which a log is trimmed. Full: a new segment begins.
+pub(crate) const SEGMENT_ENTRIES_MAX: u64 = 256;
+
+/// Entries trimmed at once, above which no further segment is taken. Full: the next entry or timeout trims more.
+pub(crate) const TRIM_ENTRIES_MAX: u64 = 4096;
+
+/// Snapshots that a shard sends at once. Full: other followers wait, and are probed again.
+pub(crate) const SNAPSHOTS_MAX: usize = 4;

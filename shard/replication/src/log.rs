@@ -30,6 +30,8 @@ pub struct LogId {
 pub struct Log {
     /// The first entry of each epoch.
     epochs: Vec<LogId>,
+    /// The last index that is no longer stored. Its epoch is still known.
+    trimmed: u64,
     last: u64,
     synced: u64,
     committed: u64,
@@ -56,6 +58,32 @@ impl Log {
         }
     }
 
+    pub(crate) const fn trimmed(&self) -> u64 {
+        self.trimmed
+    }
+
+    pub(crate) fn trim(&mut self, through: u64) {
+        assert!(
+            through <= self.committed,
+            "only applied entries are trimmed"
+        );
+        let earlier = self.epochs.partition_point(|start| start.index <= through);
+        self.epochs.drain(..earlier.saturating_sub(1));
+        self.trimmed = through;
+    }
+
+    /// Forgets all entries and unsynced writes. The log continues after `start`.
+    pub(crate) fn reset(&mut self, start: LogId) {
+        *self = Self {
+            epochs: vec![start],
+            trimmed: start.index,
+            last: start.index,
+            committed: start.index,
+            next_write: self.next_write,
+            ..Self::default()
+        };
+    }
+
     pub(crate) const fn last(&self) -> u64 {
         self.last
     }
@@ -68,15 +96,16 @@ impl Log {
         self.committed
     }
 
-    /// The ID of the entry at `index`, which must not be beyond the last.
+    /// The ID of the entry at `index`, from the last trimmed one to the last.
     pub(crate) fn id(&self, index: u64) -> LogId {
         let start = self.epochs.iter().rfind(|start| start.index <= index);
         let epoch = start.map(|start| start.epoch).unwrap_or_default();
         LogId { epoch, index }
     }
 
+    /// Whether this log has, or had, an entry of the leader. Trimmed entries are committed, so they equal the leader's.
     pub(crate) fn contains(&self, id: LogId) -> bool {
-        id.index <= self.last && self.id(id.index) == id
+        id.index < self.trimmed || (id.index <= self.last && self.id(id.index) == id)
     }
 
     /// Replaces everything after the index `after` with `entries`.

@@ -2,6 +2,8 @@
 
 use core::ops::Range;
 
+use bytes::Bytes;
+
 use crate::log::{Entry, LogId};
 use crate::map::{Command, Member, PartitionMap, Version};
 
@@ -43,6 +45,29 @@ pub enum Message {
         /// The index to probe next.
         hint: u64,
     },
+}
+
+/// What a leader sends before each chunk of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ChunkHeader {
+    pub(crate) epoch: Version,
+    /// Grows with each snapshot that the leader's shard takes, from one.
+    pub(crate) snapshot: u64,
+    /// The position in the snapshot, from zero.
+    pub(crate) chunk: u64,
+    /// The last entry that the leader has trimmed.
+    pub(crate) trimmed: LogId,
+    /// The last entry that the snapshot reflects.
+    pub(crate) applied: LogId,
+    pub(crate) is_last: bool,
+}
+
+/// A message of a snapshot transfer. It may be lost, repeated or reordered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum SnapshotMessage {
+    Chunk(ChunkHeader, Bytes),
+    /// The chunk is on the follower's disk.
+    Ack(ChunkHeader),
 }
 
 /// An event for a replica.

@@ -12,9 +12,9 @@ use wire_message::Instant;
 use self::follower::Follower;
 use self::leader::Leadership;
 use crate::limits::UNCOMMITTED_ENTRIES_MAX;
-use crate::log::Log;
+use crate::log::{Log, LogId};
 use crate::map::{Leader, Member, PartitionId, PartitionMap, Version};
-use crate::protocol::{Input, Output};
+use crate::protocol::{ChunkHeader, Input, Output};
 
 /// Why an entry was not appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +35,14 @@ pub struct Replica {
     leader: Option<Leader>,
     role: Role,
     log: Log,
+}
+
+/// What a leader knows about a follower.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FollowerStatus {
+    pub(crate) epoch: Version,
+    pub(crate) synced: u64,
+    pub(crate) needs_snapshot: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -126,6 +134,37 @@ impl Replica {
         match &self.role {
             Role::Leader(leadership) => leadership.next_timeout(),
             Role::Idle | Role::Follower(_) => None,
+        }
+    }
+
+    /// The entry before the first stored one.
+    pub(crate) fn trimmed(&self) -> LogId {
+        self.log.id(self.log.trimmed())
+    }
+
+    /// Stops replicating the entries up to an applied one.
+    pub(crate) fn trim(&mut self, through: u64) {
+        self.log.trim(through);
+    }
+
+    /// `None` unless this replica leads, and `member` is a live follower.
+    pub(crate) fn follower(&self, member: Member) -> Option<FollowerStatus> {
+        match &self.role {
+            Role::Leader(leadership) => leadership.follower(member),
+            Role::Idle | Role::Follower(_) => None,
+        }
+    }
+
+    /// Whether the driver must install a chunk, before it performs `out`.
+    pub(crate) fn accept_chunk(
+        &mut self,
+        from: Member,
+        header: ChunkHeader,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        match &mut self.role {
+            Role::Follower(follower) => follower.accept_chunk(from, header, &mut self.log, out),
+            Role::Idle | Role::Leader(_) => false,
         }
     }
 

@@ -3,8 +3,11 @@
 //! To the journal this is a store in which "durable" means committed.
 
 mod commits;
+mod compaction;
 mod disk;
 mod recovery;
+mod retention;
+mod snapshots;
 mod tail;
 
 use core::iter::once;
@@ -14,7 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use store_model::{
-    Batch, Event, LogEncoder, LogEntry, Number, Read, RequestId, Sequence, StoreState,
+    Batch, Event, LogEncoder, LogEntry, Number, Operation, Read, RequestId, Sequence, StoreState,
     StoredDelayed, StoredSession, WallClock,
 };
 use wire_message::{Instant, ShardId};
@@ -22,11 +25,12 @@ use wire_message::{Instant, ShardId};
 use self::commits::Commits;
 use self::disk::Disk;
 use self::recovery::Purpose;
+use self::snapshots::Snapshots;
 use self::tail::{Tail, send_message};
 use crate::channel::{Channels, Endpoint, MalformedFrame};
 use crate::codec;
 use crate::map::{Command, Member, PartitionId, PartitionMap, Version};
-use crate::protocol::{Input, Message, Output, WriteId};
+use crate::protocol::{ChunkHeader, Input, Message, Output, WriteId};
 use crate::replica::Replica;
 use crate::settings::ReplicationSettings;
 
@@ -52,6 +56,11 @@ pub enum StoreEvent {
 pub struct ReplicatedStore {
     member: Member,
     lag_timeout: Duration,
+    /// The applied log that each partition keeps.
+    log_bytes_max: u64,
+    snapshots: Snapshots,
+    /// Received snapshot chunks that await their batches of the local store; at most one per partition.
+    chunks: VecDeque<(u64, PartitionId, Member, ChunkHeader)>,
     map: Option<Arc<PartitionMap>>,
     /// The shard's partitions whose logs have been read.
     slots: BTreeMap<PartitionId, Slot>,
@@ -77,6 +86,8 @@ struct Slot {
     replica: Replica,
     tail: Tail,
     term: Option<Term>,
+    /// Whether the store holds part of a snapshot.
+    is_incomplete: bool,
 }
 
 /// An epoch in which this shard leads.
@@ -100,6 +111,9 @@ impl ReplicatedStore {
         let mut store = Self {
             member: settings.member,
             lag_timeout: settings.failover_timeout,
+            log_bytes_max: settings.log_bytes_max / u64::from(settings.partitions),
+            snapshots: Snapshots::new(settings.failover_timeout),
+            chunks: VecDeque::new(),
             map: None,
             slots: BTreeMap::new(),
             encoder: LogEncoder::new(clock),
@@ -136,6 +150,7 @@ impl ReplicatedStore {
             }
         }
         self.map = Some(map);
+        self.snapshots.expire(&self.slots, now, &mut self.disk);
     }
 
     /// Whether this shard leads a partition, and has passed on all its sessions.
@@ -192,6 +207,7 @@ impl ReplicatedStore {
             Event::Answer(id, answer) => self.handle_answer(id, answer, now, channels),
             Event::Durable { through } => {
                 self.disk.set_durable(through);
+                self.acknowledge_chunks(channels);
                 let count = self
                     .unsynced
                     .partition_point(|(batch, ..)| *batch <= through.0);
@@ -226,6 +242,9 @@ impl ReplicatedStore {
         now: Instant,
         channels: &mut Channels,
     ) -> Result<(), MalformedFrame> {
+        if codec::is_snapshot(&frame) {
+            return self.handle_snapshot_frame(from, frame, now, channels);
+        }
         let (id, message) = codec::decode(frame)?;
         if let Message::Append(_, entries) = &message {
             for entry in entries {
@@ -234,7 +253,12 @@ impl ReplicatedStore {
             }
         }
         if let Some(member) = channels.member(from) {
+            let is_reject = matches!(message, Message::Reject { .. });
             self.step(id, Input::Message(member, message), now, channels);
+            if is_reject && let Some(slot) = self.slots.get(&id) {
+                self.snapshots
+                    .offer(id, member, &slot.replica, now, &mut self.disk);
+            }
         }
         Ok(())
     }
@@ -247,6 +271,10 @@ impl ReplicatedStore {
             slot.replica.handle_timeout(now, &mut self.outputs);
             self.perform(id, channels);
             first = PartitionId(id.0 + 1);
+        }
+        self.snapshots.expire(&self.slots, now, &mut self.disk);
+        for (id, slot) in &mut self.slots {
+            slot.trim(*id, &self.snapshots, &mut self.disk);
         }
         for purpose in core::mem::take(&mut self.failed_reads) {
             self.begin_read(purpose);
@@ -321,6 +349,10 @@ impl ReplicatedStore {
                     after,
                     entries,
                 } => {
+                    if core::mem::take(&mut slot.is_incomplete) {
+                        let clear = Operation::ClearPartition { partition: id.0 };
+                        self.disk.write(once(clear), false);
+                    }
                     let batch = self.disk.write(once(slot.tail.write(after, entries)), true);
                     self.unsynced.push_back((batch, id, write));
                 }
@@ -349,5 +381,6 @@ impl ReplicatedStore {
                 }
             }
         }
+        slot.trim(id, &self.snapshots, &mut self.disk);
     }
 }

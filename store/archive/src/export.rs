@@ -240,6 +240,7 @@ impl<'a, S: Source> Selector<'a, S> {
             | Stored::Retained(_)
             | Stored::LogApplied(..)
             | Stored::LogEntry(..)
+            | Stored::LogTrimmed(..)
             | Stored::Sequence(..)
             | Stored::Seed(_) => Ok(Disposition::Included),
         }

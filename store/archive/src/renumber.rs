@@ -86,6 +86,7 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
         | Stored::Quarantine(..)
         | Stored::LogApplied(..)
         | Stored::LogEntry(..)
+        | Stored::LogTrimmed(..)
         | Stored::Sequence(..)
         | Stored::Seed(_) => return None,
     }

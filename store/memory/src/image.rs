@@ -76,6 +76,11 @@ impl Sink for Image {
         self.0.remove(&(family, key.to_vec()));
     }
 
+    fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]) {
+        self.0
+            .retain(|(other, key), _| *other != family || !(start..end).contains(&key.as_slice()));
+    }
+
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
         self.0.insert((family, key.to_vec()), value.to_vec());
     }

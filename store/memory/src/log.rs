@@ -8,6 +8,7 @@ const HEADER: usize = 8;
 const ADD: u8 = 0;
 const DELETE: u8 = 1;
 const PUT: u8 = 2;
+const DELETE_RANGE: u8 = 3;
 
 /// An atomic group of writes.
 #[derive(Debug, Default)]
@@ -53,6 +54,10 @@ impl Sink for Group {
         self.push(DELETE, family, key, &[]);
     }
 
+    fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]) {
+        self.push(DELETE_RANGE, family, start, end);
+    }
+
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
         self.push(PUT, family, key, value);
     }
@@ -90,6 +95,7 @@ fn replay(group: &[u8], sink: &mut impl Sink) -> Option<()> {
         match *kind {
             ADD => sink.add(family, key, Refcount::decode(value).ok()?),
             DELETE => sink.delete(family, key),
+            DELETE_RANGE => sink.delete_range(family, key, value),
             PUT => sink.put(family, key, value),
             _ => return None,
         }

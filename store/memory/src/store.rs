@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use store_model::limits::BATCH_OPERATIONS_MAX;
 use store_model::{
-    Answer, Batch, Event, Family, Gc, MetaKey, Number, Read, Reader, RequestId, Sequence,
-    StoreState, WallClock, Writer, check_format,
+    Answer, Batch, Event, Family, Gc, MetaKey, Number, OpenSnapshots, Read, Reader, RequestId,
+    Sequence, StoreState, WallClock, Writer, check_format,
 };
 use wire_message::{Seed, ShardId};
 
@@ -41,6 +41,7 @@ pub struct MemoryStore {
     clock: WallClock,
     writer: Writer,
     gc: Gc,
+    snapshots: OpenSnapshots<Image>,
     shards: Vec<ShardState>,
     /// What reads see: everything that is written, synced or not.
     image: Arc<Image>,
@@ -91,6 +92,7 @@ impl MemoryStore {
             clock,
             writer: Writer::new(clock, opened.first, plan.recent_bodies_max),
             gc: Gc::default(),
+            snapshots: OpenSnapshots::default(),
             shards: (0..shards).map(|_| ShardState::default()).collect(),
             image: Arc::new(image),
             disk,
@@ -357,8 +359,12 @@ impl MemoryStore {
     }
 
     fn read(&mut self, read: &Read) -> Answer {
+        let snapshot = self.snapshots.answer(read, || Image::clone(&self.image));
         if self.rng.chance(self.plan.unreadable) {
             return Answer::Unreadable;
+        }
+        if let Some(Ok(answer)) = snapshot {
+            return answer;
         }
         let mut reader = Reader::new(self.image.as_ref(), self.clock);
         let Ok(answer): Result<_, Infallible> = reader.answer(read);

@@ -39,6 +39,10 @@ impl Sink for Last {
         self.bytes += black_box(key).len() as u64;
     }
 
+    fn delete_range(&mut self, _: Family, _: &[u8], _: &[u8]) {
+        unreachable!("no partition is cleared");
+    }
+
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
         self.writes += 1;
         self.bytes += (black_box(key).len() + black_box(value).len()) as u64;

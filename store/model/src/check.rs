@@ -100,8 +100,8 @@ impl Check {
 
 /// Decodes every record and verifies references to bodies, entries and sessions, and all numbers. Read-only.
 ///
-/// Records of ended sessions, dedup records of unknown sessions and quarantined records are not reported. Memory is
-/// bounded by [`crate::limits::CHECK_BODIES_MAX`].
+/// Records of ended sessions, dedup records of unknown sessions and quarantined records are not reported, nor are
+/// the references in an unfinished snapshot. Memory is bounded by [`crate::limits::CHECK_BODIES_MAX`].
 #[must_use]
 pub fn check<S: Source>(source: &S) -> Check
 where

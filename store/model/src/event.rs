@@ -2,7 +2,9 @@
 
 use crate::chunk::{DelayedChunk, QueueChunk, RetainedChunk, SessionsChunk};
 use crate::chunk::{StoredFlight, StoredReceipt};
-use crate::{DelayedKey, EntryKey, EntryPlace, LogEntry, LogState, Number, Sequence};
+use crate::{
+    DelayedKey, EntryKey, EntryPlace, LogEntry, LogState, Number, Sequence, SnapshotChunk,
+};
 
 /// Correlates a read with its reply; chosen by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -13,6 +15,13 @@ pub struct RequestId(pub u32);
 /// A reply reflects at least the batches that the caller submitted before the read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
+    /// Releases a snapshot that was not read to its end.
+    CloseSnapshot {
+        /// The partition.
+        partition: u16,
+        /// The ID with which it was opened.
+        id: u64,
+    },
     /// Delayed messages in the order in which they are due.
     Delayed {
         /// Cursor: the last key already read.
@@ -32,7 +41,7 @@ pub enum Read {
     Log {
         /// The partition.
         partition: u16,
-        /// The first index; a log starts at 1.
+        /// The first index; a log starts after [`LogState::trimmed`].
         first: u64,
         /// Exclusive upper bound.
         end: u64,
@@ -95,6 +104,15 @@ pub enum Read {
         /// Exclusive upper bound, if any.
         until: Option<Number>,
     },
+    /// The next chunk of a point-in-time snapshot of a partition. The last chunk releases the snapshot.
+    Snapshot {
+        /// The partition.
+        partition: u16,
+        /// Distinguishes the snapshots of one partition.
+        id: u64,
+        /// Whether to take the snapshot now.
+        is_first: bool,
+    },
 }
 
 /// A notification from the store to a shard.
@@ -148,6 +166,8 @@ pub enum Answer {
     Sequences(Vec<(u64, u64)>),
     /// To [`Read::Sessions`].
     Sessions(SessionsChunk),
+    /// To [`Read::Snapshot`], and without a chunk to [`Read::CloseSnapshot`].
+    Snapshot(Option<Box<SnapshotChunk>>),
     /// To any read that failed with an I/O error. No data is lost, and the read may be retried. Also to a read
     /// of a log record that is missing or damaged.
     Unreadable,

@@ -57,6 +57,9 @@ impl Family {
     ];
 
     /// The families that log entries write to. Their keys begin with a number, which names the partition.
+    ///
+    /// Snapshots are installed in this order. Reference counts follow their bodies and tombstones come last, so that
+    /// garbage collection sees either only when the records that it would delete are complete.
     pub const PARTITIONED: [Self; 9] = [
         Self::Sessions,
         Self::Queue,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::limits::{DAMAGED_MAX, SWEEP_CHUNK};
 use crate::log::writes::Writes;
+use crate::snapshot::is_incomplete;
 use crate::{
     EntryKey, EntryPlace, Family, Number, Operation, Purged, SessionKey, SessionPart, Sink, Source,
     Stored, Writer,
@@ -71,10 +72,19 @@ impl Gc {
     /// Notes any garbage that an operation creates. Call it for every operation written.
     #[inline]
     pub fn note(&mut self, operation: &Operation) {
-        if matches!(operation, Operation::DropSession { .. }) {
+        if matches!(
+            operation,
+            Operation::DropSession { .. } | Operation::FinishSnapshot { .. }
+        ) {
             self.dropped = true;
         } else if let Operation::ApplyLog { data, .. } = operation {
             self.dropped |= Writes::of(data).any(|(family, ..)| family == Family::Dropped);
+        } else if matches!(
+            operation,
+            Operation::BeginSnapshot { .. } | Operation::ClearPartition { .. }
+        ) {
+            // Records behind the cursors may come back.
+            self.purge.session = None;
         }
     }
 
@@ -121,8 +131,14 @@ impl Gc {
         sink: &mut impl Sink,
     ) -> Result<(), S::Error> {
         if !self.damaged.is_empty() {
-            let orphaned = orphaned(&self.damaged, source)?;
-            quarantine(still_damaged(&self.damaged, source)?, writer, sink);
+            let mut damaged = Vec::new();
+            for (family, key) in &self.damaged {
+                if !is_incomplete(*family, key, source)? {
+                    damaged.push((*family, key.clone()));
+                }
+            }
+            let orphaned = orphaned(&damaged, source)?;
+            quarantine(still_damaged(&damaged, source)?, writer, sink);
             self.damaged.clear();
             for session in orphaned {
                 // The client ID is unknown, so purge the session as if it had ended.

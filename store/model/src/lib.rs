@@ -30,6 +30,7 @@ mod operation;
 mod reader;
 mod recent_refcounts;
 mod record;
+mod snapshot;
 mod source;
 mod stamp;
 mod stored;
@@ -65,6 +66,7 @@ pub use record::{
     Body, Entry, Flight, FlightStage, Receipt, RecordError, Refcount, Session, Stay, Stays,
     Subscription, Ticket, Will,
 };
+pub use snapshot::{OpenSnapshots, SnapshotChunk};
 pub use source::{Source, Visit, prefix_end};
 pub use stamp::LwwTimestamp;
 pub use stored::{Damage, DamageError, Stored};

@@ -38,3 +38,6 @@ pub const CHECK_BODIES_MAX: usize = 1 << 20;
 
 /// Findings that a check lists. Full: further ones are only counted.
 pub const FINDINGS_MAX: usize = 1000;
+
+/// Bytes of a snapshot chunk, above which it ends; a single record may be larger. Full: the next chunk takes the rest.
+pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = 256 << 10;

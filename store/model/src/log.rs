@@ -8,7 +8,7 @@ use bytes::Bytes;
 pub use self::encoder::LogEncoder;
 use self::writes::Writes;
 use crate::record::{begin, finish, open};
-use crate::{KeyError, Number, RecordError};
+use crate::{Family, KeyError, Number, RecordError, Source};
 
 /// A key of [`crate::Family::Log`].
 ///
@@ -109,10 +109,59 @@ pub struct WriteLog {
 /// The stored state of a replica; the default for a partition without a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogState {
-    /// Each epoch in the log with its first index, in ascending order.
+    /// Each epoch in the log with its first index, in ascending order. The last trimmed entry counts as in the log.
     pub epochs: Vec<(u64, u64)>,
     /// The index of the last applied entry; 0 if none.
     pub applied: u64,
     /// All entries after that.
     pub unapplied: Vec<LogEntry>,
+    /// The last index that is no longer stored; 0 if none.
+    pub trimmed: u64,
+    /// The mean data size of the stored applied entries, estimated from a sample.
+    pub entry_bytes: u64,
+    /// Whether the records are part of an unfinished snapshot. The log is then empty, and the partition must be
+    /// [cleared](crate::Operation::ClearPartition) before it gets an entry.
+    pub is_incomplete: bool,
+}
+
+/// The entry before the first stored one. The key of its record is the partition alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Trimmed {
+    pub(crate) epoch: u64,
+    pub(crate) index: u64,
+}
+
+impl Trimmed {
+    /// Stored while a snapshot is being installed.
+    pub(crate) const INCOMPLETE: Self = Self { epoch: 0, index: 0 };
+
+    pub(crate) fn write(self, key: &[u8], out: &mut Vec<u8>) {
+        begin(1, out);
+        out.extend_from_slice(&self.epoch.to_be_bytes());
+        out.extend_from_slice(&self.index.to_be_bytes());
+        finish(key, out);
+    }
+
+    pub(crate) fn read(key: &[u8], value: &[u8]) -> Result<Self, RecordError> {
+        let (version, content) = open(key, value)?;
+        match (version, content.as_chunks::<8>()) {
+            (1, ([epoch, index], [])) => Ok(Self {
+                epoch: u64::from_be_bytes(*epoch),
+                index: u64::from_be_bytes(*index),
+            }),
+            (1, _) => Err(RecordError::Malformed),
+            _ => Err(RecordError::Version { version }),
+        }
+    }
+
+    /// The record of a partition, if it has one.
+    pub(crate) fn of<S: Source>(
+        partition: u16,
+        source: &S,
+    ) -> Result<Option<Result<Self, RecordError>>, S::Error> {
+        let key = partition.to_be_bytes();
+        Ok(source
+            .value(Family::Log, &key)?
+            .map(|value| Self::read(&key, &value)))
+    }
 }

@@ -46,6 +46,16 @@ pub enum Operation {
         /// The entry's data, which must be [valid](crate::LogEntry::next_number).
         data: Bytes,
     },
+    /// Delete a partition's records and log, and mark it as incomplete until [`Self::FinishSnapshot`].
+    BeginSnapshot {
+        /// The partition.
+        partition: u16,
+    },
+    /// Delete a partition's records and log, which discards an incomplete snapshot.
+    ClearPartition {
+        /// The partition.
+        partition: u16,
+    },
     /// Store a message to be published at `due`. If its number has a partition, it goes into that partition's outbox.
     Delay {
         /// Its number, from [`crate::Numbers::take`].
@@ -98,6 +108,15 @@ pub enum Operation {
     },
     /// Queue a message for sessions of this shard.
     Enqueue(Box<Enqueue>),
+    /// Make an installed snapshot valid. The log continues after its last entry.
+    FinishSnapshot {
+        /// The partition.
+        partition: u16,
+        /// The last entry that the snapshot reflects.
+        index: u64,
+        /// That entry's epoch.
+        epoch: u64,
+    },
     /// Record that a stored entry was sent, or that PUBREC arrived for it.
     PutFlight {
         /// The session.
@@ -137,8 +156,21 @@ pub enum Operation {
     Release(Box<Release>),
     /// Delete an entry that was acknowledged, expired or dropped.
     Remove(EntryPlace),
+    /// Delete the oldest entries of a log, which must be applied.
+    TrimLog {
+        /// The partition.
+        partition: u16,
+        /// The last index that was trimmed before.
+        after: u64,
+        /// The last index to delete.
+        through: u64,
+        /// That entry's epoch.
+        epoch: u64,
+    },
     /// Append to a partition's log, or replace its tail.
     WriteLog(Box<WriteLog>),
+    /// Store the [data](crate::SnapshotChunk::data) of a snapshot's next chunk, and raise the next free number.
+    WriteSnapshot(Bytes),
 }
 
 /// A message's identity for deduplication.

@@ -50,6 +50,8 @@ impl<'a, S: Source> Reader<'a, S> {
     /// If the source cannot be read.
     pub fn answer(&mut self, read: &Read) -> Result<Answer, S::Error> {
         Ok(match read {
+            // These need the state of `OpenSnapshots`.
+            Read::CloseSnapshot { .. } | Read::Snapshot { .. } => Answer::Unreadable,
             Read::Delayed { after } => Answer::Delayed(self.delayed(*after)?),
             Read::Entries { places } => Answer::Queue(self.entries(places)?),
             Read::Flights { session } => Answer::Flights(self.flights(*session)?),

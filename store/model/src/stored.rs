@@ -7,6 +7,7 @@ use crate::key::{
     BodyKey, DelayedKey, EntryKey, FlightKey, KeyError, MetaKey, ProducerKey, QuarantineKey,
     ReceiptKey, RetainedKey, SessionKey, SessionPart,
 };
+use crate::log::Trimmed;
 use crate::record::{
     Body, Entry, Flight, Receipt, RecordError, Refcount, Session, Subscription, Will, read_number,
 };
@@ -36,6 +37,8 @@ pub enum Stored<'a> {
     LogApplied(u16, u64),
     /// A log entry's epoch and data.
     LogEntry(LogKey, u64, &'a [u8]),
+    /// A partition and its last trimmed index, which is 0 while a snapshot is being installed.
+    LogTrimmed(u16, u64),
     /// A body's reference count.
     Refcount(Number, Refcount),
     /// The next free number: all stored numbers are lower.
@@ -135,6 +138,10 @@ fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'
 }
 
 fn log<'a>(key: &[u8], value: &'a [u8]) -> Result<Stored<'a>, DamageError> {
+    if let Ok(partition) = <[u8; 2]>::try_from(key) {
+        let index = Trimmed::read(key, value)?.index;
+        return Ok(Stored::LogTrimmed(u16::from_be_bytes(partition), index));
+    }
     let place = LogKey::decode(key)?;
     if place == LogKey::applied(place.partition) {
         return Ok(Stored::LogApplied(

@@ -15,10 +15,12 @@ use crate::key::{
     SessionKey, SessionPart,
 };
 use crate::limits::SWEEP_RELEASES;
-use crate::operation::{Operation, Origin, PutSequence, PutSession, PutWill};
+use crate::operation::{Operation, Origin, PutSequence, PutSession, PutSubscription, PutWill};
 use crate::recent_refcounts::RecentRefcounts;
 use crate::record::{Body, Flight, Receipt, Refcount, Session, Stays, Will, write_number};
-use crate::{Append, BufferKey, Family, Home, Number, Release, UnixMillis, WallClock};
+use crate::{
+    Append, BufferKey, Family, Home, LwwTimestamp, Number, Release, UnixMillis, WallClock,
+};
 
 /// A write batch of the database or the simulator.
 ///
@@ -28,6 +30,8 @@ pub trait Sink {
     fn add(&mut self, family: Family, key: &[u8], refcount: Refcount);
     /// Removes `key`, if it is there.
     fn delete(&mut self, family: Family, key: &[u8]);
+    /// Removes the keys from `start` up to, but excluding, `end`. Many of these slow down reads.
+    fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]);
     /// Sets `key` to `value`.
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]);
 }
@@ -85,6 +89,8 @@ impl Writer {
                 index,
                 data,
             } => self.apply_log(*partition, *index, data, sink),
+            Operation::BeginSnapshot { partition } => self.begin_snapshot(*partition, sink),
+            Operation::ClearPartition { partition } => self.clear_partition(*partition, sink),
             Operation::Delay {
                 number,
                 due,
@@ -108,6 +114,11 @@ impl Writer {
             }
             Operation::DropWill { session } => self.delete_part(*session, SessionPart::Will, sink),
             Operation::Enqueue(enqueue) => self.enqueue(enqueue, sink),
+            Operation::FinishSnapshot {
+                partition,
+                index,
+                epoch,
+            } => self.finish_snapshot(*partition, *index, *epoch, sink),
             Operation::PutFlight {
                 session,
                 packet_id,
@@ -118,27 +129,25 @@ impl Writer {
                 part,
                 receipt,
             } => self.put_receipt(*origin, *part, *receipt, sink),
-            Operation::PutReplica { message, stamp } => {
-                self.begin(|key| RetainedKey(message.topic().as_str()).write_to(key));
-                let body = Body::of(&message.as_ref().as_ref(), self.clock);
-                body.write_stamped(*stamp, &self.key, &mut self.value);
-                sink.put(Family::Retained, &self.key, &self.value);
-            }
+            Operation::PutReplica { message, stamp } => self.put_replica(message, *stamp, sink),
             Operation::PutRetained(message) => {
                 self.begin(|key| RetainedKey(message.topic().as_str()).write_to(key));
                 self.put_message(Family::Retained, message, sink);
             }
             Operation::PutSequence(put) => self.put_sequence(put, sink),
             Operation::PutSession(session) => self.put_session(session, sink),
-            Operation::PutSubscription(put) => {
-                self.begin_part(put.session, SessionPart::Subscription(&put.filter));
-                put.subscription.write(&self.key, &mut self.value);
-                sink.put(Family::Sessions, &self.key, &self.value);
-            }
+            Operation::PutSubscription(put) => self.put_subscription(put, sink),
             Operation::PutWill(will) => self.put_will(will, sink),
             Operation::Release(release) => self.release_entries(release, sink),
             Operation::Remove(place) => self.remove(*place, sink),
+            Operation::TrimLog {
+                partition,
+                after,
+                through,
+                epoch,
+            } => self.trim_log(*partition, *after, *through, *epoch, sink),
             Operation::WriteLog(write) => self.write_log(write, sink),
+            Operation::WriteSnapshot(data) => self.write_snapshot(data, sink),
         }
     }
 
@@ -255,6 +264,19 @@ impl Writer {
             stays: stays.as_deref().unwrap_or_default(),
         };
         session.write(&self.key, &mut self.value);
+        sink.put(Family::Sessions, &self.key, &self.value);
+    }
+
+    fn put_replica(&mut self, message: &Arc<Message>, stamp: LwwTimestamp, sink: &mut impl Sink) {
+        self.begin(|key| RetainedKey(message.topic().as_str()).write_to(key));
+        let body = Body::of(&message.as_ref().as_ref(), self.clock);
+        body.write_stamped(stamp, &self.key, &mut self.value);
+        sink.put(Family::Retained, &self.key, &self.value);
+    }
+
+    fn put_subscription(&mut self, put: &PutSubscription, sink: &mut impl Sink) {
+        self.begin_part(put.session, SessionPart::Subscription(&put.filter));
+        put.subscription.write(&self.key, &mut self.value);
         sink.put(Family::Sessions, &self.key, &self.value);
     }
 

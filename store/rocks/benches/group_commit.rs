@@ -209,6 +209,10 @@ fn value_bytes(payload: usize) -> usize {
     impl Sink for Measure {
         fn add(&mut self, _: Family, _: &[u8], _: Refcount) {}
         fn delete(&mut self, _: Family, _: &[u8]) {}
+        fn delete_range(&mut self, _: Family, _: &[u8], _: &[u8]) {
+            unreachable!("no partition is cleared");
+        }
+
         fn put(&mut self, _: Family, _: &[u8], value: &[u8]) {
             self.0 = value.len();
         }

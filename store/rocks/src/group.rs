@@ -61,6 +61,10 @@ impl Sink for Group<'_> {
         self.batch.delete_cf(self.family(family), key);
     }
 
+    fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]) {
+        self.batch.delete_range_cf(self.family(family), start, end);
+    }
+
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
         self.batch.put_cf(self.family(family), key, value);
     }

@@ -7,7 +7,9 @@ use std::thread::Thread;
 
 use rtrb::{Consumer, Producer, RingBuffer};
 use store_model::limits::{DAMAGED_MAX, PENDING_READS_MAX};
-use store_model::{Answer, Family, Read, Reader as Answers, RequestId, Source, WallClock};
+use store_model::{
+    Answer, Family, OpenSnapshots, Read, Reader as Answers, RequestId, Source, WallClock,
+};
 use tracing::error;
 
 use crate::clock::SharedClock;
@@ -27,7 +29,10 @@ struct ReadJob {
 impl ReadJob {
     /// Whether this is a long read that no client waits for.
     const fn is_background(&self) -> bool {
-        matches!(self.read, Some(Read::Measure { .. }))
+        matches!(
+            self.read,
+            Some(Read::CloseSnapshot { .. } | Read::Measure { .. } | Read::Snapshot { .. })
+        )
     }
 }
 
@@ -103,8 +108,15 @@ impl Reader {
 
     /// Serves reads until the writer thread exits.
     pub(crate) fn run(mut self, writer: &Thread) {
+        let database = Arc::clone(&self.database);
+        // Snapshot reads are in the background, so none is served from within a yielding read.
+        let mut snapshots = OpenSnapshots::default();
         while let Some(job) = self.next() {
-            if job.is_background() {
+            if let Some(read) = &job.read
+                && let Some(answer) = snapshots.answer(read, || View::of(&database))
+            {
+                self.notify(&job, (answer, Vec::new()), writer);
+            } else if job.is_background() {
                 self.answer_yielding(&job, writer);
             } else {
                 self.answer(&job, writer);

@@ -323,7 +323,12 @@ fn size_bytes(operation: &Operation) -> u64 {
         | Operation::PutSession(_)
         | Operation::PutSubscription(_)
         | Operation::ApplyLog { .. }
+        | Operation::BeginSnapshot { .. }
+        | Operation::ClearPartition { .. }
+        | Operation::FinishSnapshot { .. }
+        | Operation::TrimLog { .. }
         | Operation::WriteLog(_)
+        | Operation::WriteSnapshot(_)
         | Operation::Remove(_) => return OPERATION_BYTES,
     };
     OPERATION_BYTES + message.cost_bytes() as u64

@@ -2,18 +2,24 @@
 
 use crate::log::{Log, LogId};
 use crate::map::{Leader, Member};
-use crate::protocol::{Message, Output};
+use crate::protocol::{ChunkHeader, Message, Output};
 
 #[derive(Debug)]
 pub(super) struct Follower {
     leader: Leader,
     /// The log is known to equal the leader's up to here. Later entries may be a deposed leader's.
     matched: u64,
+    /// The latest snapshot that was accepted, and its next chunk.
+    expected: (u64, u64),
 }
 
 impl Follower {
     pub(super) const fn new(leader: Leader) -> Self {
-        Self { leader, matched: 0 }
+        Self {
+            leader,
+            matched: 0,
+            expected: (0, 0),
+        }
     }
 
     pub(super) fn handle_message(
@@ -58,6 +64,37 @@ impl Follower {
         if !has_new_entries {
             self.acknowledge(log, out);
         }
+    }
+
+    pub(super) fn accept_chunk(
+        &mut self,
+        from: Member,
+        header: ChunkHeader,
+        log: &mut Log,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        let is_next = if header.chunk == 0 {
+            // A replica without the trimmed entry lacks a committed one, so it is in no ISR. Nothing that it has
+            // acknowledged is still in the leader's log either.
+            header.snapshot > self.expected.0 && !log.contains(header.trimmed)
+        } else {
+            // A delayed append may have restarted the log from its first entry.
+            (header.snapshot, header.chunk) == self.expected && log.last() == 0
+        };
+        let is_from_leader = (from, header.epoch) == (self.leader.member, self.leader.epoch);
+        if !is_from_leader || !is_next || header.applied.index < header.trimmed.index {
+            return false;
+        }
+        self.expected = (header.snapshot, header.chunk + 1);
+        if header.is_last {
+            log.reset(header.applied);
+            // The sync of this write acknowledges the snapshot's entries.
+            log.write(log.last(), Vec::new(), out);
+        } else {
+            log.reset(LogId::default());
+        }
+        self.matched = log.last();
+        true
     }
 
     pub(super) fn acknowledge(&self, log: &Log, out: &mut Vec<Output>) {

@@ -7,7 +7,7 @@ use cluster_link::NodeId;
 use wire_message::Instant;
 
 use super::progress::Progress;
-use super::{AppendError, Settings};
+use super::{AppendError, FollowerStatus, Settings};
 use crate::limits::{RETRY_INTERVAL, UNCOMMITTED_ENTRIES_MAX};
 use crate::log::{Entry, Log};
 use crate::map::{Command, Member, Partition, PartitionMap, Version};
@@ -55,6 +55,15 @@ impl Leadership {
 
     pub(super) const fn next_timeout(&self) -> Option<Instant> {
         self.retry_at
+    }
+
+    pub(super) fn follower(&self, member: Member) -> Option<FollowerStatus> {
+        let follower = self.followers.get(&member.node)?;
+        (follower.member == member).then_some(FollowerStatus {
+            epoch: self.epoch,
+            synced: follower.synced(),
+            needs_snapshot: follower.needs_snapshot,
+        })
     }
 
     pub(super) fn append(
@@ -107,7 +116,9 @@ impl Leadership {
             } if epoch == self.epoch && synced <= matched && matched <= log.last() => {
                 follower.handle_ack(matched, synced, committed);
             }
-            Message::Reject { epoch, hint } if epoch == self.epoch => follower.handle_reject(hint),
+            Message::Reject { epoch, hint } if epoch == self.epoch => {
+                follower.handle_reject(hint, log);
+            }
             Message::Append(..) | Message::Ack { .. } | Message::Reject { .. } => {}
         }
     }

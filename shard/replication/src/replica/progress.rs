@@ -13,6 +13,8 @@ use crate::map::Member;
 #[derive(Debug)]
 pub(super) struct Progress {
     pub(super) member: Member,
+    /// Whether it has rejected a probe for the last trimmed entry. The probes go on meanwhile.
+    pub(super) needs_snapshot: bool,
     state: State,
     /// The last index sent, or the one being probed.
     sent: u64,
@@ -36,6 +38,7 @@ impl Progress {
     pub(super) const fn new(member: Member, log: &Log) -> Self {
         Self {
             member,
+            needs_snapshot: false,
             state: State::ProbeDue,
             sent: log.last(),
             synced: 0,
@@ -71,12 +74,15 @@ impl Progress {
         self.committed = self.committed.max(committed);
         if matched >= self.sent {
             self.sent = matched;
+            self.needs_snapshot = false;
             self.state = State::Streaming;
         }
     }
 
-    pub(super) fn handle_reject(&mut self, hint: u64) {
+    pub(super) fn handle_reject(&mut self, hint: u64, log: &Log) {
         let hint = hint.max(self.synced);
+        self.needs_snapshot |= hint < log.trimmed() && self.sent <= log.trimmed();
+        let hint = hint.max(log.trimmed());
         if hint < self.sent {
             self.sent = hint;
             self.state = State::ProbeDue;
@@ -92,6 +98,13 @@ impl Progress {
 
     /// The indexes to send next; an empty range for a probe.
     pub(super) fn next_batch(&mut self, log: &Log) -> Option<Range<u64>> {
+        if self.sent < log.trimmed() {
+            self.sent = log.trimmed();
+            // One probe per retry is enough, however often the log is trimmed.
+            if matches!(self.state, State::Streaming) {
+                self.state = State::ProbeDue;
+            }
+        }
         let first = self.sent + 1;
         match self.state {
             State::ProbeDue => {

@@ -4,6 +4,7 @@ use store_model::limits::CHUNK_ENTRIES_MAX;
 use store_model::{Answer, DelayedKey, Event, LogState, Number, Read, RequestId, Sequence};
 use wire_message::Instant;
 
+use super::retention::Retention;
 use super::tail::Tail;
 use super::{ReplicatedStore, Slot, StoreEvent};
 use crate::channel::Channels;
@@ -20,6 +21,8 @@ pub(super) enum Purpose {
     Journal(RequestId),
     /// In a leader epoch, a page of the partition.
     Load(PartitionId, Version, Cursor),
+    /// A chunk of the snapshot with this ID, or its release.
+    Snapshot(u64),
     State(PartitionId),
 }
 
@@ -57,7 +60,7 @@ impl ReplicatedStore {
                 until: Some(Number::partition_end(id.0)),
             },
             Purpose::State(id) => Read::LogState { partition: id.0 },
-            Purpose::Entries(..) | Purpose::Journal(_) => {
+            Purpose::Entries(..) | Purpose::Journal(_) | Purpose::Snapshot(_) => {
                 unreachable!("these come with their read")
             }
         };
@@ -86,6 +89,7 @@ impl ReplicatedStore {
                 };
                 if let Some(slot) = self.slots.get_mut(&id) {
                     slot.tail.send_read(first, &entries, channels);
+                    slot.trim(id, &self.snapshots, &mut self.disk);
                 }
             }
             (Purpose::Load(id, epoch, _), Answer::Sequences(page)) => {
@@ -103,6 +107,15 @@ impl ReplicatedStore {
             (Purpose::Load(id, epoch, _), Answer::Sessions(page)) => {
                 let next = page.after.map(Cursor::Sessions);
                 self.handle_page(id, epoch, StoreEvent::Sessions(page.sessions), next);
+            }
+            (Purpose::Snapshot(id), answer) => {
+                let chunk = if let Answer::Snapshot(Some(chunk)) = answer {
+                    Some(*chunk)
+                } else {
+                    None
+                };
+                self.snapshots
+                    .handle_read(id, chunk, now, &mut self.disk, channels);
             }
             (Purpose::State(id), Answer::LogState(state)) => {
                 self.create_replica(id, state);
@@ -133,13 +146,16 @@ impl ReplicatedStore {
     }
 
     fn create_replica(&mut self, id: PartitionId, state: LogState) {
-        let tail = Tail::new(id, state.applied, state.unapplied);
+        let stored = state.applied - state.trimmed;
+        let retention = Retention::new(self.log_bytes_max, stored, state.entry_bytes);
+        let tail = Tail::new(id, state.applied, state.unapplied, retention);
         let start = |(epoch, index)| LogId {
             epoch: Version(epoch),
             index,
         };
         let epochs = state.epochs.into_iter().map(start).collect();
-        let log = Log::recover(epochs, tail.last(), state.applied);
+        let mut log = Log::recover(epochs, tail.last(), state.applied);
+        log.trim(state.trimmed);
         let replica = Replica::new(self.member, id, self.lag_timeout, log);
         self.slots.insert(
             id,
@@ -147,6 +163,7 @@ impl ReplicatedStore {
                 replica,
                 tail,
                 term: None,
+                is_incomplete: state.is_incomplete,
             },
         );
     }

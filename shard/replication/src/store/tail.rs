@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use store_model::{LogEntry, Operation, Read, WriteLog};
 
+use super::retention::Retention;
 use crate::channel::{Channels, Service};
 use crate::codec;
 use crate::limits::APPEND_BYTES_MAX;
@@ -20,6 +21,7 @@ pub(super) struct Tail {
     /// At most one per follower.
     transfers: Vec<Transfer>,
     is_reading: bool,
+    retention: Retention,
 }
 
 /// Entries that are due to a follower: those after `header.previous`, and before `end`.
@@ -31,13 +33,19 @@ struct Transfer {
 }
 
 impl Tail {
-    pub(super) fn new(partition: PartitionId, applied: u64, entries: Vec<LogEntry>) -> Self {
+    pub(super) fn new(
+        partition: PartitionId,
+        applied: u64,
+        entries: Vec<LogEntry>,
+        retention: Retention,
+    ) -> Self {
         Self {
             partition,
             applied,
             entries: entries.into(),
             transfers: Vec::new(),
             is_reading: false,
+            retention,
         }
     }
 
@@ -74,11 +82,33 @@ impl Tail {
             .pop_front()
             .expect("committed entries are in the log");
         self.applied += 1;
+        self.retention.push(entry.data.len() as u64);
         Operation::ApplyLog {
             partition: self.partition.0,
             index: self.applied,
             data: entry.data,
         }
+    }
+
+    /// Forgets all entries. The log continues after `applied`.
+    pub(super) fn reset(&mut self, applied: u64) {
+        self.applied = applied;
+        self.entries.clear();
+        self.transfers.clear();
+        self.retention.clear();
+    }
+
+    /// Trimming waits for a read, which would otherwise fail.
+    pub(super) const fn is_trim_due(&self) -> bool {
+        self.retention.is_exceeded() && !self.is_reading
+    }
+
+    /// The index through which to trim, at most `limit`. Cancels the transfers of those entries.
+    pub(super) fn trim(&mut self, after: u64, limit: u64) -> Option<u64> {
+        let through = after + self.retention.trim(limit.saturating_sub(after));
+        self.transfers
+            .retain(|it| it.first() > through || it.first() == it.end);
+        (through > after).then_some(through)
     }
 
     /// Schedules entries for a follower; an empty range is a probe.

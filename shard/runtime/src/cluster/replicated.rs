@@ -26,6 +26,8 @@ pub struct ReplicatedMode {
     pub failover_timeout: Duration,
     /// How long a client waits for its partition's leader.
     pub session_wait: Duration,
+    /// The applied log that a node keeps for absent or lagging followers, divided evenly among the partitions.
+    pub log_bytes_max: u64,
 }
 
 /// One of two handles to a channel: the shard's or the control plane's. Dropping either closes the channel.
@@ -107,6 +109,7 @@ pub(crate) fn enable_replication(
         partitions: mode.partitions,
         failover_timeout: mode.failover_timeout,
         session_wait: mode.session_wait,
+        log_bytes_max: mode.log_bytes_max,
         generation: NodeGeneration::default(),
     };
     for engine in engines {

@@ -238,6 +238,7 @@ impl Dispatcher<'_> {
             Answer::Flights(_)
             | Answer::Log(_)
             | Answer::LogState(_)
+            | Answer::Snapshot(_)
             | Answer::Sequences(_)
             | Answer::Measured { .. }
             | Answer::Oldest(_)

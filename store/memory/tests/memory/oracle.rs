@@ -37,12 +37,15 @@ impl Oracle {
             | Operation::ApplyLog { .. }
             | Operation::PutSequence(_)
             | Operation::Release(_)
-            | Operation::WriteLog(_) => {
+            | Operation::BeginSnapshot { .. }
+            | Operation::ClearPartition { .. }
+            | Operation::FinishSnapshot { .. }
+            | Operation::TrimLog { .. }
+            | Operation::WriteLog(_)
+            | Operation::WriteSnapshot(_) => {
                 unreachable!("the scripts have no action buffers or logs")
             }
-            Operation::DropDelayed { due, number } => {
-                self.delayed.remove(&(*due, *number));
-            }
+            Operation::DropDelayed { due, number } => _ = self.delayed.remove(&(*due, *number)),
             Operation::DropFlight { session, packet_id } => {
                 let (session, packet_id) = (*session, *packet_id);
                 self.flights.remove(&FlightKey { session, packet_id });
@@ -57,9 +60,7 @@ impl Oracle {
             Operation::DropSubscription { session, filter } => {
                 self.subscriptions.remove(&(*session, filter.to_string()));
             }
-            Operation::DropWill { session } => {
-                self.wills.remove(session);
-            }
+            Operation::DropWill { session } => _ = self.wills.remove(session),
             Operation::Enqueue(enqueue) => self.enqueue(enqueue),
             Operation::PutFlight {
                 session,
@@ -90,9 +91,7 @@ impl Oracle {
                 let payload = put.message.payload().to_vec();
                 self.wills.insert(put.session, payload);
             }
-            Operation::Remove(place) => {
-                self.entries.remove(&place.key());
-            }
+            Operation::Remove(place) => _ = self.entries.remove(&place.key()),
         }
     }
 
@@ -194,6 +193,7 @@ impl Oracle {
             | Stored::Buffered(..)
             | Stored::LogApplied(..)
             | Stored::LogEntry(..)
+            | Stored::LogTrimmed(..)
             | Stored::Sequence(..)
             | Stored::Seed(_) => {}
         }

@@ -1,14 +1,17 @@
 //! Garbage collection, checks and damage in a store with partitions.
 
 use store_memory::{Disk, MemoryStore};
+use store_model::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use store_model::{
     Answer, EntryPlace, Family, Home, LogEncoder, LogKey, Number, Operation, Origin, Read, Receipt,
     Sink, UnixMillis, WallClock, check,
 };
 
 use crate::operations::{enqueue, put_session};
-use crate::replication::{NEXT, entry, read_log, replicate, session};
-use crate::rig::{ask, open, submit};
+use crate::replication::{
+    NEXT, entry, next_chunk, publish, read_log, replicate, session, trim_log,
+};
+use crate::rig::{Rig, ask, open, submit};
 
 /// Replicates the operations and collects all garbage.
 fn commit(store: &mut MemoryStore, index: u64, operations: Vec<Operation>) {
@@ -117,5 +120,52 @@ fn a_damaged_log_is_reported_and_left_in_place() {
             assert_eq!(ask(&mut damaged, read), Answer::Unreadable, "{index}");
         }
         assert_eq!(*damaged.image(), image);
+    }
+}
+
+#[test]
+fn an_unfinished_snapshot_passes_the_check_and_can_be_discarded_after_a_crash() {
+    let (mut leader, partition) = (Rig::new(), 3);
+    let sessions = [session(3, 1), session(3, 2)];
+    leader.write(replicate(
+        1,
+        vec![publish(&sessions, &vec![7; SNAPSHOT_CHUNK_BYTES_MAX])],
+    ));
+    let data = next_chunk(&mut leader, true).unwrap().data;
+    let mut store = open(Disk::new(), WallClock::default());
+    let empty = store.image().len();
+    commit(
+        &mut store,
+        1,
+        vec![
+            Operation::BeginSnapshot { partition },
+            Operation::WriteSnapshot(data),
+        ],
+    );
+    let mut store = open(store.crash(), WallClock::default());
+    let answer = ask(&mut store, Read::LogState { partition });
+    assert!(matches!(answer, Answer::LogState(state) if state.is_incomplete));
+    assert_eq!(store.image().prefixed(Family::Bodies, &[]).count(), 1);
+    commit(&mut store, 1, vec![Operation::ClearPartition { partition }]);
+    assert_eq!(store.image().len(), empty);
+}
+
+#[test]
+fn a_gap_in_a_trimmed_log_is_reported() {
+    let (mut store, partition) = (open(Disk::new(), WallClock::default()), 3);
+    for index in 1..=3 {
+        commit(&mut store, index, vec![put_session(session(3, index))]);
+    }
+    commit(&mut store, 4, vec![trim_log(3, 0, 1)]);
+    let [applied, first] = [0, 2].map(|index| LogKey { partition, index }.to_bytes());
+    for key in [&applied[..2], &applied[..], &first[..]] {
+        let mut image = store.image().clone();
+        image.delete(Family::Log, key);
+        assert!(!check(&image).is_sound());
+        let mut damaged = open(Disk::holding(image), WallClock::default());
+        assert_eq!(
+            ask(&mut damaged, Read::LogState { partition }),
+            Answer::Unreadable
+        );
     }
 }

@@ -2,8 +2,8 @@
 
 use store_model::limits::CHUNK_BYTES_MAX;
 use store_model::{
-    Answer, LogEncoder, LogEntry, LogState, Number, Operation, PutSequence, Read, UnixMillis,
-    WallClock, WriteLog,
+    Answer, LogEncoder, LogEntry, LogState, Number, Operation, PutSequence, Read, SnapshotChunk,
+    UnixMillis, WallClock, WriteLog,
 };
 
 use crate::operations::{enqueue, message, put_session};
@@ -66,11 +66,15 @@ pub(crate) const fn read_log(partition: u16, first: u64, end: u64) -> Read {
     }
 }
 
+/// The state of an untrimmed log whose applied entries each hold one session.
 pub(crate) fn state(epochs: &[(u64, u64)], applied: u64, unapplied: &[LogEntry]) -> Answer {
+    let data = entry(1, vec![put_session(session(3, 1))]).data;
     Answer::LogState(LogState {
         epochs: epochs.to_vec(),
         applied,
         unapplied: unapplied.to_vec(),
+        entry_bytes: applied.min(1) * data.len() as u64,
+        ..LogState::default()
     })
 }
 
@@ -92,12 +96,40 @@ pub(crate) fn put_sequence(producer: u64, sequence: u64, partitions: &[u16]) -> 
 }
 
 /// Message 9 with this payload.
-fn publish(sessions: &[u64], payload: &[u8]) -> Operation {
+pub(crate) fn publish(sessions: &[u64], payload: &[u8]) -> Operation {
     let mut operation = enqueue(9, sessions, 0);
     if let Operation::Enqueue(enqueue) = &mut operation {
         enqueue.message = message("a", payload);
     }
     operation
+}
+
+pub(crate) const fn trim_log(partition: u16, after: u64, through: u64) -> Operation {
+    Operation::TrimLog {
+        partition,
+        after,
+        through,
+        epoch: 1,
+    }
+}
+
+/// Reads the next chunk of a snapshot of partition 3.
+pub(crate) fn next_chunk(rig: &mut Rig, is_first: bool) -> Option<SnapshotChunk> {
+    let Answer::Snapshot(Some(chunk)) = rig.ask(Read::Snapshot {
+        partition: 3,
+        id: 1,
+        is_first,
+    }) else {
+        return None;
+    };
+    Some(*chunk)
+}
+
+fn log_state(rig: &mut Rig) -> LogState {
+    let Answer::LogState(found) = rig.ask(Read::LogState { partition: 3 }) else {
+        unreachable!("the log is intact");
+    };
+    found
 }
 
 fn payloads(rig: &mut Rig, session: u64) -> Vec<Vec<u8>> {
@@ -225,4 +257,89 @@ fn a_sequence_number_goes_into_the_log_of_each_partition() {
             Answer::Sequences(expected)
         );
     }
+}
+
+#[test]
+fn a_trimmed_log_remembers_the_entry_before_its_first() {
+    let mut rig = Rig::new();
+    for index in 1..=3 {
+        rig.write(replicate(index, vec![put_session(session(3, index))]));
+    }
+    for (after, through) in [(0, 2), (2, 3)] {
+        assert!(matches!(rig.ask(read_log(3, after + 1, 4)), Answer::Log(_)));
+        rig.write(vec![trim_log(3, after, through)]);
+        assert_eq!(rig.ask(read_log(3, through, 4)), Answer::Unreadable);
+        let found = log_state(&mut rig);
+        assert_eq!(
+            (found.epochs, found.trimmed, found.applied),
+            (vec![(1, through)], through, 3)
+        );
+        assert_eq!(
+            next_chunk(&mut rig, true).map(|it| (it.epoch, it.index)),
+            Some((1, 3))
+        );
+    }
+}
+
+#[test]
+fn a_snapshot_ignores_later_writes_and_replaces_only_its_partition() {
+    let (mut leader, mut follower, partition) = (Rig::new(), Rig::new(), 3);
+    let (sessions, payload) = ([session(3, 1), session(3, 2)], vec![7; CHUNK_BYTES_MAX]);
+    leader.write(replicate(
+        1,
+        vec![
+            publish(&sessions, &payload),
+            put_sequence(7, 1, &[3]),
+            publish(&[session(4, 5)], b"other"),
+        ],
+    ));
+    let first = next_chunk(&mut leader, true).unwrap();
+    leader.write(replicate(2, vec![put_sequence(7, 2, &[3])]));
+    let last = next_chunk(&mut leader, false).unwrap();
+    assert_eq!((first.is_last, last.is_last, last.index), (false, true, 1));
+    assert_eq!(next_chunk(&mut leader, false), None);
+    assert!(next_chunk(&mut leader, true).is_some());
+    leader.ask(Read::CloseSnapshot { partition, id: 1 });
+    assert_eq!(next_chunk(&mut leader, false), None);
+
+    let mut operations = replicate(1, vec![publish(&[session(3, 5), session(4, 5)], b"old")]);
+    operations.extend([
+        Operation::BeginSnapshot { partition },
+        Operation::WriteSnapshot(first.data),
+    ]);
+    follower.write(operations);
+    assert_eq!(
+        log_state(&mut follower),
+        LogState {
+            is_incomplete: true,
+            ..LogState::default()
+        }
+    );
+    follower.write(vec![
+        Operation::WriteSnapshot(last.data),
+        Operation::FinishSnapshot {
+            partition,
+            index: 1,
+            epoch: 1,
+        },
+    ]);
+    assert_eq!(
+        log_state(&mut follower),
+        LogState {
+            epochs: vec![(1, 1)],
+            applied: 1,
+            trimmed: 1,
+            ..LogState::default()
+        }
+    );
+    assert_eq!(payloads(&mut follower, sessions[1]), [payload]);
+    assert!(payloads(&mut follower, session(3, 5)).is_empty());
+    assert_eq!(payloads(&mut follower, session(4, 5)), [b"old"]);
+    assert_eq!(
+        follower.ask(Read::Sequences {
+            partition,
+            after: None
+        }),
+        Answer::Sequences(vec![(7, 1)])
+    );
 }

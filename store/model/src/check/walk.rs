@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{Check, Wrong};
 use crate::limits::CHECK_BODIES_MAX;
+use crate::snapshot::is_incomplete;
 use crate::{
     BodyKey, DelayedKey, Entry, EntryKey, Family, FlightStage, LogKey, MetaKey, Number, SessionKey,
     SessionPart, Source, Stored,
@@ -168,9 +169,13 @@ where
 
     /// Checks that each log has no gap and reaches its applied index.
     pub(super) fn logs(&mut self) {
-        let family = Family::Log;
+        let (family, mut start) = (Family::Log, None::<(u16, u64)>);
         self.each(family, |walk, _, stored| {
-            let (partition, index) = if let Stored::LogApplied(partition, index) = stored {
+            let (partition, index) = if let Stored::LogTrimmed(partition, index @ 1..) = stored {
+                start = Some((partition, index));
+                // A trimmed log must have the record of its applied index.
+                (partition, 0)
+            } else if let Stored::LogApplied(partition, index) = stored {
                 (partition, index)
             } else if let Stored::LogEntry(key, ..) = stored {
                 (key.partition, key.index - 1)
@@ -178,7 +183,8 @@ where
                 return Ok(());
             };
             let required = LogKey { partition, index }.to_bytes();
-            if index > 0 && walk.source.value(family, &required)?.is_none() {
+            let trimmed = start.filter(|it| it.0 == partition).map_or(0, |it| it.1);
+            if index != trimmed && walk.source.value(family, &required)?.is_none() {
                 walk.check.find(family, &required, Wrong::LogEntryMissing);
             }
             Ok(())
@@ -219,7 +225,10 @@ where
             let records = self.check.records.get_mut(usize::from(family.tag()));
             *records.expect("every family has a counter") += 1;
             match Stored::decode(family, key, value) {
-                Ok(stored) => failed = visit(self, key, stored).err(),
+                Ok(stored) => match is_incomplete(family, key, source) {
+                    Ok(false) => failed = visit(self, key, stored).err(),
+                    skipped => failed = skipped.err(),
+                },
                 Err(damage) => {
                     self.check.find(family, key, Wrong::Damaged(damage.error));
                 }

@@ -98,7 +98,12 @@ fn partition_of(operation: &Operation) -> Option<u16> {
         | Operation::PutReplica { .. }
         | Operation::PutRetained(_)
         | Operation::Release(_)
-        | Operation::WriteLog(_) => None,
+        | Operation::BeginSnapshot { .. }
+        | Operation::ClearPartition { .. }
+        | Operation::FinishSnapshot { .. }
+        | Operation::TrimLog { .. }
+        | Operation::WriteLog(_)
+        | Operation::WriteSnapshot(_) => None,
     }
 }
 

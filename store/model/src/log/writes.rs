@@ -16,15 +16,19 @@ const DELETE: u8 = 1;
 const PUT: u8 = 2;
 
 /// The data of an entry that is being encoded.
-pub(super) struct WriteBuffer(Vec<u8>);
+pub(crate) struct WriteBuffer(Vec<u8>);
 
 impl WriteBuffer {
-    pub(super) fn new(next: Number) -> Self {
+    pub(crate) fn new(next: Number) -> Self {
         Self(next.0.to_be_bytes().to_vec())
     }
 
-    pub(super) fn finish(self) -> Bytes {
+    pub(crate) fn finish(self) -> Bytes {
         self.0.into()
+    }
+
+    pub(crate) const fn size_bytes(&self) -> usize {
+        self.0.len()
     }
 
     fn begin(&mut self, kind: u8, family: Family, key: &[u8]) {
@@ -47,6 +51,10 @@ impl Sink for WriteBuffer {
 
     fn delete(&mut self, family: Family, key: &[u8]) {
         self.begin(DELETE, family, key);
+    }
+
+    fn delete_range(&mut self, _: Family, _: &[u8], _: &[u8]) {
+        unreachable!("operations that delete ranges are local");
     }
 
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {

@@ -8,8 +8,12 @@ use bytes::Bytes;
 
 use super::{Reader, continue_if};
 use crate::limits::CHUNK_BYTES_MAX;
+use crate::log::Trimmed;
 use crate::record::read_number;
 use crate::{Answer, Family, LogEntry, LogKey, LogState, Source, Stored};
+
+/// Entries that are read to estimate the size of a log.
+const SAMPLES: u64 = 16;
 
 impl<S: Source> Reader<'_, S> {
     pub(super) fn log(&self, partition: u16, first: u64, end: u64) -> Result<Answer, S::Error> {
@@ -29,21 +33,32 @@ impl<S: Source> Reader<'_, S> {
         else {
             return Ok(Answer::LogState(LogState::default()));
         };
+        let (mut epochs, trimmed) = match Trimmed::of(partition, self.source)? {
+            None => (Vec::new(), 0),
+            Some(Ok(Trimmed::INCOMPLETE)) => {
+                return Ok(Answer::LogState(LogState {
+                    is_incomplete: true,
+                    ..LogState::default()
+                }));
+            }
+            Some(Ok(Trimmed { epoch, index })) => (vec![(epoch, index)], index),
+            Some(Err(_)) => return Ok(Answer::Unreadable),
+        };
         let key = LogKey::applied(partition).to_bytes();
         let applied = self.source.value(Family::Log, &key)?;
         let applied = applied.map_or(Ok(0), |value| read_number(&key, &value));
         let (Ok(LogKey { index: last, .. }), Ok(applied)) = (LogKey::decode(&last), applied) else {
             return Ok(Answer::Unreadable);
         };
-        let Some(count) = last.checked_sub(applied) else {
+        let last = last.max(trimmed);
+        let Some(count) = last.checked_sub(applied).filter(|_| applied >= trimmed) else {
             return Ok(Answer::Unreadable);
         };
         let unapplied = self.log_entries(partition, applied + 1, count, usize::MAX)?;
         if unapplied.len() as u64 != count {
             return Ok(Answer::Unreadable);
         }
-        let mut epochs = Vec::new();
-        let mut first = 1;
+        let mut first = trimmed + 1;
         while first <= last {
             let Some((epoch, end)) = self.epoch_from(partition, first, last)? else {
                 return Ok(Answer::Unreadable);
@@ -51,11 +66,27 @@ impl<S: Source> Reader<'_, S> {
             epochs.push((epoch, first));
             first = end;
         }
+        epochs.dedup_by_key(|(epoch, _)| *epoch);
         Ok(Answer::LogState(LogState {
             epochs,
             applied,
             unapplied,
+            trimmed,
+            entry_bytes: self.entry_bytes(partition, trimmed, applied)?,
+            is_incomplete: false,
         }))
+    }
+
+    /// The mean data size of evenly spaced entries.
+    fn entry_bytes(&self, partition: u16, after: u64, through: u64) -> Result<u64, S::Error> {
+        let (samples, mut bytes) = (SAMPLES.min(through - after), 0);
+        for sample in 1..=samples {
+            let index = after + (through - after) * sample / samples;
+            let key = LogKey { partition, index }.to_bytes();
+            let value = self.source.value(Family::Log, &key)?.unwrap_or_default();
+            bytes += LogEntry::read(&key, &value).map_or(0, |(_, data)| data.len() as u64);
+        }
+        Ok(bytes / samples.max(1))
     }
 
     /// Up to `count` entries from `first` on, ending before a gap or a damaged record.

@@ -1,9 +1,10 @@
-//! Writing and applying log entries.
+//! Writing, applying and trimming log entries, and installing snapshots.
 
 use super::{Sink, Writer};
+use crate::log::Trimmed;
 use crate::log::writes::{Change, Writes};
 use crate::record::write_number;
-use crate::{Family, LogKey, WriteLog};
+use crate::{Family, LogKey, Number, WriteLog};
 
 impl Writer {
     pub(super) fn write_log(&mut self, write: &WriteLog, sink: &mut impl Sink) {
@@ -40,6 +41,74 @@ impl Writer {
             }
         }
         self.applied.insert(partition, index);
+    }
+
+    pub(super) fn trim_log(
+        &mut self,
+        partition: u16,
+        after: u64,
+        through: u64,
+        epoch: u64,
+        sink: &mut impl Sink,
+    ) {
+        for index in after + 1..=through {
+            sink.delete(Family::Log, &LogKey { partition, index }.to_bytes());
+        }
+        self.put_trimmed(
+            partition,
+            Trimmed {
+                epoch,
+                index: through,
+            },
+            sink,
+        );
+    }
+
+    pub(super) fn clear_partition(&mut self, partition: u16, sink: &mut impl Sink) {
+        let start = Number(0).in_partition(partition).0.to_be_bytes();
+        let end = Number::partition_end(partition).0.to_be_bytes();
+        for family in Family::PARTITIONED {
+            sink.delete_range(family, &start, &end);
+        }
+        let [start, end] = [partition, partition + 1].map(u16::to_be_bytes);
+        sink.delete_range(Family::Log, &start, &end);
+        self.applied.remove(&partition);
+    }
+
+    pub(super) fn begin_snapshot(&mut self, partition: u16, sink: &mut impl Sink) {
+        self.clear_partition(partition, sink);
+        self.put_trimmed(partition, Trimmed::INCOMPLETE, sink);
+    }
+
+    pub(super) fn write_snapshot(&mut self, data: &[u8], sink: &mut impl Sink) {
+        let Some((next, writes)) = Writes::parse(data) else {
+            return;
+        };
+        self.next = self.next.max(next);
+        for (family, key, change) in writes {
+            if let Change::Put(value) = change {
+                sink.put(family, key, value);
+            }
+        }
+    }
+
+    pub(super) fn finish_snapshot(
+        &mut self,
+        partition: u16,
+        index: u64,
+        epoch: u64,
+        sink: &mut impl Sink,
+    ) {
+        self.put_trimmed(partition, Trimmed { epoch, index }, sink);
+        self.applied.insert(partition, index);
+        // The snapshot may hold bodies that the leader had not swept yet.
+        self.releases += 1;
+    }
+
+    fn put_trimmed(&mut self, partition: u16, trimmed: Trimmed, sink: &mut impl Sink) {
+        let key = partition.to_be_bytes();
+        trimmed.write(&key, &mut self.value);
+        sink.put(Family::Log, &key, &self.value);
     }
 
     pub(super) fn write_applied(&mut self, sink: &mut impl Sink) {

@@ -278,10 +278,9 @@ fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
         | Stored::Quarantine(..)
         | Stored::LogApplied(..)
         | Stored::LogEntry(..)
+        | Stored::LogTrimmed(..)
         | Stored::Sequence(..)
-        | Stored::Seed(_) => {
-            unreachable!("not among the samples")
-        }
+        | Stored::Seed(_) => unreachable!("not among the samples"),
     };
     (family, key, value)
 }
@@ -292,6 +291,10 @@ fn dropped(session: Number) -> (Family, Vec<u8>, Vec<u8>) {
     impl store_model::Sink for Puts {
         fn add(&mut self, _: Family, _: &[u8], _: store_model::Refcount) {}
         fn delete(&mut self, _: Family, _: &[u8]) {}
+        fn delete_range(&mut self, _: Family, _: &[u8], _: &[u8]) {
+            unreachable!("no partition is cleared");
+        }
+
         fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
             self.0.push((family, key.to_vec(), value.to_vec()));
         }

@@ -24,6 +24,10 @@ impl Sink for Records {
         self.0.remove(&(family, key.to_vec()));
     }
 
+    fn delete_range(&mut self, _: Family, _: &[u8], _: &[u8]) {
+        unreachable!("no partition is cleared");
+    }
+
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
         self.0.insert((family, key.to_vec()), value.to_vec());
     }

@@ -14,7 +14,9 @@ use wire_message::Seed;
 
 use crate::buffers::append;
 use crate::operations::{enqueue, message, put_session};
-use crate::replication::{entry, put_outbox, put_sequence, replicate, session, write_log};
+use crate::replication::{
+    entry, put_outbox, put_sequence, replicate, session, trim_log, write_log,
+};
 use crate::rig::{OPTIONS, ask, image, numbers, queue, start, stored, write};
 
 /// A folder for each format, named by its number.
@@ -103,6 +105,9 @@ fn write_sample() {
         entry(4, vec![remove, enqueue(1_002, &REPLICATED, 0)]),
     ];
     write(&mut ports[0], 3, vec![write_log(3, 1, 1, &unapplied)]);
+    let mut compacted = replicate(1, vec![put_session(session(4, 1))]);
+    compacted.extend([trim_log(4, 0, 1), Operation::BeginSnapshot { partition: 5 }]);
+    write(&mut ports[0], 4, compacted);
     let to = sample(FORMAT);
     _ = fs::remove_dir_all(&to);
     copy(&folder.path().join("records"), &to);

@@ -337,6 +337,7 @@ impl Engine {
             | Answer::Measured { .. }
             | Answer::Log(_)
             | Answer::LogState(_)
+            | Answer::Snapshot(_)
             | Answer::Sequences(_)
             | Answer::Oldest(_)
             | Answer::Retained(_)

@@ -1,0 +1,51 @@
+"""A node that has missed more than the logs keep catches up from snapshots."""
+
+import os
+
+import pytest
+
+from replicated import client_led_by, connect, form, leader, wait_until_serving
+from test_cluster_management import settle
+from test_replication import crash, wait_until_in_sync
+
+pytestmark = pytest.mark.skein
+
+
+def test_a_node_that_caught_up_from_snapshots_serves_every_message(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, {"cluster.max_kept_bytes": "1MB"})
+    survivor, victim, stopped = nodes
+    wait_until_in_sync(survivor)
+    settle(*nodes)
+    names = [client_led_by(nodes, node, f"offline-{number}") for node in nodes for number in range(3)]
+    for name in names:
+        client = connect(survivor, name)
+        assert client.subscribe(("data", 1)).codes == [1]
+        client.disconnect()
+    payloads = []
+
+    def publish(count):
+        # One message exceeds a partition's share of the log, and thirty exceed a snapshot chunk.
+        batch = [os.urandom(10_000) for _ in range(count)]
+        publisher = connect(survivor, "publisher")
+        publisher.publish_many(("data", payload) for payload in batch)
+        publisher.disconnect()
+        payloads.extend(batch)
+
+    publish(5)
+    stopped.stop()
+    wait_until_serving([survivor, victim])
+    publish(60)
+    stopped.start()
+    wait_until_in_sync(survivor)
+    settle(*nodes)
+    publish(5)
+    crash(victim)
+    wait_until_serving([survivor, stopped])
+
+    led_by_restarted = 0
+    for name in names:
+        client = connect(stopped, name)
+        assert client.connack.session_present
+        assert client.payloads(len(payloads)) == payloads
+        led_by_restarted += leader([stopped, survivor], name) is stopped
+    assert led_by_restarted, "no session was loaded from a snapshot"

@@ -1,0 +1,90 @@
+//! Tracks the size of a log's applied entries, and decides how far to trim them.
+
+use std::collections::VecDeque;
+
+use crate::limits::{SEGMENT_ENTRIES_MAX, TRIM_ENTRIES_MAX};
+
+/// The key, checksum and epoch of a stored entry.
+const ENTRY_OVERHEAD_BYTES: u64 = 23;
+
+/// A segment is full at this fraction of the limit.
+const SEGMENTS: u64 = 16;
+
+#[derive(Debug)]
+pub(super) struct Retention {
+    bytes_max: u64,
+    bytes: u64,
+    /// Entries and bytes of consecutive runs, oldest first.
+    segments: VecDeque<(u64, u64)>,
+}
+
+impl Retention {
+    /// For a log that has `entries` with `data_bytes` each.
+    pub(super) fn new(bytes_max: u64, mut entries: u64, data_bytes: u64) -> Self {
+        let each = data_bytes + ENTRY_OVERHEAD_BYTES;
+        let step = (bytes_max / SEGMENTS / each).clamp(1, SEGMENT_ENTRIES_MAX);
+        let (bytes, mut segments) = (entries * each, VecDeque::new());
+        while entries > 0 {
+            let count = step.min(entries);
+            segments.push_back((count, count * each));
+            entries -= count;
+        }
+        Self {
+            bytes_max,
+            bytes,
+            segments,
+        }
+    }
+
+    pub(super) fn push(&mut self, data_bytes: u64) {
+        let added = data_bytes + ENTRY_OVERHEAD_BYTES;
+        self.bytes += added;
+        match self.segments.back_mut() {
+            Some((entries, bytes))
+                if *entries < SEGMENT_ENTRIES_MAX && *bytes < self.bytes_max / SEGMENTS =>
+            {
+                *entries += 1;
+                *bytes += added;
+            }
+            _ => self.segments.push_back((1, added)),
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self::new(self.bytes_max, 0, 0);
+    }
+
+    pub(super) const fn is_exceeded(&self) -> bool {
+        self.bytes > self.bytes_max
+    }
+
+    /// Removes at most `most` of the oldest entries while the limit is exceeded. Returns how many.
+    pub(super) fn trim(&mut self, most: u64) -> u64 {
+        let mut count = 0;
+        while self.is_exceeded()
+            && count < TRIM_ENTRIES_MAX
+            && let Some((entries, bytes)) = self.segments.pop_front_if(|it| count + it.0 <= most)
+        {
+            count += entries;
+            self.bytes -= bytes;
+        }
+        count
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recovered_entries_count_and_needed_ones_stay() {
+        let mut retention = Retention::new(1000, 10, 100 - ENTRY_OVERHEAD_BYTES);
+        assert_eq!(retention.trim(u64::MAX), 0);
+        retention.push(300 - ENTRY_OVERHEAD_BYTES);
+        assert_eq!([0, 1, 9, 9].map(|most| retention.trim(most)), [0, 1, 2, 0]);
+        assert_eq!(
+            Retention::new(0, 10_000, 0).trim(u64::MAX),
+            TRIM_ENTRIES_MAX
+        );
+    }
+}
