@@ -3,7 +3,8 @@
 //! Engines, stores, the controller and the partition map are real. Consensus, gossip, TCP and the
 //! drivers are models. Time advances by milliseconds, and only a shard with work takes a turn.
 //! Faults overlap freely; then they end, and the cluster must recover. Seeds that are
-//! divisible by three use only QoS 1; the others add QoS 2 and wills.
+//! divisible by three use only QoS 1; the others add QoS 2 and wills. In half of the seeds the
+//! logs are so short that followers need snapshots.
 //!
 //! | Property | Meaning |
 //! | --- | --- |
@@ -11,12 +12,14 @@
 //! | `ordered` | Those messages first arrive in their publisher's order, but QoS 2 may overtake QoS 1. |
 //! | `wills` | A due will reaches each stored subscription that was in force before its connection ended. |
 //! | `session` | A session is present unless it was discarded or can have expired. |
-//! | `copies` | At PUBACK or PUBREC the message is in the synced log of two disks. |
-//! | `replicas` | Applied entries never differ or change, and in-sync replicas become equal. |
-//! | `liveness` | Service returns, with one connection per client ID. |
+//! | `copies` | At PUBACK or PUBREC the message is in the synced log or snapshot of two disks. |
+//! | `replicas` | Applied entries never differ or change, and in-sync replicas are never wiped and become equal. |
+//! | `store` | Each store passes its consistency check. |
+//! | `liveness` | Service returns, with one connection per client ID, and the outboxes drain. |
 //! | `once` | A clean session gets no duplicate of a message that was sent once. |
 //! | `exactly_once` | No session gets a QoS 2 message or a will twice. |
 
+mod backlog;
 mod client;
 mod consensus;
 mod context;

@@ -38,6 +38,8 @@ fn part(part: u64) {
             ("QoS 2 obligations", run.stats.qos2_obligations),
             ("QoS 2 repeats", run.stats.qos2_repeats),
             ("will obligations", run.stats.will_obligations),
+            ("snapshots", run.stats.snapshots),
+            ("partial snapshots", run.stats.partial_snapshots),
         ] {
             *totals.entry(name).or_default() += value;
         }

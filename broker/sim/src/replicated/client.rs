@@ -178,7 +178,11 @@ impl Client {
         clients.collect()
     }
 
-    fn partition(&self) -> PartitionId {
+    pub(super) const fn is_stored(&self) -> bool {
+        self.expiry_s > 0
+    }
+
+    pub(super) fn partition(&self) -> PartitionId {
         PartitionId::of(&self.id, PARTITIONS)
     }
 

@@ -42,6 +42,10 @@ pub struct ReplicatedStats {
     pub qos2_repeats: u64,
     /// Pairs of a due will and a subscription in force.
     pub will_obligations: u64,
+    /// Snapshots installed.
+    pub snapshots: u64,
+    /// Snapshots of which a disk held only a part for some time.
+    pub partial_snapshots: u64,
 }
 
 pub(super) struct Context {
@@ -53,6 +57,9 @@ pub(super) struct Context {
     pub(super) has_faults: bool,
     /// The QoS of all subscriptions. Only runs with QoS 2 have wills.
     pub(super) qos_max: Qos,
+    pub(super) log_bytes_max: u64,
+    /// Whether one partition is larger than a snapshot chunk.
+    pub(super) has_backlog: bool,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
     pub(super) gossip_timeout: Duration,
 }
@@ -61,6 +68,13 @@ impl Context {
     pub(super) fn new(seed: u64, with_trace: bool) -> Self {
         let mut rng = Rng::new(seed);
         let gossip_timeout = Duration::from_millis(rng.pick(&[500, 800, 1500, 3000]));
+        // The tests divide the seeds by their remainder of four, and each must get all variants.
+        let variant = seed / 4 % 8;
+        let partition_bytes: u64 = if variant < 4 {
+            rng.pick(&[0, 300, 1500])
+        } else {
+            1 << 30
+        };
         Self {
             now: Instant::from_secs(1_000),
             rng,
@@ -72,6 +86,8 @@ impl Context {
             } else {
                 Qos::ExactlyOnce
             },
+            log_bytes_max: partition_bytes * u64::from(PARTITIONS),
+            has_backlog: variant == 0,
             gossip_timeout,
         }
     }

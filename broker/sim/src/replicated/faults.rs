@@ -102,6 +102,20 @@ impl Schedule {
         }
     }
 
+    /// Sometimes lets the next fault hit a snapshot's follower or leader, before the first chunk is
+    /// acknowledged. Snapshots are too rare to wait for.
+    pub(super) fn observe_snapshot(
+        &mut self,
+        [follower, leader]: [NodeId; 2],
+        is_partial: bool,
+        context: &mut Context,
+    ) {
+        if context.rng.chance(if is_partial { 600 } else { 50 }) {
+            let node = context.rng.pick(&[follower, follower, leader]);
+            (self.due, self.target) = (Instant::ZERO, Some(place(node)));
+        }
+    }
+
     pub(super) fn filter_changed(&mut self, filter: &'static str) {
         self.changed = Some(filter);
         if self.due == Instant::ZERO {

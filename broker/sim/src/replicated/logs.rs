@@ -7,7 +7,7 @@ use cluster_link::NodeId;
 use shard_replication::PartitionId;
 use store_memory::Image;
 use store_model::{
-    Answer, Family, LogEntry, Number, Operation, Read, Reader, UnixMillis, WallClock,
+    Answer, Family, LogEntry, Number, Operation, Read, Reader, UnixMillis, WallClock, check,
 };
 
 use super::context::{PARTITIONS, label};
@@ -28,8 +28,23 @@ pub(super) fn messages_in(bytes: &[u8]) -> impl Iterator<Item = usize> {
 
 #[derive(Default)]
 struct SyncedLog {
+    /// From index 1, including those that are trimmed or covered by a snapshot.
     entries: Vec<LogEntry>,
     applied: usize,
+    trimmed: u64,
+    /// Whether the disk holds part of a snapshot.
+    is_incomplete: bool,
+}
+
+impl SyncedLog {
+    /// Whether an entry is the next to apply. Empty ones may be skipped.
+    fn is_next(&self, index: u64, data: &[u8]) -> bool {
+        let rest = self.entries.get(self.applied..length(index));
+        rest.and_then(<[LogEntry]>::split_last)
+            .is_some_and(|(last, skipped)| {
+                *last.data == *data && skipped.iter().all(|it| it.data.is_empty())
+            })
+    }
 }
 
 /// The logs of one partition.
@@ -45,13 +60,17 @@ struct Replicas {
 pub(super) struct Logs([Replicas; PARTITIONS as usize]);
 
 impl Logs {
-    /// The number of disks that have synced a message in the log of a partition.
+    /// The number of disks that have synced a message in the log or a snapshot of a partition.
     pub(super) fn copies(&self, partition: PartitionId, message: usize) -> usize {
         let holds = |entry: &LogEntry| messages_in(&entry.data).any(|it| it == message);
         let disks = self.0[usize::from(partition.0)].disks.values();
         disks
             .filter(|log| log.entries.iter().rev().any(holds))
             .count()
+    }
+
+    pub(super) fn is_incomplete(&self, node: NodeId, partition: u16) -> bool {
+        self.0[usize::from(partition)].disks[&node].is_incomplete
     }
 
     fn log(&mut self, node: NodeId, partition: u16) -> &mut SyncedLog {
@@ -61,44 +80,88 @@ impl Logs {
             .or_default()
     }
 
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "no other operation changes a log"
+    )]
     pub(super) fn synced(&mut self, node: NodeId, operation: Operation) -> Checked {
-        if let Operation::ApplyLog {
-            partition,
-            index,
-            data,
-        } = &operation
-        {
-            let log = self.log(node, *partition);
-            let rest = log.entries.get(log.applied..length(*index));
-            let is_next = rest
-                .and_then(<[LogEntry]>::split_last)
-                .is_some_and(|(last, skipped)| {
-                    last.data == *data && skipped.iter().all(|it| it.data.is_empty())
-                });
-            ensure(is_next, "replicas", || {
-                format!(
-                    "n{} p{partition}: applied entry {index} is not the next in its log",
-                    label(node)
-                )
-            })?;
-            self.apply(node, *partition, *index)?;
-        } else if let Operation::WriteLog(write) = operation {
-            let (partition, after) = (write.partition, length(write.after));
-            let log = self.log(node, partition);
-            ensure(
-                (log.applied..=log.entries.len()).contains(&after),
-                "replicas",
-                || {
-                    format!(
-                        "n{} p{partition}: a write after {after} leaves a gap or replaces applied entries",
-                        label(node)
-                    )
-                },
-            )?;
-            log.entries.truncate(after);
-            log.entries.extend(write.entries);
+        match operation {
+            Operation::ApplyLog {
+                partition,
+                index,
+                data,
+            } => {
+                let is_next = self.log(node, partition).is_next(index, &data);
+                require(is_next, node, partition, index, "is applied out of turn")?;
+                self.apply(node, partition, index)?;
+            }
+            Operation::BeginSnapshot { partition } => {
+                *self.log(node, partition) = SyncedLog {
+                    is_incomplete: true,
+                    ..SyncedLog::default()
+                };
+            }
+            Operation::ClearPartition { partition } => self.end_installation(node, partition)?,
+            Operation::FinishSnapshot {
+                partition,
+                index,
+                epoch,
+            } => {
+                self.end_installation(node, partition)?;
+                self.start_after(node, partition, index, epoch)?;
+            }
+            Operation::TrimLog {
+                partition,
+                after,
+                through,
+                epoch,
+            } => {
+                let log = self.log(node, partition);
+                let is_valid = after == log.trimmed
+                    && through > after
+                    && prefix(&log.entries[..log.applied], through, epoch).is_some();
+                require(is_valid, node, partition, through, "ends an invalid trim")?;
+                log.trimmed = through;
+            }
+            Operation::WriteLog(write) => {
+                let (partition, first) = (write.partition, write.after + 1);
+                let (log, after) = (self.log(node, partition), length(write.after));
+                let problem = "is written over part of a snapshot";
+                require(!log.is_incomplete, node, partition, first, problem)?;
+                let fits = (log.applied..=log.entries.len()).contains(&after);
+                let problem = "leaves a gap or replaces an applied entry";
+                require(fits, node, partition, first, problem)?;
+                log.entries.truncate(after);
+                log.entries.extend(write.entries);
+            }
+            _ => {}
         }
         Ok(())
+    }
+
+    fn end_installation(&mut self, node: NodeId, partition: u16) -> Checked {
+        let log = core::mem::take(self.log(node, partition));
+        ensure(log.is_incomplete, "replicas", || {
+            format!(
+                "n{} p{partition}: ends a snapshot that has not begun",
+                label(node)
+            )
+        })
+    }
+
+    /// Gives a disk the applied entries through `index`, which it does not store.
+    fn start_after(&mut self, node: NodeId, partition: u16, index: u64, epoch: u64) -> Checked {
+        // They are committed, so some disk has synced them, though maybe not their application.
+        let mut disks = self.0[usize::from(partition)].disks.values();
+        let found = disks.find_map(|it| prefix(&it.entries, index, epoch));
+        require(found.is_some(), node, partition, index, "was never synced")?;
+        let entries = found.unwrap_or_default().to_vec();
+        *self.log(node, partition) = SyncedLog {
+            entries,
+            trimmed: index,
+            ..SyncedLog::default()
+        };
+        self.apply(node, partition, index)
     }
 
     fn apply(&mut self, node: NodeId, partition: u16, through: u64) -> Checked {
@@ -134,7 +197,15 @@ impl Logs {
             let Ok(Answer::LogState(state)) = reader.answer(&Read::LogState { partition }) else {
                 return Err(unreadable());
             };
-            let mut entries: Vec<LogEntry> = Vec::new();
+            if state.trimmed > 0 {
+                self.start_after(node, partition, state.trimmed, state.epochs[0].0)?;
+            } else {
+                *self.log(node, partition) = SyncedLog {
+                    is_incomplete: state.is_incomplete,
+                    ..SyncedLog::default()
+                };
+            }
+            let entries = &mut self.log(node, partition).entries;
             while entries.len() < length(state.applied) {
                 let read = Read::Log {
                     partition,
@@ -147,10 +218,7 @@ impl Logs {
                 entries.extend(chunk);
             }
             entries.extend(state.unapplied);
-            *self.log(node, partition) = SyncedLog {
-                entries,
-                applied: 0,
-            };
+
             self.apply(node, partition, state.applied)?;
         }
         Ok(())
@@ -161,18 +229,51 @@ fn length(index: u64) -> usize {
     usize::try_from(index).expect("logs are short")
 }
 
-/// The records of a partition's sessions, with their subscriptions and queues.
-pub(super) fn sessions(image: &Image, partition: PartitionId) -> Vec<(&[u8], &[u8])> {
+/// The entries through `index`, if the last of them has `epoch`.
+fn prefix(entries: &[LogEntry], index: u64, epoch: u64) -> Option<&[LogEntry]> {
+    let entries = entries.get(..length(index))?;
+    (entries.last()?.epoch == epoch).then_some(entries)
+}
+
+fn require(holds: bool, node: NodeId, partition: u16, index: u64, problem: &str) -> Checked {
+    ensure(holds, "replicas", || {
+        format!("n{} p{partition}: entry {index} {problem}", label(node))
+    })
+}
+
+pub(super) fn check_store(node: NodeId, image: &Image) -> Checked {
+    let result = check(image);
+    ensure(result.is_sound(), "store", || {
+        format!("n{}: {:?}", label(node), result.findings[0])
+    })
+}
+
+/// A partition's records in one family.
+pub(super) fn records(
+    image: &Image,
+    family: Family,
+    partition: PartitionId,
+) -> impl Iterator<Item = (&[u8], &[u8])> {
     let first = Number(0).in_partition(partition.0).0.to_be_bytes();
     let end = Number::partition_end(partition.0).0.to_be_bytes();
-    let mut records = Vec::new();
-    for family in [Family::Sessions, Family::Queue, Family::Flight] {
-        let from = image.from(family, Bound::Included(first.to_vec()));
-        let range = from.take_while(|(key, _)| *key < end.as_slice());
-        // Each store purges the records of ended sessions at its own pace.
-        records.extend(
-            range.filter(|(key, _)| image.prefixed(Family::Sessions, &key[..8]).next().is_some()),
-        );
-    }
-    records
+    let from = image.from(family, Bound::Included(first.to_vec()));
+    from.take_while(move |(key, _)| *key < end.as_slice())
+}
+
+/// The records that are equal on all replicas at the same position.
+pub(super) fn replicated_state(image: &Image, partition: PartitionId) -> Vec<(&[u8], &[u8])> {
+    let of = |family: Family| records(image, family, partition);
+    [
+        Family::Sessions,
+        Family::Queue,
+        Family::Flight,
+        Family::Receipts,
+    ]
+    .into_iter()
+    .flat_map(of)
+    // Each store purges the records of ended sessions at its own pace.
+    .filter(|(key, _)| image.prefixed(Family::Sessions, &key[..8]).next().is_some())
+    .chain(of(Family::Outbox))
+    .chain(of(Family::Producers))
+    .collect()
 }

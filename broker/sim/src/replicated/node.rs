@@ -85,6 +85,7 @@ impl Node {
             partitions: PARTITIONS,
             failover_timeout: FAILOVER_TIMEOUT,
             session_wait: SESSION_WAIT,
+            log_bytes_max: context.log_bytes_max,
             generation: NodeGeneration::default(),
         };
         let mut node = Self {

@@ -3,14 +3,15 @@
 use core::time::Duration;
 
 use cluster_link::NodeId;
-use shard_replication::{Incarnation, Member};
+use shard_replication::{Incarnation, Member, PartitionId};
+use store_model::{Family, Operation};
 use wire_message::Instant;
 
 use super::client::{Client, Environment};
 use super::consensus::Consensus;
 use super::context::{Context, label, place};
 use super::faults::{Schedule, Trigger};
-use super::logs::sessions;
+use super::logs::{Logs, check_store, records, replicated_state};
 use super::network::{Network, Process, Segment};
 use super::node::{Node, Persisted};
 use super::oracle::Oracle;
@@ -83,7 +84,11 @@ impl World {
     }
 
     pub(super) fn run(&mut self) -> Checked {
-        self.advance(WARM_UP_MS)?;
+        self.advance(WARM_UP_MS - HEARTBEAT_MS)?;
+        if self.context.has_backlog {
+            self.create_backlog();
+        }
+        self.advance(HEARTBEAT_MS)?;
         self.context.has_faults = true;
         self.advance(FAULTS_MS)?;
         self.end_faults();
@@ -108,6 +113,7 @@ impl World {
             self.oracle
                 .logs
                 .reload(node.process.member.node, node.machine.image())?;
+            check_store(node.process.member.node, node.machine.image())?;
         }
         self.oracle.check_order()
     }
@@ -190,6 +196,7 @@ impl World {
             network,
             consensus,
             oracle,
+            schedule,
             ..
         } = self;
         let now = context.now;
@@ -200,9 +207,7 @@ impl World {
         {
             let member = node.process.member;
             if now >= node.disk_stalled_until {
-                for operation in node.machine.step_store() {
-                    oracle.logs.synced(member.node, operation)?;
-                }
+                step_store(node, &mut oracle.logs, consensus, schedule, context)?;
             }
             if node.update_maps(consensus, network, context)
                 && let Some(version) = node.live_version()
@@ -272,11 +277,55 @@ impl World {
                 .isr
                 .iter()
                 .filter_map(|it| self.nodes[place(*it)].as_ref());
-            let copies: Vec<_> = nodes.map(|it| sessions(it.machine.image(), id)).collect();
+            let mut images = nodes.map(|it| it.machine.image());
+            let copies: Vec<_> = images.clone().map(|it| replicated_state(it, id)).collect();
             ensure(copies.iter().all(|it| *it == copies[0]), "replicas", || {
-                format!("the in-sync replicas of p{} hold different sessions", id.0)
+                format!("the in-sync replicas of p{} hold different records", id.0)
+            })?;
+            let is_drained = images.all(|it| records(it, Family::Outbox, id).next().is_none());
+            ensure(is_drained, "liveness", || {
+                format!("the outbox of p{} does not drain", id.0)
             })?;
         }
         Ok(())
     }
+}
+
+/// Advances a node's store, and checks what it has synced.
+fn step_store(
+    node: &mut Node,
+    logs: &mut Logs,
+    consensus: &Consensus,
+    schedule: &mut Schedule,
+    context: &mut Context,
+) -> Checked {
+    let id = node.process.member.node;
+    let (name, mut wiped) = (label(id), Vec::new());
+    for operation in node.machine.step_store() {
+        if let Operation::BeginSnapshot { partition } = operation {
+            context.log(format_args!("n{name} p{partition} begins a snapshot"));
+            wiped.push(partition);
+        } else if let Operation::FinishSnapshot {
+            partition, index, ..
+        } = operation
+        {
+            context.log(format_args!("n{name} p{partition} has snapshot {index}"));
+            context.stats.snapshots += 1;
+        }
+        logs.synced(id, operation)?;
+    }
+    for partition in wiped {
+        let state = consensus
+            .map()
+            .partition(PartitionId(partition))
+            .expect("the map has all partitions");
+        ensure(!state.isr.contains(&id), "replicas", || {
+            format!("n{name} p{partition}: an in-sync replica is wiped")
+        })?;
+        let is_partial = logs.is_incomplete(id, partition);
+        context.stats.partial_snapshots += u64::from(is_partial);
+        let leader = state.leader.map_or(id, |it| it.member.node);
+        schedule.observe_snapshot([id, leader], is_partial, context);
+    }
+    Ok(())
 }

@@ -78,6 +78,8 @@ impl Machine {
             | Answer::Oldest(_)
             | Answer::Queue(_)
             | Answer::Receipts(_)
+            | Answer::Sequences(_)
+            | Answer::Snapshot(_)
             | Answer::Unreadable => None,
         }
     }
