@@ -2,7 +2,9 @@
 
 use crate::chunk::{DelayedChunk, QueueChunk, RetainedChunk, SessionsChunk};
 use crate::chunk::{StoredFlight, StoredReceipt};
-use crate::{DelayedKey, EntryKey, EntryPlace, LogEntry, LogState, Number, Sequence};
+use crate::{
+    DelayedKey, EntryKey, EntryPlace, LogEntry, LogState, Number, Sequence, SnapshotChunk,
+};
 
 /// Correlates a read with its reply; chosen by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -13,6 +15,13 @@ pub struct RequestId(pub u32);
 /// A reply reflects at least the batches that the caller submitted before the read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
+    /// Releases a snapshot that was not read to its end.
+    CloseSnapshot {
+        /// The partition.
+        partition: u16,
+        /// The ID with which it was opened.
+        id: u64,
+    },
     /// Delayed messages in the order in which they are due.
     Delayed {
         /// Cursor: the last key already read.
@@ -32,7 +41,7 @@ pub enum Read {
     Log {
         /// The partition.
         partition: u16,
-        /// The first index; a log starts at 1.
+        /// The first index; a log starts after [`LogState::trimmed`].
         first: u64,
         /// Exclusive upper bound.
         end: u64,
@@ -57,6 +66,13 @@ pub enum Read {
         /// Whether to return only QoS 0 entries. If so, keys before `after` are not scanned.
         only_qos0: bool,
     },
+    /// The messages in a partition's outbox, in the order of their numbers.
+    Outbox {
+        /// The partition.
+        partition: u16,
+        /// Cursor: the last key already read.
+        after: Option<DelayedKey>,
+    },
     /// A session's entries, with their messages.
     Queue {
         /// The session.
@@ -74,12 +90,28 @@ pub enum Read {
         /// Cursor: the last topic already read.
         after: Option<Box<str>>,
     },
+    /// The highest sequence numbers in a partition, in the order of their producers.
+    Sequences {
+        /// The partition.
+        partition: u16,
+        /// Cursor: the last producer already read.
+        after: Option<u64>,
+    },
     /// Sessions with their subscriptions and wills, in the order of their numbers.
     Sessions {
         /// Cursor: the last key already read.
         after: Option<Number>,
         /// Exclusive upper bound, if any.
         until: Option<Number>,
+    },
+    /// The next chunk of a point-in-time snapshot of a partition. The last chunk releases the snapshot.
+    Snapshot {
+        /// The partition.
+        partition: u16,
+        /// Distinguishes the snapshots of one partition.
+        id: u64,
+        /// Whether to take the snapshot now.
+        is_first: bool,
     },
 }
 
@@ -100,7 +132,7 @@ pub enum Event {
 /// An answer to a [`Read`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// To [`Read::Delayed`].
+    /// To [`Read::Delayed`] and [`Read::Outbox`].
     Delayed(DelayedChunk),
     /// To [`Read::Flights`].
     Flights(Vec<StoredFlight>),
@@ -129,8 +161,13 @@ pub enum Answer {
     Receipts(Vec<StoredReceipt>),
     /// To [`Read::Retained`].
     Retained(RetainedChunk),
+    /// To [`Read::Sequences`]: producers with their sequence numbers. More may follow a page of
+    /// [`crate::limits::CHUNK_ENTRIES_MAX`].
+    Sequences(Vec<(u64, u64)>),
     /// To [`Read::Sessions`].
     Sessions(SessionsChunk),
+    /// To [`Read::Snapshot`], and without a chunk to [`Read::CloseSnapshot`].
+    Snapshot(Option<Box<SnapshotChunk>>),
     /// To any read that failed with an I/O error. No data is lost, and the read may be retried. Also to a read
     /// of a log record that is missing or damaged.
     Unreadable,

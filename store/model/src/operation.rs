@@ -46,7 +46,17 @@ pub enum Operation {
         /// The entry's data, which must be [valid](crate::LogEntry::next_number).
         data: Bytes,
     },
-    /// Store a message to be published at `due`.
+    /// Delete a partition's records and log, and mark it as incomplete until [`Self::FinishSnapshot`].
+    BeginSnapshot {
+        /// The partition.
+        partition: u16,
+    },
+    /// Delete a partition's records and log, which discards an incomplete snapshot.
+    ClearPartition {
+        /// The partition.
+        partition: u16,
+    },
+    /// Store a message to be published at `due`. If its number has a partition, it goes into that partition's outbox.
     Delay {
         /// Its number, from [`crate::Numbers::take`].
         number: Number,
@@ -98,6 +108,15 @@ pub enum Operation {
     },
     /// Queue a message for sessions of this shard.
     Enqueue(Box<Enqueue>),
+    /// Make an installed snapshot valid. The log continues after its last entry.
+    FinishSnapshot {
+        /// The partition.
+        partition: u16,
+        /// The last entry that the snapshot reflects.
+        index: u64,
+        /// That entry's epoch.
+        epoch: u64,
+    },
     /// Record that a stored entry was sent, or that PUBREC arrived for it.
     PutFlight {
         /// The session.
@@ -125,6 +144,8 @@ pub enum Operation {
     },
     /// Retain a message, in place of the one on its topic.
     PutRetained(Arc<Message>),
+    /// Record a producer's highest sequence number.
+    PutSequence(Box<PutSequence>),
     /// Create or update a session record.
     PutSession(Box<PutSession>),
     /// Create or update a subscription.
@@ -135,8 +156,21 @@ pub enum Operation {
     Release(Box<Release>),
     /// Delete an entry that was acknowledged, expired or dropped.
     Remove(EntryPlace),
+    /// Delete the oldest entries of a log, which must be applied.
+    TrimLog {
+        /// The partition.
+        partition: u16,
+        /// The last index that was trimmed before.
+        after: u64,
+        /// The last index to delete.
+        through: u64,
+        /// That entry's epoch.
+        epoch: u64,
+    },
     /// Append to a partition's log, or replace its tail.
     WriteLog(Box<WriteLog>),
+    /// Store the [data](crate::SnapshotChunk::data) of a snapshot's next chunk, and raise the next free number.
+    WriteSnapshot(Bytes),
 }
 
 /// A message's identity for deduplication.
@@ -204,6 +238,17 @@ impl EntryPlace {
             number: self.number,
         }
     }
+}
+
+/// A producer's highest sequence number, which is stored once in each partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PutSequence {
+    /// The producer ID.
+    pub producer: u64,
+    /// Replaces the stored sequence number.
+    pub sequence: u64,
+    /// The partitions that have received the message.
+    pub partitions: Vec<u16>,
 }
 
 /// The content of a session record.

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use cluster_link::NodeId;
 use store_memory::Rng;
-use wire_message::Instant;
+use wire_message::{Instant, Qos};
 
 use crate::trace::Trace;
 
@@ -34,8 +34,18 @@ pub struct ReplicatedStats {
     pub expired: u64,
     /// Subscriptions that outlived an unanswered UNSUBSCRIBE or a possible expiry.
     pub survived: u64,
-    /// Pairs of an acknowledged message and a subscription in force.
+    /// Pairs of an acknowledged QoS 1 message and a subscription in force.
     pub obligations: u64,
+    /// The same for QoS 2.
+    pub qos2_obligations: u64,
+    /// QoS 2 messages that were sent again on a resumed session.
+    pub qos2_repeats: u64,
+    /// Pairs of a due will and a subscription in force.
+    pub will_obligations: u64,
+    /// Snapshots installed.
+    pub snapshots: u64,
+    /// Snapshots of which a disk held only a part for some time.
+    pub partial_snapshots: u64,
 }
 
 pub(super) struct Context {
@@ -45,6 +55,11 @@ pub(super) struct Context {
     pub(super) stats: ReplicatedStats,
     /// Whether the fault phase is running.
     pub(super) has_faults: bool,
+    /// The QoS of all subscriptions. Only runs with QoS 2 have wills.
+    pub(super) qos_max: Qos,
+    pub(super) log_bytes_max: u64,
+    /// Whether one partition is larger than a snapshot chunk.
+    pub(super) has_backlog: bool,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
     pub(super) gossip_timeout: Duration,
 }
@@ -53,14 +68,32 @@ impl Context {
     pub(super) fn new(seed: u64, with_trace: bool) -> Self {
         let mut rng = Rng::new(seed);
         let gossip_timeout = Duration::from_millis(rng.pick(&[500, 800, 1500, 3000]));
+        // The tests divide the seeds by their remainder of four, and each must get all variants.
+        let variant = seed / 4 % 8;
+        let partition_bytes: u64 = if variant < 4 {
+            rng.pick(&[0, 300, 1500])
+        } else {
+            1 << 30
+        };
         Self {
             now: Instant::from_secs(1_000),
             rng,
             trace: Trace::new(with_trace),
             stats: ReplicatedStats::default(),
             has_faults: false,
+            qos_max: if seed.is_multiple_of(3) {
+                Qos::AtLeastOnce
+            } else {
+                Qos::ExactlyOnce
+            },
+            log_bytes_max: partition_bytes * u64::from(PARTITIONS),
+            has_backlog: variant == 0,
             gossip_timeout,
         }
+    }
+
+    pub(super) fn has_qos2(&self) -> bool {
+        self.qos_max == Qos::ExactlyOnce
     }
 
     pub(super) fn log(&mut self, text: Arguments<'_>) {

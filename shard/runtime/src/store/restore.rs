@@ -238,6 +238,8 @@ impl Dispatcher<'_> {
             Answer::Flights(_)
             | Answer::Log(_)
             | Answer::LogState(_)
+            | Answer::Snapshot(_)
+            | Answer::Sequences(_)
             | Answer::Measured { .. }
             | Answer::Oldest(_)
             | Answer::Queue(_)
