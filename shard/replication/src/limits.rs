@@ -35,5 +35,5 @@ pub(crate) const SEGMENT_ENTRIES_MAX: u64 = 256;
 /// Entries trimmed at once, above which no further segment is taken. Full: the next entry or timeout trims more.
 pub(crate) const TRIM_ENTRIES_MAX: u64 = 4096;
 
-/// Snapshots that a shard sends at once. Full: other followers wait, and are probed again.
+/// Snapshots that a shard sends to one node at once. Full: other partitions wait, and are probed again.
 pub(crate) const SNAPSHOTS_MAX: usize = 4;

@@ -57,11 +57,8 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
             in_flight(*flight, add)?.write(key, value);
         }
         Stored::Receipt(place, receipt) => {
-            let place = ReceiptKey {
-                origin: add(place.origin)?,
-                ..*place
-            };
-            place.write_to(key);
+            let origin = add(place.origin)?;
+            ReceiptKey { origin, ..*place }.write_to(key);
             receipt.write(key, value);
         }
         Stored::Replica(body, stamp) => body.write_stamped(*stamp, key, value),

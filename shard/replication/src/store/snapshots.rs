@@ -84,7 +84,7 @@ impl Snapshots {
         let active = self
             .transfers
             .values()
-            .filter(|it| it.stage != Stage::CatchingUp)
+            .filter(|it| it.to == to && it.stage != Stage::CatchingUp)
             .count();
         if exists || active >= SNAPSHOTS_MAX {
             return;

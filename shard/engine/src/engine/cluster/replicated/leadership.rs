@@ -110,6 +110,12 @@ impl Engine {
         self.take_over(stored.client.as_str(), true, now, out);
         let updates = self.restore_session(stored, now);
         self.notify_owners(updates, Request::Nobody, out);
+        // A waiting CONNECT would discard a due will before its timer fires.
+        if let Some(key) = self.clients.find(stored.client.as_str())
+            && self.session_due(key, now).is_some_and(|due| due <= now)
+        {
+            self.publish_will(key, now);
+        }
     }
 
     /// The sessions that run here because this shard leads their partitions. All others have a claim.
