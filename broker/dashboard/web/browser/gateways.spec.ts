@@ -31,12 +31,12 @@ test("a gateway is started, shows its client, and is stopped", async ({ page, br
   await button(page, "Add authenticator").click();
   await page.getByRole("button", { name: "Built-in database" }).click();
   await save(page);
-  await answer(page, "Apply", "Connected clients1Refused when they reconnect1", "Cancel");
+  await answer(page, "Apply", "Clients of all protocols1Refused when they reconnect1", "Cancel");
   expect(await broker.api("GET", "/gateways/stomp/authentication")).toBe("");
   // The gateway's chain does not affect an MQTT client.
   await broker.connect();
   await save(page);
-  await answer(page, "Apply", "Connected clients2Refused when they reconnect1Unknown until they reconnect0");
+  await answer(page, "Apply", "Clients of all protocols2Refused when they reconnect1Unknown until they reconnect0");
   await expect(page.getByText("built_in_database", { exact: true })).toBeVisible();
   const refused = connect(Number(port), "127.0.0.1");
   refused.write("CONNECT\naccept-version:1.2\n\n\0");

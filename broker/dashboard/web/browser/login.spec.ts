@@ -1,5 +1,5 @@
 import { expect } from "@playwright/test";
-import { button, expectAccessible, fill, PASSWORD, setUp, test } from "./fixtures";
+import { button, expectAccessible, fill, open, PASSWORD, setUp, test } from "./fixtures";
 
 test("the one-time link creates the administrator, who can log in again", async ({ page, broker }) => {
   await page.goto(broker.url);
@@ -18,18 +18,25 @@ test("the one-time link creates the administrator, who can log in again", async 
   await expect(page.getByRole("heading", { name: "Overview" })).toBeVisible();
 });
 
-test("the first page is at most 300 kB", async ({ page, broker }) => {
+test("the first page is at most 300 kB in both languages", async ({ page, broker }) => {
+  async function loadedBytes() {
+    await expect(page.locator("canvas").first()).toBeVisible();
+    const sizes = await page.evaluate(() =>
+      (performance.getEntriesByType("resource") as PerformanceResourceTiming[])
+        .filter(({ name }) => !name.includes("/api/"))
+        .map((entry) => entry.encodedBodySize),
+    );
+    return sizes.reduce((sum, size) => sum + size);
+  }
   await page.unrouteAll();
   await setUp(page, broker);
-  await expect(page.getByRole("img", { name: "Messages/s" })).toBeVisible();
-  const sizes = await page.evaluate(() =>
-    (performance.getEntriesByType("resource") as PerformanceResourceTiming[])
-      .filter(({ name }) => !name.includes("/api/"))
-      .map((entry) => entry.encodedBodySize),
-  );
-  const total = sizes.reduce((sum, size) => sum + size);
-  expect(total).toBeGreaterThan(100_000);
-  expect(total).toBeLessThanOrEqual(300_000);
+  const english = await loadedBytes();
+  await button(page, "中文").click();
+  await expect(button(page, "EN")).toBeVisible();
+  const chinese = await loadedBytes();
+  expect(english).toBeGreaterThan(100_000);
+  expect(chinese).toBeGreaterThan(english);
+  expect(chinese).toBeLessThanOrEqual(300_000);
 });
 
 test("a viewer sees no button that changes something", async ({ page, broker }) => {
@@ -45,4 +52,15 @@ test("a viewer sees no button that changes something", async ({ page, broker }) 
   await page.goto(`${broker.url}/live-topics?selected=t`);
   await expect.poll(() => client.publishAsync("t", "on").then(() => page.locator("pre").count())).toBe(1);
   await expect(button(page, "Create rule")).toHaveCount(0);
+});
+
+test("the first error loads the Chinese messages, and is shown even if that fails", async ({ page, broker }) => {
+  const json = { code: "NOT_FOUND", message: "there is no action `a`" };
+  await page.route("**/api/v5/drops*", (route) => route.fulfill({ status: 404, json }));
+  await page.addInitScript(() => location.host && localStorage.setItem("skein.language", "zh"));
+  await open(page, broker, "/drops");
+  await expect(page.getByText("动作 `a` 不存在")).toBeVisible();
+  await page.route("**/zh-messages-*", (route) => route.abort());
+  await page.reload();
+  await expect(page.getByText(`：${json.message}`)).toBeVisible();
 });

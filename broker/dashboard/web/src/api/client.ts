@@ -2,7 +2,7 @@
 import createClient, { defaultPathSerializer } from "openapi-fetch";
 import { BASE_PATH } from "../base";
 import { describeError } from "../locale/errors";
-import { t } from "../locale/translate";
+import { loadBrokerTexts, t } from "../locale/translate";
 import { noteFailedNodes } from "./failedNodes";
 import type { components, paths } from "./schema";
 import { expired, expireSession, session } from "./session";
@@ -67,6 +67,7 @@ async function checkedFetch(request: Request): Promise<Response> {
     if (token && token === session.get()?.token) expireSession();
     throw loggedOut();
   }
+  await loadBrokerTexts();
   throw errorOf(response, body);
 }
 

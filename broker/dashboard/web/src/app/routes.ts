@@ -1,6 +1,7 @@
 /** Addresses and the menu. The broker itself answers `/status`, `/metrics`, `/cluster` and `/api-docs`. */
 import { Gauge, MonitorSmartphone, Settings2, ShieldCheck, Stethoscope, Workflow } from "lucide-react";
 import { lazy, type ComponentType } from "react";
+import { loadBrokerTexts } from "../locale/translate";
 import { canWrite } from "../api/session";
 import { t } from "../locale/translate";
 
@@ -30,7 +31,7 @@ export const routes: Pages = {
     "/retained": "Retained",
     "/delayed": "Delayed",
   }),
-  ...section(() => import("../pages/access"), {
+  ...section(() => import("../pages/access").finally(loadBrokerTexts), {
     "/authentication": "Authenticators",
     "/authentication/users": "Users",
     "/authorization": "Authorization",
@@ -57,7 +58,7 @@ export const routes: Pages = {
     "/topic-metrics": "TopicMetrics",
     "/mqtt-client": "MqttClient",
   }),
-  ...section(() => import("../pages/manage"), {
+  ...section(() => import("../pages/manage").finally(loadBrokerTexts), {
     "/listeners": "Listeners",
     "/gateways": "Gateways",
     "/certificates": "Certificates",

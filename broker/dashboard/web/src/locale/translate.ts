@@ -5,7 +5,7 @@ export type Language = "en" | "zh";
 
 const STORAGE_KEY = "skein.language";
 let dictionary: Record<string, string> = {};
-let translateMessage = messageTranslator({});
+let translateMessage: ReturnType<typeof messageTranslator> | undefined;
 let current: Language = "en";
 
 export const language = () => current;
@@ -14,10 +14,14 @@ export const language = () => current;
 export async function loadLanguage() {
   current = (localStorage.getItem(STORAGE_KEY) ?? navigator.language).startsWith("zh") ? "zh" : "en";
   document.documentElement.lang = current === "zh" ? "zh-CN" : "en";
-  if (current !== "zh") return;
-  const [texts, messages] = await Promise.all([import("./zh.json"), import("./zh-messages.json")]);
-  dictionary = texts.default;
-  translateMessage = messageTranslator(messages.default);
+  if (current === "zh") dictionary = (await import("./zh.json")).default;
+}
+
+/** Loads the catalogue of `brokerText`, which is too large for the first page. On failure, texts stay English. */
+export async function loadBrokerTexts() {
+  if (current !== "zh" || translateMessage) return;
+  const catalogue = await import("./zh-messages.json").catch(() => undefined);
+  if (catalogue) translateMessage = messageTranslator(catalogue.default);
 }
 
 export function switchLanguage(next: Language) {
@@ -29,5 +33,5 @@ export function t(text: string, values: Record<string, string | number> = {}): s
   return (dictionary[text] ?? text).replace(/\{(\w+)\}/g, (whole, name: string) => String(values[name] ?? whole));
 }
 
-/** Translates the lines of a text from the broker. Unknown ones stay as they are. */
-export const brokerText = (text: string) => text.replace(/.+/g, (line) => translateMessage(line) ?? line);
+/** Translates the lines of a text from the broker, after `loadBrokerTexts`. Unknown ones stay as they are. */
+export const brokerText = (text: string) => text.replace(/.+/g, (line) => translateMessage?.(line) ?? line);

@@ -24,7 +24,7 @@ function Counts({ impact, change }: { impact: Impact; change: Schemas["AccessCha
         <>
           <Facts
             items={[
-              [t("Connected clients"), count(impact.clients)],
+              [change.gateway ? t("Clients of all protocols") : t("Connected clients"), count(impact.clients)],
               [t("Refused when they reconnect"), loss(impact.refused_clients)],
               [t("Unknown until they reconnect"), loss(impact.unverified_clients, "warn")],
             ]}

@@ -1,7 +1,7 @@
 import { useGet } from "../../api/queries";
 import { keyword } from "../../locale/keywords";
 import { brokerText, t } from "../../locale/translate";
-import { useTabs } from "../../ui/filters";
+import { Filter, useFilters, useTabs } from "../../ui/filters";
 import { count, time } from "../../ui/format";
 import { Card, Mono, Page, Status } from "../../ui/layout";
 import { usePaging } from "../../ui/paging";
@@ -11,10 +11,18 @@ import { ClientLink } from "../clients/ClientLink";
 
 export function Audit() {
   const [kind, tabs] = useTabs({ change: t("Changes"), denial: t("Denials") });
-  const { byNumber, pager } = usePaging(kind);
-  const log = useGet("/audit", { query: { kind: kind === "change" ? "change" : "denial", ...byNumber } });
+  const filters = useFilters("node");
+  const peers = useGet("/cluster").data?.members?.map(({ name }) => name) ?? [];
+  const { byNumber, pager } = usePaging([kind, filters]);
+  const log = useGet("/audit", { query: { kind: kind === "change" ? "change" : "denial", ...filters, ...byNumber } });
   return (
     <Page title={t("Audit log")} about={t("Who changed what, and which clients were denied.")} actions={tabs}>
+      {peers.length > 0 && (
+        <div className="row">
+          <Filter name="node" label={t("This node")} options={peers} />
+          <span className="muted">{t("Each node has its own audit log.")}</span>
+        </div>
+      )}
       <Card flush>
         <Loaded query={log}>
           {({ data }) =>

@@ -1,0 +1,1 @@
+import "../../assets/index-C2JzAcWq.js";
