@@ -117,7 +117,11 @@ impl Oracle {
     fn is_in_force(&self, subscription: usize, host: NodeId) -> bool {
         let mut maps = self.subscriptions[subscription].maps.iter();
         let failed = maps.rfind(|map| map.live_node(host).is_none());
-        failed.is_none_or(|map| self.live_versions.get(&host) > Some(&map.version()))
+        // A node that has never been live must not acknowledge before it knows all subscriptions.
+        let live = self.live_versions.get(&host);
+        failed
+            .zip(live)
+            .is_none_or(|(map, live)| *live > map.version())
     }
 
     pub(super) fn published(
