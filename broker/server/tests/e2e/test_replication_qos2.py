@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 import wire
+from bridges import republish, rule
 from replicated import client_led_by, connect, form
 from test_replication import crash
 
@@ -55,3 +56,20 @@ def test_qos2_and_a_will_arrive_once_after_the_loss_of_a_node_with_its_data(star
         assert received.count(b"will") == 1, received
         assert [it for it in received if it != b"will"] == [*payloads.values(), b"last"]
         client.quiet()
+
+
+def test_the_outbox_reports_dropped_messages_and_publishes_a_retained_will(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle)
+    survivor, victim, _ = nodes
+    watcher = connect(survivor, client_led_by(nodes, survivor, "watcher"))
+    assert watcher.subscribe(("status", 1)).codes == [1]
+    device = connect(victim, client_led_by(nodes, victim), will=wire.Will("status", b"offline", 1, retain=True))
+    device.publish("status", "online", 1, retain=True)
+    assert watcher.message().payload == b"online"
+
+    rule(victim, 'SELECT topic FROM "$events/message_dropped"', republish("status", payload="${topic}"))
+    device.publish("unwanted", "", 2)
+    assert watcher.message().payload == b"unwanted"
+
+    crash(victim)
+    assert watcher.payloads(1, FAILOVER_DEADLINE) == [b"offline"]

@@ -193,7 +193,6 @@ impl Engine {
         // Wills bypass the queue limit: their number is bounded by the sessions.
         let message = Arc::new(will.message_at(now).to_message());
         if let Some(item) = session.and_then(|it| self.will_to_outbox(it, &message)) {
-            self.internal.mark_will(item, retaining);
             return item;
         }
         let mut record = record_of(will);

@@ -374,7 +374,7 @@ impl Engine {
 }
 
 /// The client that rules see as the publisher of one of the engine's own messages.
-fn client_of<'a>(message: &MessageRef<'_>, author: Option<&'a Publisher>) -> Client<'a> {
+pub(super) fn client_of<'a>(message: &MessageRef<'_>, author: Option<&'a Publisher>) -> Client<'a> {
     let is_api =
         message.publisher == PublisherId::BROKER && !message.topic.as_str().starts_with("$SYS/");
     let anonymous = Client {

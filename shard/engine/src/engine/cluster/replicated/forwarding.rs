@@ -105,10 +105,7 @@ impl Engine {
 
     pub(super) fn load_outbox(&mut self, records: &[StoredDelayed]) {
         for record in records {
-            let item = self.queue_record(record.key, &record.message, 0);
-            if record.key.due == WILL_DUE {
-                self.internal.mark_will(item, Retaining::RecoveredWill);
-            }
+            self.queue_record(record.key, &record.message, 0);
         }
     }
 
@@ -122,6 +119,10 @@ impl Engine {
         let item = self
             .internal
             .insert_record(Arc::clone(message), key, key.due == WILL_DUE);
+        if key.due == WILL_DUE {
+            // Not as a recovered will, which anything supersedes that its client has retained since this node started.
+            self.internal.mark_will(item, Retaining::Internal);
+        }
         self.cluster.replication().outbox.push(item, message, batch);
         self.advance_outbox();
         item

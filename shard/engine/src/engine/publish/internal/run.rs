@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use shard_rules::{Event, EventKind};
 use shard_topics::{Pending, TopicKey};
 use wire_message::{Instant, Message, MessageRef};
 
 use super::Ready;
+use crate::clients::describe;
 use crate::engine::Engine;
 use crate::engine::publish::route::{Routed, Scope};
-use crate::engine::publish::rules::Job;
+use crate::engine::publish::rules::{Job, client_of};
 use crate::interface::{Outputs, SampledDrop};
 use crate::key::InternalKey;
 use crate::limits::PUMP_MESSAGES_MAX;
@@ -70,8 +72,7 @@ impl Engine {
 
     fn run_item(&mut self, key: InternalKey, now: Instant, out: &mut Outputs) {
         if self.is_warming_up(now) {
-            self.internal.blocked.push(Ready::Item(key));
-            return;
+            return self.internal.blocked.push(Ready::Item(key));
         }
         let Some(item) = self.internal.items.get_mut(key) else {
             return;
@@ -113,6 +114,9 @@ impl Engine {
                     waits.join(&item.waits);
                     // Rules have seen a client's message when it entered the outbox.
                     let is_new = record.is_none() || item.will.is_some();
+                    if !is_new && !any {
+                        self.raise_dropped(envelope.message(), now);
+                    }
                     let is_tapped = scope == Scope::All && is_new && self.clients.rules.is_active();
                     if is_tapped || item.job.is_some() {
                         let (message, sequel) =
@@ -135,6 +139,23 @@ impl Engine {
                 self.query_route(&topic, RouteWaiter::Internal(key), false, out);
             }
         }
+    }
+
+    /// Tells rules and hooks that a client's message from the outbox had no subscribers.
+    fn raise_dropped(&mut self, message: &MessageRef<'_>, now: Instant) {
+        if !self.clients.rules.wants(EventKind::Dropped) {
+            return;
+        }
+        let author = self.clients.publisher_of(message.publisher);
+        let client = client_of(message, author.as_deref());
+        let journal = self.clients.store.journal();
+        let message = describe(message, journal.clock(), now);
+        let event = Event::Dropped {
+            client: &client,
+            message: &message,
+            reason: "no_subscribers",
+        };
+        self.clients.rules.raise(&event, client.id, journal, now);
     }
 
     /// Counts a routed internal publish. `any` is whether it had a subscriber.
