@@ -1,6 +1,6 @@
 //! Simulation of a cluster that replicates its sessions.
 //!
-//! Engines, stores, the controller and the partition map are real. Consensus, gossip, TCP and the
+//! Engines, stores, the controller, the balancer and the partition map are real. Consensus, gossip, TCP and the
 //! drivers are models. Time advances by milliseconds, and only a shard with work takes a turn.
 //! Faults overlap freely; then they end, and the cluster must recover. Seeds that are
 //! divisible by three use only QoS 1; the others add QoS 2 and wills. In half of the seeds the
@@ -16,6 +16,7 @@
 //! | `replicas` | Applied entries never differ or change, and in-sync replicas are never wiped and become equal. |
 //! | `store` | Each store passes its consistency check. |
 //! | `liveness` | Service returns, with one connection per client ID, and the outboxes drain. |
+//! | `balanced` | In a quarter of the runs, which go on for it: the balancer evens out the map. |
 //! | `once` | A clean session gets no duplicate of a message that was sent once. |
 //! | `exactly_once` | No session gets a QoS 2 message or a will twice. |
 
@@ -25,6 +26,7 @@ mod consensus;
 mod context;
 mod faults;
 mod logs;
+mod moves;
 mod network;
 mod node;
 mod oracle;

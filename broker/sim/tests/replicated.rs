@@ -28,6 +28,9 @@ fn part(part: u64) {
         }
         for (name, value) in [
             ("failovers", run.stats.failovers),
+            ("moves", run.stats.moves),
+            ("cleared", run.stats.cleared),
+            ("joins", run.stats.joins),
             ("disk losses", run.stats.disk_losses),
             ("forgotten", run.stats.forgotten),
             ("proxied", run.stats.proxied),

@@ -23,8 +23,8 @@ pub use generation::{NodeGeneration, Stamp};
 pub use limits::{PARTITIONS_MAX, UNCOMMITTED_ENTRIES_MAX};
 pub use log::{Entry, Log, LogId};
 pub use map::{
-    Command, Incarnation, Leader, MapError, Member, Partition, PartitionId, PartitionMap,
-    Registration, Version,
+    Balancer, Command, Incarnation, Leader, MapError, Member, Move, MoveStep, Partition,
+    PartitionId, PartitionMap, Registration, Version,
 };
 pub use protocol::{AppendHeader, Input, Message, Output, WriteId};
 pub use replica::{AppendError, Replica};

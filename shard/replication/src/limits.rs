@@ -37,3 +37,6 @@ pub(crate) const TRIM_ENTRIES_MAX: u64 = 4096;
 
 /// Snapshots that a shard sends to one node at once. Full: other partitions wait, and are probed again.
 pub(crate) const SNAPSHOTS_MAX: usize = 4;
+
+/// Replicas, and leaders, that a round of balancing begins to move. Full: the next round continues.
+pub(crate) const MOVES_PER_ROUND_MAX: usize = 8;

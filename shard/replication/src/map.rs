@@ -1,7 +1,9 @@
 //! The partition map: the replicas, in-sync replicas and leader of every partition.
 
+mod balancer;
 mod command;
 pub(crate) mod encoding;
+mod moves;
 mod partition;
 mod placement;
 
@@ -10,7 +12,9 @@ use std::collections::BTreeMap;
 use cluster_link::NodeId;
 use serde::{Deserialize, Serialize};
 
+pub use self::balancer::Balancer;
 pub use self::command::{Command, Incarnation, MapError, Member, Registration};
+pub use self::moves::{Move, MoveStep};
 pub use self::partition::{Leader, Partition, PartitionId, Version};
 use crate::limits::PARTITIONS_MAX;
 
@@ -80,7 +84,7 @@ impl PartitionMap {
         self.epoch
     }
 
-    /// The version since which a node has been live without a break. It has lost no leadership since.
+    /// The version since which a node has been live without a break, and has lost no leadership.
     #[must_use]
     pub fn generation(&self, id: NodeId) -> Option<Version> {
         let node = self.nodes.get(&id)?;
@@ -144,11 +148,12 @@ impl PartitionMap {
     ///
     /// If the command is stale or invalid. The map is then unchanged.
     pub fn apply(&mut self, command: Command) -> Result<(), MapError> {
-        let affects_routing = !matches!(command, Command::ChangeIsr { .. });
+        let affects_routing = !matches!(command, Command::ChangeIsr { .. } | Command::Move(_));
         match command {
             Command::Register(registration) => self.register(registration),
             Command::MarkFailed(member) => self.mark_failed(member),
             Command::Remove(node) => self.remove(node),
+            Command::Move(planned) => self.apply_move(planned),
             Command::ChangeIsr {
                 partition,
                 revision,

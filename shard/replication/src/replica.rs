@@ -142,6 +142,11 @@ impl Replica {
         self.log.id(self.log.trimmed())
     }
 
+    /// Empties the log of a replica that has no role.
+    pub(crate) fn clear(&mut self) {
+        self.log.reset(LogId::default());
+    }
+
     /// Stops replicating the entries up to an applied one.
     pub(crate) fn trim(&mut self, through: u64) {
         self.log.trim(through);

@@ -273,6 +273,7 @@ impl ReplicatedStore {
             first = PartitionId(id.0 + 1);
         }
         self.snapshots.expire(&self.slots, now, &mut self.disk);
+        self.clear_dropped();
         for (id, slot) in &mut self.slots {
             slot.trim(*id, &self.snapshots, &mut self.disk);
         }

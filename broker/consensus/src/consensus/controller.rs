@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use cluster_link::NodeId;
 use openraft::ReadPolicy;
-use shard_replication::{Controller, PartitionMap};
+use shard_replication::{Balancer, Controller, PartitionMap};
 use tokio::time::{Instant as TokioInstant, sleep, timeout};
 use wire_message::Instant;
 
@@ -70,6 +70,7 @@ pub(super) async fn run(consensus: Consensus) {
     };
     let (start, mut previous) = (TokioInstant::now(), Instant::ZERO);
     let mut controller = Controller::new(settings.failover_timeout, previous);
+    let mut balancer = Balancer::new(settings.failover_timeout);
     let mut founders = Founders::default();
     loop {
         sleep(INTERVAL).await;
@@ -81,6 +82,7 @@ pub(super) async fn run(consensus: Consensus) {
         // Silence proves nothing about a time in which this node did not listen, or was suspended.
         if current.is_none() || now.since(previous) > settings.failover_timeout / 2 {
             controller = Controller::new(settings.failover_timeout, now);
+            balancer = Balancer::new(settings.failover_timeout);
         }
         previous = now;
         let Some(running) = voter else {
@@ -95,6 +97,9 @@ pub(super) async fn run(consensus: Consensus) {
                 }
             }
             controller.reconcile(&map, now, &mut commands);
+            if commands.is_empty() {
+                balancer.balance(&map, now, &mut commands);
+            }
             commands.extend(proposals);
             MapChange::batch(&map, commands)
         } else {

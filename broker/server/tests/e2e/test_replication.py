@@ -59,7 +59,8 @@ class Load:
     Clients reconnect to the nodes in `targets`. A payload is its publisher's ID and a sequence number.
     """
 
-    def __init__(self, nodes):
+    def __init__(self, nodes, pause=0.1):
+        self.pause = pause
         self.targets, self.is_publishing, self.is_receiving = nodes, True, True
         self.acknowledged, self.received, self.offline, self.jobs = {}, {}, [], []
         for index, node in enumerate(nodes):
@@ -128,7 +129,7 @@ class Load:
                             self.acknowledged[name].append(payload)
                     # Limits the rate to what the subscribers' threads can read.
                     with suppress(Timeout):
-                        client.expect(wire.DISCONNECT, 0.1)
+                        client.expect(wire.DISCONNECT, self.pause)
 
     def receive(self, name, index):
         while self.is_receiving:

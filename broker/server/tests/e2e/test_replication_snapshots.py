@@ -38,9 +38,10 @@ def test_a_node_that_caught_up_from_snapshots_serves_every_message(start, tmp_pa
     stopped.start()
     wait_until_in_sync(survivor)
     settle(*nodes)
-    publish(5)
     crash(victim)
     wait_until_serving([survivor, stopped])
+    # While a node is down no partition moves, which could disconnect the publisher or repeat a message.
+    publish(5)
 
     led_by_restarted = 0
     for name in names:

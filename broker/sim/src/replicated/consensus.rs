@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_link::NodeId;
-use shard_replication::{Command, Controller, Heartbeat, Member, PartitionMap, Registration};
+use shard_replication::{
+    Balancer, Command, Controller, Heartbeat, Member, PartitionMap, Registration,
+};
 use wire_message::Instant;
 
 use super::context::{Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, label};
+use super::moves::random_move;
 use super::network::{Network, Process};
 
 pub(super) struct Consensus {
@@ -18,6 +21,9 @@ pub(super) struct Consensus {
     /// Nodes whose disk is lost, and when the operator starts to remove each.
     pub(super) lost: BTreeMap<NodeId, Instant>,
     leader: Option<(Process, Controller)>,
+    balancer: Balancer,
+    /// The chance of a random move per heartbeat interval, during faults.
+    moves_per_mille: u32,
     proposals: Vec<(Instant, Command)>,
 }
 
@@ -31,7 +37,7 @@ fn registration(member: Member) -> Registration {
 }
 
 impl Consensus {
-    pub(super) fn new(founders: &[Member], context: &mut Context) -> Self {
+    pub(super) fn new(founders: &[Member], machines: usize, context: &mut Context) -> Self {
         let map = PartitionMap::new(
             PARTITIONS,
             REPLICAS,
@@ -41,9 +47,11 @@ impl Consensus {
         log_map(&map, None, context);
         Self {
             maps: vec![Arc::new(map)],
-            cut_until: vec![Instant::ZERO; founders.len()],
+            cut_until: vec![Instant::ZERO; machines],
             lost: BTreeMap::new(),
             leader: None,
+            balancer: Balancer::new(FAILOVER_TIMEOUT),
+            moves_per_mille: context.rng.pick(&[0, 60, 250]),
             proposals: Vec::new(),
         }
     }
@@ -55,7 +63,9 @@ impl Consensus {
     /// Whether every partition has all its replicas in sync, on disks that exist.
     pub(super) fn is_fully_replicated(&self) -> bool {
         self.map().partitions().all(|(_, it)| {
-            it.isr.len() == REPLICAS && !it.isr.iter().any(|node| self.lost.contains_key(node))
+            it.isr.len() >= REPLICAS
+                && it.isr == it.replicas
+                && !it.isr.iter().any(|node| self.lost.contains_key(node))
         })
     }
 
@@ -112,6 +122,7 @@ impl Consensus {
         if !self.can_commit(network, now) && !network.responsive.is_empty() {
             let candidate = context.rng.pick(&network.responsive);
             self.leader = None;
+            self.balancer = Balancer::new(FAILOVER_TIMEOUT);
             if self.has_majority(candidate, network, now) {
                 context.log(format_args!(
                     "n{} is the controller",
@@ -127,6 +138,10 @@ impl Consensus {
         let due = self.lost.iter().filter(|(_, at)| **at <= now);
         let mut commands: Vec<_> = due.map(|(node, _)| Command::Remove(*node)).collect();
         controller.reconcile(&map, now, &mut commands);
+        self.balancer.balance(&map, now, &mut commands);
+        if context.has_faults && context.rng.chance(self.moves_per_mille) {
+            commands.extend(random_move(&map, context));
+        }
         for command in commands {
             self.propose(command, context);
         }
@@ -137,6 +152,7 @@ impl Consensus {
         let (now, mut appointed) = (context.now, None);
         while let Some(index) = self.proposals.iter().position(|(at, _)| *at <= now) {
             let (_, command) = self.proposals.remove(index);
+            let is_move = matches!(command, Command::Move(_));
             let mut map = PartitionMap::clone(self.map());
             if !self.can_commit(network, now) || map.apply(command).is_err() {
                 continue;
@@ -144,7 +160,8 @@ impl Consensus {
             log_map(&map, Some(self.map().as_ref()), context);
             for leader in map.partitions().filter_map(|(_, it)| it.leader) {
                 if leader.epoch == map.version() {
-                    context.stats.failovers += 1;
+                    context.stats.failovers += u64::from(!is_move);
+                    context.stats.moves += u64::from(is_move);
                     appointed = Some(leader.member.node);
                 }
             }
@@ -165,12 +182,13 @@ fn log_map(map: &PartitionMap, previous: Option<&PartitionMap>, context: &mut Co
     }
     for (id, partition) in map.partitions() {
         if previous.and_then(|it| it.partition(id)) != Some(partition) {
+            let all: Vec<_> = partition.replicas.iter().copied().map(label).collect();
             let isr: Vec<_> = partition.isr.iter().copied().map(label).collect();
             let leader = partition
                 .leader
                 .map(|it| (label(it.member.node), it.epoch.0));
             context.log(format_args!(
-                "map v{version} p{} leader and epoch {leader:?} isr {isr:?}",
+                "map v{version} p{} leader and epoch {leader:?} isr {isr:?} of {all:?}",
                 id.0
             ));
         }

@@ -20,8 +20,14 @@ pub(super) const CLOCK_SKEW_MS: u32 = 100;
 /// Coverage counters for the events that the properties depend on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicatedStats {
-    /// Leaders appointed after the first map.
+    /// Leaders appointed after a failure.
     pub failovers: u64,
+    /// Leaders appointed by a planned move.
+    pub moves: u64,
+    /// Dropped replicas that were cleared.
+    pub cleared: u64,
+    /// Machines that were not in the first map.
+    pub joins: u64,
     /// Disks lost.
     pub disk_losses: u64,
     /// Nodes that gossip forgot.

@@ -73,6 +73,10 @@ impl Logs {
         self.0[usize::from(partition)].disks[&node].is_incomplete
     }
 
+    pub(super) fn clear(&mut self, node: NodeId, partition: u16) {
+        *self.log(node, partition) = SyncedLog::default();
+    }
+
     fn log(&mut self, node: NodeId, partition: u16) -> &mut SyncedLog {
         self.0[usize::from(partition)]
             .disks

@@ -9,9 +9,10 @@ use wire_message::Instant;
 
 use super::client::{Client, Environment};
 use super::consensus::Consensus;
-use super::context::{Context, label, place};
+use super::context::{Context, REPLICAS, label, place};
 use super::faults::{Schedule, Trigger};
 use super::logs::{Logs, check_store, records, replicated_state};
+use super::moves::check_balanced;
 use super::network::{Network, Process, Segment};
 use super::node::{Node, Persisted};
 use super::oracle::Oracle;
@@ -23,6 +24,9 @@ const FAULTS_MS: u64 = 10_000;
 
 /// The time after the faults within which service must have returned.
 const RECOVERY: Duration = Duration::from_secs(12);
+
+/// The further time within which the map must be balanced.
+const BALANCING: Duration = Duration::from_secs(12);
 
 /// A machine, with the process that it runs or will start next.
 pub(super) struct Host {
@@ -56,13 +60,13 @@ impl World {
     pub(super) fn new(seed: u64, with_trace: bool) -> Self {
         let mut context = Context::new(seed, with_trace);
         let numbers = 1..=context.rng.pick(&[3_u8, 3, 3, 4, 4, 5]);
-        let founders: Vec<_> = numbers
+        let members: Vec<_> = numbers
             .map(|number| Member {
                 node: NodeId([number; 16]),
                 incarnation: Incarnation(1000),
             })
             .collect();
-        let hosts = founders.iter().map(|member| Host {
+        let hosts = members.iter().map(|member| Host {
             process: Process {
                 member: *member,
                 shards: context.rng.pick(&[1, 1, 2, 2, 3]),
@@ -70,12 +74,19 @@ impl World {
             persisted: Persisted::default(),
             start_at: Instant::ZERO,
         });
+        let mut hosts: Vec<_> = hosts.collect();
+        let mut founders = members.len();
+        if founders > REPLICAS && context.rng.chance(300) {
+            founders -= 1;
+            hosts[founders].start_at = context.after(1000, 6000);
+            context.stats.joins += 1;
+        }
         Self {
-            hosts: hosts.collect(),
-            nodes: founders.iter().map(|_| None).collect(),
+            hosts,
+            nodes: members.iter().map(|_| None).collect(),
             network: Network::default(),
-            consensus: Consensus::new(&founders, &mut context),
-            clients: Client::all(founders.len(), &mut context),
+            consensus: Consensus::new(&members[..founders], members.len(), &mut context),
+            clients: Client::all(members.len(), &mut context),
             schedule: Schedule::default(),
             may_lose_disk: true,
             oracle: Oracle::default(),
@@ -109,6 +120,12 @@ impl World {
             }
         }
         self.wait_for(deadline, Self::check_replicas)?;
+        if self.context.rng.chance(250) {
+            self.wait_for(deadline + BALANCING, |world| {
+                check_balanced(world.consensus.map())?;
+                world.check_replicas()
+            })?;
+        }
         for node in self.nodes.iter().flatten() {
             self.oracle
                 .logs
@@ -311,6 +328,24 @@ fn step_store(
         {
             context.log(format_args!("n{name} p{partition} has snapshot {index}"));
             context.stats.snapshots += 1;
+        } else if let Operation::ClearPartition { partition } = operation {
+            let mut states = consensus
+                .maps
+                .iter()
+                .filter_map(|it| it.partition(PartitionId(partition)));
+            let is_in_sync = states
+                .clone()
+                .next_back()
+                .is_some_and(|it| it.isr.contains(&id));
+            ensure(!is_in_sync, "replicas", || {
+                format!("n{name} p{partition}: an in-sync replica is cleared")
+            })?;
+            if states.any(|it| it.dropped.contains(&id)) {
+                context.log(format_args!("n{name} p{partition} is cleared"));
+                context.stats.cleared += 1;
+                logs.clear(id, partition);
+                continue;
+            }
         }
         logs.synced(id, operation)?;
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_link::link::DeliveryTag;
-use shard_replication::PartitionMap;
+use shard_replication::{PartitionId, PartitionMap};
 use store_model::{Number, Operation, PutSequence};
 
 /// Unreplicated sessions count as one more partition, `None`, with leader epoch zero.
@@ -31,10 +31,11 @@ impl DeliveryFilter {
         }
     }
 
-    /// Forgets the numbers of all partitions, some of which may never be committed.
-    pub(crate) fn unload(&mut self) {
-        self.delivered
-            .retain(|(partition, _), _| partition.is_none());
+    /// Forgets the numbers of lost partitions, which may never be committed.
+    pub(crate) fn unload(&mut self, lost: &BTreeSet<PartitionId>) {
+        self.delivered.retain(|(partition, _), _| {
+            partition.is_none_or(|it| !lost.contains(&PartitionId(it)))
+        });
     }
 
     pub(crate) const fn begin(&mut self, tag: DeliveryTag) {

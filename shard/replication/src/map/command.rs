@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cluster_link::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{PartitionId, encoding};
+use super::{Move, PartitionId, encoding};
 use crate::limits::PARTITIONS_MAX;
 
 /// One run of a node's process. Each start must have a higher number, also after a restore.
@@ -43,6 +43,8 @@ pub enum Command {
     Register(Registration),
     /// From the controller: a node has failed.
     MarkFailed(Member),
+    /// From the balancer: a step of moving a partition.
+    Move(Move),
     /// From an operator: a node is gone for good. Its replicas are placed elsewhere.
     Remove(#[serde(with = "encoding::node_id")] NodeId),
     /// From a partition's leader: a compare-and-set of the in-sync replicas.
@@ -75,6 +77,9 @@ pub enum MapError {
     /// The proposed in-sync replicas would break an invariant.
     #[error("in-sync replicas must be replicas, include the leader and reach the minimum number")]
     InvalidIsr,
+    /// The condition of a [`MoveStep`](super::MoveStep) does not hold.
+    #[error("the state of the partition's replicas does not allow the move")]
+    InvalidMove,
     /// Removing the node could lose committed entries.
     #[error("no other live node has an in-sync copy of partition {}", .0.0)]
     LastCopy(PartitionId),

@@ -60,12 +60,15 @@ pub struct Partition {
     /// The in-sync replicas. Each has every committed entry on disk.
     #[serde(with = "encoding::node_ids")]
     pub isr: BTreeSet<NodeId>,
-    /// Nothing is committed with fewer in-sync replicas. It never falls.
+    /// Nothing is committed with fewer in-sync replicas. It falls only to the replication factor.
     pub min_isr: usize,
     /// `None` while no in-sync replica is live.
     pub leader: Option<Leader>,
-    /// Grows when the in-sync replicas change, or the state of a replica's node does.
+    /// Grows with a move, when the in-sync replicas change, or the state of a replica's node does.
     pub revision: u64,
+    /// The replicas that were dropped in this leader epoch.
+    #[serde(default, with = "encoding::node_ids")]
+    pub dropped: BTreeSet<NodeId>,
 }
 
 impl Partition {

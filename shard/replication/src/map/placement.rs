@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_link::NodeId;
 
-use super::{Leader, PartitionMap, Registration};
+use super::{PartitionMap, Registration};
 
 impl PartitionMap {
     /// Adds replicas up to the replication factor: in the partition's least used rack, on the least loaded node.
@@ -14,7 +14,7 @@ impl PartitionMap {
         for index in 0..self.partitions.len() {
             while let Some(node) = self.next_replica(index, &load) {
                 load.add(node);
-                self.partitions[index].replicas.insert(node);
+                self.add_replica(index, node, self.version);
             }
         }
     }
@@ -45,10 +45,8 @@ impl PartitionMap {
                 && let Some(node) = candidates.min_by_key(|node| load.rank(node))
             {
                 load.add(node.member.node);
-                self.partitions[index].leader = Some(Leader {
-                    member: node.member,
-                    epoch: self.version,
-                });
+                let member = node.member;
+                self.appoint(index, member, self.version);
             }
         }
     }
@@ -56,22 +54,30 @@ impl PartitionMap {
 
 /// Replicas or leaders per node.
 #[derive(Default)]
-struct Load(BTreeMap<NodeId, u64>);
+pub(super) struct Load(BTreeMap<NodeId, u64>);
 
 impl Load {
-    fn count(nodes: impl Iterator<Item = NodeId>) -> Self {
+    pub(super) fn count(nodes: impl Iterator<Item = NodeId>) -> Self {
         let mut load = Self::default();
         nodes.for_each(|node| load.add(node));
         load
     }
 
-    fn add(&mut self, node: NodeId) {
+    pub(super) fn add(&mut self, node: NodeId) {
         *self.0.entry(node).or_default() += 1;
+    }
+
+    pub(super) fn remove(&mut self, node: NodeId) {
+        self.0.entry(node).and_modify(|count| *count -= 1);
     }
 
     /// The node's load per weight if it took one more, in fixed point.
     fn rank(&self, node: &Registration) -> u64 {
-        let count = self.0.get(&node.member.node).unwrap_or(&0) + 1;
+        self.per_weight(node, 1)
+    }
+
+    pub(super) fn per_weight(&self, node: &Registration, added: u64) -> u64 {
+        let count = self.0.get(&node.member.node).unwrap_or(&0) + added;
         (count << 32)
             .checked_div(node.weight.into())
             .unwrap_or(u64::MAX)

@@ -98,6 +98,10 @@ impl Tail {
         self.retention.clear();
     }
 
+    pub(super) const fn is_reading(&self) -> bool {
+        self.is_reading
+    }
+
     /// Trimming waits for a read, which would otherwise fail.
     pub(super) const fn is_trim_due(&self) -> bool {
         self.retention.is_exceeded() && !self.is_reading

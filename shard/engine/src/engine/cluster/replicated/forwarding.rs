@@ -1,7 +1,9 @@
 //! Writing QoS 2 messages and wills to the outbox, and forwarding them: the engine's side of `outbox.rs`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use shard_replication::PartitionId;
 use store_model::{
     DelayedKey, Home, Number, Operation, Origin, Receipt, StoredDelayed, UnixMillis,
 };
@@ -109,8 +111,8 @@ impl Engine {
         }
     }
 
-    pub(super) fn unload_outbox(&mut self) {
-        for item in self.cluster.replication().outbox.clear() {
+    pub(super) fn unload_outbox(&mut self, lost: &BTreeSet<PartitionId>) {
+        for item in self.cluster.replication().outbox.unload(lost) {
             self.internal.cancel(item);
         }
     }
@@ -123,7 +125,11 @@ impl Engine {
             // Not as a recovered will, which anything supersedes that its client has retained since this node started.
             self.internal.mark_will(item, Retaining::Internal);
         }
-        self.cluster.replication().outbox.push(item, message, batch);
+        let partition = key.number.partition().expect("an outbox has a partition");
+        self.cluster
+            .replication()
+            .outbox
+            .push(item, PartitionId(partition), message, batch);
         self.advance_outbox();
         item
     }

@@ -1,5 +1,6 @@
 //! Following the partition map: loading and unloading sessions, and passing the journal through the replicas.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shard_replication::{ClaimTable, PartitionId, PartitionMap, StoreEvent, StoreRequest};
@@ -19,31 +20,39 @@ impl Engine {
         self.clients.now = now;
         self.poll_replicas(now, out);
         let state = self.cluster.replication();
-        let mut deposed = Vec::new();
+        let own = state.settings.member;
+        // This shard's partitions whose leader epoch has ended, and those of them that it has led.
+        let (mut moved, mut lost) = (BTreeSet::new(), BTreeSet::new());
         if let Some(before) = state.store.map() {
             if before.version() >= map.version() {
                 return;
             }
-            let nodes = before.live_nodes().map(|it| it.member.node);
-            deposed.extend(nodes.filter(|id| before.generation(*id) != map.generation(*id)));
+            for ((id, old), (_, new)) in before.partitions().zip(map.partitions()) {
+                if old.leader != new.leader && id.shard(self.info.shards) == self.info.shard {
+                    moved.insert(id);
+                    if old.leader.is_some_and(|it| it.member == own) {
+                        lost.insert(id);
+                    }
+                }
+            }
         }
-        // A node loses its partitions all at once, with its generation.
-        let is_deposed = state
-            .settings
-            .generation
-            .update(&map, state.settings.member);
+        let has_new_stamp = state.settings.generation.update(&map, own);
         state.readiness.set_epoch(map.epoch().0);
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
         state.store.set_map(map, now, &mut state.channels);
-        if is_deposed {
-            state.claims = ClaimTable::default();
+        if has_new_stamp {
             self.update_fallback();
-            self.unload_sessions(now, out);
-            self.unload_outbox();
-            self.clients.cluster.filter_mut().unload();
         }
-        for node in deposed {
-            self.proxy_leader_deposed(node, now, out);
+        // Before the next poll, which reports the abandoned entries as durable.
+        if !lost.is_empty() {
+            // All claims are reported again in the new epoch.
+            self.cluster.replication().claims = ClaimTable::default();
+            self.unload_sessions(&lost, now, out);
+            self.unload_outbox(&lost);
+            self.clients.cluster.filter_mut().unload(&lost);
+        }
+        if !moved.is_empty() {
+            self.proxy_leaders_deposed(&moved, now, out);
         }
         self.resume_unplaced(out);
         self.poll_replicas(now, out);
@@ -125,9 +134,13 @@ impl Engine {
             .collect()
     }
 
-    /// Removes the hosted sessions from memory. The replicas drop whatever this writes.
-    fn unload_sessions(&mut self, now: Instant, out: &mut Outputs) {
+    /// Removes the hosted sessions of some partitions from memory. The replicas drop whatever this writes.
+    fn unload_sessions(&mut self, lost: &BTreeSet<PartitionId>, now: Instant, out: &mut Outputs) {
         for key in self.hosted_sessions() {
+            let (state, session) = (self.cluster.replication(), self.clients.sessions.get(key));
+            if !session.is_some_and(|it| lost.contains(&state.partition_of(it.client.as_str()))) {
+                continue;
+            }
             if self.clients.stored(key).is_some() {
                 // The next leader publishes it.
                 self.clients.discard_will(key);

@@ -1,8 +1,9 @@
 //! The transactional outboxes of a shard's partitions: releases records one by one, in order, once they are committed.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use shard_replication::PartitionId;
 use wire_message::{Message, PublisherId};
 
 use super::limits::{OUTBOX_BYTES_MAX, OUTBOX_RECORDS_MAX};
@@ -24,6 +25,7 @@ pub(super) struct Outbox {
 #[derive(Debug)]
 struct Record {
     item: InternalKey,
+    partition: PartitionId,
     /// The journal's batch that holds it.
     batch: u64,
     publisher: PublisherId,
@@ -51,12 +53,19 @@ impl Outbox {
         core::mem::take(&mut self.has_shrunk) && core::mem::take(&mut self.has_blocked)
     }
 
-    pub(super) fn push(&mut self, item: InternalKey, message: &Message, batch: u64) {
+    pub(super) fn push(
+        &mut self,
+        item: InternalKey,
+        partition: PartitionId,
+        message: &Message,
+        batch: u64,
+    ) {
         let (publisher, bytes) = (message.publisher(), message.cost_bytes());
         self.bytes += bytes;
         *self.publishers.entry(publisher).or_default() += 1;
         self.records.push_back(Record {
             item,
+            partition,
             batch,
             publisher,
             bytes,
@@ -79,21 +88,37 @@ impl Outbox {
             .records
             .pop_front_if(|it| self.is_released && is_routed(it.item))
         {
-            (self.is_released, self.has_shrunk) = (false, true);
-            self.bytes -= first.bytes;
-            if let Entry::Occupied(mut count) = self.publishers.entry(first.publisher) {
-                *count.get_mut() -= 1;
-                if *count.get() == 0 {
-                    count.remove();
-                }
-            }
+            self.is_released = false;
+            self.uncount(&first);
         }
     }
 
-    /// Takes all records, which the next leaders forward if they are committed.
-    pub(super) fn clear(&mut self) -> Vec<InternalKey> {
-        let before = core::mem::take(self);
-        (self.has_blocked, self.has_shrunk) = (before.has_blocked, true);
-        before.records.into_iter().map(|it| it.item).collect()
+    /// Takes the records of lost partitions, which the next leaders forward if they are committed.
+    pub(super) fn unload(&mut self, lost: &BTreeSet<PartitionId>) -> Vec<InternalKey> {
+        let mut items = Vec::new();
+        self.is_released &= self
+            .records
+            .front()
+            .is_some_and(|it| !lost.contains(&it.partition));
+        for record in core::mem::take(&mut self.records) {
+            if lost.contains(&record.partition) {
+                self.uncount(&record);
+                items.push(record.item);
+            } else {
+                self.records.push_back(record);
+            }
+        }
+        items
+    }
+
+    fn uncount(&mut self, record: &Record) {
+        self.has_shrunk = true;
+        self.bytes -= record.bytes;
+        if let Entry::Occupied(mut count) = self.publishers.entry(record.publisher) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
     }
 }

@@ -56,7 +56,7 @@ impl Producer {
 
     /// Stops waiting for deposed leaders, and schedules the retransmission to their successors.
     pub(super) fn set_view(&mut self, view: View) {
-        // Others may have discarded their confirmations to a failed node.
+        // Others may have discarded their confirmations to a failed node, and local watermarks pass abandoned entries.
         let has_rejoined = view.own_stamp() != self.view.own_stamp();
         for one in &mut self.messages {
             let waits = core::mem::take(&mut one.waits);
@@ -64,11 +64,14 @@ impl Producer {
                 one.epoch = 0;
                 continue;
             }
-            for (id, mark) in waits
-                .marks()
-                .filter(|(id, _)| view.stamp(*id) == self.view.stamp(*id))
-            {
-                one.waits.add(id, mark);
+            for (id, mark) in waits.marks() {
+                let first = view.destination(id).and_then(|it| it.first_appointed);
+                if view.stamp(id) == self.view.stamp(id) {
+                    one.waits.add(id, mark);
+                } else if first.is_some_and(|it| it <= one.epoch) {
+                    // The node has kept partitions, for which its confirmation no longer counts either.
+                    one.epoch = 0;
+                }
             }
         }
         if has_rejoined {

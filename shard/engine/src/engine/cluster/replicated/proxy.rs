@@ -14,11 +14,10 @@ mod leader;
 mod proxied;
 mod tunnels;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use cluster_link::NodeId;
-use shard_replication::{Channels, Endpoint, MalformedFrame};
+use shard_replication::{Channels, Endpoint, MalformedFrame, PartitionId};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
@@ -74,16 +73,21 @@ impl Engine {
 
     /// Ends all streams of a channel, in both directions.
     pub(crate) fn proxy_channel_closed(&mut self, to: Endpoint, now: Instant, out: &mut Outputs) {
-        self.end_proxied_to(|leader| leader == to, now, out);
+        self.end_proxied_to(|it| it.leader == to, now, out);
         let tunneled = self.proxy().map(|proxy| proxy.tunnels.of_channel(to));
         for key in tunneled.unwrap_or_default() {
             self.end_tunneled(key, now, out);
         }
     }
 
-    /// Ends the connections that this shard proxies to a node.
-    pub(crate) fn proxy_leader_deposed(&mut self, node: NodeId, now: Instant, out: &mut Outputs) {
-        self.end_proxied_to(|leader| leader.node == node, now, out);
+    /// Ends the connections that this shard proxies to the former leaders of partitions.
+    pub(crate) fn proxy_leaders_deposed(
+        &mut self,
+        moved: &BTreeSet<PartitionId>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.end_proxied_to(|it| moved.contains(&it.partition), now, out);
     }
 
     /// Reports the end of a connection to its leader, if it was proxied.
@@ -104,12 +108,12 @@ impl Engine {
 
     fn end_proxied_to(
         &mut self,
-        is_lost: impl Fn(Endpoint) -> bool,
+        is_lost: impl Fn(&Proxied) -> bool,
         now: Instant,
         out: &mut Outputs,
     ) {
         let Some(proxy) = self.proxy() else { return };
-        let lost = proxy.proxied.iter().filter(|(_, it)| is_lost(it.leader));
+        let lost = proxy.proxied.iter().filter(|(_, it)| is_lost(it));
         let lost: Vec<_> = lost.map(|(key, _)| *key).collect();
         for key in lost {
             // Server unavailable is not valid in DISCONNECT.

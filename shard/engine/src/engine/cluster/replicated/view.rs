@@ -24,6 +24,8 @@ pub(super) struct Destination {
     pub(super) stamp: Stamp,
     /// The highest leader epoch of its node; zero if that leads nothing.
     pub(super) appointed: u64,
+    /// The lowest leader epoch of its node.
+    pub(super) first_appointed: Option<u64>,
 }
 
 impl View {
@@ -39,10 +41,16 @@ impl View {
         for node in map.live_nodes().map(|it| it.member.node) {
             let stamp = Stamp::expected(map, node)?;
             let appointed = map.last_appointment(node).unwrap_or_default().0;
+            let leaders = map.partitions().filter_map(|(_, it)| it.leader);
+            let first_appointed = leaders
+                .filter(|it| it.member.node == node)
+                .map(|it| it.epoch.0)
+                .min();
             let destination = |id| Destination {
                 id,
                 stamp,
                 appointed,
+                first_appointed,
             };
             if node == own.node {
                 for shard in (0..=u8::MAX).map(ShardId).take(members.own_shards()) {

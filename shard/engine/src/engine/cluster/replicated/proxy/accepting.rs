@@ -56,9 +56,9 @@ impl Engine {
     ) -> Step {
         if let Some(replicated) = self.cluster.replicated.as_deref_mut()
             && let Some(proxied) = replicated.proxy.proxied.get_mut(&key)
-            && let Stage::New(partition) = proxied.stage
+            && proxied.stage == Stage::New
         {
-            let Some(open) = describe(&self.clients, key, partition, packet) else {
+            let Some(open) = describe(&self.clients, key, proxied.partition, packet) else {
                 let why = "enhanced authentication cannot continue on the session's leader";
                 return self.refuse_unavailable(key, why, now, out);
             };

@@ -15,6 +15,7 @@ use crate::routing::index;
 #[derive(Debug)]
 pub(super) struct Proxied {
     pub(super) leader: Endpoint,
+    pub(super) partition: PartitionId,
     pub(super) stage: Stage,
     pub(super) client: ClientState,
     /// Forwarded bytes for which the leader has not returned credit.
@@ -25,8 +26,8 @@ pub(super) struct Proxied {
 /// The progress of the client's CONNECT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It is about to be sent to the leader of this partition.
-    New(PartitionId),
+    /// It is about to be sent to the leader.
+    New,
     /// It is parked, and the leader has a copy.
     Opening,
     /// The leader has consumed its copy, so the original is skipped.
@@ -56,7 +57,8 @@ impl Proxied {
     pub(super) const fn new(leader: Endpoint, partition: PartitionId) -> Self {
         Self {
             leader,
-            stage: Stage::New(partition),
+            partition,
+            stage: Stage::New,
             client: ClientState::AwaitsConnack,
             in_flight: 0,
             multi_stream: None,

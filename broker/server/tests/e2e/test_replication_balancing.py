@@ -1,0 +1,39 @@
+"""Partitions move to restarted and new nodes by themselves."""
+
+import pytest
+
+from broker import HOST, free_port, until
+from replicated import ENVIRONMENT, connect, form, leader
+from test_replication import Load, crash
+
+pytestmark = pytest.mark.skein
+
+
+def test_a_restarted_and_a_new_node_get_partitions_under_load(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle)
+    first, _, restarted = nodes
+    names = [f"idle-{number}" for number in range(96)]
+    for name in names:
+        connect(first, name).disconnect()
+    clean = first.client("bystander")
+
+    def led_by(node):
+        assert clean.publish("unwanted", "still connected", 1).code < 0x80
+        return sum(leader(nodes, name) is node for name in names)
+
+    with Load(nodes[:], pause=0.5) as load:
+        load.advance()
+        crash(restarted)
+        load.targets = nodes[:2]
+        load.advance()
+        restarted.start()
+        until(lambda: led_by(restarted) >= 8, "the restarted node leads again", 60, 1)
+
+        settings = {key: first.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
+        nodes.append(start(settings | {"node.name": "n3", "cluster.bind": f"{HOST}:{free_port()}"}, ENVIRONMENT))
+        nodes[3].expect_log("A node is down")
+        load.targets = nodes
+        until(lambda: led_by(nodes[3]) >= 8, "the new node leads partitions", 90, 1)
+        load.advance()
+        load.audit()
+    assert all(connect(nodes[3], name).resumed for name in names)

@@ -1,0 +1,60 @@
+//! Random moves of partitions, and the check that the balancer has finished.
+
+use cluster_link::NodeId;
+use shard_replication::{Command, Move, MoveStep, PartitionId, PartitionMap};
+
+use super::context::{Context, PARTITIONS, REPLICAS};
+use crate::violation::{Checked, ensure};
+
+/// Any move that the map accepts. Half are in one partition, so that they overlap and undo each other.
+pub(super) fn random_move(map: &PartitionMap, context: &mut Context) -> Option<Command> {
+    let count = context.rng.pick(&[1, PARTITIONS]);
+    let partition = PartitionId(u16::try_from(context.rng.below(count.into())).ok()?);
+    let (revision, mut valid) = (map.partition(partition)?.revision, Vec::new());
+    for node in map.live_nodes().map(|it| it.member.node) {
+        for step in [MoveStep::AddReplica, MoveStep::DropReplica, MoveStep::Lead] {
+            let planned = Move {
+                partition,
+                revision,
+                step,
+                node,
+            };
+            if map.clone().apply(Command::Move(planned)).is_ok() {
+                valid.push(planned);
+            }
+        }
+    }
+    (!valid.is_empty()).then(|| Command::Move(context.rng.pick(&valid)))
+}
+
+/// Replica counts differ by at most one, and no leader leads two partitions more than one of its followers.
+pub(super) fn check_balanced(map: &PartitionMap) -> Checked {
+    let held = |node: NodeId| {
+        map.partitions()
+            .filter(|(_, it)| it.replicas.contains(&node))
+            .count()
+    };
+    let led = |node: NodeId| {
+        let leaders = map.partitions().filter_map(|(_, it)| it.leader);
+        leaders.filter(|it| it.member.node == node).count()
+    };
+    let fewest = map
+        .live_nodes()
+        .map(|it| held(it.member.node))
+        .min()
+        .unwrap_or(0);
+    map.partitions().try_for_each(|(id, partition)| {
+        let most = partition
+            .leader
+            .map_or(usize::MAX, |it| led(it.member.node));
+        let is_even = partition
+            .replicas
+            .iter()
+            .all(|it| held(*it) <= fewest + 1 && most <= led(*it) + 1);
+        ensure(
+            is_even && partition.replicas.len() == REPLICAS,
+            "balanced",
+            || format!("p{} does not move", id.0),
+        )
+    })
+}

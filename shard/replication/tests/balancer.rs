@@ -1,0 +1,155 @@
+//! Planned moves, and the convergence of the balancer.
+
+use shard_replication::{
+    Balancer, Command, MapError, Move, MoveStep, PartitionId, PartitionMap, Registration,
+};
+use wire_message::Instant;
+
+use crate::nodes::{TIMEOUT, id, member, new_map, registration, restarted};
+
+fn apply(map: &mut PartitionMap, commands: impl IntoIterator<Item = Command>) {
+    for command in commands {
+        assert_eq!(map.apply(command), Ok(()));
+    }
+}
+
+fn catch_up(map: &mut PartitionMap) {
+    let behind = map.partitions().filter(|(_, it)| it.isr != it.replicas);
+    let commands: Vec<_> = behind
+        .map(|(partition, it)| Command::ChangeIsr {
+            partition,
+            revision: it.revision,
+            isr: it.replicas.clone(),
+        })
+        .collect();
+    apply(map, commands);
+}
+
+fn round(balancer: &mut Balancer, map: &PartitionMap, timeouts: u32) -> Vec<Command> {
+    let mut commands = Vec::new();
+    balancer.balance(map, Instant::ZERO + TIMEOUT * timeouts, &mut commands);
+    commands
+}
+
+/// Registers nodes and balances, with a change of controller. Returns each node's replicas and leaders.
+fn converge(
+    mut map: PartitionMap,
+    nodes: impl IntoIterator<Item = Registration>,
+) -> Vec<(usize, usize)> {
+    apply(&mut map, nodes.into_iter().map(Command::Register));
+    let mut balancer = Balancer::new(TIMEOUT);
+    for time in 0..50 {
+        if time == 5 {
+            balancer = Balancer::new(TIMEOUT);
+        }
+        catch_up(&mut map);
+        let commands = round(&mut balancer, &map, time);
+        assert!(time < 40 || commands.is_empty(), "{commands:?}");
+        apply(&mut map, commands);
+        assert!(map.partitions().all(|(_, it)| it.isr.len() >= it.min_isr));
+    }
+    let counts = map.live_nodes().map(|node| {
+        let held = map
+            .partitions()
+            .filter(|(_, it)| it.replicas.contains(&node.member.node));
+        let leaders = map.partitions().filter_map(|(_, it)| it.leader);
+        (
+            held.count(),
+            leaders.filter(|it| it.member == node.member).count(),
+        )
+    });
+    counts.collect()
+}
+
+fn move_first(map: &mut PartitionMap, step: MoveStep, number: u8) -> Result<(), MapError> {
+    let (partition, state) = map.partitions().next().expect("a map has a partition");
+    let command = Command::Move(Move {
+        partition,
+        revision: state.revision,
+        step,
+        node: id(number),
+    });
+    map.apply(command.clone())?;
+    assert_eq!(map.apply(command), Err(MapError::Stale));
+    Ok(())
+}
+
+#[test]
+fn restarted_and_new_nodes_get_their_share() {
+    assert_eq!(
+        converge(new_map(60, 3), [restarted(1, false)]),
+        [(60, 20); 3]
+    );
+    assert_eq!(converge(new_map(60, 3), [registration(4)]), [(45, 15); 4]);
+    let single = PartitionMap::new(60, 1, [registration(1)]).expect("the sizes are valid");
+    assert_eq!(converge(single, [registration(2)]), [(30, 30); 2]);
+}
+
+#[test]
+fn shares_follow_weights_and_racks() {
+    let weighted = |weight| Registration {
+        weight,
+        ..registration(1)
+    };
+    assert_eq!(
+        converge(new_map(60, 3), [weighted(2)]),
+        [(60, 30), (60, 15), (60, 15)]
+    );
+    assert_eq!(
+        converge(new_map(60, 4), [weighted(0)]),
+        [(0, 0), (60, 20), (60, 20), (60, 20)]
+    );
+    let apart = Registration {
+        rack: "other".to_owned(),
+        ..registration(4)
+    };
+    assert_eq!(
+        converge(new_map(60, 3), [apart]),
+        [(40, 15), (40, 15), (40, 15), (60, 15)]
+    );
+}
+
+#[test]
+fn rounds_are_paced_and_need_stable_nodes() {
+    let (mut map, mut balancer) = (new_map(256, 3), Balancer::new(TIMEOUT));
+    assert!((0..10).all(|time| round(&mut balancer, &map, time).is_empty()));
+    apply(&mut map, [Command::Register(restarted(1, false))]);
+    catch_up(&mut map);
+    let sizes = [10, 12, 13, 13, 14].map(|time| round(&mut balancer, &map, time).len());
+    assert_eq!(sizes, [0, 0, 8, 0, 8]);
+    apply(
+        &mut map,
+        [
+            Command::Register(registration(4)),
+            Command::MarkFailed(member(4)),
+        ],
+    );
+    assert!((15..25).all(|time| round(&mut balancer, &map, time).is_empty()));
+}
+
+#[test]
+fn a_move_fences_the_old_leader_which_keeps_its_other_partitions() {
+    let before = new_map(6, 3);
+    let mut map = before.clone();
+    assert_eq!(move_first(&mut map, MoveStep::Lead, 2), Ok(()));
+    assert_eq!(map.epoch(), map.version());
+    assert_eq!(map.generation(id(1)), Some(map.version()));
+    assert_eq!(map.generation(id(2)), before.generation(id(2)));
+    assert!(map.partitions().skip(1).eq(before.partitions().skip(1)));
+}
+
+#[test]
+fn a_replica_is_dropped_once_replaced_and_returns_in_a_new_epoch() {
+    let (mut map, invalid) = (new_map(1, 4), Err(MapError::InvalidMove));
+    let epoch = map.epoch();
+    assert_eq!(move_first(&mut map, MoveStep::AddReplica, 4), Ok(()));
+    assert_eq!(move_first(&mut map, MoveStep::Lead, 4), invalid);
+    assert_eq!(move_first(&mut map, MoveStep::DropReplica, 2), invalid);
+    catch_up(&mut map);
+    assert_eq!(move_first(&mut map, MoveStep::DropReplica, 1), invalid);
+    assert_eq!(move_first(&mut map, MoveStep::DropReplica, 2), Ok(()));
+    assert_eq!(map.epoch(), epoch);
+    assert_eq!(move_first(&mut map, MoveStep::AddReplica, 2), Ok(()));
+    let leader = map.partition(PartitionId(0)).and_then(|it| it.leader);
+    assert_eq!(leader.map(|it| it.epoch), Some(map.version()));
+}
