@@ -90,7 +90,9 @@ fn replication() -> [(&'static str, Freight<'static>); 5] {
     let tag = DeliveryTag {
         first_epoch: 1,
         last_epoch: 2,
-        sequence: 3, producer: 4, number: 5,
+        sequence: 3,
+        producer: 4,
+        number: 5,
     };
     let status = Status {
         epoch: 1,

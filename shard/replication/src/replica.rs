@@ -56,7 +56,7 @@ struct Settings {
 enum Role {
     Idle,
     Follower(Follower),
-    Leader(Leadership),
+    Leader(Box<Leadership>),
 }
 
 impl Replica {
@@ -191,11 +191,8 @@ impl Replica {
             self.leader = leader;
             self.role = match leader {
                 None => Role::Idle,
-                Some(leader) if leader.member == member => Role::Leader(Leadership::start(
-                    self.settings,
-                    leader.epoch,
-                    &mut self.log,
-                    out,
+                Some(leader) if leader.member == member => Role::Leader(Box::new(
+                    Leadership::start(self.settings, leader.epoch, &mut self.log, out),
                 )),
                 Some(leader) => Role::Follower(Follower::new(leader)),
             };

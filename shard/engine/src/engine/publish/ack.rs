@@ -78,7 +78,10 @@ impl Engine {
         self.clients.counters.store_refused += 1;
         self.note_publish(key, publish, Cause::PublishRefused);
         let reason = ReasonCode::QuotaExceeded;
-        if publish.qos == Qos::AtMostOnce || self.is_v5(key) {
+        // A replicated session resends in order. If a refusal were lost instead, its later messages would overtake this one.
+        let session = self.clients.session_of(key);
+        let resends = session.is_some_and(|(_, it)| it.number.partition().is_some());
+        if publish.qos == Qos::AtMostOnce || self.is_v5(key) && !resends {
             self.refuse_publish(key, publish, reason, out)
         } else {
             self.clients.counters.messages_dropped += 1;
