@@ -119,6 +119,7 @@ const fn is_short_lived(family: Family) -> bool {
             | Family::Buffers
             | Family::Delayed
             | Family::Outbox
+            | Family::Log
             | Family::Dropped
     )
 }
