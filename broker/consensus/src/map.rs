@@ -11,7 +11,7 @@ use shard_replication::{Command, Heartbeat, PartitionMap, Version};
 pub struct MapSettings {
     /// The number of partitions.
     pub partitions: u16,
-    /// Copies of each partition. Replicas are never rebalanced, so the map is created only when that many voters report.
+    /// Copies of each partition. The map is created only when that many voters report.
     pub replicas: usize,
     /// How long a node may be silent before it is marked as failed.
     pub failover_timeout: Duration,
