@@ -317,7 +317,8 @@ fn the_fallback_of_the_publisher_or_the_owner_is_in_the_route() {
     let (some, empty) = (ShardSet::one(node_shard(PEER, 2)), ShardSet::default());
     for shard in 0..2 {
         for (fallback, is_same) in [(some, false), (some, true), (empty, false)] {
-            let earlier = Pending::new(key(topic), SEED, &node.epochs, &node.shards[0]);
+            let mut earlier = Pending::new(key(topic), SEED, &node.epochs, &node.shards[0]);
+            earlier.merge(ShardId(1), node.shards[1].answer(key(topic)));
             node.shards[shard].set_fallback(fallback);
             assert_eq!(earlier.is_current(&node.epochs, &node.shards[0]), is_same);
             let route = node.route(topic);
