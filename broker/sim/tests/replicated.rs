@@ -41,6 +41,7 @@ fn part(part: u64) {
             ("QoS 2 obligations", run.stats.qos2_obligations),
             ("QoS 2 repeats", run.stats.qos2_repeats),
             ("will obligations", run.stats.will_obligations),
+            ("group obligations", run.stats.group_obligations),
             ("snapshots", run.stats.snapshots),
             ("partial snapshots", run.stats.partial_snapshots),
         ] {

@@ -173,12 +173,24 @@ class Load:
             own = set(payloads)
             assert [payload for payload in list(received) if payload in own] == payloads, name
 
+    def audit_group(self, members):
+        """After `audit`: the offline members of a shared subscription together get every acknowledged message."""
+        received, expected = {}, set().union(*self.acknowledged.values())
+        self.received |= dict.fromkeys(members, received)
+        self.futures += [self.pool.submit(self.receive, name, index) for index, name in enumerate(members)]
+        until(lambda: expected <= set(received), "the group has every acknowledged message", 20, 0.1)
+
 
 def test_sessions_survive_the_loss_of_a_node_with_its_data(nodes):
     controller = group(nodes[0])["leader"]
     victim = next(node for node in nodes if node.settings["node.name"] == controller)
     survivors = [node for node in nodes if node is not victim]
     former_id = (victim.folder / "data/node").read_text().split()[0]
+    members = [client_led_by(nodes, node, "member") for node in (victim, survivors[0])]
+    for name in members:
+        client = connect(victim, name)
+        assert client.subscribe(("$share/group/load/#", 1)).codes == [1]
+        client.disconnect()
     with Load(nodes) as load:
         load.advance()
         crash(victim)
@@ -198,6 +210,7 @@ def test_sessions_survive_the_loss_of_a_node_with_its_data(nodes):
         crash(survivors[0])
         load.advance()
         load.audit()
+        load.audit_group(members)
 
 
 def test_sessions_survive_a_pause_of_one_node_and_a_crash_of_all(nodes):

@@ -14,7 +14,7 @@ use super::consensus::Consensus;
 use super::context::{Context, PARTITIONS, label};
 use super::faults::Schedule;
 use super::node::Node;
-use super::oracle::Oracle;
+use super::oracle::{Oracle, is_shared};
 use super::world::running;
 use crate::cluster::machine::LineId;
 use crate::violation::{Checked, ensure};
@@ -31,6 +31,9 @@ const STORED_FILTERS: [&[&str]; 5] = [
 ];
 
 const CLEAN_FILTERS: [&[&str]; 4] = [&["a/#"], &["+/1"], &["c/3"], &["#"]];
+
+/// Both members of a run use the same one.
+const GROUP_FILTERS: [&[&str]; 3] = [&["$share/g/h/8"], &["$share/g/h/+"], &["$share/g/+/8"]];
 
 /// An expiry interval that outlasts the run.
 const LONG_EXPIRY_S: u32 = 3600;
@@ -148,6 +151,7 @@ impl Client {
         for _ in 0..2 {
             roles.push((0, rng.pick(&CLEAN_FILTERS)));
         }
+        roles.extend([(LONG_EXPIRY_S, rng.pick(&GROUP_FILTERS)); 2]);
         let clients = roles
             .into_iter()
             .enumerate()
@@ -180,6 +184,10 @@ impl Client {
 
     pub(super) const fn is_stored(&self) -> bool {
         self.expiry_s > 0
+    }
+
+    fn is_member(&self) -> bool {
+        self.filters.iter().copied().any(is_shared)
     }
 
     pub(super) fn partition(&self) -> PartitionId {

@@ -48,6 +48,8 @@ pub struct ReplicatedStats {
     pub qos2_repeats: u64,
     /// Pairs of a due will and a subscription in force.
     pub will_obligations: u64,
+    /// Acknowledged messages for the shared subscription.
+    pub group_obligations: u64,
     /// Snapshots installed.
     pub snapshots: u64,
     /// Snapshots of which a disk held only a part for some time.

@@ -1,5 +1,6 @@
 //! What the cluster owes its subscribers, derived from what the clients have seen.
 
+mod group;
 mod order;
 mod wills;
 
@@ -11,9 +12,12 @@ use cluster_link::NodeId;
 use shard_replication::{PartitionId, PartitionMap, Version};
 use wire_message::{Instant, Qos};
 
+use self::group::Group;
 use super::context::{CLOCK_SKEW_MS, Context};
 use super::logs::Logs;
 use crate::violation::{Checked, Violation, ensure};
+
+pub(super) use self::group::{GROUP_TOPIC, is_shared};
 
 /// Whether a filter matches a topic. All topics have two levels.
 pub(super) fn is_match(filter: &str, topic: &str) -> bool {
@@ -96,6 +100,7 @@ pub(super) struct Oracle {
     pub(super) logs: Logs,
     /// Per node: the latest map version at which all its shards knew it to be live.
     pub(super) live_versions: BTreeMap<NodeId, Version>,
+    group: Group,
     messages: Vec<Message>,
     subscriptions: Vec<Subscription>,
     /// Per client and message: the position of the first delivery.
@@ -146,6 +151,7 @@ impl Oracle {
             is_acknowledged: false,
             subscriptions,
         });
+        self.sent_to_group(self.messages.len() - 1, host);
     }
 
     /// The publisher sends a message again, through a session that now runs on `host`.
@@ -156,6 +162,7 @@ impl Oracle {
         subscriptions.retain(|it| self.is_in_force(*it, host));
         self.messages[message].subscriptions = subscriptions;
         self.messages[message].is_repeated = true;
+        self.sent_to_group(message, host);
     }
 
     pub(super) fn sent_at(&self, message: usize) -> Instant {
@@ -168,6 +175,7 @@ impl Oracle {
 
     pub(super) fn acknowledged(&mut self, message: usize, context: &mut Context) -> Checked {
         self.messages[message].is_acknowledged = true;
+        self.check_group_copies(message, context)?;
         let kind = self.messages[message].kind;
         if let Kind::Qos2(Some(outbox)) = kind {
             ensure(self.logs.copies(outbox, message) >= 2, "copies", || {
@@ -354,6 +362,7 @@ impl Oracle {
 
     /// To be called while all clients are connected.
     pub(super) fn check_delivered(&self) -> Checked {
+        self.check_group()?;
         for it in self
             .subscriptions
             .iter()

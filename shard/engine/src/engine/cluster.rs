@@ -62,7 +62,7 @@ pub(crate) use self::barrier::AfterBarrier;
 pub use self::link::{Origin, OutboundLink, Placed};
 pub use self::members::{MemberInfo, MemberSet};
 pub(crate) use self::qos2::ahead_in;
-pub(crate) use self::replicated::{PROXY_OPEN_GRACE, Targets};
+pub(crate) use self::replicated::PROXY_OPEN_GRACE;
 pub(crate) use self::shared::Undelivered;
 
 /// The cluster state of a shard. Clients are named by the hashes of their ids.

@@ -34,7 +34,7 @@ pub(crate) use self::backpressure::Shedding;
 pub(crate) use self::delayed::{Delayed, Place};
 pub(crate) use self::group_backlog::{GroupBacklog, is_movable};
 pub(crate) use self::internal::InternalPublishes;
-pub(crate) use self::route::{LocalScope, Routed};
+pub(crate) use self::route::{LocalScope, Routed, Scope};
 
 /// Why a PUBLISH is rejected.
 enum Fault {

@@ -143,4 +143,6 @@ pub(crate) enum RouteWaiter {
     InboundLink(InboundLinkKey),
     /// An internal publish.
     Internal(InternalKey),
+    /// The next retransmission to replicated sessions.
+    Retransmission,
 }

@@ -14,7 +14,7 @@ use crate::cluster::machine::LineId;
 use crate::replicated::context::{Context, label};
 use crate::replicated::faults::Trigger;
 use crate::replicated::logs::payload;
-use crate::replicated::oracle::{Kind, State, is_match};
+use crate::replicated::oracle::{GROUP_TOPIC, Kind, State, is_match, is_shared};
 use crate::replicated::world::running;
 
 /// How long a client waits for an answer, or for a sign of a subscription that is in doubt.
@@ -155,16 +155,16 @@ impl Client {
         if environment.context.has_faults {
             let rng = &mut environment.context.rng;
             let focus = environment.schedule.focus.filter(|_| rng.chance(400));
-            let topics: Vec<_> = TOPICS
-                .into_iter()
-                .filter(|it| is_match(focus.unwrap_or("#"), it))
-                .collect();
+            let topics = topics_of(focus.unwrap_or("#"));
             let mut topic = rng.pick(&topics);
             for _ in 0..rng.pick(&[0, 1, 1, 1, 3]) {
                 self.publish(topic, environment);
                 if environment.context.rng.chance(400) {
                     topic = environment.context.rng.pick(&TOPICS);
                 }
+            }
+            if environment.context.rng.chance(400) {
+                self.publish(GROUP_TOPIC, environment);
             }
         } else if self.probes > 0 && self.in_flight.is_empty() {
             self.publish(
@@ -181,7 +181,7 @@ impl Client {
         environment: &mut Environment<'_>,
     ) {
         if self.filters.is_empty()
-            && let Some(topic) = TOPICS.into_iter().find(|it| is_match(filter, it))
+            && let Some(topic) = topics_of(filter).first().copied()
         {
             self.publish(topic, environment);
         }
@@ -254,7 +254,11 @@ impl Client {
             } else {
                 self.subscribe(filter, environment);
             }
-        } else if may_give_up && state == State::Active && context.rng.chance(unsubscribes) {
+        } else if may_give_up
+            && state == State::Active
+            && !environment.oracle.is_first_member(self.number)
+            && context.rng.chance(unsubscribes)
+        {
             let sent = self.protocol.unsubscribe(
                 &[filter],
                 UserProperties::default(),
@@ -290,7 +294,8 @@ impl Client {
         }
         self.leave("DISCONNECT", true, environment);
         let context = &mut *environment.context;
-        self.discards_session = must_discard || context.rng.chance(200);
+        // A member's queue would end with its session.
+        self.discards_session = must_discard || !self.is_member() && context.rng.chance(200);
         self.act_at = context.after(1, if self.discards_session { 300 } else { 3000 });
     }
 
@@ -323,4 +328,14 @@ impl Client {
             .context
             .log(format_args!("c{} SUBSCRIBE {filter}", self.number));
     }
+}
+
+fn topics_of(filter: &str) -> Vec<&'static str> {
+    if is_shared(filter) {
+        return vec![GROUP_TOPIC];
+    }
+    TOPICS
+        .into_iter()
+        .filter(|it| is_match(filter, it))
+        .collect()
 }

@@ -250,6 +250,10 @@ impl Client {
         environment
             .schedule
             .observe(Trigger::Delivery, connection.host());
+        if self.is_member() {
+            environment.oracle.delivered_to_group(message);
+            return Ok(());
+        }
         environment.oracle.delivered(
             number,
             message,

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | [`ReplicatedStore`] | replicas and commits | `leadership` |
 //! | `readiness` | when all stored filters are known | `interest` |
-//! | `outbox` | QoS 2 messages and wills of stored sessions | `forwarding` |
+//! | `outbox` | QoS 2 messages, wills and redispatched messages | `forwarding`, `groups` |
 //! | `producer` | unconfirmed messages | `routing` |
 //! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims` |
 //! | `proxy` | connections to sessions on other nodes | `placement` |
@@ -12,6 +12,7 @@
 mod claimant;
 mod claims;
 mod forwarding;
+mod groups;
 mod interest;
 mod leadership;
 mod limits;
@@ -43,7 +44,6 @@ use crate::key::ConnectionKey;
 use crate::persistence::Watermarks;
 
 pub(crate) use self::limits::PROXY_OPEN_GRACE;
-pub(crate) use self::routing::Targets;
 
 /// How often heartbeats are sent and unanswered requests repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

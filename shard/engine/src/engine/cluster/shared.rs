@@ -56,6 +56,8 @@ impl Engine {
             let shard = self.router.cursors_mut().pick_shard(group, pick)?;
             return Some((shard, has_online(group)));
         }
+        let live = self.live_members(group);
+        let group = live.as_ref().unwrap_or(group);
         let near = self.eligible_members(group, pick.strategy);
         let members = near.as_ref().unwrap_or(group);
         let online = has_online(members);

@@ -233,6 +233,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> u64 {
+        if self.cluster.is_replicated() {
+            self.offers_to_outbox(key);
+        }
         self.clients.write_end(key);
         self.stop_loading(key, out);
         let Some(session) = self.clients.sessions.get(key) else {

@@ -19,7 +19,7 @@ use crate::engine::cluster::Undelivered;
 use crate::engine::connect::PendingWills;
 use crate::engine::storage::InternalDedup;
 use crate::interface::Retaining;
-use crate::key::{ConnectionKey, InboundLinkKey, InternalKey, OfInternal};
+use crate::key::{ConnectionKey, InboundLinkKey, InternalKey, OfInternal, SessionKey};
 use crate::limits::BACKLOG_MAX;
 use crate::persistence::Watermarks;
 use crate::routing::PinnedRoute;
@@ -145,18 +145,33 @@ impl InternalPublishes {
         &mut self,
         message: Arc<Message>,
         key: DelayedKey,
+        scope: Scope,
         is_will: bool,
     ) -> InternalKey {
         let DelayedKey { due, number } = key;
         self.items.insert(InternalPublish {
             stored: !is_will || !message.retain(),
             outbox_record: Some(number),
-            ..InternalPublish::new(
-                message,
-                Scope::All,
-                vec![Operation::DropDelayed { due, number }],
-            )
+            ..InternalPublish::new(message, scope, vec![Operation::DropDelayed { due, number }])
         })
+    }
+
+    /// Cancels the redispatches of stored deliveries that still belong to a session. Returns their messages and groups.
+    pub(crate) fn take_offers(&mut self, session: SessionKey) -> Vec<(Arc<Message>, u64)> {
+        let is_own = |it: &Redispatch| it.session == session && it.record.is_some();
+        let offers = self
+            .items
+            .iter()
+            .filter(|(_, it)| it.redispatch.as_deref().is_some_and(is_own));
+        let (keys, mut taken): (Vec<_>, _) = (offers.map(|(key, _)| key).collect(), Vec::new());
+        for key in keys {
+            if let Some(item) = self.items.remove(key)
+                && let Scope::Group(group) = item.scope
+            {
+                taken.push((item.message, group));
+            }
+        }
+        taken
     }
 
     pub(crate) fn contains(&self, key: InternalKey) -> bool {

@@ -12,7 +12,6 @@ use wire_message::{Instant, Message, MessageRef, Qos, ShardId, ShardSet};
 
 use crate::clients::served;
 use crate::engine::Engine;
-use crate::engine::cluster::Targets;
 use crate::interface::{GroupPick, Output, Outputs, Picks, Publish, RingMessage, RingReply};
 use crate::persistence::Watermarks;
 use crate::routing::{Envelope, PinnedRoute};
@@ -56,10 +55,11 @@ impl Engine {
     ) -> Routed {
         let key = TopicKey::new(envelope.message().topic, self.info.seed);
         let mut matches = self.router.take_matches();
-        // A barrier invalidates a pinned route, except for a group, where a stale pick is
+        // A barrier invalidates a pinned route, except for an unreplicated group, where a stale pick is
         // redispatched.
         let is_good = |held: &&PinnedRoute| {
-            held.barriers == self.cluster.barriers_passed() || scope != Scope::All
+            held.barriers == self.cluster.barriers_passed()
+                || scope != Scope::All && !self.cluster.is_replicated()
         };
         let routed = match held.filter(is_good) {
             Some(held) => {
@@ -137,20 +137,9 @@ impl Engine {
             storing = ShardSet::EMPTY;
             self.leave_out_slow_nodes(&mut targets);
         } else if self.cluster.is_replicated()
-            && (!storing.is_empty() || envelope.outbox_record.is_some())
+            && (!storing.is_empty() || envelope.outbox_record.is_some() || !plain)
         {
-            let (all, plain) = (targets, if plain { route.shards } else { ShardSet::EMPTY });
-            return self.send_replicated(
-                envelope,
-                Targets {
-                    all,
-                    plain,
-                    storing,
-                    picks,
-                },
-                now,
-                out,
-            );
+            return self.send_replicated(envelope, (route, picks, scope), now, out);
         } else if !storing.is_empty()
             && (self.clients.store.journal().is_congested()
                 || storing.iter().any(|shard| self.rings.is_behind(shard)))
@@ -253,7 +242,12 @@ impl Engine {
     }
 
     /// Picks a shard for each shared subscription that has not got the message before, into `self.picks`.
-    fn pick_shards(&mut self, envelope: &Envelope<'_>, groups: &[GroupRoute], scope: Scope) {
+    pub(crate) fn pick_shards(
+        &mut self,
+        envelope: &Envelope<'_>,
+        groups: &[GroupRoute],
+        scope: Scope,
+    ) {
         self.picks.clear();
         if groups.is_empty() {
             return;
@@ -335,6 +329,8 @@ impl Engine {
     /// `after` is written once the new delivery is durable.
     pub(crate) fn redispatch(&mut self, message: Arc<Message>, group: u64, after: Vec<Operation>) {
         self.clients.counters.delivery_redispatched += 1;
-        self.internal.push_group(message, group, after);
+        if !self.move_to_outbox(&message, group, &after) {
+            self.internal.push_group(message, group, after);
+        }
     }
 }

@@ -117,7 +117,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         if let Some(interested) = self.take_subscription(key, id, mark, out) {
-            self.withdraw_ended(interested, out);
+            self.withdraw_ended(key, interested, out);
         }
     }
 

@@ -82,6 +82,9 @@ impl Engine {
         let is_stored = message.qos() != Qos::AtMostOnce
             && self.cluster.is_joined()
             && self.clients.store.journal().can_write();
+        if is_stored && self.cluster.is_replicated() {
+            return self.redispatch_replicated(message, group);
+        }
         let mut after = Vec::new();
         if is_stored {
             let clients = &mut self.clients;

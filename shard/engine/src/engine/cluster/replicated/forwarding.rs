@@ -11,6 +11,7 @@ use wire_message::{Message, MessageRef, Qos};
 use wire_mqtt::PacketId;
 
 use crate::engine::Engine;
+use crate::engine::publish::Scope;
 use crate::interface::Retaining;
 use crate::key::{InternalKey, SessionKey};
 use crate::persistence::{InboundQos2, Watermarks};
@@ -19,7 +20,7 @@ use crate::routing::Envelope;
 /// The due time that marks a client's message, which has been retained and has passed the rules already.
 const PUBLISH_DUE: UnixMillis = UnixMillis(0);
 
-/// The due time that marks a will.
+/// The due time that marks a will. Any later one is the hash of the group that a message is redispatched to.
 const WILL_DUE: UnixMillis = UnixMillis(1);
 
 impl Engine {
@@ -54,7 +55,12 @@ impl Engine {
             part: Home::ALL,
             receipt: Receipt::only(self.info.clock.at(self.clients.now)),
         };
-        self.write_outbox(number.partition()?, PUBLISH_DUE, envelope.owned(), receipt);
+        self.write_outbox(
+            number.partition()?,
+            PUBLISH_DUE,
+            envelope.owned(),
+            Some(receipt),
+        );
         let waits = self.clients.waits_written();
         let exchange = InboundQos2 {
             waits: waits.clone(),
@@ -80,22 +86,24 @@ impl Engine {
             session.partition()?,
             WILL_DUE,
             will,
-            Operation::DropWill { session },
+            Some(Operation::DropWill { session }),
         ))
     }
 
     /// Writes a record, atomically with another operation.
-    fn write_outbox(
+    pub(super) fn write_outbox(
         &mut self,
         partition: u16,
         due: UnixMillis,
         message: &Arc<Message>,
-        other: Operation,
+        other: Option<Operation>,
     ) -> InternalKey {
         let journal = self.clients.store.journal_mut();
         let number = journal.take_number().in_partition(partition);
         journal.begin();
-        journal.push(other);
+        if let Some(other) = other {
+            journal.push(other);
+        }
         let batch = journal.push(Operation::Delay {
             number,
             due,
@@ -118,9 +126,14 @@ impl Engine {
     }
 
     fn queue_record(&mut self, key: DelayedKey, message: &Arc<Message>, batch: u64) -> InternalKey {
-        let item = self
-            .internal
-            .insert_record(Arc::clone(message), key, key.due == WILL_DUE);
+        let scope = if key.due.0 > WILL_DUE.0 {
+            Scope::Group(key.due.0)
+        } else {
+            Scope::All
+        };
+        let item =
+            self.internal
+                .insert_record(Arc::clone(message), key, scope, key.due == WILL_DUE);
         if key.due == WILL_DUE {
             // Not as a recovered will, which anything supersedes that its client has retained since this node started.
             self.internal.mark_will(item, Retaining::Internal);

@@ -1,34 +1,62 @@
 //! Keeping the filters of stored sessions in force on all nodes: the engine's side of `readiness.rs`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use cluster_link::Peer;
 use cluster_link::link::{Content, Letter, Status};
-use shard_replication::Stamp;
-use shard_topics::Mark;
+use shard_replication::{PartitionId, Stamp};
+use store_model::Number;
 use wire_message::{Instant, ShardId};
 
 use super::readiness::Stage;
 use super::view::View;
 use crate::engine::Engine;
 use crate::engine::cluster::rpc::Outbox;
-use crate::interface::{Address, InterestOptions, Interested, Outputs, RequestId, RingMessage};
+use crate::interface::{Address, Interested, Outputs, RequestId, RingMessage};
+use crate::key::SessionKey;
 
 /// Ended subscriptions whose removal is not committed, so that they may live on under another leader. Bounded by the journal.
 #[derive(Debug, Default)]
 pub(super) struct Withdrawals {
-    of_turn: Vec<Interested>,
-    by_batch: VecDeque<(u64, Interested)>,
+    of_turn: Vec<(PartitionId, Interested)>,
+    by_batch: VecDeque<(u64, (PartitionId, Interested))>,
 }
 
 impl Engine {
     /// Withdraws the interest of an ended subscription, after the commit if it is replicated.
-    pub(crate) fn withdraw_ended(&mut self, interested: Interested, out: &mut Outputs) {
-        match &mut self.cluster.replicated {
-            Some(state) if interested.wish == InterestOptions::Plain(Mark::Persistent) => {
-                state.withdrawals.of_turn.push(interested);
+    pub(crate) fn withdraw_ended(
+        &mut self,
+        session: SessionKey,
+        interested: Interested,
+        out: &mut Outputs,
+    ) {
+        if let Some(state) = &mut self.cluster.replicated
+            && let Some(partition) = self.clients.stored(session).and_then(Number::partition)
+        {
+            state
+                .withdrawals
+                .of_turn
+                .push((PartitionId(partition), interested));
+        } else {
+            self.withdraw(&interested, out);
+        }
+    }
+
+    /// Withdraws the interest of lost partitions at once, so that no member of theirs is picked here in the new epoch.
+    pub(super) fn withdraw_lost(&mut self, lost: &BTreeSet<PartitionId>, out: &mut Outputs) {
+        let Withdrawals { of_turn, by_batch } = &mut self.cluster.replication().withdrawals;
+        let mut ended: Vec<_> = of_turn
+            .extract_if(.., |(id, _)| lost.contains(id))
+            .collect();
+        for (batch, one) in core::mem::take(by_batch) {
+            if lost.contains(&one.0) {
+                ended.push(one);
+            } else {
+                by_batch.push_back((batch, one));
             }
-            _ => self.withdraw(&interested, out),
+        }
+        for (_, interested) in ended {
+            self.withdraw(&interested, out);
         }
     }
 
@@ -37,7 +65,7 @@ impl Engine {
         let journal = self.clients.store.journal();
         by_batch.extend(of_turn.drain(..).map(|it| (journal.written().0, it)));
         let count = by_batch.partition_point(|(batch, _)| *batch <= journal.durable_through());
-        for (_, interested) in by_batch.drain(..count).collect::<Vec<_>>() {
+        for (_, (_, interested)) in by_batch.drain(..count).collect::<Vec<_>>() {
             self.withdraw(&interested, out);
         }
     }

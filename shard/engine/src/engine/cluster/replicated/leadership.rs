@@ -48,7 +48,9 @@ impl Engine {
             // All claims are reported again in the new epoch.
             self.cluster.replication().claims = ClaimTable::default();
             self.unload_sessions(&lost, now, out);
+            // After the sessions, whose redispatches this cancels too.
             self.unload_outbox(&lost);
+            self.withdraw_lost(&lost, out);
             self.clients.cluster.filter_mut().unload(&lost);
         }
         if !moved.is_empty() {

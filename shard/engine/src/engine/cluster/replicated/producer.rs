@@ -9,8 +9,11 @@ use wire_message::{Message, ShardId, ShardSet};
 
 use super::limits::UNCONFIRMED_BYTES_MAX;
 use super::view::View;
+use crate::engine::publish::Scope;
+use crate::interface::GroupPick;
 use crate::key::InboundLinkKey;
 use crate::persistence::{Persistence, Watermarks};
+use crate::routing::PinnedRoute;
 
 /// The pseudo shard whose watermark counts the confirmed messages. Acknowledgements wait for it.
 pub(super) const CONFIRMED: ShardId = ShardId(u8::MAX);
@@ -34,13 +37,20 @@ pub(super) struct Producer {
     reached: BTreeMap<ShardId, u64>,
     /// Whether a publish has been turned away.
     has_blocked: bool,
+    /// Whether the route of the next retransmission is being queried.
+    is_resolving: bool,
+    /// The answer to that query.
+    route: Option<PinnedRoute>,
 }
 
 #[derive(Debug)]
 struct Unconfirmed {
     message: Arc<Message>,
-    /// Otherwise it is only for shared subscriptions, which get no retransmission.
+    /// Otherwise it is only for shared subscriptions.
     is_plain: bool,
+    scope: Scope,
+    /// The picks at destinations whose stamps have not changed since.
+    picks: Vec<(ShardId, GroupPick)>,
     /// Its first transmission.
     tag: DeliveryTag,
     /// It has been sent to the leaders up to this epoch.
@@ -60,6 +70,10 @@ impl Producer {
         let has_rejoined = view.own_stamp() != self.view.own_stamp();
         for one in &mut self.messages {
             let waits = core::mem::take(&mut one.waits);
+            one.picks.retain(|(id, _)| {
+                let stamp = view.stamp(*id);
+                !has_rejoined && stamp.is_some() && stamp == self.view.stamp(*id)
+            });
             if has_rejoined {
                 one.epoch = 0;
                 continue;
@@ -122,7 +136,7 @@ impl Producer {
     pub(super) fn push(
         &mut self,
         message: Arc<Message>,
-        is_plain: bool,
+        (is_plain, picks, scope): (bool, &[(ShardId, GroupPick)], Scope),
         tag: DeliveryTag,
         waits: Watermarks,
     ) -> Watermarks {
@@ -131,6 +145,8 @@ impl Producer {
         self.messages.push_back(Unconfirmed {
             message,
             is_plain,
+            scope,
+            picks: picks.to_vec(),
             tag,
             epoch: self.view.epoch,
             waits,
@@ -143,23 +159,50 @@ impl Producer {
         Watermarks::on(CONFIRMED, self.confirmed + self.messages.len() as u64)
     }
 
-    /// The next retransmission. It goes to all new leaders, which saves waiting for its route.
-    pub(super) fn next_retransmission(&mut self) -> Option<(Arc<Message>, ShardSet, DeliveryTag)> {
-        let one = self.messages.get(self.sent)?;
+    /// The next message to retransmit, unless it waits for its route.
+    pub(super) fn next_retransmission(&self) -> Option<(Arc<Message>, Scope)> {
+        let one = self
+            .messages
+            .get(self.sent)
+            .filter(|_| !self.is_resolving)?;
+        Some((Arc::clone(&one.message), one.scope))
+    }
+
+    /// Sets its route, or with `None` makes it wait for that.
+    pub(super) fn set_route(&mut self, route: Option<PinnedRoute>) {
+        self.is_resolving = route.is_none();
+        self.route = route;
+    }
+
+    pub(super) fn take_route(&mut self) -> Option<PinnedRoute> {
+        self.route.take()
+    }
+
+    /// Removes from `picks` the groups that still have one. Returns the new leaders, for plain subscriptions, and the tag.
+    pub(super) fn plan_retransmission(
+        &mut self,
+        picks: &mut Vec<(ShardId, GroupPick)>,
+    ) -> (ShardSet, DeliveryTag) {
+        let one = &self.messages[self.sent];
+        picks.retain(|(_, new)| one.picks.iter().all(|(_, old)| old.hash != new.hash));
         let new = self
             .view
             .destinations
             .iter()
             .filter(|it| one.is_plain && it.appointed > one.epoch);
-        Some((
-            Arc::clone(&one.message),
+        (
             new.map(|it| it.id).collect(),
             self.tag(one.epoch + 1, (one.tag.producer, one.tag.number)),
-        ))
+        )
     }
 
-    pub(super) fn mark_retransmitted(&mut self, waits: &Watermarks) {
+    pub(super) fn mark_retransmitted(
+        &mut self,
+        picks: &[(ShardId, GroupPick)],
+        waits: &Watermarks,
+    ) {
         let one = &mut self.messages[self.sent];
+        one.picks.extend_from_slice(picks);
         one.waits.join(waits);
         one.epoch = self.view.epoch;
         self.sent += 1;

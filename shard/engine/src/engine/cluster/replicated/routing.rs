@@ -5,28 +5,46 @@ use std::sync::Arc;
 use cluster_link::Peer;
 use cluster_link::link::{Content, DeliveryTag};
 use shard_replication::Stamp;
-use wire_message::{Instant, Qos, Seed, ShardId, ShardSet};
+use shard_topics::{Lookup, Route, TopicKey};
+use wire_message::{Instant, Qos, Seed, ShardId, ShardSet, TopicRef};
 
 use super::limits::RETRANSMISSIONS_PER_TURN_MAX;
 use super::producer::CONFIRMED;
 use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::cluster::rpc::Outbox;
-use crate::engine::publish::Routed;
+use crate::engine::publish::{Routed, Scope};
 use crate::interface::{GroupPick, Outputs};
 use crate::key::InboundLinkKey;
 use crate::persistence::Watermarks;
-use crate::routing::Envelope;
+use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
 
 /// The destinations of a message.
 #[derive(Clone, Copy)]
-pub(crate) struct Targets<'a> {
-    pub(crate) all: ShardSet,
+struct Targets<'a> {
+    all: ShardSet,
     /// Those that deliver to plain subscriptions.
-    pub(crate) plain: ShardSet,
+    plain: ShardSet,
     /// Those that must commit.
-    pub(crate) storing: ShardSet,
-    pub(crate) picks: &'a [(ShardId, GroupPick)],
+    storing: ShardSet,
+    picks: &'a [(ShardId, GroupPick)],
+}
+
+impl<'a> Targets<'a> {
+    /// Each of `storing` must confirm, even with nothing to deliver: it may be a deposed leader, whose groups the route lacks.
+    fn new(plain: ShardSet, mut storing: ShardSet, picks: &'a [(ShardId, GroupPick)]) -> Self {
+        for (shard, _) in picks {
+            storing.insert(*shard);
+        }
+        let mut all = plain;
+        all.union_with(&storing);
+        Self {
+            all,
+            plain,
+            storing,
+            picks,
+        }
+    }
 }
 
 impl Engine {
@@ -35,10 +53,16 @@ impl Engine {
     pub(crate) fn send_replicated(
         &mut self,
         envelope: &mut Envelope<'_>,
-        mut targets: Targets<'_>,
+        (route, picks, scope): (&Route, &[(ShardId, GroupPick)], Scope),
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
+        let plain = if scope == Scope::All {
+            route.shards
+        } else {
+            ShardSet::EMPTY
+        };
+        let mut targets = Targets::new(plain, route.persistent, picks);
         if let Some(full) = self.full_ring(&targets.all) {
             self.clients.counters.ring_full += 1;
             return Routed::NoRoom(full);
@@ -55,13 +79,7 @@ impl Engine {
         {
             return Routed::Behind;
         }
-        // The filters of a failed node remain for its clean sessions.
-        let view = state.producer.view();
-        targets.storing = targets
-            .storing
-            .iter()
-            .filter(|id| view.destination(*id).is_some())
-            .collect();
+        targets.storing = state.producer.view().live(targets.storing);
         let identity = match envelope.outbox_record {
             Some(record) => (record.partition().map_or(0, u64::from), record.0),
             None if envelope.message().qos == Qos::ExactlyOnce => {
@@ -77,8 +95,8 @@ impl Engine {
         let (message, is_plain) = (Arc::clone(envelope.owned()), !targets.plain.is_empty());
         let producer = &mut self.cluster.replication().producer;
         Routed::Sent(
-            !targets.all.is_empty(),
-            producer.push(message, is_plain, tag, waits),
+            is_plain || !picks.is_empty(),
+            producer.push(message, (is_plain, picks, scope), tag, waits),
         )
     }
 
@@ -139,25 +157,49 @@ impl Engine {
             return;
         }
         for _ in 0..RETRANSMISSIONS_PER_TURN_MAX {
-            let next = self.cluster.replication().producer.next_retransmission();
-            let Some((message, all, tag)) = next.filter(|(_, to, _)| self.full_ring(to).is_none())
+            let Some((message, scope)) = self.cluster.replication().producer.next_retransmission()
             else {
                 return;
             };
-            let targets = Targets {
-                all,
-                plain: all,
-                storing: all,
-                picks: &[],
+            let Some(route) = self.retransmission_route(message.topic(), out) else {
+                continue;
             };
             let mut envelope = Envelope::shared(&message, now);
             envelope.is_urgent = true;
+            self.pick_shards(&envelope, &route.groups, scope);
+            let mut picks = core::mem::take(&mut self.picks);
+            let producer = &mut self.cluster.replication().producer;
+            let (leaders, tag) = producer.plan_retransmission(&mut picks);
+            let mut storing = producer.view().live(route.persistent);
+            storing.union_with(&leaders);
+            let mut targets = Targets::new(leaders, storing, &picks);
+            targets.storing = producer.view().live(targets.storing);
+            if self.full_ring(&targets.all).is_some() {
+                return;
+            }
             let waits = self.transmit(&mut envelope, &targets, tag, now, out);
-            self.cluster
-                .replication()
-                .producer
-                .mark_retransmitted(&waits);
+            let producer = &mut self.cluster.replication().producer;
+            producer.mark_retransmitted(&picks, &waits);
         }
+    }
+
+    /// Returns the current route, or begins to query it. Every retransmission needs it, since a fallback hides groups.
+    fn retransmission_route(&mut self, topic: TopicRef<'_>, out: &mut Outputs) -> Option<Route> {
+        let held = self.cluster.replication().producer.take_route();
+        if let Some(held) = held.filter(|it| it.barriers == self.cluster.barriers_passed()) {
+            return Some(held.pending.route().clone());
+        }
+        let key = TopicKey::new(topic, self.info.seed);
+        if let Lookup::Known { route, .. } = self.router.lookup(key, &self.info) {
+            return Some(route.clone());
+        }
+        self.cluster.replication().producer.set_route(None);
+        self.query_route(&topic.to_owned(), RouteWaiter::Retransmission, true, out);
+        None
+    }
+
+    pub(crate) fn retransmission_routed(&mut self, route: PinnedRoute) {
+        self.cluster.replication().producer.set_route(Some(route));
     }
 
     /// Confirms a transmission from another node once `waits` is committed.

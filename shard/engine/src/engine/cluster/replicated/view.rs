@@ -2,7 +2,7 @@
 
 use shard_replication::{Member, PartitionMap, Stamp};
 use shard_topics::node_shard;
-use wire_message::ShardId;
+use wire_message::{ShardId, ShardSet};
 
 use crate::engine::cluster::members::Members;
 use crate::interface::Address;
@@ -72,6 +72,13 @@ impl View {
 
     pub(super) fn destination(&self, id: ShardId) -> Option<&Destination> {
         self.destinations.iter().find(|it| it.id == id)
+    }
+
+    /// Leaves out the failed nodes, whose filters remain for their clean sessions.
+    pub(super) fn live(&self, ids: ShardSet) -> ShardSet {
+        ids.iter()
+            .filter(|id| self.destination(*id).is_some())
+            .collect()
     }
 
     pub(super) fn stamp(&self, id: ShardId) -> Option<Stamp> {

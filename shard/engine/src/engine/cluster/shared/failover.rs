@@ -100,6 +100,10 @@ impl Engine {
         let Ok(Some(Freight::Message(mut freight))) = Freight::read(content) else {
             return Vec::new();
         };
+        if freight.tag.is_some_and(|tag| tag.sequence > 0) {
+            // Its producer picks again. The node would confirm a voided pick without storing anything.
+            return Vec::new();
+        }
         let is_relied_on = freight.qos != Qos::AtMostOnce.bits();
         if freight.groups.is_empty() || !is_relied_on || expiry.is_past(now) {
             return Vec::new();
@@ -176,7 +180,10 @@ impl Engine {
         now: Instant,
     ) -> bool {
         let mut groups = route.route().groups.iter();
-        if !self.cluster.members.is_joined() || groups.any(|found| found.hash == group) {
+        if !self.cluster.members.is_joined()
+            || self.cluster.is_replicated()
+            || groups.any(|found| found.hash == group)
+        {
             return false;
         }
         let since = self.alone_since(key, now);

@@ -193,11 +193,14 @@ impl Engine {
         let message = Arc::clone(&item.message);
         let is_wanted = self.has_other_member(group, route);
         let after = is_wanted.then(|| self.clients.take_for_redispatch(&offer, &message));
-        let item = self.internal.items.get_mut(key);
-        if let (Some(after), Some(item)) = (after.flatten(), item) {
-            item.after = after;
+        if let Some(after) = after.flatten() {
             self.clients.counters.delivery_redispatched += 1;
-            return true;
+            if !self.move_to_outbox(&message, group, &after)
+                && let Some(item) = self.internal.items.get_mut(key)
+            {
+                item.after = after;
+                return true;
+            }
         }
         self.internal.items.remove(key);
         false

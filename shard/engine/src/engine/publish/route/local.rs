@@ -59,7 +59,10 @@ impl Engine {
                 }
             }
         };
-        let routed = route.map_or(Routed::Unknown, |(route, served, onward)| {
+        let routed = route.map_or(Routed::Unknown, |(mut route, served, onward)| {
+            if self.cluster.is_replicated() {
+                self.add_missing_groups(near.groups, &mut route);
+            }
             let mut routed = self.send_on_route(envelope, &route, &matches, Scope::All, now, out);
             if let Routed::Sent(_, waits) = &mut routed {
                 let before = self.clients.store.journal().operations();

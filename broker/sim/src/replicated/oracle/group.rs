@@ -1,0 +1,74 @@
+//! What the shared subscription is owed. It is in force from its first SUBACK, since that member never leaves.
+
+use std::collections::BTreeSet;
+
+use cluster_link::NodeId;
+use shard_replication::PartitionId;
+
+use super::Oracle;
+use crate::replicated::context::{Context, PARTITIONS};
+use crate::violation::{Checked, Violation, ensure};
+
+/// No other stored subscription matches it.
+pub(in crate::replicated) const GROUP_TOPIC: &str = "h/8";
+
+pub(in crate::replicated) fn is_shared(filter: &str) -> bool {
+    filter.starts_with("$share/")
+}
+
+#[derive(Default)]
+pub(super) struct Group {
+    /// The messages that were sent while it was in force.
+    expected: BTreeSet<usize>,
+    delivered: BTreeSet<usize>,
+}
+
+impl Oracle {
+    fn first_member(&self) -> Option<usize> {
+        self.subscriptions
+            .iter()
+            .position(|it| is_shared(it.filter))
+    }
+
+    pub(in crate::replicated) fn is_first_member(&self, client: usize) -> bool {
+        self.first_member()
+            .is_some_and(|it| self.subscriptions[it].client == client)
+    }
+
+    /// A message is sent, or sent again, through a session that runs on `host`.
+    pub(super) fn sent_to_group(&mut self, message: usize, host: NodeId) {
+        let sent = &self.messages[message];
+        if !self
+            .first_member()
+            .is_some_and(|it| self.is_in_force(it, host))
+        {
+            self.group.expected.remove(&message);
+        } else if sent.topic == GROUP_TOPIC && !sent.is_repeated {
+            self.group.expected.insert(message);
+        }
+    }
+
+    /// The copies may be in a member's queue or in any outbox.
+    pub(super) fn check_group_copies(&self, message: usize, context: &mut Context) -> Checked {
+        if !self.group.expected.contains(&message) {
+            return Ok(());
+        }
+        context.stats.group_obligations += 1;
+        let holds = (0..PARTITIONS).any(|it| self.logs.copies(PartitionId(it), message) >= 2);
+        ensure(holds, "copies", || {
+            format!("m{message} for the group was acknowledged without two copies")
+        })
+    }
+
+    pub(in crate::replicated) fn delivered_to_group(&mut self, message: usize) {
+        self.group.delivered.insert(message);
+    }
+
+    pub(super) fn check_group(&self) -> Checked {
+        let mut missing = self.group.expected.difference(&self.group.delivered);
+        match missing.find(|it| self.is_acknowledged(**it)) {
+            Some(first) => Err(Violation::new("shared", format!("no member got m{first}"))),
+            None => Ok(()),
+        }
+    }
+}
