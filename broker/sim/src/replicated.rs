@@ -12,6 +12,7 @@
 //! | `ordered` | Those messages first arrive in their publisher's order, but QoS 2 may overtake QoS 1. |
 //! | `wills` | A due will reaches each stored subscription that was in force before its connection ended. |
 //! | `shared` | An acknowledged message reaches one of the two stored members of a shared subscription. |
+//! | `retained` | A retained message, or a later value, is on two disks when it is acknowledged, and on all in the end. |
 //! | `session` | A session is present unless it was discarded or can have expired. |
 //! | `copies` | At PUBACK or PUBREC the message is in the synced log or snapshot of two disks. |
 //! | `replicas` | Applied entries never differ or change, and in-sync replicas are never wiped and become equal. |

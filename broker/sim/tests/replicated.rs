@@ -42,6 +42,7 @@ fn part(part: u64) {
             ("QoS 2 repeats", run.stats.qos2_repeats),
             ("will obligations", run.stats.will_obligations),
             ("group obligations", run.stats.group_obligations),
+            ("retained", run.stats.retained),
             ("snapshots", run.stats.snapshots),
             ("partial snapshots", run.stats.partial_snapshots),
         ] {

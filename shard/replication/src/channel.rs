@@ -46,6 +46,8 @@ pub enum Service {
     Claim = 2,
     /// Proxied connections.
     Proxy = 3,
+    /// Second copies of retained messages.
+    Retained = 4,
 }
 
 /// The buffers of a shard's open channels.
@@ -191,7 +193,13 @@ impl Channels {
         };
         let mut header = &input[..];
         let (length, code) = (header.get_u32() as usize, header.get_u8());
-        let services = [Service::Ping, Service::Log, Service::Claim, Service::Proxy];
+        let services = [
+            Service::Ping,
+            Service::Log,
+            Service::Claim,
+            Service::Proxy,
+            Service::Retained,
+        ];
         let service = services
             .get(usize::from(code))
             .filter(|_| length <= FRAME_BYTES_MAX);
@@ -261,7 +269,7 @@ mod tests {
 
     #[test]
     fn an_unknown_service_or_excessive_length_is_malformed() {
-        for header in [[0, 0, 0, 0, 4], [0xff, 0, 0, 0, 1]] {
+        for header in [[0, 0, 0, 0, 5], [0xff, 0, 0, 0, 1]] {
             let mut channels = opened();
             channels.receive(PEER, &header);
             assert_eq!(channels.next_frame(PEER), Err(MalformedFrame));

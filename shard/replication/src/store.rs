@@ -5,6 +5,7 @@
 mod commits;
 mod compaction;
 mod disk;
+mod local;
 mod recovery;
 mod retention;
 mod snapshots;

@@ -193,6 +193,7 @@ def test_sessions_survive_the_loss_of_a_node_with_its_data(nodes):
         client.disconnect()
     with Load(nodes) as load:
         load.advance()
+        assert victim.client("retainer").publish("state", "last", 1, retain=True).code < 0x80
         crash(victim)
         shutil.rmtree(victim.folder / "data")
         load.targets = survivors
@@ -211,6 +212,10 @@ def test_sessions_survive_the_loss_of_a_node_with_its_data(nodes):
         load.advance()
         load.audit()
         load.audit_group(members)
+    for index, node in enumerate((survivors[1], victim)):
+        client = node.client(f"reader-{index}")
+        client.subscribe(("state", 1))
+        assert client.message().payload == b"last"
 
 
 def test_sessions_survive_a_pause_of_one_node_and_a_crash_of_all(nodes):

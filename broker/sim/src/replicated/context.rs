@@ -50,6 +50,8 @@ pub struct ReplicatedStats {
     pub will_obligations: u64,
     /// Acknowledged messages for the shared subscription.
     pub group_obligations: u64,
+    /// Acknowledged retained messages.
+    pub retained: u64,
     /// Snapshots installed.
     pub snapshots: u64,
     /// Snapshots of which a disk held only a part for some time.

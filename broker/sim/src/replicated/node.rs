@@ -138,6 +138,13 @@ impl Node {
         versions.min().flatten()
     }
 
+    pub(super) fn run_anti_entropy(&mut self, now: Instant) {
+        for id in self.machine.shards() {
+            self.machine
+                .call(id, now, |engine, _, out| engine.compare_interest(out));
+        }
+    }
+
     fn distribute(&mut self, map: Arc<PartitionMap>, context: &mut Context) {
         for shard in &mut self.shards {
             shard

@@ -2,6 +2,7 @@
 
 mod group;
 mod order;
+mod retained;
 mod wills;
 
 use core::time::Duration;
@@ -13,6 +14,7 @@ use shard_replication::{PartitionId, PartitionMap, Version};
 use wire_message::{Instant, Qos};
 
 use self::group::Group;
+use self::retained::Retained;
 use super::context::{CLOCK_SKEW_MS, Context};
 use super::logs::Logs;
 use crate::violation::{Checked, Violation, ensure};
@@ -98,6 +100,7 @@ impl Subscription {
 #[derive(Default)]
 pub(super) struct Oracle {
     pub(super) logs: Logs,
+    pub(super) retained: Retained,
     /// Per node: the latest map version at which all its shards knew it to be live.
     pub(super) live_versions: BTreeMap<NodeId, Version>,
     group: Group,
@@ -176,6 +179,7 @@ impl Oracle {
     pub(super) fn acknowledged(&mut self, message: usize, context: &mut Context) -> Checked {
         self.messages[message].is_acknowledged = true;
         self.check_group_copies(message, context)?;
+        self.retained.acknowledge(message, context)?;
         let kind = self.messages[message].kind;
         if let Kind::Qos2(Some(outbox)) = kind {
             ensure(self.logs.copies(outbox, message) >= 2, "copies", || {

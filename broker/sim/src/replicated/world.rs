@@ -11,7 +11,7 @@ use super::client::{Client, Environment};
 use super::consensus::Consensus;
 use super::context::{Context, REPLICAS, label, place};
 use super::faults::{Schedule, Trigger};
-use super::logs::{Logs, check_store, records, replicated_state};
+use super::logs::{check_store, records, replicated_state};
 use super::moves::check_balanced;
 use super::network::{Network, Process, Segment};
 use super::node::{Node, Persisted};
@@ -126,6 +126,7 @@ impl World {
                 world.check_replicas()
             })?;
         }
+        self.await_retained()?;
         for node in self.nodes.iter().flatten() {
             self.oracle
                 .logs
@@ -133,6 +134,17 @@ impl World {
             check_store(node.process.member.node, node.machine.image())?;
         }
         self.oracle.check_order()
+    }
+
+    /// Runs the periodic anti-entropy once, after which all nodes must have all retained messages.
+    fn await_retained(&mut self) -> Checked {
+        for node in self.nodes.iter_mut().flatten() {
+            node.run_anti_entropy(self.context.now);
+        }
+        self.wait_for(self.context.now + RECOVERY, |world| {
+            let (mut nodes, retained) = (world.nodes.iter().flatten(), &world.oracle.retained);
+            nodes.try_for_each(|it| retained.check(it.process.member.node, it.machine.image()))
+        })
     }
 
     fn wait_for(&mut self, deadline: Instant, check: fn(&Self) -> Checked) -> Checked {
@@ -182,6 +194,9 @@ impl World {
                 self.oracle
                     .logs
                     .reload(host.process.member.node, node.machine.image())?;
+                self.oracle
+                    .retained
+                    .reload(host.process.member.node, node.machine.image());
                 *slot = Some(node);
             }
             if slot.as_ref().is_some_and(|it| now >= it.paused_until) {
@@ -224,7 +239,7 @@ impl World {
         {
             let member = node.process.member;
             if now >= node.disk_stalled_until {
-                step_store(node, &mut oracle.logs, consensus, schedule, context)?;
+                step_store(node, oracle, consensus, schedule, context)?;
             }
             if node.update_maps(consensus, network, context)
                 && let Some(version) = node.live_version()
@@ -311,11 +326,12 @@ impl World {
 /// Advances a node's store, and checks what it has synced.
 fn step_store(
     node: &mut Node,
-    logs: &mut Logs,
+    oracle: &mut Oracle,
     consensus: &Consensus,
     schedule: &mut Schedule,
     context: &mut Context,
 ) -> Checked {
+    let Oracle { logs, retained, .. } = oracle;
     let id = node.process.member.node;
     let (name, mut wiped) = (label(id), Vec::new());
     for operation in node.machine.step_store() {
@@ -328,6 +344,8 @@ fn step_store(
         {
             context.log(format_args!("n{name} p{partition} has snapshot {index}"));
             context.stats.snapshots += 1;
+        } else if let Operation::PutReplica { message, .. } = &operation {
+            retained.synced(id, message.payload());
         } else if let Operation::ClearPartition { partition } = operation {
             let mut states = consensus
                 .maps

@@ -263,6 +263,20 @@ impl Journal {
         submitted
     }
 
+    /// Takes the retained writes of a cluster node out of the unsubmitted batches, in order.
+    pub(crate) fn take_retained(&mut self) -> Vec<Operation> {
+        let mut taken = Vec::new();
+        for batch in &mut self.batches {
+            taken.extend(batch.operations.extract_if(.., |it| {
+                matches!(
+                    it,
+                    Operation::PutReplica { .. } | Operation::DropRetained(_)
+                )
+            }));
+        }
+        taken
+    }
+
     /// Whether all operations are submitted to the store.
     pub(crate) fn is_submitted(&self) -> bool {
         self.batches.is_empty()

@@ -88,6 +88,8 @@ pub(crate) enum DurableWaiter {
     Internal(InternalKey),
     /// Dedup lookups from other shards.
     DedupLookups,
+    /// The publishes that are parked for the store.
+    Parked,
 }
 
 /// Each shard's durable position and its waiters.

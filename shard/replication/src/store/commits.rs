@@ -10,6 +10,8 @@ use crate::map::PartitionId;
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     last: Sequence,
+    /// The first batch that waits for something outside the logs.
+    held: Option<Sequence>,
     /// The log entries of the batches, in order, with their indexes.
     entries: VecDeque<(Sequence, PartitionId, u64)>,
     /// Each batch, with the batch of the local store that holds the unreplicated operations up to it.
@@ -26,6 +28,10 @@ impl Commits {
     /// Adds an entry of the last batch.
     pub(super) fn add_entry(&mut self, partition: PartitionId, index: u64) {
         self.entries.push_back((self.last, partition, index));
+    }
+
+    pub(super) const fn hold(&mut self, first: Option<Sequence>) {
+        self.held = first;
     }
 
     pub(super) fn add_read(&mut self, id: RequestId, read: Read) {
@@ -49,8 +55,9 @@ impl Commits {
             .is_some()
         {}
         let committed = self.committed();
-        let is_done =
-            |(batch, local): &mut (Sequence, u64)| *batch <= committed && *local <= durable;
+        let is_done = |(batch, local): &mut (Sequence, u64)| {
+            *batch <= committed && *local <= durable && self.held.is_none_or(|held| *batch < held)
+        };
         let done = core::iter::from_fn(|| self.batches.pop_front_if(is_done));
         done.last().map(|(batch, _)| batch)
     }

@@ -11,7 +11,7 @@ use wire_mqtt::{
 
 use super::{Client, Connection, Environment, LONG_EXPIRY_S, Request, TOPICS};
 use crate::cluster::machine::LineId;
-use crate::replicated::context::{Context, label};
+use crate::replicated::context::{CLOCK_SKEW_MS, Context, label};
 use crate::replicated::faults::Trigger;
 use crate::replicated::logs::payload;
 use crate::replicated::oracle::{GROUP_TOPIC, Kind, State, is_match, is_shared};
@@ -19,6 +19,9 @@ use crate::replicated::world::running;
 
 /// How long a client waits for an answer, or for a sign of a subscription that is in doubt.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The prefix of the retained topics. No wildcard matches it.
+const RETAINED: &str = "$retained/r";
 
 const PINGREQ: [u8; 2] = [0xC0, 0];
 
@@ -166,11 +169,22 @@ impl Client {
             if environment.context.rng.chance(400) {
                 self.publish(GROUP_TOPIC, environment);
             }
+            self.publish_retained(environment);
         } else if self.probes > 0 && self.in_flight.is_empty() {
             self.publish(
                 TOPICS[(2 * self.number + self.probes) % TOPICS.len()],
                 environment,
             );
+        }
+    }
+
+    /// The last writer wins by the clock, which a restart can set back, so a new connection lets the skew pass first.
+    fn publish_retained(&mut self, environment: &mut Environment<'_>) {
+        let context = &mut *environment.context;
+        let since = self.connection.as_ref().and_then(|it| it.connected_at);
+        let skew = Duration::from_millis(CLOCK_SKEW_MS.into());
+        if since.is_some_and(|at| context.now.since(at) > skew) && context.rng.chance(250) {
+            self.publish(RETAINED, environment);
         }
     }
 
@@ -208,14 +222,25 @@ impl Client {
         };
         let (now, message) = (environment.context.now, environment.oracle.next_message());
         let text = payload(message);
-        let name = TopicRef::new(topic).expect("the topic is valid");
+        let retain = topic == RETAINED;
+        // Only clean publishers stay on one machine. A deposed leader may stamp a stored one's old message late.
+        let full_topic = match (retain, self.expiry_s) {
+            (false, _) => topic.to_owned(),
+            (true, 0) => format!("{topic}/c{}", self.number),
+            (true, _) => format!("{topic}/m{message}"),
+        };
+        let name = TopicRef::new(&full_topic).expect("the topic is valid");
         let publish = Publish {
             qos: kind.qos(),
+            retain,
             ..Publish::new(name, text.as_bytes())
         };
         if let Ok(Some(id)) = self.protocol.publish(&publish, now, &mut connection.unsent) {
             let (number, host) = (self.number, connection.host());
             self.in_flight.insert(id, message);
+            if retain {
+                environment.oracle.retained.published(message, &full_topic);
+            }
             environment.oracle.published(number, kind, topic, host, now);
             if kind != Kind::Qos1 {
                 environment

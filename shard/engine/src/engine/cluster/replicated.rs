@@ -7,6 +7,7 @@
 //! | `outbox` | QoS 2 messages, wills and redispatched messages | `forwarding`, `groups` |
 //! | `producer` | unconfirmed messages | `routing` |
 //! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims` |
+//! | [`CopyRequests`], [`CopyAnswers`] | second copies of retained messages | `retained` |
 //! | `proxy` | connections to sessions on other nodes | `placement` |
 
 mod claimant;
@@ -21,6 +22,7 @@ mod placement;
 mod producer;
 mod proxy;
 mod readiness;
+mod retained;
 mod routing;
 mod view;
 
@@ -37,6 +39,7 @@ use self::interest::Withdrawals;
 use self::outbox::Outbox;
 use self::producer::{CONFIRMED, Confirmations, Producer};
 use self::readiness::Readiness;
+use self::retained::{CopyAnswers, CopyRequests};
 use super::Cluster;
 use crate::engine::Engine;
 use crate::interface::Outputs;
@@ -59,6 +62,8 @@ pub(crate) struct Replicated {
     outbox: Outbox,
     producer: Producer,
     confirmations: Confirmations,
+    copy_requests: CopyRequests,
+    copy_answers: CopyAnswers,
     claims: ClaimTable,
     claimant: Claimant,
     proxy: proxy::Proxy,
@@ -116,6 +121,8 @@ impl Engine {
             outbox: Outbox::default(),
             producer: Producer::default(),
             confirmations: Confirmations::default(),
+            copy_requests: CopyRequests::default(),
+            copy_answers: CopyAnswers::default(),
             claims: ClaimTable::default(),
             claimant: Claimant::default(),
             proxy: proxy::Proxy::default(),
@@ -154,6 +161,7 @@ impl Engine {
         let state = self.cluster.replication();
         if state.channels.close(to) {
             state.claims.forget(to);
+            state.copy_answers.forget(to);
             self.proxy_channel_closed(to, now, out);
             self.settle(now, out);
         }
@@ -199,6 +207,7 @@ impl Engine {
                     self.handle_claim_message(from, ClaimMessage::decode(&frame)?, out);
                 }
                 Some((Service::Proxy, frame)) => self.proxy_frame(from, frame, now, out)?,
+                Some((Service::Retained, frame)) => self.retained_frame(from, &frame, now)?,
             }
         }
     }
@@ -233,6 +242,7 @@ impl Engine {
             self.resume_store_waiters(out);
         }
         self.withdraw_committed(out);
+        self.request_copies(now);
         let first = out.actions.len();
         self.commit_turn(out);
         self.replicate_turn(first, now, out);
@@ -254,6 +264,7 @@ impl Engine {
             state.retry_at = now + RETRY_INTERVAL;
             state.channels.ping();
             state.readiness.retry();
+            state.copy_requests.retry();
             self.check_isolation(now, out);
             self.resume_unplaced(out);
             self.retry_claims(now, out);

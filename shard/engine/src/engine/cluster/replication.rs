@@ -38,6 +38,7 @@ impl Engine {
     /// Replicates the write of a client or an operator. An empty payload removes the message.
     pub(crate) fn write_replica(&mut self, message: &Arc<Message>, now: Instant) {
         self.replicate(now, |it| it.write(message));
+        self.copy_retained(message);
         self.tick_soon(now);
     }
 

@@ -43,6 +43,9 @@ impl Engine {
                 Ok(waits) => retained = waits,
             }
         }
+        if publish.retain && self.awaits_retained_copy((key, session), publish.qos, &retained) {
+            return self.park_for_store(key, now);
+        }
         let silent = self.clients.settings.retained.clear_is_silent;
         if publish.retain && publish.payload.is_empty() && silent {
             let outcome = (ReasonCode::Success, retained);

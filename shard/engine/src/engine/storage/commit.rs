@@ -93,6 +93,7 @@ impl Engine {
                 DurableWaiter::InboundLink(key) => self.settle_frames(key),
                 DurableWaiter::Internal(key) => self.internal.make_ready(key),
                 DurableWaiter::DedupLookups => self.answer_dedup_lookups(now, out),
+                DurableWaiter::Parked => self.resume_store_waiters(out),
             }
         }
     }

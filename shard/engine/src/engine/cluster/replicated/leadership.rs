@@ -98,7 +98,10 @@ impl Engine {
     /// Replaces the journal's requests among the outputs from `first` on with those of the replicas.
     pub(super) fn replicate_turn(&mut self, first: usize, now: Instant, out: &mut Outputs) {
         let Replicated {
-            store, channels, ..
+            store,
+            channels,
+            copy_answers,
+            ..
         } = self.cluster.replication();
         let next = self.clients.store.journal_mut().numbers_mut().peek();
         let is_request = |it: &mut Output| matches!(it, Output::Store(_) | Output::Ask(..));
@@ -109,6 +112,7 @@ impl Engine {
                 store.read(id, read);
             }
         }
+        copy_answers.send(self.clients.store.journal_mut(), store, channels);
         out.actions
             .extend(store.flush(channels).map(|request| match request {
                 StoreRequest::Read(id, read) => Output::Ask(id, read),

@@ -23,3 +23,9 @@ pub(crate) const OUTBOX_RECORDS_MAX: usize = 16_384;
 
 /// Bytes of those records. Full: the same.
 pub(crate) const OUTBOX_BYTES_MAX: usize = 16 << 20;
+
+/// Retained writes of other nodes that await a shard's sync. Full: further ones are ignored, and their senders retry.
+pub(crate) const RETAINED_UNSYNCED_MAX: usize = 65_536;
+
+/// Bytes of those writes. Full: the same.
+pub(crate) const RETAINED_UNSYNCED_BYTES_MAX: usize = 16 << 20;

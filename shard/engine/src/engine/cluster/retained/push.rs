@@ -4,9 +4,9 @@ use core::time::Duration;
 
 use cluster_link::link;
 use cluster_link::link::Letter;
-use wire_message::Instant;
+use wire_message::{Instant, TopicRef};
 
-use super::{Replica, Replicator, Share, slice_of};
+use super::{Replica, Replicas, Replicator, Share, slice_of};
 use crate::interface::Outputs;
 use crate::limits::{PUSHES_PER_TICK_MAX, REPLICAS_BYTES_MAX, REPLICAS_PER_RPC_MAX};
 
@@ -58,6 +58,15 @@ impl Replica {
             time: self.stamp.time,
             mark: self.stamp.mark,
         }
+    }
+}
+
+impl Replicas {
+    /// The last write to a topic, and the slice that selects its owner.
+    pub(crate) fn export(&self, topic: TopicRef<'_>, now: Instant) -> Option<(u16, link::Replica)> {
+        let position = self.position_of(topic);
+        let replica = self.entries.get(&position).filter(|it| !it.is_refused)?;
+        Some((slice_of(position), replica.to_wire(now)))
     }
 }
 

@@ -44,7 +44,7 @@ impl Replicator<'_> {
     }
 
     /// Applies a remote replica if it is newer than the local one.
-    pub(super) fn apply(&mut self, remote: &link::Replica) {
+    pub(crate) fn apply(&mut self, remote: &link::Replica) {
         let Ok(topic) = TopicRef::new(&remote.topic) else {
             return;
         };

@@ -1,0 +1,220 @@
+//! Gets a retained QoS 1 or 2 write onto a second node's disk before its journal batch counts as durable.
+//!
+//! A request is [`Letter::Replicas`] on a channel, and its answer [`Letter::Fenced`] with the same number.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use cluster_link::link::{self, Fenced, Letter};
+use shard_replication::{
+    Channels, Endpoint, MalformedFrame, Member, PartitionId, PartitionMap, ReplicatedStore, Service,
+};
+use store_model::Sequence;
+use wire_message::{Instant, Message, Qos};
+
+use super::limits::{RETAINED_UNSYNCED_BYTES_MAX, RETAINED_UNSYNCED_MAX};
+use crate::engine::Engine;
+use crate::engine::cluster::retained::Replicas;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::{DurableWaiter, Journal, Watermarks};
+
+/// This shard's writes without a second copy. Bounded by the journal, whose batches they hold.
+#[derive(Debug, Default)]
+pub(super) struct CopyRequests {
+    by_number: BTreeMap<u64, (Sequence, Arc<Message>)>,
+    last: u64,
+    /// The last request that was sent to the current node.
+    sent: u64,
+    /// The oldest request at the last retry.
+    oldest: Option<u64>,
+    /// Selects the current node.
+    attempt: usize,
+}
+
+impl CopyRequests {
+    /// Starts over with the next node if the oldest request has lasted since the previous call. Late answers still count.
+    pub(super) fn retry(&mut self) {
+        let oldest = self.by_number.keys().next().copied();
+        if oldest.is_some() && oldest == self.oldest {
+            (self.sent, self.attempt) = (0, self.attempt + 1);
+        }
+        self.oldest = oldest;
+    }
+
+    /// Sends the latest write of each topic, as far as the channels have room.
+    fn send(
+        &mut self,
+        (map, own): (&PartitionMap, Member),
+        replicas: &Replicas,
+        now: Instant,
+        channels: &mut Channels,
+    ) {
+        while let Some((&number, (_, message))) = self.by_number.range(self.sent + 1..).next() {
+            // A write that has been superseded and dropped needs no copy.
+            let Some((slice, replica)) = replicas.export(message.topic(), now) else {
+                self.by_number.remove(&number);
+                continue;
+            };
+            // Slices are assigned to shards like partitions.
+            let nodes = map.live_nodes().filter(|it| it.member.node != own.node);
+            let owners: Vec<_> = nodes
+                .filter_map(|it| channels.route(it.member, PartitionId(slice)))
+                .collect();
+            let to = owners.get(self.attempt % owners.len().max(1));
+            let Some(&to) = to.filter(|it| channels.has_room(**it)) else {
+                return;
+            };
+            let request = Letter::Replicas(link::Replicas {
+                number,
+                replicas: vec![replica],
+                after: None,
+            });
+            channels.send(to, Service::Retained, |frame| request.write(frame));
+            self.sent = number;
+        }
+    }
+
+    fn first_batch(&self) -> Option<Sequence> {
+        self.by_number.values().next().map(|(batch, _)| *batch)
+    }
+}
+
+/// Requests of other nodes that wait for the local store.
+#[derive(Debug, Default)]
+pub(super) struct CopyAnswers {
+    queue: VecDeque<Answer>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Answer {
+    /// `None` once the channel has closed.
+    to: Option<Endpoint>,
+    number: u64,
+    bytes: usize,
+    /// The batch of the local store, from the end of the turn on.
+    batch: Option<u64>,
+}
+
+impl CopyAnswers {
+    /// Cancels a channel's answers: the node's next incarnation reuses their numbers.
+    pub(super) fn forget(&mut self, to: Endpoint) {
+        for answer in &mut self.queue {
+            answer.to.take_if(|it| *it == to);
+        }
+    }
+
+    /// Syncs the turn's requests and answers those on disk. Call it once `store` has the turn's batches.
+    pub(super) fn send(
+        &mut self,
+        journal: &mut Journal,
+        store: &mut ReplicatedStore,
+        channels: &mut Channels,
+    ) {
+        let first = self.queue.partition_point(|it| it.batch.is_some());
+        if first < self.queue.len() {
+            // A full journal submits nothing, and its held batches may be waiting for the requester.
+            let batch = store.sync_local(journal.take_retained());
+            for answer in self.queue.range_mut(first..) {
+                answer.batch = Some(batch);
+            }
+        }
+        let is_synced = |it: &mut Answer| it.batch.is_some_and(|batch| store.is_synced(batch));
+        while let Some(Answer {
+            to, number, bytes, ..
+        }) = self.queue.pop_front_if(is_synced)
+        {
+            self.bytes -= bytes;
+            if let Some(to) = to {
+                let answer = Letter::Fenced(Fenced { number });
+                channels.send(to, Service::Retained, |frame| answer.write(frame));
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// Requests a second copy of a retained message that has just been written, if it needs one.
+    #[inline]
+    pub(crate) fn copy_retained(&mut self, message: &Arc<Message>) {
+        if let Some(state) = &mut self.cluster.replicated
+            && message.qos() != Qos::AtMostOnce
+        {
+            let (requests, journal) = (&mut state.copy_requests, self.clients.store.journal());
+            requests.last += 1;
+            requests
+                .by_number
+                .insert(requests.last, (journal.written(), Arc::clone(message)));
+        }
+    }
+
+    /// Whether a retained PUBLISH must be parked before it enters the outbox: a later leader would acknowledge its repetition
+    /// without retaining it.
+    #[inline]
+    pub(crate) fn awaits_retained_copy(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        qos: Qos,
+        retained: &Watermarks,
+    ) -> bool {
+        if self.cluster.is_replicated()
+            && qos == Qos::ExactlyOnce
+            && self.clients.stored(session).is_some()
+            && self.clients.is_strict(key)
+            && let Some(unmet) = self.clients.store.unmet(retained)
+        {
+            self.clients.store.journal_mut().request_sync();
+            self.clients.store.register(unmet, DurableWaiter::Parked);
+            return true;
+        }
+        false
+    }
+
+    pub(super) fn retained_frame(
+        &mut self,
+        from: Endpoint,
+        frame: &[u8],
+        now: Instant,
+    ) -> Result<(), MalformedFrame> {
+        let state = self.cluster.replication();
+        match Letter::read(frame) {
+            Ok(Some(Letter::Fenced(answer))) => {
+                state.copy_requests.by_number.remove(&answer.number);
+                state.store.hold(state.copy_requests.first_batch());
+            }
+            Ok(Some(Letter::Replicas(request))) => {
+                let CopyAnswers { queue, bytes } = &mut state.copy_answers;
+                if queue.len() < RETAINED_UNSYNCED_MAX && *bytes < RETAINED_UNSYNCED_BYTES_MAX {
+                    *bytes += frame.len();
+                    queue.push_back(Answer {
+                        to: Some(from),
+                        number: request.number,
+                        bytes: frame.len(),
+                        batch: None,
+                    });
+                    for replica in &request.replicas {
+                        self.replicate(now, |it| it.apply(replica));
+                    }
+                }
+            }
+            Ok(_) | Err(_) => return Err(MalformedFrame),
+        }
+        Ok(())
+    }
+
+    /// Sends the turn's requests, and holds their batches. Call it before the store gets those.
+    pub(super) fn request_copies(&mut self, now: Instant) {
+        let Some(state) = self.cluster.replicated.as_deref_mut() else {
+            return;
+        };
+        if let Some((map, replicas)) = state.store.map().zip(self.cluster.replicas.as_deref()) {
+            state.copy_requests.send(
+                (map, state.settings.member),
+                replicas,
+                now,
+                &mut state.channels,
+            );
+        }
+        state.store.hold(state.copy_requests.first_batch());
+    }
+}

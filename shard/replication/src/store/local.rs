@@ -1,0 +1,31 @@
+//! Durability of writes that belong to no partition, which the engine copies to another node itself.
+
+use core::iter::{empty, once};
+
+use store_model::{Operation, Sequence};
+
+use super::ReplicatedStore;
+
+impl ReplicatedStore {
+    /// Keeps the journal's batches from `first` on from becoming durable, in place of an earlier hold.
+    pub const fn hold(&mut self, first: Option<Sequence>) {
+        self.commits.hold(first);
+    }
+
+    /// Writes unreplicated operations and syncs them with all earlier ones. Returns a batch for [`Self::is_synced`].
+    pub fn sync_local(&mut self, operations: Vec<Operation>) -> u64 {
+        for operation in operations {
+            self.last_local = self.disk.write(once(operation), true);
+        }
+        if self.last_local > self.disk.durable() {
+            self.disk.write(empty(), true);
+        }
+        self.last_local
+    }
+
+    /// Whether a batch of the local store is on disk, regardless of commits and holds.
+    #[must_use]
+    pub const fn is_synced(&self, batch: u64) -> bool {
+        !self.has_failed && batch <= self.disk.durable()
+    }
+}
