@@ -11,14 +11,17 @@ use wire_mqtt::{
 
 use super::{Client, Connection, Environment, LONG_EXPIRY_S, Request, TOPICS};
 use crate::cluster::machine::LineId;
-use crate::replicated::context::{Context, label};
+use crate::replicated::context::{CLOCK_SKEW_MS, Context, label};
 use crate::replicated::faults::Trigger;
 use crate::replicated::logs::payload;
-use crate::replicated::oracle::{Kind, State, is_match};
+use crate::replicated::oracle::{GROUP_TOPIC, Kind, State, is_match, is_shared};
 use crate::replicated::world::running;
 
 /// How long a client waits for an answer, or for a sign of a subscription that is in doubt.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The prefix of the retained topics. No wildcard matches it.
+const RETAINED: &str = "$retained/r";
 
 const PINGREQ: [u8; 2] = [0xC0, 0];
 
@@ -155,10 +158,7 @@ impl Client {
         if environment.context.has_faults {
             let rng = &mut environment.context.rng;
             let focus = environment.schedule.focus.filter(|_| rng.chance(400));
-            let topics: Vec<_> = TOPICS
-                .into_iter()
-                .filter(|it| is_match(focus.unwrap_or("#"), it))
-                .collect();
+            let topics = topics_of(focus.unwrap_or("#"));
             let mut topic = rng.pick(&topics);
             for _ in 0..rng.pick(&[0, 1, 1, 1, 3]) {
                 self.publish(topic, environment);
@@ -166,11 +166,25 @@ impl Client {
                     topic = environment.context.rng.pick(&TOPICS);
                 }
             }
+            if environment.context.rng.chance(400) {
+                self.publish(GROUP_TOPIC, environment);
+            }
+            self.publish_retained(environment);
         } else if self.probes > 0 && self.in_flight.is_empty() {
             self.publish(
                 TOPICS[(2 * self.number + self.probes) % TOPICS.len()],
                 environment,
             );
+        }
+    }
+
+    /// The last writer wins by the clock, which a restart can set back, so a new connection lets the skew pass first.
+    fn publish_retained(&mut self, environment: &mut Environment<'_>) {
+        let context = &mut *environment.context;
+        let since = self.connection.as_ref().and_then(|it| it.connected_at);
+        let skew = Duration::from_millis(CLOCK_SKEW_MS.into());
+        if since.is_some_and(|at| context.now.since(at) > skew) && context.rng.chance(250) {
+            self.publish(RETAINED, environment);
         }
     }
 
@@ -181,7 +195,7 @@ impl Client {
         environment: &mut Environment<'_>,
     ) {
         if self.filters.is_empty()
-            && let Some(topic) = TOPICS.into_iter().find(|it| is_match(filter, it))
+            && let Some(topic) = topics_of(filter).first().copied()
         {
             self.publish(topic, environment);
         }
@@ -208,14 +222,25 @@ impl Client {
         };
         let (now, message) = (environment.context.now, environment.oracle.next_message());
         let text = payload(message);
-        let name = TopicRef::new(topic).expect("the topic is valid");
+        let retain = topic == RETAINED;
+        // Only clean publishers stay on one machine. A deposed leader may stamp a stored one's old message late.
+        let full_topic = match (retain, self.expiry_s) {
+            (false, _) => topic.to_owned(),
+            (true, 0) => format!("{topic}/c{}", self.number),
+            (true, _) => format!("{topic}/m{message}"),
+        };
+        let name = TopicRef::new(&full_topic).expect("the topic is valid");
         let publish = Publish {
             qos: kind.qos(),
+            retain,
             ..Publish::new(name, text.as_bytes())
         };
         if let Ok(Some(id)) = self.protocol.publish(&publish, now, &mut connection.unsent) {
             let (number, host) = (self.number, connection.host());
             self.in_flight.insert(id, message);
+            if retain {
+                environment.oracle.retained.published(message, &full_topic);
+            }
             environment.oracle.published(number, kind, topic, host, now);
             if kind != Kind::Qos1 {
                 environment
@@ -254,7 +279,11 @@ impl Client {
             } else {
                 self.subscribe(filter, environment);
             }
-        } else if may_give_up && state == State::Active && context.rng.chance(unsubscribes) {
+        } else if may_give_up
+            && state == State::Active
+            && !environment.oracle.is_first_member(self.number)
+            && context.rng.chance(unsubscribes)
+        {
             let sent = self.protocol.unsubscribe(
                 &[filter],
                 UserProperties::default(),
@@ -290,7 +319,8 @@ impl Client {
         }
         self.leave("DISCONNECT", true, environment);
         let context = &mut *environment.context;
-        self.discards_session = must_discard || context.rng.chance(200);
+        // A member's queue would end with its session.
+        self.discards_session = must_discard || !self.is_member() && context.rng.chance(200);
         self.act_at = context.after(1, if self.discards_session { 300 } else { 3000 });
     }
 
@@ -323,4 +353,14 @@ impl Client {
             .context
             .log(format_args!("c{} SUBSCRIBE {filter}", self.number));
     }
+}
+
+fn topics_of(filter: &str) -> Vec<&'static str> {
+    if is_shared(filter) {
+        return vec![GROUP_TOPIC];
+    }
+    TOPICS
+        .into_iter()
+        .filter(|it| is_match(filter, it))
+        .collect()
 }

@@ -48,7 +48,9 @@ impl Engine {
             // All claims are reported again in the new epoch.
             self.cluster.replication().claims = ClaimTable::default();
             self.unload_sessions(&lost, now, out);
+            // After the sessions, whose redispatches this cancels too.
             self.unload_outbox(&lost);
+            self.withdraw_lost(&lost, out);
             self.clients.cluster.filter_mut().unload(&lost);
         }
         if !moved.is_empty() {
@@ -96,7 +98,10 @@ impl Engine {
     /// Replaces the journal's requests among the outputs from `first` on with those of the replicas.
     pub(super) fn replicate_turn(&mut self, first: usize, now: Instant, out: &mut Outputs) {
         let Replicated {
-            store, channels, ..
+            store,
+            channels,
+            copy_answers,
+            ..
         } = self.cluster.replication();
         let next = self.clients.store.journal_mut().numbers_mut().peek();
         let is_request = |it: &mut Output| matches!(it, Output::Store(_) | Output::Ask(..));
@@ -107,6 +112,7 @@ impl Engine {
                 store.read(id, read);
             }
         }
+        copy_answers.send(self.clients.store.journal_mut(), store, channels);
         out.actions
             .extend(store.flush(channels).map(|request| match request {
                 StoreRequest::Read(id, read) => Output::Ask(id, read),
