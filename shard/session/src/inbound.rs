@@ -208,6 +208,7 @@ impl Inbound {
 
     /// The expiry time of a message that arrives at `now`, which bounds that of all current ones.
     #[must_use]
+    #[inline]
     pub fn latest_expiry(limits: &InboundLimits, now: Instant) -> Instant {
         Coarse::at(now).after(limits.await_timeout, now)
     }

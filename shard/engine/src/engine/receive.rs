@@ -108,6 +108,7 @@ impl Engine {
     }
 
     /// Applies the packet at the start of `rest` and gives its size, or what the driver does next.
+    #[inline(never)]
     fn receive_packet(
         &mut self,
         key: ConnectionKey,
