@@ -208,7 +208,6 @@ impl Inbound {
 
     /// The expiry time of a message that arrives at `now`, which bounds that of all current ones.
     #[must_use]
-    #[inline]
     pub fn latest_expiry(limits: &InboundLimits, now: Instant) -> Instant {
         Coarse::at(now).after(limits.await_timeout, now)
     }
@@ -254,6 +253,8 @@ impl Inbound {
     }
 
     fn free_if_empty(&mut self) {
-        self.awaited.take_if(|awaited| awaited.0.is_empty());
+        if self.awaited() == 0 {
+            self.awaited = None;
+        }
     }
 }

@@ -47,7 +47,6 @@ impl Engine {
 
     /// Opens the stream if `packet` was just parked by [`Self::open_proxy`].
     #[inline(never)]
-    #[inline(never)]
     pub(crate) fn send_proxy_open(
         &mut self,
         key: ConnectionKey,
@@ -72,7 +71,6 @@ impl Engine {
 
     /// Whether the connection's session runs on another node.
     #[inline]
-    #[inline(never)]
     pub(crate) fn is_proxied(&self, key: ConnectionKey) -> bool {
         self.proxied(key).is_some()
     }
@@ -98,7 +96,6 @@ impl Engine {
     }
 
     /// Forwards packets from the start of `bytes` and gives their size, or what the driver does next.
-    #[inline(never)]
     #[inline(never)]
     pub(crate) fn forward_packets(
         &mut self,
@@ -147,7 +144,6 @@ impl Engine {
 
     /// Reports sent bytes beyond those that this shard has produced. False if it is not proxied.
     #[cold]
-    #[inline(never)]
     pub(crate) fn forward_sent(&mut self, key: ConnectionKey, bytes: u32) -> bool {
         let connection = self.clients.connections.get_mut(key);
         let own = connection.map_or(0, |it| core::mem::take(&mut it.unsent));
