@@ -133,18 +133,19 @@ class Broker:
                 env={key: value for key, value in os.environ.items() if not key.startswith("SKEIN__")} | self.environment,
             )
 
-    def start(self):
+    def start(self, ready=True):
+        """With `ready=False`, waits only for the API: a cluster node is not ready without a majority."""
         self.spawn()
-        until(self.ready, "the broker serves", 20)
+        until(lambda: self.ready("/status" if ready else "/health/live"), "the broker serves", 40)
         return self
 
-    def ready(self):
+    def ready(self, path="/status"):
         assert self.process.poll() is None, f"the broker ended with {self.process.returncode}:\n{self.log()}"
         try:
             if differential():
                 RawClient(self.address).close()
             else:
-                self.get("/status")
+                self.get(path)
         except (OSError, urllib.error.URLError):
             return False
         return True

@@ -38,15 +38,15 @@ def pytest_generate_tests(metafunc):
 
 @pytest.fixture
 def start(tmp_path):
-    """Starts brokers: `start(settings, environment, text)`, where `text` stands behind the settings; each is stopped and checked at the end."""
+    """Starts brokers: `start(settings, environment, text, ready)`, where `text` stands behind the settings; each is stopped and checked at the end."""
     running = []
 
-    def one(settings=None, environment=None, text=""):
+    def one(settings=None, environment=None, text="", ready=True):
         folder = tmp_path / f"broker{len(running)}"
         folder.mkdir()
         broker = Broker(folder, settings, environment, text)
         running.append(broker)
-        return broker.start()
+        return broker.start(ready)
 
     yield one
     try:

@@ -24,7 +24,7 @@ def acl(folder, rules):
 def on_first_node(start, settings):
     """Like the fixture `start`, and only the first broker has `settings`."""
     remaining = [settings]
-    return lambda shared: start(shared | (remaining.pop() if remaining else {}))
+    return lambda shared, **more: start(shared | (remaining.pop() if remaining else {}), **more)
 
 
 def coap_client(*arguments, program="coap-client-notls", body=None):

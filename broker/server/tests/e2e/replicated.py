@@ -1,4 +1,4 @@
-"""A cluster of three nodes that replicates its sessions."""
+"""Forms clusters, waits for their state, and connects persistent clients to them."""
 
 import itertools
 import json
@@ -9,14 +9,15 @@ import wire
 from broker import HOST, free_port, until
 from raw import Closed, RawClient
 
-ENVIRONMENT = {"SKEIN_TEST_REPLICATION": "1"}
 SHARDS = (1, 2, 3)
 PERSISTENT = {"clean": False, "props": {"session_expiry": 3600}}
 SERVER_UNAVAILABLE = 0x88
+# What a node warns of when another one stops, as at the end of every test.
+PEER_WARNINGS = "A node is down"
 
 
-def form(start, tmp_path, idle, more=None, text=""):
-    """Starts the nodes `n0` to `n2`, and waits until they serve persistent sessions.
+def form(start, tmp_path, idle, more=None, text="", shards=SHARDS):
+    """Starts the nodes `n0`, `n1` and so on, one for each count in `shards`, and waits until the cluster is settled.
 
     `more` holds further settings, and `text` further configuration. Either may be a function of the node's
     index, so that each node's listeners get their own ports.
@@ -24,21 +25,72 @@ def form(start, tmp_path, idle, more=None, text=""):
     key = tmp_path / "cluster.key"
     made = idle.cli("cluster", "keygen", str(key))
     assert made.returncode == 0, made.stderr
-    addresses = [f"{HOST}:{free_port()}" for _ in SHARDS]
+    addresses = [f"127.0.0.{index + 1}:{free_port()}" for index in range(len(shards))]
     nodes = []
-    for index, shards in enumerate(SHARDS):
+    for index, count in enumerate(shards):
         settings = {
             "node.name": f"n{index}",
-            "node.shards": shards,
+            "node.shards": count,
             "cluster.key_file": str(key),
             "cluster.bind": addresses[index],
             "cluster.seeds": addresses,
+            # The first node has no cluster to wait for.
             "cluster.join_wait": "0s" if index == 0 else "10s",
         } | (more(index) if callable(more) else more or {})
-        nodes.append(start(settings, ENVIRONMENT, text(index) if callable(text) else text))
-        nodes[-1].expect_log("A node is down")
-    wait_until_serving(nodes)
+        nodes.append(start(settings, text=text(index) if callable(text) else text, ready=False))
+        nodes[-1].expect_log(PEER_WARNINGS)
+    wait_until_settled(nodes)
     return nodes
+
+
+def join(start, seed, name, more=None):
+    """Starts a further node, and waits until it is ready."""
+    shared = {key: seed.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
+    node = start(shared | {"node.name": name, "cluster.bind": f"{HOST}:{free_port()}"} | (more or {}))
+    node.expect_log(PEER_WARNINGS)
+    return node
+
+
+def start_all(nodes):
+    """Starts stopped nodes that need each other for a majority, and waits until they are ready."""
+    for node in nodes:
+        node.spawn()
+    until(lambda: all(node.ready() for node in nodes), "the nodes are ready", 40, 0.05)
+
+
+def status(node):
+    return json.loads(node.get("/cluster?format=json"))
+
+
+def connected(node):
+    """The number of other nodes to which every shard has a link."""
+    return sum(other["state"] == "up" and other["links_open"] == other["links"] for other in status(node)["nodes"])
+
+
+def wait_for_partitions(nodes, condition, what, timeout):
+    """Waits until `nodes` are the live nodes, ready and linked, and `condition` holds for the status of each."""
+
+    def holds(node):
+        partitions = node.ready() and status(node)["partitions"]
+        if not partitions or sum(each["live"] for each in partitions["nodes"]) != len(nodes):
+            return False
+        return condition(partitions) and connected(node) == len(nodes) - 1
+
+    try:
+        until(lambda: all(map(holds, nodes)), what, timeout, 0.05)
+    except AssertionError as error:
+        error.add_note(str([(node.ready(), status(node)) for node in nodes]))
+        raise
+
+
+def wait_until_replicated(nodes, timeout=60):
+    """Waits until all replicas are in sync, so that any of `nodes` may fail. Partitions may still move."""
+    wait_for_partitions(nodes, lambda it: not it["under_replicated"], "all replicas are in sync", timeout)
+
+
+def wait_until_settled(nodes, timeout=90):
+    """Waits until all replicas are in sync and no partition will move, which would disconnect its clients."""
+    wait_for_partitions(nodes, lambda it: it["balanced"], "the cluster is settled", timeout)
 
 
 def try_connect(node, client_id, **arguments):

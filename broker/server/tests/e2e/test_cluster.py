@@ -9,6 +9,7 @@ import pytest
 
 from broker import free_port, until
 from raw import Closed, Timeout
+from replicated import connected, form
 from test_api import api
 import wire
 
@@ -21,32 +22,6 @@ def kept(seconds=300):
     return dict(clean=False, props={"session_expiry": seconds})
 
 
-def form(start, tmp_path, idle, more=None):
-    """Three nodes that know each other and what each wants; all but the first have two shards."""
-    key = tmp_path / "cluster.key"
-    made = idle.cli("cluster", "keygen", str(key))
-    assert made.returncode == 0, made.stderr
-    port = free_port()
-    addresses = [f"127.0.0.{number}:{port}" for number in range(1, NODES + 1)]
-    running = []
-    for number, address in enumerate(addresses):
-        settings = {
-            "node.name": f"n{number}",
-            "node.shards": 1 if number == 0 else 2,
-            "cluster.key_file": str(key),
-            "cluster.bind": address,
-            "cluster.seeds": addresses,
-            # The first node has no cluster to wait for.
-            "cluster.join_wait": "0s" if number == 0 else "10s",
-            **(more or {}),
-        }
-        running.append(start(settings))
-        running[-1].expect_log("A node is down")
-    for broker in running:
-        until(lambda: connected(broker) == NODES - 1, "all nodes are connected")
-    return running
-
-
 @pytest.fixture
 def nodes(start, tmp_path, idle):
     return form(start, tmp_path, idle)
@@ -56,12 +31,6 @@ def status(broker):
     said = broker.cli("cluster", "status", "--json", "--config", str(broker.config_file()))
     assert said.returncode == 0, said.stderr
     return json.loads(said.stdout)
-
-
-def connected(broker):
-    """Other nodes to which every shard has a connection."""
-    others = status(broker)["nodes"]
-    return sum(other["state"] == "up" and other["links_open"] == other["links"] for other in others)
 
 
 def reach(publisher, subscriber, topic, qos=1):

@@ -12,6 +12,7 @@ import pytest
 import wire
 from bridges import call, ok, republish, rule
 from broker import HOST, free_port, until
+from replicated import join
 from test_api import run
 from test_cluster import form, kept, reach
 
@@ -34,14 +35,6 @@ def nodes(start, tmp_path, idle):
     running = form(start, tmp_path, idle)
     settle(*running)
     return running
-
-
-def join(start, seed, name, more=None):
-    """Starts a further node."""
-    shared = {key: seed.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
-    node = start(shared | {"node.name": name, "cluster.bind": f"{HOST}:{free_port()}"} | (more or {}))
-    node.expect_log("A node is down")
-    return node
 
 
 def value(broker, key="log.level"):

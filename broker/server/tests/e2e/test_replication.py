@@ -11,9 +11,9 @@ import pytest
 
 import wire
 from bridges import call, ok
-from broker import HOST, free_port, until
+from broker import until
 from raw import Closed, Timeout
-from replicated import ENVIRONMENT, PERSISTENT, SERVER_UNAVAILABLE, client_led_by, connect, form, leader, try_connect
+from replicated import PERSISTENT, SERVER_UNAVAILABLE, client_led_by, connect, form, leader, try_connect
 from test_cluster_management import group, settle
 
 pytestmark = pytest.mark.skein
@@ -261,9 +261,6 @@ def test_a_minority_refuses_until_a_majority_is_back(start, tmp_path, idle):
     assert [client.expect(wire.CONNACK).code for client in clients] == [SERVER_UNAVAILABLE] * 3
     assert publisher.expect(wire.PUBACK).code == QUOTA_EXCEEDED
 
-    returning.environment = {}
-    assert "the store holds replicated partitions" in refusal(returning)
-    returning.environment = ENVIRONMENT
     returning.start()
     for name in names:
         client = connect(alone, name)
@@ -291,20 +288,3 @@ def test_a_client_id_has_one_connection_in_the_cluster(nodes):
     for path in ("/load_rebalance/n0/evacuation/start", "/load_rebalance/n0/start", "/cluster/leave"):
         status, answer = call(nodes[0], "POST", path, {})
         assert status == 400 and "replicated sessions" in answer["message"], answer
-
-
-def test_the_modes_do_not_mix(start, tmp_path, idle):
-    idle.environment = ENVIRONMENT
-    assert "needs `cluster.key_file`" in refusal(idle)
-    key = str(tmp_path / "cluster.key")
-    assert idle.cli("cluster", "keygen", key).returncode == 0
-    default, replicating = (
-        start({"cluster.key_file": key, "cluster.bind": f"{HOST}:{free_port()}"}, it) for it in ({}, ENVIRONMENT)
-    )
-    joined = default.cli("cluster", "join", replicating.settings["cluster.bind"], "--config", "skein.conf")
-    assert joined.returncode != 0 and "(replicated)" in joined.stderr
-
-    default.client("local", **PERSISTENT).disconnect()
-    default.stop()
-    default.environment = ENVIRONMENT
-    assert "sessions that are not replicated" in refusal(default)

@@ -3,7 +3,7 @@
 import pytest
 
 from broker import HOST, free_port, until
-from replicated import ENVIRONMENT, connect, form, leader
+from replicated import connect, form, leader
 from test_replication import Load, crash
 
 pytestmark = pytest.mark.skein
@@ -30,7 +30,7 @@ def test_a_restarted_and_a_new_node_get_partitions_under_load(start, tmp_path, i
         until(lambda: led_by(restarted) >= 8, "the restarted node leads again", 60, 1)
 
         settings = {key: first.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
-        nodes.append(start(settings | {"node.name": "n3", "cluster.bind": f"{HOST}:{free_port()}"}, ENVIRONMENT))
+        nodes.append(start(settings | {"node.name": "n3", "cluster.bind": f"{HOST}:{free_port()}"}))
         nodes[3].expect_log("A node is down")
         load.targets = nodes
         until(lambda: led_by(nodes[3]) >= 8, "the new node leads partitions", 90, 1)

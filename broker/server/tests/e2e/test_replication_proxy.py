@@ -66,11 +66,11 @@ def nodes(tmp_path_factory):
         backend = Http(authenticate)
         cleanup.callback(backend.stop)
 
-        def start(*arguments):
-            node = Broker(tmp_path_factory.mktemp("node"), *arguments)
+        def start(settings, text, ready):
+            node = Broker(tmp_path_factory.mktemp("node"), settings, text=text)
             cleanup.callback(node.kill)
             cleanup.callback(node.stop)
-            return node.start()
+            return node.start(ready)
 
         yield form(start, folder, Broker(folder), lambda index: settings(index, folder, backend))
 

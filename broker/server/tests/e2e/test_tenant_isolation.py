@@ -35,7 +35,7 @@ def isolated(start, tmp_path):
     users = tmp_path / "users"
     users.write_text("".join(f"{name}:$plain$x\n" for name in USERS) + "root:$plain$x:superuser\n")
     common = {"node.shards": 2, "authentication": [{"file": str(users)}]}
-    return lambda settings=None: start(common | (settings or {}), text=recipe())
+    return lambda settings=None, text="", **more: start(common | (settings or {}), text=recipe() + text, **more)
 
 
 def of(tenant):
