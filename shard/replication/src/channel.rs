@@ -48,6 +48,8 @@ pub enum Service {
     Proxy = 3,
     /// Second copies of retained messages.
     Retained = 4,
+    /// The levels of action buffers.
+    Buffers = 5,
 }
 
 /// The buffers of a shard's open channels.
@@ -199,6 +201,7 @@ impl Channels {
             Service::Claim,
             Service::Proxy,
             Service::Retained,
+            Service::Buffers,
         ];
         let service = services
             .get(usize::from(code))

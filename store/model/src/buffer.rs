@@ -10,8 +10,11 @@ const VERSION: u8 = 1;
 
 /// A key of [`Family::Buffers`]. The writer assigns positions, so a buffer has one order for all shards.
 ///
+/// A position with a partition is assigned by its leader, and makes this a key of [`Family::PartitionBuffers`].
+///
 /// ```text
 /// action | 0 1 | position 8
+/// lowest number of the partition 8 | action | 0 1 | position 8
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BufferKey<'a> {
@@ -22,8 +25,20 @@ pub struct BufferKey<'a> {
 }
 
 impl<'a> BufferKey<'a> {
+    /// The family that holds the entry.
+    #[must_use]
+    pub const fn family(self) -> Family {
+        match self.position.partition() {
+            Some(_) => Family::PartitionBuffers,
+            None => Family::Buffers,
+        }
+    }
+
     /// Appends the key.
     pub fn write_to(self, out: &mut Vec<u8>) {
+        if let Some(partition) = self.position.partition() {
+            out.extend_from_slice(&Number(0).in_partition(partition).0.to_be_bytes());
+        }
         out.extend_from_slice(self.action.as_bytes());
         out.push(0);
         out.extend_from_slice(&self.position.0.to_be_bytes());
@@ -39,10 +54,15 @@ impl<'a> BufferKey<'a> {
             let length = bytes.len();
             return Err(KeyError::Length { length });
         };
-        Ok(Self {
-            action: str::from_utf8(action).map_err(|_| KeyError::Text)?,
-            position: Number(u64::from_be_bytes(*position)),
-        })
+        let position = Number(u64::from_be_bytes(*position));
+        let action = match position.partition() {
+            Some(partition) => action
+                .strip_prefix(&Number(0).in_partition(partition).0.to_be_bytes())
+                .ok_or(KeyError::Unknown { what: "partition" })?,
+            None => action,
+        };
+        let action = str::from_utf8(action).map_err(|_| KeyError::Text)?;
+        Ok(Self { action, position })
     }
 }
 
@@ -133,7 +153,7 @@ impl Append {
 pub struct Release {
     /// The buffer.
     pub action: Arc<str>,
-    /// Their positions.
+    /// Their positions, all in one partition or all in none.
     pub positions: Vec<Number>,
 }
 
@@ -151,13 +171,40 @@ pub fn walk_buffer<S: Source>(
     start: BufferKey<'_>,
     visit: &mut VisitBuffer<'_>,
 ) -> Result<(), S::Error> {
-    let prefix = [start.action.as_bytes(), &[0]].concat();
-    let mut from = Vec::new();
-    start.write_to(&mut from);
-    let from = Bound::Included(from.as_slice());
-    source.walk(Family::Buffers, &prefix, from, &mut |key, value| {
+    let mut first = Vec::new();
+    start.write_to(&mut first);
+    let (prefix, _) = first.split_at(first.len() - size_of::<Number>());
+    let from = Bound::Included(first.as_slice());
+    source.walk(start.family(), prefix, from, &mut |key, value| {
         BufferKey::decode(key).map_or(ControlFlow::Continue(()), |place| {
             visit(place.position, BufferEntry::read(key, value))
         })
     })
+}
+
+/// Passes the key and the output size of each buffer entry in a partition to `visit`. A damaged entry has size 0.
+///
+/// # Errors
+///
+/// If the source can't be read.
+pub fn measure_buffers<S: Source>(
+    source: &S,
+    partition: u16,
+    visit: &mut dyn FnMut(BufferKey<'_>, usize),
+) -> Result<(), S::Error> {
+    let prefix = Number(0).in_partition(partition).0.to_be_bytes();
+    source.walk(
+        Family::PartitionBuffers,
+        &prefix,
+        Bound::Unbounded,
+        &mut |key, value| {
+            if let Ok(place) = BufferKey::decode(key) {
+                visit(
+                    place,
+                    BufferEntry::read(key, value).map_or(0, |it| it.output.len()),
+                );
+            }
+            ControlFlow::Continue(())
+        },
+    )
 }

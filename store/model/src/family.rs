@@ -34,11 +34,13 @@ pub enum Family {
     Outbox = 13,
     /// The highest sequence number of each producer in a partition. Since format 3.
     Producers = 14,
+    /// The action buffers of partitions. Since format 3.
+    PartitionBuffers = 15,
 }
 
 impl Family {
     /// Every family, in the order of their tags.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Meta,
         Self::Sessions,
         Self::Queue,
@@ -54,13 +56,14 @@ impl Family {
         Self::Log,
         Self::Outbox,
         Self::Producers,
+        Self::PartitionBuffers,
     ];
 
     /// The families that log entries write to. Their keys begin with a number, which names the partition.
     ///
     /// Snapshots are installed in this order. Reference counts follow their bodies and tombstones come last, so that
     /// garbage collection sees either only when the records that it would delete are complete.
-    pub const PARTITIONED: [Self; 9] = [
+    pub const PARTITIONED: [Self; 10] = [
         Self::Sessions,
         Self::Queue,
         Self::Bodies,
@@ -69,6 +72,7 @@ impl Family {
         Self::Receipts,
         Self::Outbox,
         Self::Producers,
+        Self::PartitionBuffers,
         Self::Dropped,
     ];
 
@@ -91,6 +95,7 @@ impl Family {
             Self::Log => "log",
             Self::Outbox => "outbox",
             Self::Producers => "producers",
+            Self::PartitionBuffers => "partition_buffers",
         }
     }
 

@@ -38,7 +38,9 @@ mod unix_millis;
 mod watermark_map;
 mod writer;
 
-pub use buffer::{Append, BufferEntry, BufferKey, Release, VisitBuffer, walk_buffer};
+pub use buffer::{
+    Append, BufferEntry, BufferKey, Release, VisitBuffer, measure_buffers, walk_buffer,
+};
 pub use check::{Check, Finding, Wrong, check};
 pub use chunk::{
     DelayedChunk, QueueChunk, RetainedChunk, SessionsChunk, StoredDelayed, StoredEntry,

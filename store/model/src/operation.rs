@@ -36,6 +36,8 @@ pub struct Batch {
 pub enum Operation {
     /// Add an entry to an action's buffer.
     Append(Box<Append>),
+    /// Add an entry to an action's buffer at a position, which names its partition.
+    AppendAt(Number, Box<Append>),
     /// Apply a committed log entry, atomically with the applied index. Entries must be applied in order and only
     /// once, because they change reference counts.
     ApplyLog {

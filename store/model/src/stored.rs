@@ -102,7 +102,7 @@ impl<'a> Stored<'a> {
 fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'a>, DamageError> {
     Ok(match family {
         Family::Bodies => Stored::Body(BodyKey::decode(key)?.0, Body::read(key, value)?),
-        Family::Buffers => {
+        Family::Buffers | Family::PartitionBuffers => {
             Stored::Buffered(BufferKey::decode(key)?, BufferEntry::read(key, value)?)
         }
         Family::Delayed => Stored::Delayed(DelayedKey::decode(key)?, Body::read(key, value)?),

@@ -83,7 +83,8 @@ impl Writer {
     /// Writes one operation.
     pub fn apply(&mut self, operation: &Operation, sink: &mut impl Sink) {
         match operation {
-            Operation::Append(append) => self.append(append, sink),
+            Operation::Append(append) => self.append(self.next, append, sink),
+            Operation::AppendAt(position, append) => self.append(*position, append, sink),
             Operation::ApplyLog {
                 partition,
                 index,
@@ -170,19 +171,21 @@ impl Writer {
         sink.delete(family, key);
     }
 
-    fn append(&mut self, append: &Append, sink: &mut impl Sink) {
-        let (action, position) = (&*append.action, self.next);
+    fn append(&mut self, position: Number, append: &Append, sink: &mut impl Sink) {
+        let action = &*append.action;
+        let place = BufferKey { action, position };
         self.mark_used(position);
-        self.begin(|key| BufferKey { action, position }.write_to(key));
+        self.begin(|key| place.write_to(key));
         append.entry().write(&self.key, &mut self.value);
-        sink.put(Family::Buffers, &self.key, &self.value);
+        sink.put(place.family(), &self.key, &self.value);
     }
 
     fn release_entries(&mut self, release: &Release, sink: &mut impl Sink) {
         let action = &*release.action;
         for &position in &release.positions {
-            self.begin(|key| BufferKey { action, position }.write_to(key));
-            sink.delete(Family::Buffers, &self.key);
+            let place = BufferKey { action, position };
+            self.begin(|key| place.write_to(key));
+            sink.delete(place.family(), &self.key);
         }
     }
 

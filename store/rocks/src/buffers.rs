@@ -1,6 +1,6 @@
 //! Read access to action buffers from outside the shards.
 
-use store_model::{BufferKey, Number, VisitBuffer, walk_buffer};
+use store_model::{BufferKey, Number, VisitBuffer, measure_buffers, walk_buffer};
 
 use crate::view::View;
 use crate::{ReadError, Store};
@@ -20,6 +20,19 @@ impl Store {
         visit: &mut VisitBuffer<'_>,
     ) -> Result<(), ReadError> {
         walk_buffer(&View::of(&self.database), start, visit)
+    }
+
+    /// Visits the key and output size of each buffer entry in a partition. Blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`]; some entries may have been visited.
+    pub fn measure_buffers(
+        &self,
+        partition: u16,
+        visit: &mut dyn FnMut(BufferKey<'_>, usize),
+    ) -> Result<(), ReadError> {
+        measure_buffers(&View::of(&self.database), partition, visit)
     }
 
     /// Entries at lower positions were written by earlier runs.

@@ -117,6 +117,7 @@ const fn is_short_lived(family: Family) -> bool {
             | Family::Flight
             | Family::Receipts
             | Family::Buffers
+            | Family::PartitionBuffers
             | Family::Delayed
             | Family::Outbox
             | Family::Log
@@ -127,7 +128,11 @@ const fn is_short_lived(family: Family) -> bool {
 /// Size of one memtable.
 const fn table_bytes(family: Family) -> usize {
     match family {
-        Family::Bodies | Family::Buffers | Family::Log | Family::Queue => 64 << 20,
+        Family::Bodies
+        | Family::Buffers
+        | Family::PartitionBuffers
+        | Family::Log
+        | Family::Queue => 64 << 20,
         Family::Outbox | Family::Retained | Family::Sessions => 32 << 20,
         Family::Delayed
         | Family::Dropped

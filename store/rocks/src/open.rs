@@ -198,6 +198,7 @@ impl Database {
             Family::Log,
             Family::Outbox,
             Family::Producers,
+            Family::PartitionBuffers,
         ]
         .map(Family::name)
         {

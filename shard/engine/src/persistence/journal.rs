@@ -321,7 +321,9 @@ fn size_bytes(operation: &Operation) -> u64 {
             let entries = OPERATION_BYTES * enqueue.entries.len() as u64;
             return entries + enqueue.message.cost_bytes() as u64;
         }
-        Operation::Append(append) => return OPERATION_BYTES + append.output.len() as u64,
+        Operation::Append(append) | Operation::AppendAt(_, append) => {
+            return OPERATION_BYTES + append.output.len() as u64;
+        }
         Operation::Release(release) => return OPERATION_BYTES * release.positions.len() as u64,
         Operation::PutWill(will) => &will.message,
         Operation::DropDelayed { .. }

@@ -55,6 +55,23 @@ impl StoreHandle {
             .map_err(|error| error.to_string())
     }
 
+    /// Calls `visit` with the key and output size of each buffer entry in a partition. Blocks on disk I/O.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store is closing or cannot be read.
+    pub fn measure_buffers(
+        &self,
+        partition: u16,
+        visit: &mut dyn FnMut(BufferKey<'_>, usize),
+    ) -> Result<(), String> {
+        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let store = store.as_ref().ok_or("the store is being closed")?;
+        store
+            .measure_buffers(partition, visit)
+            .map_err(|error| error.to_string())
+    }
+
     /// Sets the listener for new buffer entries, and returns the first position of this run.
     #[must_use]
     pub fn on_append(&self, listener: AppendListener) -> Number {

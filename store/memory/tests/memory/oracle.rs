@@ -35,6 +35,7 @@ impl Oracle {
             }
             Operation::Append(_)
             | Operation::ApplyLog { .. }
+            | Operation::AppendAt(..)
             | Operation::PutSequence(_)
             | Operation::Release(_)
             | Operation::BeginSnapshot { .. }

@@ -202,6 +202,7 @@ where
             Family::Buffers,
             Family::Outbox,
             Family::Producers,
+            Family::PartitionBuffers,
         ] {
             self.each(family, |walk, key, stored| {
                 if let Stored::Delayed(DelayedKey { number, .. }, _) | Stored::Dropped(number) =

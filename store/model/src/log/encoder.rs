@@ -91,13 +91,14 @@ fn partition_of(operation: &Operation) -> Option<u16> {
         Operation::PutSession(put) => put.session.partition(),
         Operation::PutSubscription(put) => put.session.partition(),
         Operation::PutWill(put) => put.session.partition(),
+        Operation::AppendAt(position, _) => position.partition(),
+        Operation::Release(release) => release.positions.first()?.partition(),
         Operation::Remove(place) => place.session.partition(),
         Operation::Append(_)
         | Operation::ApplyLog { .. }
         | Operation::DropRetained(_)
         | Operation::PutReplica { .. }
         | Operation::PutRetained(_)
-        | Operation::Release(_)
         | Operation::BeginSnapshot { .. }
         | Operation::ClearPartition { .. }
         | Operation::FinishSnapshot { .. }

@@ -93,6 +93,9 @@ fn write_sample() {
     let mut applied = Vec::from(REPLICATED.map(put_session));
     applied.push(enqueue(1_001, &REPLICATED, 0));
     applied.extend([put_outbox(3, 1_003), put_sequence(7, 8, &[3])]);
+    if let Operation::Append(output) = append("http:a", b"out") {
+        applied.push(Operation::AppendAt(Number(1_004).in_partition(3), output));
+    }
     write(&mut ports[0], 2, replicate(1, applied));
     let remove = Operation::Remove(EntryPlace {
         session: Number(REPLICATED[0]),
