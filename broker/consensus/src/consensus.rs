@@ -167,7 +167,11 @@ impl Consensus {
             consensus.replace(id, group, Arc::new(initial)).await?;
         }
         let discovery = Discovery::run(consensus.clone());
-        let task = tokio::spawn(join(discovery, controller::run(consensus.clone())));
+        let map_tasks = join(
+            controller::run(consensus.clone()),
+            recovery::run(consensus.clone()),
+        );
+        let task = tokio::spawn(join(discovery, map_tasks));
         _ = consensus.0.task.set(task.abort_handle());
         Ok(consensus)
     }
@@ -194,6 +198,10 @@ impl Consensus {
             (Ok(Request::Member(id, request)), Some(running)) if id == running.id => {
                 request.serve(&running).await
             }
+            (Ok(Request::Adopt(offer)), _) => json(
+                self.ask_leader::<()>(|| MemberRequest::Adopt(offer.clone()))
+                    .await,
+            ),
             (Ok(Request::Report(report)), _) => {
                 self.0.reports.push(*report);
                 json::<_, String>(Ok(()))

@@ -167,12 +167,26 @@ impl Discovery {
     async fn join(&self, node: &str) -> Result<(), String> {
         let shared = &self.consensus.0;
         shared.settled.send_replace(Vec::new());
-        let fetched =
-            call::<(Status, Arc<State>)>(&*shared.host, node, &Request::State, TRANSFER_TIME).await;
+        let call_state =
+            || call::<(Status, Arc<State>)>(&*shared.host, node, &Request::State, TRANSFER_TIME);
+        let (own, mut fetched) = (self.consensus.status(), call_state().await);
+        // A group can prevail by its partition map alone. It then takes this one's configuration first.
+        if let Some(applied) = self.consensus.applied()
+            && fetched
+                .as_ref()
+                .is_ok_and(|(it, _)| it.outranks(&own) && own.compare_configurations(it).is_gt())
+        {
+            let offer = Request::Adopt(Box::new((own, applied.state)));
+            _ = call::<()>(&*shared.host, node, &offer, TRANSFER_TIME).await;
+            fetched = call_state().await;
+        }
         let _replacing = shared.replacing.lock().await;
         if let Ok((status, state)) = fetched
             && let Some(group) = status.group
             && status.outranks(&self.consensus.status())
+            && status
+                .compare_configurations(&self.consensus.status())
+                .is_ge()
         {
             let version = state.version;
             let joined = self

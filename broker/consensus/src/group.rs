@@ -1,6 +1,6 @@
 //! The identity of groups and members, and which of two groups prevails.
 
-use core::cmp::Reverse;
+use core::cmp::{Ordering, Reverse};
 
 use serde::{Deserialize, Serialize};
 
@@ -66,20 +66,25 @@ impl Status {
         if self.map != other.map {
             return self.map.map(Reverse) > other.map.map(Reverse);
         }
+        let rank = |group: Group| (Reverse(group.founded_ms), group.lineage);
+        self.compare_configurations(other)
+            .then(rank(own).cmp(&rank(theirs)))
+            .is_gt()
+    }
+
+    /// The greater configuration prevails, whichever group does.
+    pub(crate) fn compare_configurations(&self, other: &Self) -> Ordering {
+        let lineage = |status: &Self| status.group.map(|it| it.lineage);
+        if lineage(self) == lineage(other) {
+            return Ordering::Equal;
+        }
         if let (Some(own), Some(theirs)) = (self.backup, other.backup)
             && own.lineage == theirs.lineage
             && own != theirs
         {
-            return (own.version, own.changed_ms) > (theirs.version, theirs.changed_ms);
+            return (own.version, own.changed_ms).cmp(&(theirs.version, theirs.changed_ms));
         }
-        let rank = |since_ms: Option<u64>, group: Group| {
-            (
-                since_ms.map(Reverse),
-                Reverse(group.founded_ms),
-                group.lineage,
-            )
-        };
-        rank(self.since_ms, own) > rank(other.since_ms, theirs)
+        self.since_ms.map(Reverse).cmp(&other.since_ms.map(Reverse))
     }
 }
 

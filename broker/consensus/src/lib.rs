@@ -27,6 +27,6 @@ use raft::{Raft, Types};
 
 pub use consensus::{Applied, Consensus, Overview, ProposeError, Settings, Unavailable};
 pub use host::{Host, Peer};
-pub use map::{CommittedMap, MapId, MapSettings, Report};
+pub use map::{CommittedMap, MapId, MapSettings, Parent, Report};
 pub use state::{Entry, Proposal, Revision, State, Values};
 pub use store::read_backup;

@@ -11,10 +11,12 @@ use shard_replication::{Command, Heartbeat, PartitionMap, Version};
 pub struct MapSettings {
     /// The number of partitions.
     pub partitions: u16,
-    /// Copies of each partition. The map is created only when that many voters report.
+    /// Copies of each partition.
     pub replicas: usize,
     /// How long a node may be silent before it is marked as failed.
     pub failover_timeout: Duration,
+    /// How long a minority waits before it recovers by itself. `None`: 30 seconds with two voters, and otherwise forever.
+    pub recover_after: Option<Duration>,
 }
 
 /// Identifies a map through all its versions. An older map has a lower ID.
@@ -31,6 +33,19 @@ pub struct CommittedMap {
     pub id: MapId,
     /// The map.
     pub map: Arc<PartitionMap>,
+    /// The map that it was recovered from.
+    pub parent: Option<Parent>,
+}
+
+/// The origin of a recovered map.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Parent {
+    /// The previous map.
+    pub id: MapId,
+    /// The IDs of the nodes whose copies continue under the new map.
+    pub survivors: Vec<String>,
+    /// Whether the copies of other nodes hold nothing that needs to be imported.
+    pub is_lossless: bool,
 }
 
 /// What a node sends the controller.
@@ -38,6 +53,10 @@ pub struct CommittedMap {
 pub struct Report {
     /// The map that its stored partitions belong to. The controller of any other map ignores the report.
     pub follows: Option<MapId>,
+    /// Whether it allows a group without a map to create one.
+    pub may_create: bool,
+    /// The IDs of the nodes whose imports such a map must wait for.
+    pub importing: Vec<String>,
     /// Its state.
     pub heartbeat: Heartbeat,
     /// The commands that it proposes.
@@ -62,7 +81,7 @@ impl MapChange {
             let trial = trial.get_or_insert_with(|| map.clone());
             // The proposer may not know yet that the node is back.
             let removes_live_node =
-                matches!(command, Command::Remove(node) if trial.live_node(*node).is_some());
+                matches!(command, Command::Remove(node) | Command::Abandon(node) if trial.live_node(*node).is_some());
             !removes_live_node && trial.apply(command.clone()).is_ok()
         });
         let base = map.version();

@@ -16,14 +16,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::consensus::Running;
-use crate::group::Member;
+use crate::group::{Member, Status};
 use crate::raft::Change;
 use crate::{Host, Proposal, Report, State, Types, voters};
 
 /// A request to a node. The response is `Result<T, String>`.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum Request {
-    /// For its [`crate::group::Status`].
+    /// For its [`Status`].
     Status,
     /// For its status and its state, at one moment.
     State,
@@ -31,6 +31,8 @@ pub(crate) enum Request {
     Member(u64, Box<MemberRequest>),
     /// For its controller.
     Report(Box<Report>),
+    /// For its leader: see [`MemberRequest::Adopt`].
+    Adopt(Box<(Status, Arc<State>)>),
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -46,6 +48,8 @@ pub(crate) enum MemberRequest {
     Propose(Proposal),
     /// To the leader: the member with this ID leaves.
     Retire(u64),
+    /// To the leader: the configuration of a joining node, which replaces the group's if it prevails.
+    Adopt(Box<(Status, Arc<State>)>),
 }
 
 pub(crate) fn json<T: Serialize, E: ToString>(result: Result<T, E>) -> Result<Value, String> {
@@ -86,6 +90,17 @@ impl MemberRequest {
             Self::Propose(proposal) => {
                 let written = raft.client_write(Change::Configuration(proposal)).await;
                 json(written.map(|it| it.data))
+            }
+            Self::Adopt(offer) => {
+                let (base, (status, state)) = (running.state().version, *offer);
+                if status.compare_configurations(&running.status()).is_le() {
+                    return Ok(Value::Null);
+                }
+                let written = raft
+                    .client_write(Change::Adopt { base, state })
+                    .await
+                    .map_err(|error| error.to_string())?;
+                json(written.data.map(drop).ok_or("another change came first"))
             }
             Self::Retire(id) => json(voters::retire(running, id).await),
         }

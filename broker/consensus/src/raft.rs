@@ -1,11 +1,13 @@
 //! The parameters of openraft.
 
+use std::sync::Arc;
+
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::map::MapChange;
-use crate::{Proposal, group, store};
+use crate::{Proposal, State, group, store};
 
 openraft::declare_raft_types!(
     /// The response to a proposal is the version that it made, or `None` if it was outdated.
@@ -20,12 +22,14 @@ pub(crate) type Raft = openraft::Raft<Types, store::StateMachine>;
 pub(crate) enum Change {
     Configuration(Proposal),
     Map(MapChange),
+    Adopt { base: u64, state: Arc<State> },
 }
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Configuration(proposal) => fmt::Display::fmt(proposal, f),
+            Self::Adopt { .. } => f.write_str("adopted configuration"),
             Self::Map(_) => f.write_str("partition map"),
         }
     }

@@ -144,6 +144,26 @@ impl State {
         Some(version)
     }
 
+    /// Replaces the configuration of version `base` with that of another group, and returns its version here.
+    pub(crate) fn adopt(&mut self, base: u64, other: &Self) -> Option<u64> {
+        if self.version != base {
+            return None;
+        }
+        let partitions = self.partitions.take();
+        *self = Self {
+            partitions,
+            ..other.clone()
+        };
+        // Versions never repeat within a group.
+        let shift = (base + 1).saturating_sub(other.version);
+        self.version += shift;
+        for (revision, _) in &mut self.history {
+            revision.version += shift;
+            revision.restores = revision.restores.map(|it| it + shift);
+        }
+        Some(self.version)
+    }
+
     /// The revisions that are remembered, the newest first, each with the keys that it changed.
     pub fn history(&self) -> impl Iterator<Item = (&Revision, impl Iterator<Item = &String>)> {
         let newest_first = self.history.iter().rev();

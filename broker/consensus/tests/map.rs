@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use broker_consensus::{CommittedMap, MapId, MapSettings, Report};
 use cluster_link::NodeId;
-use shard_replication::{Command, Heartbeat, Incarnation, Member, Registration};
+use shard_replication::{Command, Heartbeat, Incarnation, Member, Registration, Version};
 use tokio::time::sleep;
 
 use crate::Cluster;
@@ -21,6 +21,7 @@ pub(crate) fn settings(name: &str) -> Option<MapSettings> {
         partitions: 16,
         replicas: 3,
         failover_timeout: Duration::from_secs(3),
+        recover_after: None,
     })
 }
 
@@ -37,6 +38,7 @@ fn report(name: &str, follows: Option<MapId>, proposals: Vec<Command>) -> Report
         rack: String::new(),
         weight: 1,
         lost_data: false,
+        min_version: Version(0),
     };
     let heartbeat = Heartbeat {
         registration,
@@ -45,6 +47,8 @@ fn report(name: &str, follows: Option<MapId>, proposals: Vec<Command>) -> Report
     };
     Report {
         follows,
+        may_create: true,
+        importing: Vec::new(),
         heartbeat,
         proposals,
     }

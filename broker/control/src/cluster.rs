@@ -11,6 +11,7 @@ mod dial;
 mod evacuation;
 mod gossip;
 mod handshake;
+mod imports;
 mod join;
 mod local_node;
 mod mailbox;
@@ -104,6 +105,12 @@ pub struct ClusterStart {
     pub replication: Option<ReplicatedMode>,
     /// The file that names the partition map to which the stored partitions belong.
     pub map_id: PathBuf,
+    /// Its rack or availability zone.
+    pub rack: String,
+    /// See [`broker_consensus::MapSettings::recover_after`].
+    pub recover_after: Option<Duration>,
+    /// Whether it must reach one of its seeds before it creates a partition map.
+    pub waits_for_seeds: bool,
 }
 
 /// Why the cluster node could not start.
@@ -175,10 +182,15 @@ impl Cluster {
         nodes.restore_peers(previous.unwrap_or_default());
         tokio::spawn(known_peers::persist(start.known_peers, Arc::clone(&nodes)));
         let rpc = Rpc::new(Arc::clone(&nodes));
-        let consensus = replica::start(&rpc, (start.consensus, start.is_core), initial).await;
+        let consensus = replica::start(
+            &rpc,
+            (start.consensus, start.is_core, start.recover_after),
+            initial,
+        )
+        .await;
         let consensus = consensus.map_err(ClusterError::Consensus)?;
         if let Some(partitions) = partitions {
-            partitions.start(&nodes, &consensus);
+            partitions.start(&nodes, &consensus, access.dynamic.gate.clone());
         }
         let (commands, command_receiver) = mpsc::channel(COMMANDS_MAX);
         let evacuations = Arc::new(Evacuations::new(

@@ -8,9 +8,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, ensure};
-use broker_config::Config;
+use anyhow::Context as _;
 use broker_config::value::NodeRole;
+use broker_config::{Auto, Config, Limit};
 use broker_control::{
     CLUSTER_STATE, ClusterStart, ClusterTls, Control, Discovery, JoinGate, Secret, random_bytes,
 };
@@ -52,7 +52,7 @@ pub(crate) fn prepare(
     config: &Config,
     certificates: Option<SharedTls>,
 ) -> anyhow::Result<Option<Membership>> {
-    let replication = replication(config)?;
+    let replication = Some(replication(config));
     let Some(keys) = keys(config)? else {
         discard(config, CLUSTER_STATE);
         return Ok(None);
@@ -72,22 +72,22 @@ pub(crate) fn prepare(
     }))
 }
 
-/// The settings of session replication, which only tests select.
-fn replication(config: &Config) -> anyhow::Result<Option<ReplicatedMode>> {
-    if !crate::environment().any(|(name, value)| name == "SKEIN_TEST_REPLICATION" && value == "1") {
-        return Ok(None);
-    }
-    ensure!(
-        !config.cluster.key_file.is_empty() && config.store.enabled,
-        "SKEIN_TEST_REPLICATION needs `cluster.key_file` and `store.enabled`"
-    );
-    Ok(Some(ReplicatedMode {
-        partitions: 256,
-        replicas: 3,
-        failover_timeout: Duration::from_secs(3),
+fn replication(config: &Config) -> ReplicatedMode {
+    ReplicatedMode {
+        partitions: config.cluster.partitions,
+        replicas: config.cluster.replicas.into(),
+        failover_timeout: config.cluster.failover_timeout.0,
         session_wait: config.cluster.session_wait.0,
         log_bytes_max: config.cluster.max_kept_bytes.0,
-    }))
+    }
+}
+
+const fn recover_after(config: &Config) -> Option<Duration> {
+    match config.cluster.recover_after {
+        Auto::Auto => None,
+        Auto::Of(Limit::At(delay)) => Some(delay.0),
+        Auto::Of(Limit::Infinity) => Some(Duration::MAX),
+    }
 }
 
 /// Whether this node has seeds, and has yet to get the cluster's settings.
@@ -185,10 +185,8 @@ impl Membership {
         ports: ClusterPorts,
         control: &Control,
     ) -> anyhow::Result<()> {
-        // All keys are derived from the name, so nodes of different modes never meet.
-        let suffix = self.replication.map_or("", |_| " (replicated)");
         let start = ClusterStart {
-            cluster: format!("{}{suffix}", config.cluster.name).into(),
+            cluster: config.cluster.name.as_str().into(),
             name: config.node.name.as_str().into(),
             node: self.identity.node,
             run: self.identity.run,
@@ -201,6 +199,9 @@ impl Membership {
             replication: self.replication,
             map_id: Path::new(&config.node.data_dir).join("partition-map-id"),
             weight: config.node.weight,
+            rack: config.node.rack.clone(),
+            recover_after: recover_after(config),
+            waits_for_seeds: !config.cluster.join_wait.0.is_zero(),
             keys: self.keys.keys,
             tls: tls(config, self.certificates),
             salt: random_bytes()?,

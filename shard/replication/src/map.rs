@@ -6,8 +6,9 @@ pub(crate) mod encoding;
 mod moves;
 mod partition;
 mod placement;
+mod recovery;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_link::NodeId;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ pub struct PartitionMap {
     #[serde(with = "encoding::nodes")]
     nodes: BTreeMap<NodeId, Node>,
     partitions: Vec<Partition>,
+    #[serde(with = "encoding::node_ids")]
+    importing: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -56,11 +59,13 @@ impl PartitionMap {
             replication_factor,
             nodes: BTreeMap::new(),
             partitions: vec![Partition::default(); partitions.into()],
+            importing: BTreeSet::new(),
         };
         for founder in founders {
             map.register(founder)?;
         }
-        map.version = map.epoch;
+        map.version.0 += 1;
+        map.epoch = map.version;
         map.place_replicas();
         for partition in &mut map.partitions {
             if partition.replicas.is_empty() {
@@ -124,6 +129,12 @@ impl PartitionMap {
         (!node.failed).then_some(&node.registration)
     }
 
+    /// The registration of a live or failed node.
+    #[must_use]
+    pub fn registration(&self, id: NodeId) -> Option<&Registration> {
+        self.nodes.get(&id).map(|it| &it.registration)
+    }
+
     /// The nodes that are not marked as failed.
     pub fn live_nodes(&self) -> impl Iterator<Item = &Registration> {
         self.nodes.keys().filter_map(|id| self.live_node(*id))
@@ -153,6 +164,8 @@ impl PartitionMap {
             Command::Register(registration) => self.register(registration),
             Command::MarkFailed(member) => self.mark_failed(member),
             Command::Remove(node) => self.remove(node),
+            Command::Abandon(node) => self.abandon(node),
+            Command::Imported(node) => self.importing.take(&node).map(drop).ok_or(MapError::Stale),
             Command::Move(planned) => self.apply_move(planned),
             Command::ChangeIsr {
                 partition,
@@ -168,25 +181,26 @@ impl PartitionMap {
         if affects_routing {
             self.epoch = self.version;
         }
-        self.place_replicas();
-        self.elect_leaders();
+        self.repair();
         Ok(())
     }
 
     fn register(&mut self, registration: Registration) -> Result<(), MapError> {
         let member = registration.member;
         let previous = self.nodes.get(&member.node);
-        let previous = previous.map(|node| node.registration.member.incarnation);
-        if previous > Some(member.incarnation) || self.live_node(member.node) == Some(&registration)
+        let previous = previous.map(|node| node.registration.start());
+        if previous > Some(registration.start())
+            || self.live_node(member.node) == Some(&registration)
         {
             return Err(MapError::Stale);
         }
-        let restarted = previous != Some(member.incarnation);
+        let restarted = previous != Some(registration.start());
+        self.version = self.version.max(registration.min_version);
         self.update_partitions_of(member.node, |partition| {
             if restarted {
                 partition.demote(member.node);
                 if registration.lost_data {
-                    partition.isr.remove(&member.node);
+                    partition.discard_copy(member.node);
                 }
             }
         });
@@ -220,10 +234,17 @@ impl PartitionMap {
         if let Some((id, _)) = only_copy {
             return Err(MapError::LastCopy(id));
         }
-        self.nodes.remove(&node).ok_or(MapError::Stale)?;
+        self.abandon(node)
+    }
+
+    fn abandon(&mut self, node: NodeId) -> Result<(), MapError> {
+        let was_awaited = self.importing.remove(&node);
+        if self.nodes.remove(&node).is_none() && !was_awaited {
+            return Err(MapError::Stale);
+        }
         self.update_partitions_of(node, |partition| {
             partition.demote(node);
-            partition.isr.remove(&node);
+            partition.discard_copy(node);
             partition.replicas.remove(&node);
         });
         Ok(())

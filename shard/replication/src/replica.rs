@@ -142,7 +142,11 @@ impl Replica {
         self.log.id(self.log.trimmed())
     }
 
-    /// Empties the log of a replica that has no role.
+    pub(crate) fn last(&self) -> LogId {
+        self.log.id(self.log.last())
+    }
+
+    /// Empties the log of a replica that has no role, or has just become a follower.
     pub(crate) fn clear(&mut self) {
         self.log.reset(LogId::default());
     }

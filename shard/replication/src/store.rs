@@ -4,6 +4,7 @@
 
 mod commits;
 mod compaction;
+mod discard;
 mod disk;
 mod local;
 mod recovery;
@@ -71,6 +72,10 @@ pub struct ReplicatedStore {
     commits: Commits,
     /// The last batch of the local store with unreplicated operations.
     last_local: u64,
+    /// The last batch of [`Self::discard_partitions`].
+    last_discard: u64,
+    /// The partitions whose logs are still being read.
+    unread: usize,
     /// Log writes, with their batches of the local store.
     unsynced: VecDeque<(u64, PartitionId, WriteId)>,
     sending: BTreeSet<PartitionId>,
@@ -89,6 +94,8 @@ struct Slot {
     term: Option<Term>,
     /// Whether the store holds part of a snapshot.
     is_incomplete: bool,
+    /// The last [`Partition::history`](crate::Partition::history) that the log was checked against.
+    history: Version,
 }
 
 /// An epoch in which this shard leads.
@@ -122,6 +129,8 @@ impl ReplicatedStore {
             has_failed: false,
             commits: Commits::default(),
             last_local: 0,
+            last_discard: 0,
+            unread: 0,
             unsynced: VecDeque::new(),
             sending: BTreeSet::new(),
             failed_reads: Vec::new(),
@@ -132,6 +141,7 @@ impl ReplicatedStore {
         };
         for id in (shard.0.into()..settings.partitions).step_by(shards) {
             store.begin_read(Purpose::State(PartitionId(id)));
+            store.unread += 1;
         }
         store
     }
@@ -147,7 +157,7 @@ impl ReplicatedStore {
         for (id, partition) in map.partitions() {
             if let Some(slot) = self.slots.get_mut(&id) {
                 slot.tail.keep_epoch(partition.leader.map(|it| it.epoch));
-                self.step(id, Input::Map(&map), now, channels);
+                self.follow(id, &map, now, channels);
             }
         }
         self.map = Some(map);

@@ -24,6 +24,7 @@ pub(crate) fn registration(number: u8) -> Registration {
         rack: String::new(),
         weight: 1,
         lost_data: false,
+        min_version: shard_replication::Version(0),
     }
 }
 

@@ -1,7 +1,7 @@
 //! `cluster`: several machines as one broker.
 
 use crate::field::section;
-use crate::value::{ByteCount, HostPort, Interval, List};
+use crate::value::{Auto, ByteCount, HostPort, Interval, Limit, List};
 
 section! {
     /// Several machines as one broker.
@@ -26,16 +26,27 @@ section! {
         /// missing or invalid, its last valid content applies.
         seeds_file: String = "" => AtReload,
         /// How long a node with seeds waits at its first start for the cluster's settings, users, ACL rules and bans. Meanwhile it is
-        /// not ready and refuses clients. The first node of a new cluster waits the full time. `0s`: serve at once.
+        /// not ready and refuses clients. The first node of a new cluster waits the full time. `0s`: serve at once, even if no
+        /// seed answers.
         join_wait: Interval = "10s"; in "0s..1h",
         /// Compress traffic to other nodes with LZ4, which saves bandwidth and costs CPU time on both ends. Nodes may differ in this
         /// setting.
         compress: bool = "false",
-        /// How long a connecting client waits for its session on an unreachable node. It then gets a new session, and the old session's
-        /// messages when that node returns.
+        /// Number of partitions over which sessions are spread. It must be equal on all nodes, and is fixed when the cluster is created.
+        /// Allow eight per shard of the cluster.
+        partitions: u16 = "256"; in "1..4096",
+        /// Copies of each partition, at most one per core node; fixed when the cluster is created. Below 3, losing a node stops
+        /// acknowledgements or loses data.
+        replicas: u8 = "3"; in "1..7",
+        /// How long a node may be silent before other nodes take over its partitions. A follower that lags this long is no longer in sync.
+        failover_timeout: Interval = "3s"; in "1s..10m",
+        /// How long a minority of the core nodes waits before it runs `skein cluster recover` by itself. `auto`: 30 seconds with
+        /// exactly two core nodes, and otherwise `infinity`.
+        recover_after: Auto<Limit<Interval>> = "auto",
+        /// How long a connecting client waits for the leader of its partition. A persistent client is then refused with 0x88, and a clean
+        /// one is admitted.
         session_wait: Interval = "5s"; in "3s..10m",
-        /// Maximum bytes of QoS 1 and 2 messages spooled on this node's disk for unreachable nodes. Beyond that, publishers to such a node
-        /// are paused until it returns or is removed from the cluster.
+        /// Maximum bytes of the replication log that this node keeps for absent followers. A follower that is further behind gets a snapshot.
         max_kept_bytes: ByteCount = "1GB"; in "1MB..1024GB",
         /// Server Reference sent to MQTT 5.0 clients when this node is drained (`skein cluster evacuate`), such as
         /// `north-2.example.org:8883`. Separate several with spaces. Empty: none is sent.

@@ -10,12 +10,13 @@ section! {
         name: String = "skein@127.0.0.1",
         /// Data directory. If missing, it is created with access for the broker's user only.
         data_dir: String = "data",
-        /// This node's share of a cluster's sessions, relative to other nodes: weight 3 means three times as many as weight 1. It
-        /// determines where sessions move (`skein cluster rebalance`) and which node coordinates a client ID, but not where clients
-        /// connect.
+        /// This node's share of a cluster's partitions, relative to other nodes: weight 3 means three times as many as weight 1. It is
+        /// also its share of the connections after `skein cluster rebalance`.
         weight: u16 = "1" => AtReload; in "1..100",
-        /// Up to five `core` nodes vote on changes of the [cluster's configuration](cluster-management.md); a `replicant` only follows.
-        /// Both serve clients alike.
+        /// This node's rack or availability zone. The replicas of a partition go to different racks where possible.
+        rack: String = "",
+        /// `core` nodes store partitions, and up to five of them vote on the [cluster's configuration](cluster-management.md). A
+        /// `replicant` does neither. Both accept clients alike.
         role: NodeRole = "core",
         /// Number of shards, the threads that serve clients. `auto`: one per CPU in `cpus` if that is set. Otherwise one per available CPU,
         /// except that one CPU in sixteen, and at least one, is left for the kernel, the store and the control plane.

@@ -142,7 +142,7 @@ impl Founders {
         self.0.retain(|_, (at, _)| now.since(*at) < lifetime);
     }
 
-    /// The first map, if enough voters report and no node has the partitions of another one.
+    /// The first map, once all nodes that are up have reported.
     fn create(
         &self,
         running: &Running,
@@ -150,23 +150,35 @@ impl Founders {
         host: &dyn Host,
     ) -> Option<MapChange> {
         let roster = running.roster();
-        let voters = roster.voters.iter().filter_map(|id| roster.members.get(id));
-        let reporting = voters.filter_map(|voter| self.0.get(&NodeId::parse(&voter.node)?));
+        let peers = host.peers().unwrap_or_default().into_iter();
         let reports = self.0.values().map(|(_, report)| report);
-        if reporting.count() < settings.replicas
+        let has_joined = |node: &String| {
+            roster.members.values().any(|it| it.node == *node)
+                && NodeId::parse(node).is_some_and(|id| self.0.contains_key(&id))
+        };
+        // Any other node that is up may belong to a group with a map.
+        if !peers.filter(|it| it.is_up).all(|it| has_joined(&it.node))
             || !running.is_membership_committed()
-            || reports.clone().any(|report| report.follows.is_some())
+            || !reports.clone().any(|report| report.may_create)
         {
             return None;
         }
-        let founders = reports.map(|report| report.heartbeat.registration.clone());
-        let map = PartitionMap::new(settings.partitions, settings.replicas, founders).ok()?;
+        let founders = reports
+            .clone()
+            .map(|report| report.heartbeat.registration.clone());
+        let mut map = PartitionMap::new(settings.partitions, settings.replicas, founders).ok()?;
+        map.await_imports(
+            reports
+                .flat_map(|it| &it.importing)
+                .filter_map(|it| NodeId::parse(it)),
+        );
         Some(MapChange::Create(CommittedMap {
             id: MapId {
                 created_ms: host.now_ms(),
                 random: host.random(),
             },
             map: Arc::new(map),
+            parent: None,
         }))
     }
 }

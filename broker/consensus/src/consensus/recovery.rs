@@ -1,14 +1,24 @@
 //! Restoring a majority after voters are lost for good.
 
+use core::time::Duration;
+use std::io;
 use std::sync::Arc;
 
+use cluster_link::NodeId;
 use futures_util::future::join_all;
+use tokio::time::sleep;
 use tracing::warn;
 
-use super::{ATTEMPT_TIME, Consensus, Shared};
-use crate::State;
+use super::{ATTEMPT_TIME, Consensus, LEADER_TIME, Shared};
 use crate::group::{Group, Status};
 use crate::network::{MemberRequest, Request, call};
+use crate::{CommittedMap, Parent, State};
+
+/// The default of `cluster.recover_after` with two voters, of which neither is a majority.
+const TWO_VOTERS_DELAY: Duration = Duration::from_secs(30);
+
+/// The pause between two checks for a majority.
+const INTERVAL: Duration = Duration::from_millis(500);
 
 impl Consensus {
     /// Founds a new group with the newest state of the reachable members, which then join it. Returns its version.
@@ -18,10 +28,6 @@ impl Consensus {
     /// In one sentence why not: the group has a majority, this is no core node, or the disk has failed.
     pub async fn recover(&self) -> Result<u64, String> {
         let Shared { host, settings, .. } = &*self.0;
-        // The reachable members may have an outdated map, whose in-sync replicas lack committed entries.
-        if settings.map.is_some() {
-            return Err("recovery is not supported with replicated sessions".to_owned());
-        }
         if !settings.is_core {
             return Err(
                 "this node is a replicant: set `node.role = core` and restart it first".to_owned(),
@@ -37,20 +43,33 @@ impl Consensus {
         let _replacing = self.0.replacing.lock().await;
         let running = self.running().ok_or("this node has no configuration log")?;
         let peers = host.peers().unwrap_or_default();
-        let states = peers
-            .iter()
-            .map(|peer| call(&**host, &peer.node, &Request::State, ATTEMPT_TIME));
-        let states = join_all(states).await.into_iter().flatten();
-        let states = states.filter_map(|(status, state): (Status, Arc<State>)| {
-            (status.group == Some(running.group)).then_some(state)
+        let states = peers.iter().map(|peer| async {
+            let answer = call(&**host, &peer.node, &Request::State, ATTEMPT_TIME).await;
+            let (status, state): (Status, Arc<State>) = answer.ok()?;
+            (status.group == Some(running.group)).then(|| (peer.node.clone(), state))
         });
-        let newest = states.fold(running.state(), |one, other| {
-            if other.version > one.version {
-                other
-            } else {
-                one
+        let states = join_all(states).await;
+        let (mut newest, mut survivors) = (running.state(), vec![settings.node.clone()]);
+        let position = |it: &State| {
+            (
+                it.version,
+                it.partitions.as_ref().map(|it| it.map.version()),
+            )
+        };
+        for (node, state) in states.into_iter().flatten() {
+            survivors.push(node);
+            if position(&state) > position(&newest) {
+                newest = state;
             }
-        });
+        }
+        if let Some(map) = &mut Arc::make_mut(&mut newest).partitions {
+            let voters = running.roster().voters;
+            map.recover(
+                survivors,
+                voters.len() == 2 && voters.contains(&running.id),
+                host.random(),
+            );
+        }
         let (version, founder) = (newest.version, host.random());
         let group = Group {
             generation: running.group.generation + 1,
@@ -62,8 +81,86 @@ impl Consensus {
             .map_err(|error| error.to_string())?;
         warn!(
             code = "config_recovered",
-            version, "An operator has made this node the first voter of a new configuration group"
+            version,
+            "This node has recovered without a majority, as the first voter of a new configuration group"
         );
         Ok(version)
+    }
+
+    /// Founds a group for a node that has left its cluster. It keeps its copies of the partitions, unless they were handed over.
+    ///
+    /// # Errors
+    ///
+    /// If the disk has failed.
+    pub async fn secede(&self, is_handed_over: bool) -> io::Result<()> {
+        let Shared { host, settings, .. } = &*self.0;
+        let _replacing = self.0.replacing.lock().await;
+        let mut state = self
+            .running()
+            .map(|it| State::clone(&it.state()))
+            .unwrap_or_default();
+        // Everything is dated now, so that the cluster prevails when the node rejoins.
+        let (founded_ms, founder) = (host.now_ms(), host.random());
+        (state.since_ms, state.restored_ms) = (state.since_ms.and(Some(founded_ms)), None);
+        if let Some(map) = &mut state.partitions {
+            let survivors = Vec::from_iter((!is_handed_over).then(|| settings.node.clone()));
+            map.recover(survivors, false, host.random()).is_lossless = is_handed_over;
+            map.id.created_ms = founded_ms.max(map.id.created_ms + 1);
+        }
+        let group = Group {
+            lineage: host.random(),
+            founded_ms,
+            generation: 0,
+            founder,
+        };
+        self.replace(founder, group, Arc::new(state)).await
+    }
+
+    /// How long to wait before recovering, if this node is the first of a minority of the voters.
+    fn recovery_delay(&self) -> Option<Duration> {
+        let Shared { host, settings, .. } = &*self.0;
+        let (voters, peers) = (self.overview().voters, host.peers()?);
+        let is_up = |node: &&String| {
+            **node == settings.node || peers.iter().any(|it| it.is_up && it.node == **node)
+        };
+        let up = voters.iter().filter(is_up);
+        let is_first = 2 * up.clone().count() <= voters.len() && up.min() == Some(&settings.node);
+        let default = (voters.len() == 2).then_some(TWO_VOTERS_DELAY);
+        settings.map?.recover_after.or(default).filter(|_| is_first)
+    }
+}
+
+impl CommittedMap {
+    fn recover(&mut self, survivors: Vec<String>, is_current: bool, random: u64) -> &mut Parent {
+        let ids = survivors
+            .iter()
+            .filter_map(|it| NodeId::parse(it))
+            .collect();
+        let is_lossless = Arc::make_mut(&mut self.map).recover(&ids, is_current);
+        let id = self.id;
+        self.id.random = random;
+        self.parent.insert(Parent {
+            id,
+            survivors,
+            is_lossless,
+        })
+    }
+}
+
+/// Recovers a minority that has lasted for `cluster.recover_after`. Runs until it is aborted.
+pub(super) async fn run(consensus: Consensus) {
+    let mut waited = Duration::ZERO;
+    loop {
+        // Counting the rounds leaves out any time for which the process was suspended.
+        sleep(INTERVAL).await;
+        waited += INTERVAL;
+        match consensus.recovery_delay() {
+            // `recover` spends the rest looking for a leader.
+            Some(delay) if waited + LEADER_TIME < delay => continue,
+            // After a failure the wait begins again.
+            Some(_) => _ = Box::pin(consensus.recover()).await,
+            None => {}
+        }
+        waited = Duration::ZERO;
     }
 }

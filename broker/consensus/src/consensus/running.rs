@@ -103,7 +103,7 @@ impl Running {
         }
     }
 
-    pub(super) fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Status {
         let state = self.state();
         let backup = |(lineage, changed_ms)| Backup {
             lineage,

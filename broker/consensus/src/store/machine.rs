@@ -105,6 +105,9 @@ impl RaftStateMachine<Types> for StateMachine {
                     change.apply(&mut Arc::make_mut(&mut record.state).partitions);
                     None
                 }
+                EntryPayload::Normal(Change::Adopt { base, state }) => {
+                    Arc::make_mut(&mut record.state).adopt(base, &state)
+                }
                 EntryPayload::Normal(Change::Configuration(proposal)) => {
                     Arc::make_mut(&mut record.state).apply(proposal)
                 }

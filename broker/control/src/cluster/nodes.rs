@@ -8,6 +8,7 @@ mod security;
 mod view;
 
 use core::net::SocketAddr;
+use core::sync::atomic::AtomicBool;
 use shard_replication::PartitionMap;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -47,6 +48,8 @@ pub(super) struct Nodes {
     detached: watch::Sender<bool>,
     /// The other nodes that are up or expected back.
     known_peers: watch::Sender<Vec<KnownPeer>>,
+    /// Whether the seeds are resolved, and name no other node.
+    pub(super) is_only_seed: AtomicBool,
     table: Mutex<Table>,
 }
 
@@ -104,6 +107,7 @@ impl Nodes {
             removals: watch::Sender::default(),
             detached: watch::Sender::default(),
             known_peers: watch::Sender::default(),
+            is_only_seed: AtomicBool::new(false),
             table: Mutex::new(Table {
                 weight,
                 numbers: BTreeMap::new(),
@@ -148,7 +152,7 @@ impl Nodes {
         }
     }
 
-    fn shards(&self) -> impl Iterator<Item = ShardId> {
+    pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> {
         (0..=u8::MAX).map(ShardId).take(self.shards)
     }
 

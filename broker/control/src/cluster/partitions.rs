@@ -1,43 +1,34 @@
 //! Connects the shards with the partition map: heartbeats and proposals go to the controller, and new versions come back.
 
+mod follower;
+
+use core::sync::atomic::Ordering;
 use core::time::Duration;
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::sync::{Arc, OnceLock};
-use std::{fs, io};
 
-use broker_consensus::{Applied, CommittedMap, Consensus, MapId, Report};
-use shard_replication::{Command, Heartbeat, Incarnation, Member, Registration};
+use broker_consensus::{Consensus, Report};
+use shard_replication::{Command, Heartbeat};
 use shard_runtime::StoreHandle;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use tracing::{error, info};
 
+use self::follower::MapFollower;
+use super::imports::Imports;
 use super::nodes::Nodes;
 use super::{ClusterError, ClusterStart};
-use crate::files::write_private;
+use crate::JoinGate;
 
 /// The pause between two reports to the controller.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The pause after a map could not be adopted.
-const RETRY_DELAY: Duration = Duration::from_secs(10);
-
 /// This node's part in session replication.
 pub(super) struct Partitions {
     follower: Arc<MapFollower>,
+    imports: Imports,
     proposals: Receiver<Command>,
     store: StoreHandle,
     failover_timeout: Duration,
-}
-
-/// Passes the versions of one map to the shards.
-struct MapFollower {
-    registration: Registration,
-    /// The map that the stored partitions belong to.
-    id: OnceLock<MapId>,
-    /// Holds `id` apart from the consensus files, which are replaced when the node joins another group.
-    file: PathBuf,
+    waits_for_seeds: bool,
 }
 
 impl Partitions {
@@ -51,109 +42,66 @@ impl Partitions {
         else {
             return Ok(None);
         };
-        let (handle, file) = (store.clone(), start.map_id.clone());
-        let read = spawn_blocking(move || -> io::Result<OnceLock<MapId>> {
-            if !handle.has_partitions() {
-                return Ok(OnceLock::new());
-            }
-            Ok(serde_json::from_slice::<MapId>(&fs::read(file)?)?.into())
-        });
-        let id = read.await.map_err(io::Error::other).flatten();
-        let id = id.map_err(ClusterError::MapId)?;
-        let registration = Registration {
-            member: Member {
-                node: start.node,
-                incarnation: Incarnation(start.run),
-            },
-            rack: String::new(),
-            weight: if start.is_core { start.weight } else { 0 },
-            // The store may have been deleted while the node kept its ID.
-            lost_data: id.get().is_none(),
-        };
-        let file = start.map_id.clone();
+        let imports = Imports;
+        let follower =
+            MapFollower::open(start, mode.partitions, store.clone(), imports.clone()).await;
         Ok(Some(Self {
-            follower: Arc::new(MapFollower {
-                registration,
-                id,
-                file,
-            }),
+            follower: Arc::new(follower.map_err(ClusterError::MapId)?),
+            imports,
             proposals,
             store,
             failover_timeout: mode.failover_timeout,
+            waits_for_seeds: start.waits_for_seeds,
         }))
     }
 
     /// Spawns the tasks, which end with the runtime.
-    pub(super) fn start(self, nodes: &Arc<Nodes>, consensus: &Consensus) {
+    pub(super) fn start(self, nodes: &Arc<Nodes>, consensus: &Consensus, gate: JoinGate) {
         tokio::spawn(Arc::clone(&self.follower).run(Arc::clone(nodes), consensus.clone()));
-        tokio::spawn(self.report(Arc::clone(nodes), consensus.clone()));
+        tokio::spawn(self.report(Arc::clone(nodes), consensus.clone(), gate));
     }
 
-    async fn report(self, nodes: Arc<Nodes>, consensus: Consensus) {
-        while !nodes.has_left() {
+    async fn report(self, nodes: Arc<Nodes>, consensus: Consensus, gate: JoinGate) {
+        let own = nodes.own.node;
+        loop {
+            let (follows, registration) = self.follower.state();
+            let current = consensus
+                .applied()
+                .and_then(|it| it.state.partitions.clone());
             let removals = nodes.forgotten_in_map().into_iter().map(Command::Remove);
-            let proposals = self.proposals.try_iter().chain(removals).collect();
-            consensus.report(Report {
-                follows: self.follower.id.get().copied(),
+            let mut proposals: Vec<_> = self.proposals.try_iter().chain(removals).collect();
+            let mut importing = self.imports.former_members();
+            if self.imports.is_pending() || follows.is_some() && current.is_none() {
+                importing.insert(own);
+            } else if current
+                .as_ref()
+                .is_some_and(|it| it.map.importing().any(|id| id == own))
+            {
+                proposals.push(Command::Imported(own));
+            }
+            let report = Report {
+                follows,
+                may_create: !gate.is_closed() && self.may_create(&nodes),
+                importing: importing.iter().map(ToString::to_string).collect(),
                 heartbeat: Heartbeat {
-                    registration: self.follower.registration.clone(),
+                    registration,
                     store_failed: self.store.refuses_writes(),
                     unreachable: nodes.unreachable_for(self.failover_timeout),
                 },
                 proposals,
-            });
+            };
+            let is_member = !nodes.has_left() || consensus.overview().voters == [own.to_string()];
+            if is_member && current.is_none_or(|it| self.follower.check(&it.map).is_ok()) {
+                consensus.report(report);
+            }
             sleep(HEARTBEAT_INTERVAL).await;
         }
     }
-}
 
-impl MapFollower {
-    async fn run(self: Arc<Self>, nodes: Arc<Nodes>, consensus: Consensus) {
-        let mut version = None;
-        loop {
-            let is_new = |it: &CommittedMap| match self.id.get() {
-                Some(id) => *id != it.id || Some(it.map.version()) > version,
-                // An empty store stays empty until the map knows of it, so that a restart declares the loss again.
-                None => it.map.is_live(self.registration.member),
-            };
-            let has_new = |applied: &Applied| applied.state.partitions.as_ref().is_some_and(is_new);
-            let applied = consensus.wait_for(has_new).await;
-            let Some(CommittedMap { id, map }) = applied.state.partitions.clone() else {
-                continue;
-            };
-            if let Err(error) = self.adopt(id).await {
-                error!(code = "partition_map_refused", %error, "This node can't follow the cluster's partition map");
-                sleep(RETRY_DELAY).await;
-                continue;
-            }
-            version = Some(map.version());
-            let behind = map
-                .partitions()
-                .filter(|(_, it)| it.isr != it.replicas)
-                .count();
-            info!(
-                code = "partition_map_changed",
-                version = map.version().0,
-                live_nodes = map.live_nodes().count(),
-                under_replicated = behind,
-                "The partition map has changed"
-            );
-            nodes.set_map(map);
-        }
-    }
-
-    /// Binds the store to a map, before any shard writes under it.
-    async fn adopt(&self, id: MapId) -> io::Result<()> {
-        if self.id.get().is_none() {
-            let (file, content) = (self.file.clone(), serde_json::to_vec(&id)?);
-            spawn_blocking(move || write_private(&file, &content)).await??;
-        }
-        if *self.id.get_or_init(|| id) == id {
-            Ok(())
-        } else {
-            Err(io::Error::other(
-                "its stored partitions belong to another map",
-            ))
-        }
+    /// A node with an empty disk must not serve empty sessions just because it cannot reach its cluster.
+    fn may_create(&self, nodes: &Nodes) -> bool {
+        let peers = nodes.known_peers().borrow().clone();
+        let is_alone = !self.waits_for_seeds || nodes.is_only_seed.load(Ordering::Relaxed);
+        nodes.has_left() || peers.iter().any(|it| it.is_up) || peers.is_empty() && is_alone
     }
 }

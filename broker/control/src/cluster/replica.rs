@@ -1,5 +1,6 @@
 //! This node's member of the configuration group, and the routes that other nodes call.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -29,7 +30,7 @@ pub(crate) const APPLIED: &str = "/node/applied";
 /// Starts the member. A new one begins with `initial`.
 pub(super) async fn start(
     rpc: &Arc<Rpc>,
-    (folder, is_core): (PathBuf, bool),
+    (folder, is_core, recover_after): (PathBuf, bool, Option<Duration>),
     initial: State,
 ) -> io::Result<Consensus> {
     let node = rpc.nodes.own.node.to_string();
@@ -37,6 +38,7 @@ pub(super) async fn start(
         partitions: mode.partitions,
         replicas: mode.replicas,
         failover_timeout: mode.failover_timeout,
+        recover_after,
     });
     Consensus::start(
         Settings {

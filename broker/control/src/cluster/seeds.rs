@@ -4,6 +4,7 @@ mod file;
 mod services;
 
 use core::net::SocketAddr;
+use core::sync::atomic::Ordering;
 use core::time::Duration;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -85,6 +86,10 @@ impl SeedResolver {
     pub(super) async fn run(mut self, found: mpsc::Sender<Vec<SocketAddr>>) {
         loop {
             let addresses = self.look_up().await;
+            let is_only_seed = addresses.iter().all(|it| *it == self.nodes.own.address);
+            self.nodes
+                .is_only_seed
+                .store(is_only_seed, Ordering::Relaxed);
             if found.send(addresses).await.is_err() || !self.until_due().await {
                 return;
             }

@@ -33,6 +33,7 @@ fn registration(member: Member) -> Registration {
         rack: String::new(),
         weight: 1,
         lost_data: false,
+        min_version: shard_replication::Version(0),
     }
 }
 

@@ -38,6 +38,12 @@ impl DeliveryFilter {
         });
     }
 
+    /// Forgets the numbers that unreplicated sessions have had.
+    pub(crate) fn forget_unreplicated(&mut self) {
+        self.delivered
+            .retain(|(partition, _), _| partition.is_some());
+    }
+
     pub(crate) const fn begin(&mut self, tag: DeliveryTag) {
         self.tag = Some(tag);
     }

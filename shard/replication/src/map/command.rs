@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cluster_link::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{Move, PartitionId, encoding};
+use super::{Move, PartitionId, Version, encoding};
 use crate::limits::PARTITIONS_MAX;
 
 /// One run of a node's process. Each start must have a higher number, also after a restore.
@@ -34,6 +34,16 @@ pub struct Registration {
     /// The store was repaired or restored, so it may lack synced entries. The node must declare this at every start until a
     /// map has named one of those incarnations.
     pub lost_data: bool,
+    /// Zero, unless the process has followed another map. This one then skips to a later version, because epochs never go back.
+    pub min_version: Version,
+}
+
+impl Registration {
+    /// Orders the starts of a node. Leaving a map counts as one.
+    #[must_use]
+    pub const fn start(&self) -> (Incarnation, Version) {
+        (self.member.incarnation, self.min_version)
+    }
 }
 
 /// An entry of the consensus log. A repeated or late one never endangers committed entries.
@@ -45,8 +55,12 @@ pub enum Command {
     MarkFailed(Member),
     /// From the balancer: a step of moving a partition.
     Move(Move),
-    /// From an operator: a node is gone for good. Its replicas are placed elsewhere.
+    /// A node is gone for good. Its replicas are placed elsewhere.
     Remove(#[serde(with = "encoding::node_id")] NodeId),
+    /// From an operator: like [`Self::Remove`], even if the node has the last in-sync copy of a partition.
+    Abandon(#[serde(with = "encoding::node_id")] NodeId),
+    /// From a node: it has imported the sessions that it stored before the map was created.
+    Imported(#[serde(with = "encoding::node_id")] NodeId),
     /// From a partition's leader: a compare-and-set of the in-sync replicas.
     ChangeIsr {
         /// The partition.

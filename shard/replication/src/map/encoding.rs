@@ -16,7 +16,6 @@ pub(crate) mod node_id {
 }
 
 pub(crate) mod node_ids {
-    use std::collections::BTreeSet;
 
     use cluster_link::NodeId;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -24,16 +23,16 @@ pub(crate) mod node_ids {
     #[derive(Deserialize, Serialize)]
     struct Id(#[serde(with = "super::node_id")] NodeId);
 
-    pub(crate) fn serialize<S: Serializer>(
-        ids: &BTreeSet<NodeId>,
+    pub(crate) fn serialize<'a, S: Serializer>(
+        ids: impl IntoIterator<Item = &'a NodeId>,
         to: S,
     ) -> Result<S::Ok, S::Error> {
-        to.collect_seq(ids.iter().copied().map(Id))
+        to.collect_seq(ids.into_iter().copied().map(Id))
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: FromIterator<NodeId>>(
         from: D,
-    ) -> Result<BTreeSet<NodeId>, D::Error> {
+    ) -> Result<T, D::Error> {
         let ids = Vec::<Id>::deserialize(from)?;
         Ok(ids.into_iter().map(|id| id.0).collect())
     }

@@ -60,7 +60,7 @@ pub struct Partition {
     /// The in-sync replicas. Each has every committed entry on disk.
     #[serde(with = "encoding::node_ids")]
     pub isr: BTreeSet<NodeId>,
-    /// Nothing is committed with fewer in-sync replicas. It falls only to the replication factor.
+    /// Nothing is committed with fewer in-sync replicas. It falls only to the number of replicas, or in a recovery.
     pub min_isr: usize,
     /// `None` while no in-sync replica is live.
     pub leader: Option<Leader>,
@@ -69,13 +69,27 @@ pub struct Partition {
     /// The replicas that were dropped in this leader epoch.
     #[serde(default, with = "encoding::node_ids")]
     pub dropped: BTreeSet<NodeId>,
+    /// The replicas that have left the ISR with their data, in that order: the last has the most.
+    #[serde(with = "encoding::node_ids")]
+    pub former_isr: Vec<NodeId>,
+    /// The version at which committed entries may last have been lost; zero if never. Logs that end earlier may have diverged.
+    pub history: Version,
 }
 
 impl Partition {
     pub(super) fn set_isr(&mut self, isr: BTreeSet<NodeId>) {
         self.min_isr = self.min_isr.max(isr.len().min(IN_SYNC_MIN));
+        self.former_isr.extend(&self.isr);
+        self.former_isr
+            .retain(|it| !isr.contains(it) && self.replicas.contains(it));
         self.isr = isr;
         self.revision += 1;
+    }
+
+    /// Notes that a node's copy no longer exists.
+    pub(super) fn discard_copy(&mut self, node: NodeId) {
+        self.isr.remove(&node);
+        self.former_isr.retain(|it| *it != node);
     }
 
     pub(super) fn change_isr(
@@ -98,7 +112,7 @@ impl Partition {
     pub(super) fn demote(&mut self, node: NodeId) {
         self.leader.take_if(|leader| leader.member.node == node);
         if self.isr.len() > self.min_isr {
-            self.isr.remove(&node);
+            self.former_isr.extend(self.isr.take(&node));
         }
     }
 }

@@ -41,29 +41,6 @@ impl Slot {
 }
 
 impl ReplicatedStore {
-    /// Deletes the partitions of which this node is no longer a replica.
-    pub(super) fn clear_dropped(&mut self) {
-        // A map that does not name this incarnation may be older than the data.
-        let Some(map) = self.map.as_ref().filter(|it| it.is_live(self.member)) else {
-            return;
-        };
-        let own = self.member.node;
-        for (id, slot) in &mut self.slots {
-            if (slot.tail.last() > 0 || slot.is_incomplete)
-                && !slot.tail.is_reading()
-                && map
-                    .partition(*id)
-                    .is_some_and(|it| !it.replicas.contains(&own))
-            {
-                slot.replica.clear();
-                slot.tail.reset(0);
-                slot.is_incomplete = false;
-                self.disk
-                    .write(once(Operation::ClearPartition { partition: id.0 }), false);
-            }
-        }
-    }
-
     pub(super) fn handle_snapshot_frame(
         &mut self,
         from: Endpoint,
@@ -188,6 +165,7 @@ mod tests {
                 rack: String::new(),
                 weight: 1,
                 lost_data: false,
+                min_version: Version(0),
             });
             let map = Arc::new(PartitionMap::new(1, 2, founders).unwrap());
             node.store.set_map(map, NOW, &mut node.channels);

@@ -119,8 +119,9 @@ impl ReplicatedStore {
             }
             (Purpose::State(id), Answer::LogState(state)) => {
                 self.create_replica(id, state);
+                self.unread -= 1;
                 if let Some(map) = self.map.clone() {
-                    self.step(id, Input::Map(&map), now, channels);
+                    self.follow(id, &map, now, channels);
                 }
             }
             (Purpose::Load(..) | Purpose::State(_), _) => self.failed_reads.push(purpose),
@@ -164,6 +165,7 @@ impl ReplicatedStore {
                 tail,
                 term: None,
                 is_incomplete: state.is_incomplete,
+                history: Version(0),
             },
         );
     }

@@ -56,6 +56,10 @@ pub enum ClusterCommand {
     Members(Arc<MemberSet>),
     /// Follow a later version of the partition map.
     PartitionMap(Arc<PartitionMap>),
+    /// Reply, which shows that the earlier commands have taken effect.
+    Barrier(SyncSender<()>),
+    /// Delete the partitions of a map that this node leaves, and reply if that is durable by now.
+    DiscardPartitions(SyncSender<()>),
     /// Stop the evacuation.
     CancelEvacuation,
 }

@@ -113,6 +113,12 @@ impl Shard {
                     self.engine.set_members(members, now, out);
                     self.perform();
                 }
+                ClusterCommand::Barrier(reply) => _ = reply.try_send(()),
+                ClusterCommand::DiscardPartitions(reply) => {
+                    if self.engine.discard_partitions() {
+                        _ = reply.try_send(());
+                    }
+                }
                 ClusterCommand::PartitionMap(map) => {
                     let (now, out) = (self.state.now, &mut self.state.out);
                     self.engine.set_partition_map(map, now, out);

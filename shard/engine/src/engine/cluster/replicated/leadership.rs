@@ -36,6 +36,13 @@ impl Engine {
                 }
             }
         }
+        if state
+            .store
+            .map()
+            .is_some_and(|before| has_newcomer(before, &map))
+        {
+            self.clients.cluster.filter_mut().forget_unreplicated();
+        }
         let has_new_stamp = state.settings.generation.update(&map, own);
         state.readiness.set_epoch(map.epoch().0);
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
@@ -59,6 +66,11 @@ impl Engine {
         self.resume_unplaced(out);
         self.poll_replicas(now, out);
         self.settle(now, out);
+    }
+
+    /// Deletes the partitions of a node that leaves its map, in which it must not be live. Returns true once that is durable.
+    pub fn discard_partitions(&mut self) -> bool {
+        self.cluster.replication().store.discard_partitions()
     }
 
     /// Passes an event of the local store to the replicas.
@@ -191,4 +203,14 @@ impl Engine {
             }
         }
     }
+}
+
+/// Whether a node has come from another map, whose outboxes have the same producer IDs.
+fn has_newcomer(before: &PartitionMap, after: &PartitionMap) -> bool {
+    let mut switched = after.live_nodes().filter(|it| it.min_version.0 > 0);
+    switched.any(|it| {
+        before
+            .registration(it.member.node)
+            .is_none_or(|old| old.start() != it.start())
+    })
 }

@@ -49,6 +49,9 @@ impl CopyRequests {
         now: Instant,
         channels: &mut Channels,
     ) {
+        if !self.by_number.is_empty() && map.is_live(own) && map.is_unreplicated() {
+            self.by_number.clear();
+        }
         while let Some((&number, (_, message))) = self.by_number.range(self.sent + 1..).next() {
             // A write that has been superseded and dropped needs no copy.
             let Some((slice, replica)) = replicas.export(message.topic(), now) else {

@@ -29,9 +29,12 @@ pub(super) struct Destination {
 }
 
 impl View {
-    /// Returns `None` unless `own` is live, every partition has a leader, and every live node has been linked.
+    /// Returns `None` unless `own` is live, every partition is open and has a leader, and every live node has been linked.
     pub(super) fn new(map: &PartitionMap, own: Member, members: &Members) -> Option<Self> {
-        if !map.is_live(own) || map.partitions().any(|(_, it)| it.leader.is_none()) {
+        if !map.is_live(own)
+            || map.importing().next().is_some()
+            || map.partitions().any(|(_, it)| it.leader.is_none())
+        {
             return None;
         }
         let mut view = Self {

@@ -1,0 +1,193 @@
+//! Passes the partition map to the shards, and moves the node to another map when its group changes.
+
+use core::time::Duration;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::{fs, io};
+
+use broker_consensus::{Applied, CommittedMap, Consensus, MapId};
+use shard_replication::{Command, Incarnation, Member, PartitionMap, Registration, Version};
+use shard_runtime::{ClusterCommand, StoreHandle};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use tracing::{error, info};
+
+use crate::cluster::ClusterStart;
+use crate::cluster::imports::Imports;
+use crate::cluster::nodes::Nodes;
+use crate::files::write_private;
+
+/// The pause after a map could not be followed.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// The pause between two checks for the replies of the shards.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(super) struct MapFollower {
+    /// The map that the stored partitions belong to, and what this node declares about them.
+    state: watch::Sender<(Option<MapId>, Registration)>,
+    /// Holds the map's ID apart from the consensus files, which are replaced when the node joins another group.
+    file: PathBuf,
+    partitions: u16,
+    imports: Imports,
+}
+
+impl MapFollower {
+    pub(super) async fn open(
+        start: &ClusterStart,
+        partitions: u16,
+        store: StoreHandle,
+        imports: Imports,
+    ) -> io::Result<Self> {
+        let file = start.map_id.clone();
+        let read =
+            spawn_blocking(move || store.has_partitions().then(|| fs::read(file)).transpose());
+        let id: Option<MapId> = read
+            .await??
+            .map(|it| serde_json::from_slice(&it))
+            .transpose()?;
+        let registration = Registration {
+            member: Member {
+                node: start.node,
+                incarnation: Incarnation(start.run),
+            },
+            rack: start.rack.clone(),
+            weight: if start.is_core { start.weight } else { 0 },
+            // The store may have been deleted while the node kept its ID.
+            lost_data: id.is_none(),
+            min_version: Version(0),
+        };
+        Ok(Self {
+            state: watch::Sender::new((id, registration)),
+            file: start.map_id.clone(),
+            partitions,
+            imports,
+        })
+    }
+
+    pub(super) fn state(&self) -> (Option<MapId>, Registration) {
+        self.state.borrow().clone()
+    }
+
+    /// Fails if this node is configured for another number of partitions.
+    pub(super) fn check(&self, map: &PartitionMap) -> io::Result<()> {
+        let (own, theirs) = (self.partitions, map.partitions().count());
+        if usize::from(own) == theirs {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "`cluster.partitions` is {own}, but the cluster has {theirs}"
+        )))
+    }
+
+    pub(super) async fn run(self: Arc<Self>, nodes: Arc<Nodes>, consensus: Consensus) {
+        let mut last: Option<Arc<PartitionMap>> = None;
+        loop {
+            let (id, own) = self.state();
+            let is_new = |it: &CommittedMap| match id {
+                Some(id) => {
+                    id != it.id || Some(it.map.version()) > last.as_ref().map(|it| it.version())
+                }
+                None if self.check(&it.map).is_err() => true,
+                // An empty store stays empty until the map knows of it, so that a restart declares the loss again.
+                None => {
+                    it.map.live_node(own.member.node).map(Registration::start) == Some(own.start())
+                }
+            };
+            let has_new = |applied: &Applied| applied.state.partitions.as_ref().is_some_and(is_new);
+            let applied = consensus.wait_for(has_new).await;
+            if let Some(next) = &applied.state.partitions
+                && let Err(error) = self.follow(next, &mut last, &nodes).await
+            {
+                error!(code = "partition_map_refused", %error, "This node can't follow the cluster's partition map");
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+
+    async fn follow(
+        &self,
+        next: &CommittedMap,
+        last: &mut Option<Arc<PartitionMap>>,
+        nodes: &Nodes,
+    ) -> io::Result<()> {
+        self.check(&next.map)?;
+        let (id, _) = self.state();
+        if id != Some(next.id) {
+            let parent = next.parent.as_ref().filter(|it| Some(it.id) == id);
+            let has_survived =
+                parent.is_some_and(|it| it.survivors.contains(&nodes.own.node.to_string()));
+            if id.is_some() && !has_survived {
+                let source = id.filter(|_| parent.is_none_or(|it| !it.is_lossless));
+                return self.leave(last.as_deref(), source, nodes).await;
+            }
+            // Before any shard writes under the map.
+            let (file, content) = (self.file.clone(), serde_json::to_vec(&next.id)?);
+            spawn_blocking(move || write_private(&file, &content)).await??;
+            self.state.send_modify(|(id, _)| *id = Some(next.id));
+        }
+        let map = last.insert(Arc::clone(&next.map));
+        let behind = map
+            .partitions()
+            .filter(|(_, it)| it.isr != it.replicas)
+            .count();
+        info!(
+            code = "partition_map_changed",
+            version = map.version().0,
+            live_nodes = map.live_nodes().count(),
+            under_replicated = behind,
+            "The partition map has changed"
+        );
+        nodes.set_map(Arc::clone(map));
+        Ok(())
+    }
+
+    /// Stops serving, sets the partitions of `source` aside for import, and empties the store of partitions.
+    async fn leave(
+        &self,
+        last: Option<&PartitionMap>,
+        source: Option<MapId>,
+        nodes: &Nodes,
+    ) -> io::Result<()> {
+        info!(
+            code = "partition_map_left",
+            imports = source.is_some(),
+            "This node moves to another partition map"
+        );
+        let (_, mut own) = self.state();
+        if let Some(mut fenced) = last.cloned() {
+            // It fails only if this node is not live anyway.
+            _ = fenced.apply(Command::MarkFailed(own.member));
+            own.min_version = own.min_version.max(fenced.version());
+            nodes.set_map(Arc::new(fenced));
+        }
+        repeat_until_confirmed(nodes, ClusterCommand::Barrier).await?;
+        if let Some(source) = source {
+            self.imports.set_aside(source).await?;
+        }
+        repeat_until_confirmed(nodes, ClusterCommand::DiscardPartitions).await?;
+        own.min_version.0 += 1;
+        own.lost_data = true;
+        self.state.send_replace((None, own));
+        Ok(())
+    }
+}
+
+/// Sends a command to all shards until each of them replies.
+async fn repeat_until_confirmed(
+    nodes: &Nodes,
+    command: fn(SyncSender<()>) -> ClusterCommand,
+) -> io::Result<()> {
+    let shards = nodes.shards().count();
+    loop {
+        let (reply, replies) = sync_channel(shards);
+        nodes.order_all(move || command(reply.clone()));
+        let count = move || core::iter::from_fn(|| replies.recv_timeout(RETRY_DELAY).ok()).count();
+        if spawn_blocking(count).await? == shards {
+            return Ok(());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

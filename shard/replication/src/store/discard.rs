@@ -1,0 +1,75 @@
+//! Deletes the copies that are no longer wanted, may have diverged, or belong to a map that the node leaves.
+
+use core::iter::once;
+
+use store_model::Operation;
+use wire_message::Instant;
+
+use super::disk::Disk;
+use super::recovery::Purpose;
+use super::{ReplicatedStore, Slot};
+use crate::{Channels, Input, PartitionId, PartitionMap};
+
+impl Slot {
+    /// Returns the batch that deletes the partition, unless it is empty.
+    fn clear(&mut self, id: PartitionId, disk: &mut Disk<Purpose>) -> Option<u64> {
+        (self.tail.last() > 0 || self.is_incomplete).then(|| {
+            self.replica.clear();
+            self.tail.reset(0);
+            self.is_incomplete = false;
+            disk.write(once(Operation::ClearPartition { partition: id.0 }), true)
+        })
+    }
+}
+
+impl ReplicatedStore {
+    /// Deletes all partitions of a node that is not live. Returns true once that is durable.
+    pub fn discard_partitions(&mut self) -> bool {
+        if self.unread > 0 || self.map.as_ref().is_some_and(|it| it.is_live(self.member)) {
+            return false;
+        }
+        for (id, slot) in &mut self.slots {
+            self.last_discard = slot.clear(*id, &mut self.disk).unwrap_or(self.last_discard);
+        }
+        self.is_synced(self.last_discard)
+    }
+
+    /// Gives a replica its role. If the partition has lost committed entries, only the promoted copy is kept.
+    pub(super) fn follow(
+        &mut self,
+        id: PartitionId,
+        map: &PartitionMap,
+        now: Instant,
+        channels: &mut Channels,
+    ) {
+        self.step(id, Input::Map(map), now, channels);
+        if let Some((slot, partition)) = self.slots.get_mut(&id).zip(map.partition(id))
+            && map.is_live(self.member)
+            && partition.leader.is_some()
+            && slot.history != partition.history
+        {
+            slot.history = partition.history;
+            if !partition.isr.contains(&self.member.node)
+                && slot.replica.last().epoch < partition.history
+            {
+                slot.clear(id, &mut self.disk);
+            }
+        }
+    }
+
+    /// Deletes the partitions of which this node is no longer a replica.
+    pub(super) fn clear_dropped(&mut self) {
+        // A map that does not name this incarnation may be older than the data.
+        let Some(map) = self.map.as_ref().filter(|it| it.is_live(self.member)) else {
+            return;
+        };
+        for (id, slot) in &mut self.slots {
+            let is_dropped = map
+                .partition(*id)
+                .is_some_and(|it| !it.replicas.contains(&self.member.node));
+            if is_dropped && !slot.tail.is_reading() {
+                slot.clear(*id, &mut self.disk);
+            }
+        }
+    }
+}
