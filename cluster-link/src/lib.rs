@@ -5,7 +5,6 @@
 //!
 //! Start with [`membership::Membership`].
 
-pub mod arbiter;
 mod hex;
 pub mod interest;
 mod key_file;

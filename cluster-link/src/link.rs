@@ -18,7 +18,6 @@ mod frame;
 mod freight;
 mod greeting;
 mod introduction;
-mod leavers;
 mod letter;
 pub mod limits;
 mod packed;
@@ -26,7 +25,6 @@ mod receiver;
 mod register;
 mod sealed_stream;
 mod sender;
-mod ticket;
 mod words;
 
 use thiserror::Error;
@@ -40,18 +38,15 @@ pub use self::frame::FRAME_ROOM;
 pub use self::freight::{Freight, MessageFreight, PacketsFreight};
 pub use self::greeting::Greeting;
 pub use self::introduction::Introduction;
-pub use self::leavers::Leavers;
 pub use self::letter::{
-    Claim, Count, Counted, Delay, Delayed, Delays, Differing, Fence, Fenced, Fetch, Found, Letter,
-    Lookup, Matches, Missing, Offer, Older, Part, Piece, Release, Replica, Replicas, Report,
-    Search, Sought, Sums, Unaware, Verdict, Witness, Witnesses,
+    Count, Counted, Differing, Fence, Fenced, Letter, Lookup, Matches, Missing, Replica, Replicas,
+    Sums,
 };
 pub use self::limits::RECORD_BYTES;
 pub use self::receiver::Receiver;
 pub use self::register::{Change, Changes, Clearance, Feeds, Places, RegisterWord, Removed};
 pub use self::sealed_stream::{End, Exchange, SealedStream, Unsealed};
 pub use self::sender::{Full, Sender};
-pub use self::ticket::Ticket;
 
 /// The opening frame of a link, with the sender's identity and resume position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

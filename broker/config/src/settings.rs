@@ -98,7 +98,6 @@ impl Config {
                 .chosen()
                 .and_then(Limit::finite)
                 .map_or(u64::MAX, |bytes| bytes.0.div_ceil(shards.into())),
-            node_disk_bytes_max: self.cluster.max_kept_bytes.0.div_ceil(shards.into()),
             access: Arc::new(Closed),
         }
     }

@@ -7,13 +7,11 @@
 //!
 //! Most runs have a store, which survives process kills and power losses.
 //!
-//! Several nodes of a cluster are simulated by [`run_cluster`], see `cluster.rs`, and with session
-//! replication by [`run_replicated`].
+//! A cluster is simulated by [`run_replicated`].
 //!
 //! Sockets and threads are not covered. Start with [`run()`]; `world` has the phases of a run.
 
 mod client;
-mod cluster;
 mod defect;
 mod driver;
 mod history;
@@ -35,7 +33,6 @@ mod violation;
 mod watch;
 mod world;
 
-pub use cluster::{ClusterDefect, ClusterStats, run_cluster};
 pub use defect::Defect;
 pub use replicated::{ReplicatedRun, ReplicatedStats, run_replicated};
 pub use run::{Failure, run};

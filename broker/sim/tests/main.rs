@@ -3,7 +3,6 @@
 #[path = "runs/seeds.rs"]
 mod seeds;
 
-mod cluster;
 mod defects;
 mod replicated;
 mod sim;

@@ -9,9 +9,8 @@ use std::borrow::Cow;
 use rkyv::{Archive, Serialize};
 use wire_message::{ShardId, append};
 
-use super::content::owned;
 use super::frame::{self, FRAME_ROOM};
-use super::{Content, DeliveryTag, Leavers, Letter, LinkError, Ticket, Witness};
+use super::{Content, DeliveryTag, Letter, LinkError};
 
 /// The content of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,17 +49,9 @@ pub struct MessageFreight<'a> {
     /// Unix time in milliseconds at which the origin node received it, by that node's clock; `None` from earlier
     /// versions. Encoded after the payload.
     pub received_at: Option<u64>,
-    /// The deduplication key of a QoS 2 message. Encoded after `received_at`, which it requires.
-    pub ticket: Option<Ticket>,
-    /// Evidence of delivery by earlier attempts. If not empty, encoded as an archive after `ticket`, which it requires.
-    pub witnesses: Vec<Witness>,
-    /// Restricts delivery to these sessions. Encoded first, under a separate kind, so earlier versions skip the
-    /// message.
-    pub leavers: Option<Leavers>,
-    /// Requests a [`Content::Confirm`]. Encoded first, under a separate kind, so it excludes `leavers`.
+    /// Requests a [`Content::Confirm`]. Encoded first, under a separate kind.
     pub tag: Option<DeliveryTag>,
-    /// Whether the receiver may delay and batch the acknowledgement, because nothing waits for it. Encoded in place of
-    /// `ticket`, so the two are mutually exclusive.
+    /// Whether the receiver may delay and batch the acknowledgement, because nothing waits for it.
     pub is_patient: bool,
 }
 
@@ -75,8 +66,6 @@ pub struct PacketsFreight<'a> {
     pub bytes: &'a [u8],
     /// See [`MessageFreight::received_at`].
     pub received_at: Option<u64>,
-    /// The deduplication key, if any packet has QoS 2.
-    pub ticket: Option<Ticket>,
     /// See [`MessageFreight::is_patient`].
     pub is_patient: bool,
 }
@@ -86,7 +75,7 @@ impl PacketsFreight<'_> {
     pub const ROOM: usize = FRAME_ROOM + PACKETS_HEAD;
 
     /// Maximum size of the trailer after the packets.
-    pub const END: usize = 8 + Ticket::BYTES;
+    pub const END: usize = 8 + 1;
 
     /// Builds a frame for [`super::Sender::push_frame`] in place. The packets follow [`Self::ROOM`] bytes of headroom
     /// in `frame`; `self.bytes` is ignored.
@@ -110,7 +99,7 @@ impl PacketsFreight<'_> {
         begin[0] = PACKETS;
         begin[1..].copy_from_slice(&length(archive).to_le_bytes());
         frame::put_into(&metadata, archive);
-        write_trailer(self.received_at, self.ticket, self.is_patient, out);
+        write_trailer(self.received_at, self.is_patient, out);
     }
 }
 
@@ -147,7 +136,9 @@ const INTEREST: u8 = 0;
 const MESSAGE: u8 = 1;
 const PACKETS: u8 = 2;
 const LETTER: u8 = 3;
-const MESSAGE_FOR_LEAVERS: u8 = 4;
+/// Never sent. Spools of store formats 1 and 2 have it: a message behind a header that is ignored.
+const RELAYED_MESSAGE: u8 = 4;
+const RELAY_HEADER_BYTES: usize = 24;
 const TAGGED_MESSAGE: u8 = 5;
 
 impl<'a> Freight<'a> {
@@ -188,26 +179,17 @@ impl<'a> Freight<'a> {
                     plain: message.plain,
                     groups: message.groups.clone(),
                 };
-                match (message.leavers, message.tag) {
-                    (Some(leavers), tag) => {
-                        debug_assert!(tag.is_none(), "a relayed message has no tag");
-                        out.push(MESSAGE_FOR_LEAVERS);
-                        leavers.write(out);
-                    }
-                    (None, Some(tag)) => {
-                        out.push(TAGGED_MESSAGE);
-                        tag.write(out);
-                    }
-                    (None, None) => out.push(MESSAGE),
+                if let Some(tag) = message.tag {
+                    out.push(TAGGED_MESSAGE);
+                    tag.write(out);
+                } else {
+                    out.push(MESSAGE);
                 }
                 frame::put(&metadata, out);
                 for part in [message.topic, message.properties, message.payload] {
                     append(out, part);
                 }
-                write_trailer(message.received_at, message.ticket, message.is_patient, out);
-                if !message.witnesses.is_empty() {
-                    frame::put(&message.witnesses, out);
-                }
+                write_trailer(message.received_at, message.is_patient, out);
             }
             Self::Packets(packets) => {
                 let start = out.len();
@@ -236,15 +218,15 @@ impl<'a> Freight<'a> {
                 let letter = Letter::read(body)?.map(Cow::Owned);
                 Ok(letter.map(|letter| Self::Letter(ShardId(*shard), letter)))
             }
-            MESSAGE => read_message(body, None).map(|message| Some(Self::Message(message))),
-            MESSAGE_FOR_LEAVERS => {
-                let message_body = body.get(Leavers::BYTES..).ok_or(LinkError::Malformed)?;
-                let message = read_message(message_body, Leavers::read(body))?;
+            MESSAGE => read_message(body).map(|message| Some(Self::Message(message))),
+            RELAYED_MESSAGE => {
+                let message_body = body.get(RELAY_HEADER_BYTES..).ok_or(LinkError::Malformed)?;
+                let message = read_message(message_body)?;
                 Ok(Some(Self::Message(message)))
             }
             TAGGED_MESSAGE => {
                 let (tag, body) = DeliveryTag::read(body)?;
-                let mut message = read_message(body, None)?;
+                let mut message = read_message(body)?;
                 message.tag = Some(tag);
                 Ok(Some(Self::Message(message)))
             }
@@ -256,7 +238,6 @@ impl<'a> Freight<'a> {
                     is_v5: metadata.is_v5,
                     bytes: part(&mut rest, metadata.bytes.to_native())?,
                     received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
-                    ticket: rest.get(8..).and_then(Ticket::read),
                     is_patient: rest.get(8..) == Some(&[LAZY_ACK]),
                 })))
             }
@@ -265,7 +246,7 @@ impl<'a> Freight<'a> {
     }
 }
 
-fn read_message(body: &[u8], leavers: Option<Leavers>) -> Result<MessageFreight<'_>, LinkError> {
+fn read_message(body: &[u8]) -> Result<MessageFreight<'_>, LinkError> {
     let metadata = frame::read::<ArchivedMessageV1>(body)?;
     let mut rest = after_archive(body)?;
     let expiry_s = metadata.expiry_s.to_native();
@@ -284,29 +265,16 @@ fn read_message(body: &[u8], leavers: Option<Leavers>) -> Result<MessageFreight<
             .map(|hash| hash.to_native())
             .collect(),
         received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
-        ticket: rest.get(8..).and_then(Ticket::read),
-        witnesses: rest
-            .get(8 + Ticket::BYTES..)
-            .and_then(|end| owned(end).ok())
-            .unwrap_or_default(),
-        leavers,
         tag: None,
         is_patient: rest.get(8..) == Some(&[LAZY_ACK]),
     })
 }
 
 /// Appends the optional trailer, which the first protocol version lacks.
-fn write_trailer(
-    received_at: Option<u64>,
-    ticket: Option<Ticket>,
-    is_patient: bool,
-    out: &mut Vec<u8>,
-) {
+fn write_trailer(received_at: Option<u64>, is_patient: bool, out: &mut Vec<u8>) {
     let Some(at) = received_at else { return };
     out.extend(at.to_le_bytes());
-    if let Some(ticket) = ticket {
-        ticket.write(out);
-    } else if is_patient {
+    if is_patient {
         out.push(LAZY_ACK);
     }
 }

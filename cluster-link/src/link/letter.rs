@@ -1,19 +1,9 @@
-//! RPCs between shards of different nodes, for sessions and retained messages.
+//! RPCs between shards. Any RPC may be duplicated or lost, so requesters retry.
 //!
-//! ```text
-//! accepting node              coordinator          session owner
-//!   Claim                  ->
-//!                          <- Verdict
-//!   Fetch Head             ->                   -> disconnects the client
-//!                          <-                   <- Piece
-//!   Fetch ... Tail, Done   ->                   -> deletes its copy
-//! ```
-//!
-//! Any RPC may be duplicated or lost, so requesters retry.
+//! The gaps among the kinds were used up to link version 2, and can occur in stored frames. Do not reuse them.
 
 mod evacuation;
 mod replicas;
-mod search;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -21,9 +11,8 @@ use super::content::owned;
 use super::frame;
 use super::{LinkError, Status};
 
-pub use self::evacuation::{Count, Counted, Delay, Delayed, Delays, Offer};
+pub use self::evacuation::{Count, Counted};
 pub use self::replicas::{Differing, Lookup, Matches, Missing, Replica, Replicas, Sums};
-pub use self::search::{Search, Sought, Witness, Witnesses};
 
 macro_rules! letters {
     ($($(#[doc = $what:literal])+ $name:ident = $kind:literal,)+) => {
@@ -61,20 +50,6 @@ macro_rules! letters {
 }
 
 letters! {
-    /// Claims a client ID at its coordinator.
-    Claim = 0,
-    /// The reply to [`Claim`].
-    Verdict = 1,
-    /// Notifies the coordinator that a session has ended.
-    Release = 2,
-    /// Reports sessions to the coordinator after a membership change.
-    Report = 3,
-    /// Notifies a session's owner that another node has an older session.
-    Older = 4,
-    /// Requests part of a session from a node that may have it.
-    Fetch = 5,
-    /// The reply to [`Fetch`].
-    Piece = 6,
     /// A flush barrier, answered immediately.
     Fence = 7,
     /// The reply to [`Fence`].
@@ -87,165 +62,16 @@ letters! {
     Missing = 11,
     /// Retained messages.
     Replicas = 12,
-    /// Offers a session of an evacuating node to its coordinator.
-    Offer = 13,
     /// Requests the session count.
     Count = 14,
     /// The reply to [`Count`].
     Counted = 15,
-    /// Delayed messages from an evacuating node.
-    Delays = 16,
-    /// The reply to [`Delays`].
-    Delayed = 17,
     /// The sender has not caught up, and wants the retained messages of a filter.
     Lookup = 18,
     /// The reply to [`Lookup`].
     Matches = 19,
-    /// Asks every shard for evidence of QoS 2 messages that clients have retransmitted.
-    Search = 20,
-    /// The reply to [`Search`].
-    Witnesses = 21,
-    /// Lists nodes with stale routes. Precedes the request for a session's tail, and the reply to a barrier.
-    Unaware = 22,
     /// The sender's progress in adopting a partition map.
     Status = 23,
-}
-
-/// A claim to the ID of a client that is connecting to the sender.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
-    /// The hash of its id.
-    pub client: u64,
-    /// An epoch that the new one must exceed, and that the coordinator may not know.
-    pub above: u64,
-    /// If not 0, the epoch of an existing claim to confirm. The reply has epoch 0 if that claim is superseded.
-    pub confirms: u64,
-}
-
-/// The reply to a claim, which makes the claimant the owner of the client ID.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
-    /// The hash of the client id.
-    pub client: u64,
-    /// The epoch assigned to the claim.
-    pub epoch: u64,
-    /// Nodes that have a session of the client, or may have one; first the one that had it last.
-    pub holders: Vec<[u8; 16]>,
-}
-
-/// A session has ended.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Release {
-    /// The hash of the client id.
-    pub client: u64,
-    /// The epoch of its claim, optionally with [`Release::IN_VAIN`].
-    pub epoch: u64,
-}
-
-impl Release {
-    /// Flag that annuls a claim, so that any other session outranks it. Earlier versions ignore such a release.
-    pub const IN_VAIN: u64 = 1 << 63;
-}
-
-/// Sessions that the sender has.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Report {
-    /// Client ID hashes with the epochs of their claims.
-    pub held: Vec<(u64, u64)>,
-    /// In the final report, a digest of the sender's member set.
-    pub voters: Option<u64>,
-}
-
-/// A node has an older session of a client, which is to be joined to the present one.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Older {
-    /// The hash of the client id.
-    pub client: u64,
-    /// The node.
-    pub node: [u8; 16],
-}
-
-/// A request for part of a session.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Fetch {
-    /// The client id.
-    pub client: Box<str>,
-    /// The epoch of the requester's claim.
-    pub epoch: u64,
-    /// Whether the requester has a newer session of the client, and needs only the pending messages.
-    pub is_late: bool,
-    /// Which part.
-    pub part: Part,
-}
-
-/// A part of a session.
-#[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
-    /// Confirms the transfer, so the source can delete its copy. Has no reply.
-    Done,
-    /// Packet ids in use towards the client.
-    Flights,
-    /// The session record. Requesting it disconnects the client.
-    Head {
-        /// The session is to be thrown away.
-        is_clean: bool,
-    },
-    /// The queued messages.
-    Queue {
-        /// Cursor: the priority and number of the last entry received.
-        after: Option<(u8, u64)>,
-    },
-    /// QoS 2 messages of the client whose PUBREL is awaited.
-    Receipts,
-    /// Messages queued since the head was requested. By now all nodes but the [`Unaware`] route to the new owner.
-    Tail {
-        /// The first message number assigned since then.
-        from: u64,
-        /// Cursor: the priority and number of the last entry received.
-        after: Option<(u8, u64)>,
-    },
-}
-
-/// The reply to a [`Fetch`].
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
-    /// The hash of the client id.
-    pub client: u64,
-    /// Copied from the request.
-    pub epoch: u64,
-    /// Copied from the request.
-    pub is_late: bool,
-    /// Copied from the request.
-    pub part: Part,
-    /// The answer.
-    pub found: Found,
-}
-
-/// The result of a [`Fetch`].
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub enum Found {
-    /// The source is not ready; retry.
-    Busy,
-    /// The source holds the session under this epoch, which is not older than the requester's.
-    Later(u64),
-    /// There is no session.
-    Nothing,
-    /// Records as they are stored.
-    Records {
-        /// Keys and values. The receiver skips unknown keys.
-        records: Vec<(Vec<u8>, Vec<u8>)>,
-        /// The cursor, if more records follow. For the head: 0 and the next message number to be assigned.
-        after: Option<(u8, u64)>,
-    },
-    /// The client has begun a more recent connection to the source.
-    Superseded,
-}
-
-/// Nodes that may lack the interest of the sender's sessions, and still route to their previous node.
-#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Unaware {
-    /// Their ids.
-    pub nodes: Vec<[u8; 16]>,
 }
 
 /// A flush barrier, answered immediately. The reply proves that earlier frames in both directions have arrived.

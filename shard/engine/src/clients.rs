@@ -19,7 +19,6 @@ mod listeners;
 mod memory;
 mod pending;
 mod persistent;
-mod residency;
 mod retained_replay;
 mod retained_runs;
 mod rewrite;
@@ -60,15 +59,14 @@ use crate::settings::{Settings, ShardInfo};
 
 pub(crate) use self::backpressure::{Backpressure, Episode};
 pub(crate) use self::connection::{Connection, UNARMED};
-pub(crate) use self::dedup::{CopySource, hash_of_parts};
+pub(crate) use self::dedup::served;
 pub(crate) use self::deliver::Delivered;
 pub(crate) use self::diagnostics::{topic_of, waited};
 pub(crate) use self::listeners::{Dismissal, Listeners};
 pub(crate) use self::pending::{
-    Authorization, Authorized, Claimed, EnhancedAuth, Pending, Prefetching, ResumeCheck, Wait,
+    Authorization, Authorized, EnhancedAuth, Pending, Prefetching, ResumeCheck, Wait,
 };
 pub(crate) use self::persistent::{from_record, order, to_record};
-pub(crate) use self::residency::{NOT_YET, end_doubt, joined, served, witness};
 pub(crate) use self::retained_replay::{PAUSE_MAX, PAUSE_MIN, RetainedReplay, is_owed};
 pub(crate) use self::retained_runs::{RetainOutcome, Run};
 pub(crate) use self::rewrite::{
@@ -197,7 +195,6 @@ impl Clients {
 
     pub(crate) fn remove(&mut self, key: SessionKey) -> Option<Session> {
         let session = self.sessions.remove(key)?;
-        self.cluster.dedup_mut().end(key);
         self.diagnostics.last_addresses_mut().remove(key);
         self.backpressure.recheck(key);
         self.of_tenants.remove(&session.client, key, self.seed);

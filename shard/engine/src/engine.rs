@@ -104,7 +104,7 @@ impl Engine {
             rng: Rng::new(info.chance),
             grace_until: Instant::ZERO,
             stopping: Stopping::No,
-            cluster: Cluster::new(&info, settings.placement()),
+            cluster: Cluster::new(&info),
             tracer: None,
             refused: Vec::new(),
             receivers: Vec::new(),

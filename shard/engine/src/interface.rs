@@ -20,9 +20,7 @@ pub use self::admin::{
 pub use self::batch::PublishBatch;
 pub(crate) use self::batch::{BatchBuffer, BatchOrigin, PublishBatchRef, QOS_BITS, simple_message};
 pub use self::cause::Cause;
-pub use self::cluster::{
-    Address, Evacuation, InterestUpdate, PeerIncarnation, RpcEnvelope, SpoolRef,
-};
+pub use self::cluster::{Address, Evacuation, InterestUpdate, PeerIncarnation, RpcEnvelope};
 pub use self::control::{
     AclTrigger, AuthState, AuthenticationStep, ControlInput, ControlOutput, ControlRequestId,
     Credentials, MemoryPressure, OwnedPrincipal,
@@ -36,6 +34,6 @@ pub(crate) use self::ring::Block;
 pub use self::ring::{
     BacklogPage, BacklogQuery, BlockNotice, DedupTag, GroupPick, Handover, InterestOptions,
     Interested, NotRetained, Picks, Publish, RequestId, RetainedChunk, RetainedQuery, Retaining,
-    RingMessage, RingReply, SpooledFrame,
+    RingMessage, RingReply,
 };
 pub use self::trace::{AclTrace, TopicCounts, TraceEvent, TraceTarget};

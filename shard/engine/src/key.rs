@@ -30,12 +30,6 @@ pub(crate) enum OfSubscribe {}
 
 pub(crate) type SubscribeKey = Key<OfSubscribe>;
 
-/// Marks keys of session exports to other nodes.
-#[derive(Debug)]
-pub(crate) enum OfExport {}
-
-pub(crate) type ExportKey = Key<OfExport>;
-
 /// The link from a shard of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InboundLinkKey {

@@ -45,8 +45,8 @@ pub use interface::{
     ListCursor, ListPage, MemoryPressure, MessageView, MessagesOf, MessagesPage, Next, NotRetained,
     Output, Outputs, OwnedPrincipal, PageRequest, PeerIncarnation, Picks, Publish, PublishBatch,
     PublishRequest, Received, RequestId, RetainedChunk, RetainedPage, RetainedQuery, RetainedView,
-    Retaining, RingMessage, RingReply, RpcEnvelope, SampledDrop, SlowState, SlowView, SpoolRef,
-    SpooledFrame, SubscriptionFilter, SubscriptionView, TopicCounts, TraceEvent, TraceTarget,
+    Retaining, RingMessage, RingReply, RpcEnvelope, SampledDrop, SlowState, SlowView,
+    SubscriptionFilter, SubscriptionView, TopicCounts, TraceEvent, TraceTarget,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies, Traffic};

@@ -23,14 +23,6 @@ pub const NODE_BYTES_MAX: usize = 64 << 20;
 /// How long to wait for a disconnected node.
 pub const NODE_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Remaining spooled messages at which publishers to a reconnected node are parked, so that the
-/// spool can drain. Full: reading continues while more is appended.
-pub const CATCH_UP_MAX: u64 = 256;
-
-/// Messages for shared subscriptions that wait for a member to be known. Full: a further one is dropped and counted, as if there
-/// were no subscribers.
-pub const AWAITING_MEMBER_MAX: usize = 4096;
-
 /// Frames from another node processed in one step. Full: continues in the next turn.
 pub const FRAMES_PER_RUN_MAX: usize = 64;
 
@@ -77,19 +69,11 @@ pub const RECHECKS_PER_TURN_MAX: usize = 1024;
 /// The retry interval for subscriptions that an ACL recheck left undecided.
 pub const RECHECK_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Sessions reported to coordinators per tick after a membership change. Full: continues at the
-/// next tick, 20 ms later. A million sessions take about five seconds.
-pub const REPORTS_PER_TICK_MAX: usize = 4096;
-
 /// Sessions scanned per tick during an evacuation. Full: continues at the next tick, 20 ms later.
 pub const EVACUATION_SCAN_MAX: usize = 1024;
 
 /// Sessions evacuated per shard and tick, regardless of the configured rate. Full: as above.
 pub const EVACUATIONS_PER_TICK_MAX: u64 = 256;
-
-/// Outstanding offers of offline sessions to other nodes, per shard. Full: evacuation pauses until
-/// some complete or are declined.
-pub const OFFERS_MAX: usize = 256;
 
 /// Retained messages pushed to other nodes per tick. Full: continues at the next tick, 20 ms later.
 pub const PUSHES_PER_TICK_MAX: usize = 2048;
@@ -122,27 +106,6 @@ pub const REMOVALS_MAX: usize = 1 << 18;
 /// Live-delivered topics that a retained replay tracks in a cluster. Full: an older message from
 /// another node's disk may follow the newer one.
 pub const SUPERSEDED_MAX: usize = 4096;
-
-/// Messages tracked per shard to filter duplicates while sessions merge: about 25 MB. Full: further
-/// ones may be duplicated.
-pub const TWINS_MAX: usize = 1 << 20;
-
-/// Such entries that migrate with a session, 8 bytes each. Full: further messages may be
-/// duplicated.
-pub const TWINS_GIVEN_MAX: usize = 1 << 14;
-
-/// Sessions and dedup entries purged per tick once no merge is possible. Full: continues at the
-/// next tick, 20 ms later. A million take about five seconds.
-pub const TWINS_FORGOTTEN_MAX: usize = 4096;
-
-/// Messages buffered in memory for a session that is being imported. Full: further ones overtake
-/// them. Relayed messages have the same limit, beyond which they are delivered only if the session
-/// is already known to be their target.
-pub const ASIDE_MAX: usize = 4096;
-
-/// Sequence numbers reserved for the tail of an imported queue, so that it sorts before messages
-/// received here. Full: the rest sorts after them.
-pub const TAIL_NUMBERS: u64 = 1 << 16;
 
 /// ACL decisions cached per shard. Full: those not recently used are evicted.
 pub const DECISIONS_MAX: usize = 1 << 16;
@@ -315,10 +278,6 @@ pub const SCANNED_FILTERS_MAX: usize = 4096;
 /// Full: further ones wait until one completes or is idle for a second.
 pub const INTEREST_SCANS_MAX: usize = 4;
 
-/// QoS 2 dedup keys per link, about 150 bytes each and fewer than there are packet IDs. Full: the
-/// oldest is evicted, and a retransmission of its message is a duplicate.
-pub const TICKETS_MAX: usize = 60_000;
-
 /// Expired timers handled in one call. Full: the rest follows in the next turn.
 pub const TIMERS_PER_TURN_MAX: usize = 1024;
 
@@ -348,43 +307,9 @@ const _: () = assert!(
     "most of a ring is for publishes"
 );
 
-/// How long QoS 2 dedup keys and session residencies are retained. Full: a later retransmission may
-/// be a duplicate.
-pub const TICKET_AGE_MAX: Duration = Duration::from_hours(1);
-
-/// Session residencies per shard, about 200 bytes each. Full: the oldest is evicted. An earlier QoS
-/// 2 message may then be duplicated, and relayed messages are lost.
-pub const STAYS_MAX: usize = 1 << 17;
-
-/// Expired residencies purged in one step. Full: continues half a minute later.
-pub const STAYS_FORGOTTEN_MAX: usize = 4096;
-
-/// Previous nodes recorded per session. Full: the oldest is dropped, and messages received there
-/// may be duplicated.
-pub const FORMER_STAYS_MAX: usize = 4;
-
-/// Further previous nodes recorded because they may still relay messages. Full: the oldest is
-/// dropped, and its relayed messages are lost.
-pub const OWED_STAYS_MAX: usize = 28;
-
-/// Filters that a shard keeps interest in for sessions that migrated while a node was unreachable,
-/// about 80 bytes each. Full: further sessions may miss what that node publishes as it returns.
-pub const FILTERS_LEFT_MAX: usize = 1 << 20;
-
-/// Such filters withdrawn per tick. Full: continues at the next tick, 20 ms later.
-pub const FILTERS_WITHDRAWN_MAX: usize = 1024;
-
 /// Packet IDs that a client can release on its new node before it retransmits a QoS 2 message
 /// there. Full: that message may be duplicated.
 pub const RELEASED_MAX: usize = 256;
-
-/// Concurrent dedup lookups per shard. Full: further publishes wait for the next round, 20 ms
-/// later.
-pub const SOUGHT_MAX: usize = 1024;
-
-/// Delivery evidence entries for one retransmitted QoS 2 message. Full: sessions at further
-/// locations get a duplicate.
-pub const WITNESSES_MAX: usize = 1024;
 
 /// Shared subscriptions per topic that deduplication can distinguish when one location has served
 /// several. Full: further ones may get a retransmitted QoS 2 message twice.

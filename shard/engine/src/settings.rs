@@ -50,8 +50,6 @@ pub struct Settings {
     pub store_wait_max: Duration,
     /// The byte limit per shard of offline clients' queues on disk. Further messages are dropped.
     pub waiting_bytes_max: u64,
-    /// The byte limit per shard of the spools for other nodes. Further publishes are parked.
-    pub node_disk_bytes_max: u64,
     /// The capacity of a shard's route cache, in topics.
     pub route_cache_topics: usize,
     /// How long a client may read too slowly before it counts in
@@ -121,7 +119,6 @@ impl Default for Settings {
             rewrite: Vec::new(),
             store_wait_max: Duration::from_secs(10),
             waiting_bytes_max: u64::MAX,
-            node_disk_bytes_max: 1 << 30,
             route_cache_topics: 65_536,
             congestion_threshold: Duration::from_mins(1),
             acl_sees_mountpoint: false,

@@ -52,8 +52,6 @@ pub(crate) struct Cluster {
     pub(crate) inbound_links: Vec<InboundLink>,
     /// Present if sessions are replicated.
     pub(crate) replicated: Option<Replicated>,
-    /// A buffer shared by all links. Empty between uses.
-    pub(crate) scratch: Vec<u8>,
 }
 
 /// Which link a socket belongs to.
@@ -109,7 +107,6 @@ impl Cluster {
             outbound_links: Vec::new(),
             inbound_links: Vec::new(),
             replicated,
-            scratch: Vec::new(),
         }
     }
 

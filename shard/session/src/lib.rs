@@ -29,7 +29,7 @@ pub use inbound_aliases::InboundAliases;
 pub use keep_alive::KeepAlive;
 pub use limiter::{Charge, Limiter, Rate, SharedLimiter};
 pub use negotiate::{ConnectLimits, Negotiated, negotiate};
-pub use outbound::{Acknowledged, Aside, AsideLimits, Lane, Outbound, Resend, Sight, Untaken};
+pub use outbound::{Acknowledged, Aside, AsideLimits, Outbound, Resend, Sight, Untaken};
 pub use outbound_aliases::{AliasUse, OutboundAliases};
 pub use queue::{DropReason, Overflow, Priorities, Pushed, Queue, QueueLimits};
 pub use session_expiry::SessionExpiry;

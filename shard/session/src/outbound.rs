@@ -3,7 +3,6 @@
 mod aside;
 mod contents;
 mod flight;
-mod lane;
 mod stage;
 #[cfg(test)]
 mod tests;
@@ -12,7 +11,6 @@ use core::time::Duration;
 
 pub use aside::{Aside, AsideLimits};
 use flight::Flight;
-pub use lane::Lane;
 use stage::{Awaited, Stage};
 pub use stage::{Sight, Untaken};
 use wire_message::{Instant, Qos};
@@ -47,7 +45,7 @@ pub enum Resend<'a> {
 /// The in-flight window of one client, 16 bytes while empty.
 ///
 /// Holds QoS 1 and 2 deliveries in send order, from PUBLISH to PUBACK or PUBCOMP. Packet IDs cycle through 1 to 65,535,
-/// or a [`Lane`], skipping those in use. After a reconnect, all entries are retransmitted in order and within the new
+/// skipping those in use. After a reconnect, all entries are retransmitted in order and within the new
 /// window, before any new message. A session that ends with its connection need not keep the messages: see
 /// [`Outbound::push_unkept`].
 ///
@@ -62,7 +60,6 @@ pub struct Outbound {
     next: PacketId,
     window: u16,
     keeps: bool,
-    lane: Option<Lane>,
 }
 
 impl Outbound {
@@ -75,14 +72,7 @@ impl Outbound {
             next: flight::FIRST,
             window,
             keeps: true,
-            lane: None,
         }
-    }
-
-    /// The packet ID range, if restricted.
-    #[must_use]
-    pub const fn lane(&self) -> Option<Lane> {
-        self.lane
     }
 
     /// An empty window that continues this one's packet ID sequence.
@@ -93,14 +83,7 @@ impl Outbound {
             next: self.next,
             window: 1,
             keeps: true,
-            lane: self.lane,
         }
-    }
-
-    /// Restricts new packet IDs to the range `lane`, starting at `next` within it, and caps the window to fit.
-    pub fn keep_to(&mut self, lane: Lane, next: PacketId) {
-        (self.lane, self.next) = (Some(lane), next);
-        self.window = self.window.min(Lane::WINDOW_MAX);
     }
 
     /// Restores an in-flight delivery or, for `None`, a packet ID that awaits PUBCOMP. Call it in send order, then call
@@ -145,7 +128,7 @@ impl Outbound {
 
     /// Continues the packet ID sequence after `id`.
     pub fn go_on_after(&mut self, id: PacketId) {
-        self.next = self.after(id);
+        self.next = flight::following(id);
     }
 
     /// The packet id that the next delivery gets, if that is free.
@@ -208,13 +191,8 @@ impl Outbound {
         }
         let flight = self.flight.get_or_insert_default();
         let id = flight.push(self.next, stage, Coarse::at(now));
-        self.next = self.after(id);
+        self.next = flight::following(id);
         Some(id)
-    }
-
-    fn after(&self, id: PacketId) -> PacketId {
-        let next = flight::following(id);
-        self.lane.map_or(next, |lane| lane.after(id))
     }
 
     /// Handles PUBACK with any reason code.
@@ -260,7 +238,7 @@ impl Outbound {
     /// Schedules all entries for retransmission after a reconnect, within the new `window`; see
     /// [`Outbound::next_resend`].
     pub fn resume(&mut self, window: u16) {
-        self.window = self.lane.map_or(window, |_| window.min(Lane::WINDOW_MAX));
+        self.window = window;
         if let Some(flight) = &mut self.flight {
             flight.resume();
         }

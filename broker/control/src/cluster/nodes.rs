@@ -286,7 +286,7 @@ impl Nodes {
             (member, node.state == MemberState::Up)
         });
         let others: Vec<_> = others.collect();
-        let members = Arc::new(MemberSet::new(own, &others, self.own.session_wait));
+        let members = Arc::new(MemberSet::new(own, &others));
         self.order_all(|| ClusterCommand::Members(Arc::clone(&members)));
         self.publish_known_peers(table);
     }

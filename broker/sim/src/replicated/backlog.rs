@@ -8,7 +8,7 @@ use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 use super::client::Client;
 use super::context::PARTITIONS;
 use super::world::{World, running};
-use crate::cluster::machine::LineId;
+use crate::replicated::machine::LineId;
 
 /// No wildcard of another client matches it.
 const TOPIC: &str = "$backlog";

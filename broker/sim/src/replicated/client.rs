@@ -16,7 +16,7 @@ use super::faults::Schedule;
 use super::node::Node;
 use super::oracle::{Oracle, is_shared};
 use super::world::running;
-use crate::cluster::machine::LineId;
+use crate::replicated::machine::LineId;
 use crate::violation::{Checked, ensure};
 
 const TOPICS: [&str; 8] = ["a/1", "a/2", "b/1", "c/3", "d/4", "e/5", "f/6", "g/7"];

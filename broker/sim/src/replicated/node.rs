@@ -19,8 +19,8 @@ use self::gossip::KnownPeer;
 use super::consensus::Consensus;
 use super::context::{CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label};
 use super::network::{Arrival, Network, Process, Socket};
-use crate::cluster::inlet::InboundLink;
-use crate::cluster::machine::{Machine, Start};
+use crate::replicated::inlet::InboundLink;
+use crate::replicated::machine::{Machine, Start};
 
 /// What survives a crash.
 #[derive(Default)]
@@ -242,7 +242,7 @@ impl Node {
             shard.wake_at = Some(now);
             let link = &mut shard.outbound[usize::from(peer.0)];
             self.machine.call(id, now, |engine, now, _| {
-                engine.push_to_node(link, entry, now, &mut Vec::new())
+                engine.push_to_node(link, entry, now)
             });
         }
     }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use cluster_link::link::Witness;
 use shard_replication::PartitionId;
 use shard_topics::{Prefetch, SubscriptionId};
 use wire_message::{ClientId, Instant};
@@ -43,8 +42,6 @@ pub(crate) struct Pending {
     pub(crate) route: Option<Box<PinnedRoute>>,
     /// The routes of the next packets.
     pub(crate) prefetch: Option<Box<Prefetching>>,
-    /// Evidence of earlier deliveries, once the dedup lookup is complete.
-    pub(crate) witnesses: Option<Vec<Witness>>,
     /// The client's transport identity.
     pub(crate) transport_info: Option<Arc<TransportInfo>>,
     /// The client's process, if it came through a Unix socket.
@@ -57,8 +54,6 @@ pub(crate) struct Pending {
     pub(crate) authenticated: Option<Result<Granted, ReasonCode>>,
     /// Its CONNECT stops after authentication.
     pub(crate) is_held: bool,
-    /// The cluster-wide claim to the client ID.
-    pub(crate) claimed: Option<Claimed>,
     /// The partition on whose leader the CONNECT runs. `None` for a session that stays on the accepting node.
     pub(crate) partition: Option<PartitionId>,
     /// Whether a leader has redirected the CONNECT to that partition.
@@ -106,7 +101,7 @@ pub(crate) enum Wait {
     Inherited,
     /// The verdict of a publish hook.
     Hook,
-    /// The claim to the client ID, and the session if it is on another node.
+    /// The claim to the client ID, or a leader for its partition.
     Claimed,
     /// A rate limit, until this time.
     Rate(Instant),
@@ -132,8 +127,6 @@ pub(crate) enum Wait {
     Subscribed,
     /// The will of the client's previous connection to be routed, until this time at the latest.
     Will(Instant),
-    /// The dedup lookup on all shards for a retransmitted message.
-    Witnesses,
 }
 
 impl Pending {
@@ -141,7 +134,6 @@ impl Pending {
     pub(crate) const fn has_answers(&self) -> bool {
         self.authenticated.is_some()
             || self.authorized.is_some()
-            || self.claimed.is_some()
             || self.inherited.is_some()
             || self.exchange.is_some()
     }
@@ -209,29 +201,7 @@ impl Cause {
             | Wait::Rules
             | Wait::Stored
             | Wait::Subscribed
-            | Wait::Will(_)
-            | Wait::Witnesses => None,
-        }
-    }
-}
-
-/// A granted claim to a client id in a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Claimed {
-    /// Orders the claims to this client ID.
-    pub(crate) epoch: u64,
-    /// A digest of the nodes that were up when the claim was granted.
-    pub(crate) voters: u64,
-    /// Whether a node that may hold the session has not replied.
-    pub(crate) is_unsure: bool,
-}
-
-impl Claimed {
-    pub(crate) const fn sure(epoch: u64, voters: u64) -> Self {
-        Self {
-            epoch,
-            voters,
-            is_unsure: false,
+            | Wait::Will(_) => None,
         }
     }
 }

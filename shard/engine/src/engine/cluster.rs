@@ -8,16 +8,13 @@
 //! | Module | Subject |
 //! | --- | --- |
 //! | `members`, `rpc`, `tick` | membership, RPCs between shards, periodic work |
-//! | `link` | frames to and from a node, and the spool on disk while it is unreachable |
+//! | `link` | frames to and from a node |
 //! | `interest` | which filters each node subscribes to |
 //! | `barrier`, `after_barrier` | cluster-wide flush barriers |
 //! | `retained`, `replication` | replication of retained messages |
-//! | `qos2` | deduplication of QoS 2 messages that a node or a client repeats |
 //! | `shared` | shared subscriptions across nodes |
-//! | `ownership` | which node has the one session of a client |
-//! | `migration` | moving that session to the node where its client connects |
-//! | `evacuation` | moving clients and sessions off a node |
-//! | `replicated` | replicated sessions, in place of the spool and the last three |
+//! | `evacuation` | moving connections off a node |
+//! | `replicated` | replicated sessions |
 
 mod after_barrier;
 mod barrier;
@@ -25,9 +22,6 @@ mod evacuation;
 mod interest;
 mod link;
 mod members;
-mod migration;
-mod ownership;
-mod qos2;
 mod replicated;
 mod replication;
 mod retained;
@@ -39,20 +33,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_link::{Peer, PeerSet};
 use shard_topics::node_shard;
-use store_model::Number;
-use wire_message::{Placement, ShardId, ShardSet};
+use wire_message::{ShardId, ShardSet};
 
 use self::barrier::Barriers;
 use self::evacuation::Evacuator;
 use self::interest::InterestScans;
-use self::link::{InboundLink, Spool};
+use self::link::InboundLink;
 use self::members::Members;
-use self::migration::{Migrations, RecoveredObligation};
-use self::ownership::Ownership;
-use self::qos2::{DedupLookups, DedupWindow};
 use self::replicated::Replicated;
 use self::retained::Replicas;
-use self::shared::{SharedFailover, SuspendedGroups};
 use super::Engine;
 
 use crate::key::InboundLinkKey;
@@ -61,13 +50,9 @@ use crate::settings::ShardInfo;
 pub(crate) use self::barrier::AfterBarrier;
 pub use self::link::{Origin, OutboundLink, Placed};
 pub use self::members::{MemberInfo, MemberSet};
-pub(crate) use self::qos2::ahead_in;
 pub(crate) use self::replicated::PROXY_OPEN_GRACE;
-pub(crate) use self::shared::Undelivered;
 
-/// The cluster state of a shard. Clients are named by the hashes of their ids.
-///
-/// Ownership, barriers, migrations and evacuation stay empty until the shard has joined.
+/// The cluster state of a shard.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     members: Members,
@@ -78,54 +63,33 @@ pub(crate) struct Cluster {
     scans: InterestScans,
     barriers: Barriers,
     inbound_links: BTreeMap<InboundLinkKey, InboundLink>,
-    spool: Spool,
-    /// Dedup keys given to frames whose messages have none of their own.
-    dedup_keys_given: u64,
-    /// Dedup keys of messages that only some sessions have, and whose publishers have left this shard.
-    departed_window: Option<DedupWindow>,
-    dedup_lookups: DedupLookups,
-    ownership: Ownership,
-    migrations: Migrations,
-    /// Recovered relay obligations to nodes that are not known yet.
-    recovered_relays: Vec<RecoveredObligation>,
-    evacuation: Evacuator,
-    /// Shared subscriptions of sessions that are about to leave.
-    suspended: BTreeMap<u64, SuspendedGroups>,
-    failover: SharedFailover,
-    /// The disk queue of messages awaiting a shared subscription member. Allocated on first use.
-    queue_for_groups: Option<Number>,
+    /// Present while this node is being evacuated.
+    evacuation: Option<Box<Evacuator>>,
+    /// Nodes that this shard cannot reach. They exert no backpressure.
+    away: PeerSet,
     /// `None` on a standalone broker.
     replicas: Option<Box<Replicas>>,
-    /// `None` unless sessions are replicated.
+    /// `None` on a standalone broker.
     pub(crate) replicated: Option<Box<Replicated>>,
 }
 
 impl Cluster {
-    pub(crate) fn new(place: &ShardInfo, placement: Placement) -> Self {
+    pub(crate) fn new(place: &ShardInfo) -> Self {
         Self {
-            members: Members::new(place, placement),
+            members: Members::new(place),
             is_ticking: false,
             asked: BTreeSet::new(),
             scans: InterestScans::default(),
             barriers: Barriers::default(),
             inbound_links: BTreeMap::new(),
-            spool: Spool::default(),
-            dedup_keys_given: 0,
-            departed_window: None,
-            dedup_lookups: DedupLookups::default(),
-            ownership: Ownership::default(),
-            migrations: Migrations::new(),
-            recovered_relays: Vec::new(),
-            evacuation: Evacuator::default(),
-            suspended: BTreeMap::new(),
-            failover: SharedFailover::default(),
-            queue_for_groups: None,
+            evacuation: None,
+            away: PeerSet::EMPTY,
             replicas: Replicas::new(place),
             replicated: None,
         }
     }
 
-    /// Whether other nodes may have sessions of clients that connect here.
+    /// Whether this shard has joined a cluster, or is joining one.
     pub(super) const fn is_joined(&self) -> bool {
         self.members.is_joined() || self.members.is_joining()
     }
@@ -155,20 +119,10 @@ impl Engine {
         shard.index() >= self.info.shards
     }
 
-    /// Known nodes that are down, or that this shard does not reach.
-    fn absent_nodes(&self) -> PeerSet {
-        self.cluster.members.known().without(self.reached_nodes())
-    }
-
     /// Nodes that are up and reachable from this shard.
     fn reached_nodes(&self) -> PeerSet {
-        let away = self.cluster.failover.away;
+        let away = self.cluster.away;
         self.cluster.members.up().without(away)
-    }
-
-    /// Nodes that are absent, or have not answered a barrier since they returned.
-    fn unaware_nodes(&self) -> PeerSet {
-        self.absent_nodes().union(self.cluster.barriers.missed())
     }
 
     /// Removes nodes with a full ring from the targets of a QoS 0 message, so that they do not

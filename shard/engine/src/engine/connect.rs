@@ -86,7 +86,9 @@ impl Engine {
         if let Some(reason) = self.deny_reason(key, connect, &terms, (&client, &granted)) {
             return self.reject(key, connect, (&client, &granted), reason, now, out);
         }
-        if let Some(step) = self.await_client_id(key, &client, terms.clean_start, out) {
+        if self.cluster.is_replicated()
+            && let Some(step) = self.acquire_client_id(key, &client, out)
+        {
             return step;
         }
         let before = self.clients.store.journal().operations();
@@ -201,6 +203,7 @@ impl Engine {
             return Err(ReasonCode::ServerUnavailable);
         }
         let elsewhere = self.clients.cluster.evacuation();
+        let elsewhere = elsewhere.filter(|_| !self.is_tunneled(key));
         elsewhere.map_or(Ok(()), |elsewhere| Err(elsewhere.reason))
     }
 

@@ -163,7 +163,6 @@ impl Clients {
             && have_same_encoding(connection.version, fast.sender.version)
             && (subscription.identifier.is_none() || fast.sender.version != Version::V5)
             && (qos == Qos::AtMostOnce || !session.is_stored() && session.outbound.has_room())
-            && !self.cluster.dedup().are_looked_for(qos)
         {
             let outbound = &mut session.outbound;
             let id = if qos == Qos::AtMostOnce {

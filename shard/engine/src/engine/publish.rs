@@ -32,7 +32,7 @@ use crate::settings::RewriteAction;
 
 pub(crate) use self::backpressure::Shedding;
 pub(crate) use self::delayed::{Delayed, Place};
-pub(crate) use self::group_backlog::{GroupBacklog, is_movable};
+pub(crate) use self::group_backlog::GroupBacklog;
 pub(crate) use self::internal::InternalPublishes;
 pub(crate) use self::route::{LocalScope, Routed, Scope};
 

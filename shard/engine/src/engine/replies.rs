@@ -34,7 +34,7 @@ impl Engine {
                 self.subscribe_answered(key, now, out);
             }
             (
-                request @ (Request::Arrival(..) | Request::Interest(_) | Request::Nobody),
+                request @ (Request::Interest(_) | Request::Nobody),
                 RingReply::Claimed(..) | RingReply::Known(_),
             ) => self.complete_request(request, now, out),
             (Request::Store(key, run), RingReply::Stored(_, entry)) => {
@@ -70,7 +70,6 @@ impl Engine {
     /// Completes a request that only waits for a confirmation.
     pub(super) fn complete_request(&mut self, request: Request, now: Instant, out: &mut Outputs) {
         match request {
-            Request::Arrival(client, epoch) => self.import_known(client, epoch, now, out),
             Request::Interest(key) => self.subscribe_answered(key, now, out),
             Request::Nobody => {}
             Request::Claim(..)

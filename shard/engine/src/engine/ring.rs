@@ -70,7 +70,6 @@ impl Engine {
                 Self::answer(from, RingReply::Known(id), out);
             }
             RingMessage::InterestRemove(interested) => self.remove_interest(&interested, from),
-            RingMessage::Spooled(_) => unreachable!("spooled frames go only to other nodes"),
             RingMessage::Rpc(post) => self.handle_rpc(post.address, post.letter, now, out),
             RingMessage::NodeBack(peer) => self.restart_replica_repair(peer),
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),

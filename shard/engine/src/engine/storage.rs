@@ -13,5 +13,4 @@ mod recovery;
 
 pub(crate) use self::group_backlog::BacklogRead;
 pub(crate) use self::qos2_internal::InternalDedup;
-pub(crate) use self::qos2_receipts::by_exchange;
 pub use self::recovery::Restored;

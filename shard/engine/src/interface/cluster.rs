@@ -2,7 +2,6 @@
 
 use cluster_link::Peer;
 use cluster_link::link::{Content, Letter};
-use store_model::EntryPlace;
 use wire_message::ShardId;
 use wire_mqtt::ReasonCode;
 
@@ -46,13 +45,6 @@ pub struct RpcEnvelope {
     pub letter: Letter,
 }
 
-/// The position and size of a spooled frame on the disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SpoolRef {
-    pub(crate) place: EntryPlace,
-    pub(crate) bytes: u64,
-}
-
 /// The terms on which a node redirects its clients to others.
 ///
 /// # Specification
@@ -60,13 +52,13 @@ pub struct SpoolRef {
 /// MQTT 5.0 section 4.11.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evacuation {
-    /// Sessions evacuated per second, connected or offline.
+    /// Connections evicted per second.
     pub rate: u32,
     /// The reason code for MQTT 5 clients: [`ReasonCode::UseAnotherServer`], or
     /// [`ReasonCode::ServerMoved`] if the node leaves permanently.
     pub reason: ReasonCode,
     /// The Server Reference to send, if any.
     pub server_reference: Option<Box<str>>,
-    /// Whether to evacuate all sessions, or only those above this node's share.
+    /// Whether to evacuate all connections, or only those above this node's share.
     pub is_whole: bool,
 }

@@ -13,13 +13,13 @@ use shard_replication::PartitionId;
 use std::sync::Arc;
 
 use cluster_link::Peer;
-use cluster_link::link::{DeliveryTag, Leavers, Witness};
+use cluster_link::link::DeliveryTag;
 use shard_topics::{Mark, Presence, RetainedCursor, RouteQuery, SessionIndex};
-use store_model::{EntryKey, Number, Origin, Receipt};
+use store_model::{EntryKey, Origin, Receipt, StoredReceipt};
 use wire_message::{Instant, Message, TopicFilter};
 
 use super::batch::PublishBatch;
-use super::cluster::{InterestUpdate, RpcEnvelope, SpoolRef};
+use super::cluster::{InterestUpdate, RpcEnvelope};
 use crate::access::{Certificate, Granted, PeerProcess, TlsSuite, TransportInfo};
 use crate::settings::ListenerId;
 
@@ -77,8 +77,6 @@ pub enum RingMessage {
     InterestAdd(RequestId, Box<Interested>),
     /// A session on the sender has unsubscribed from the filter.
     InterestRemove(Box<Interested>),
-    /// A spooled frame for another node.
-    Spooled(Box<SpooledFrame>),
     /// An RPC about sessions, from or to another node or shard.
     Rpc(Box<RpcEnvelope>),
     /// A node is reachable again. The receiver's earlier requests to it may be lost.
@@ -108,15 +106,6 @@ pub enum RingMessage {
     StoredBarrier(RequestId),
     /// The answer to [`Self::StoredBarrier`].
     StoredBarrierPassed(RequestId),
-}
-
-/// A frame for another node, read back from the spool.
-#[derive(Debug)]
-pub struct SpooledFrame {
-    /// The frame, wrapped in a message that expires with the frame's contents.
-    pub(crate) message: Arc<Message>,
-    /// Its position in the spool.
-    pub(crate) copy: SpoolRef,
 }
 
 /// A session's interest in a filter.
@@ -189,7 +178,6 @@ impl RingMessage {
             | Self::Backpressure(_)
             | Self::ExclusiveRelease(..)
             | Self::InterestRemove(_)
-            | Self::Spooled(_)
             | Self::Rpc(_)
             | Self::NodeBack(_)
             | Self::NodeInterest(_)
@@ -209,8 +197,6 @@ impl RingMessage {
 pub struct Picks {
     /// Shared subscriptions for which the receiver picks one member each.
     pub groups: Vec<GroupPick>,
-    /// Restricts non-shared delivery to these relay targets.
-    pub leavers: Option<Leavers>,
     /// Restricts non-shared delivery to the sessions of some leader epochs.
     pub tag: Option<DeliveryTag>,
 }
@@ -218,18 +204,8 @@ pub struct Picks {
 impl Picks {
     /// Returns `None` if nothing is selected.
     #[inline]
-    pub(crate) fn boxed(
-        groups: Vec<GroupPick>,
-        leavers: Option<Leavers>,
-        tag: Option<DeliveryTag>,
-    ) -> Option<Box<Self>> {
-        (!groups.is_empty() || leavers.is_some() || tag.is_some()).then(|| {
-            Box::new(Self {
-                groups,
-                leavers,
-                tag,
-            })
-        })
+    pub(crate) fn boxed(groups: Vec<GroupPick>, tag: Option<DeliveryTag>) -> Option<Box<Self>> {
+        (!groups.is_empty() || tag.is_some()).then(|| Box::new(Self { groups, tag }))
     }
 }
 
@@ -317,12 +293,7 @@ pub struct DedupTag {
     /// The dedup record: the number of shards that store the message, and its receive time.
     pub receipt: Receipt,
     /// Evidence of deliveries in earlier attempts, before a crash.
-    pub witnesses: Vec<Witness>,
-    /// Other nodes may have received it before a crash, under a dedup key above this number.
-    pub since: Option<Number>,
-    /// Whether every destination gets a dedup key, so that completing this exchange also settles
-    /// earlier ones.
-    pub wants_ticket: bool,
+    pub witnesses: Vec<StoredReceipt>,
 }
 
 /// Asks a shard for the next page of a group's backlog.

@@ -131,10 +131,9 @@ counters! {
     messages_nodes_received = "messages.nodes.received",
     /// Messages from other nodes that had no subscriber on this node.
     messages_nodes_unwanted = "messages.nodes.unwanted",
-    /// Messages from other nodes that were relayed to sessions that had migrated, counted once per node.
+    /// Always zero; kept for compatibility.
     messages_nodes_passed_on = "messages.nodes.passed_on",
-    /// Messages for other nodes that were dropped because the node was too slow or was removed: QoS 0 messages, or relayed ones beyond the
-    /// relay limit.
+    /// QoS 0 messages for other nodes that were dropped because the node was too slow or unreachable.
     messages_nodes_dropped = "messages.nodes.dropped",
     /// Messages dropped without reaching any subscriber.
     messages_dropped = "messages.dropped",
@@ -268,13 +267,13 @@ counters! {
     session_terminated = "session.terminated",
     /// Clients redirected to another node.
     client_sent_away = "client.sent_away",
-    /// Sessions migrated from other nodes.
+    /// Stored sessions loaded because this node became the leader of their partition.
     session_moved_in = "session.moved_in",
-    /// Sessions migrated to other nodes.
+    /// Stored sessions unloaded because this node stopped leading their partition.
     session_moved_out = "session.moved_out",
-    /// Clients that connected without their session because its node did not respond.
+    /// Always zero; kept for compatibility.
     session_left_behind = "session.left_behind",
-    /// Older sessions from other nodes whose messages were merged into the current session.
+    /// Always zero; kept for compatibility.
     session_merged = "session.merged",
     /// Publishes that were routed without waiting for another shard.
     route_hits = "route.cache_hit",

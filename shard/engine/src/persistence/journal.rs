@@ -48,8 +48,6 @@ pub(crate) struct Journal {
     operations: u64,
     /// The length of the last submitted batch, as a capacity hint.
     capacity_hint: usize,
-    /// The sequence number that records this incarnation: see [`Self::mark_incarnation`].
-    marked: Option<Number>,
 }
 
 impl Journal {
@@ -60,7 +58,6 @@ impl Journal {
         let begin = Number(first.map_or(1, |first| first.0.saturating_add(RESTART_GAP)));
         Self {
             numbers: Numbers::new(begin, shard),
-            marked: None,
             clock,
             is_on: first.is_some(),
             state: StoreState::Healthy,
@@ -134,15 +131,6 @@ impl Journal {
 
     pub(crate) const fn numbers_mut(&mut self) -> &mut Numbers {
         &mut self.numbers
-    }
-
-    /// Ensures that the next incarnation's sequence numbers exceed this one's, even if nothing else
-    /// is stored. Other nodes order dedup keys by them. Takes effect once later writes are durable.
-    pub(crate) fn mark_incarnation(&mut self) {
-        if self.marked.is_none() {
-            let session = *self.marked.insert(self.numbers.take());
-            self.push(Operation::DropSession { session });
-        }
     }
 
     /// Reserves sequence numbers: see [`Numbers::reserve`].

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use cluster_link::NodeId;
 use shard_table::Slab;
 use store_model::limits::PENDING_READS_MAX;
 use store_model::{QueueChunk, Read, RequestId};
@@ -10,7 +9,7 @@ use wire_message::ShardId;
 
 use super::bodies::Bodies;
 use crate::interface::ControlRequestId;
-use crate::key::{ExportKey, InboundLinkKey, InternalKey, SessionKey};
+use crate::key::{InternalKey, SessionKey};
 use crate::limits::COUNTS_MAX;
 
 /// Outstanding and queued store reads. At most three per loading session, and one per recovered
@@ -40,16 +39,10 @@ enum Priority {
 pub(crate) enum Reader {
     /// The control plane, for an admin query.
     Admin(ControlRequestId),
-    /// The export of a session to another node.
-    Export(ExportKey),
     /// A shard's query for the backlog of an offline shared subscription member.
     Group(ShardId),
-    /// An inbound link, for what it received before the restart.
-    InboundLink(InboundLinkKey),
     /// An internal publish, for dedup records from before a crash.
     Item(InternalKey),
-    /// An outbound link, for its spool.
-    Node(NodeId),
     Session(SessionKey, ReadKind),
 }
 

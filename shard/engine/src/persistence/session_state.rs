@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use shard_session::Delivery;
-use store_model::{EntryKey, EntryPlace, Home, Number, StoredReceipt, Ticket};
+use store_model::{EntryKey, EntryPlace, Home, Number, StoredReceipt};
 use wire_message::Qos;
 use wire_mqtt::PacketId;
 
@@ -71,8 +71,6 @@ pub(crate) struct InboundQos2 {
     pub(crate) waits: Watermarks,
     /// The locations of its dedup records.
     pub(crate) parts: Vec<Home>,
-    /// The dedup key last sent to other nodes.
-    pub(crate) ticket: Option<Ticket>,
     /// The dedup records found after a crash, if any. The retransmission is delivered only where
     /// they are missing.
     pub(crate) partial: Vec<StoredReceipt>,

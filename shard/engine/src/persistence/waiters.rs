@@ -76,8 +76,6 @@ impl Watermarks {
 /// What is resumed when a watermark is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DurableWaiter {
-    /// The import of a session or its queue from another node, by client ID hash.
-    Arrival(u64),
     /// The packets that wait in the ack queue of a connection.
     Connection(ConnectionKey),
     /// A deferred operation.
@@ -86,8 +84,6 @@ pub(crate) enum DurableWaiter {
     InboundLink(InboundLinkKey),
     /// An internal publish.
     Internal(InternalKey),
-    /// Dedup lookups from other shards.
-    DedupLookups,
     /// The publishes that are parked for the store.
     Parked,
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster_link::link::{DeliveryTag, Leavers, Witness};
+use cluster_link::link::DeliveryTag;
 use shard_session::Delivery;
-use store_model::Number;
+use store_model::{Number, StoredReceipt};
 use wire_message::{Instant, Message, MessageRef, Qos, TopicRef};
 use wire_mqtt::forward::Form;
 use wire_mqtt::{PacketId, Version, forward};
@@ -25,16 +25,12 @@ pub(crate) struct Envelope<'a> {
     expiry_remaining_s: Option<u32>,
     /// The deduplication tag of a QoS 2 message that must not be stored twice.
     pub(crate) taking: Option<Box<DedupTag>>,
-    /// Restricts delivery to these relay targets.
-    pub(crate) leavers: Option<&'a Leavers>,
     /// Restricts delivery to the sessions of some leader epochs.
     pub(crate) tag: Option<DeliveryTag>,
     /// The outbox record that is being forwarded.
     pub(crate) outbox_record: Option<Number>,
     /// Whether a client waits for durability.
     pub(crate) is_urgent: bool,
-    /// The hash by which merging sessions detect duplicates, computed on first use.
-    pub(crate) twin: Option<u64>,
     /// When the message came to this node.
     arrived_at: Instant,
 }
@@ -98,11 +94,9 @@ impl<'a> Envelope<'a> {
             forms: [Encoded::EMPTY; FORMS],
             expiry_remaining_s,
             taking: None,
-            leavers: None,
             tag: None,
             outbox_record: None,
             is_urgent: false,
-            twin: None,
             arrived_at: message.received_at,
         }
     }
@@ -126,7 +120,7 @@ impl<'a> Envelope<'a> {
     }
 
     /// Evidence of deliveries in earlier attempts, before a crash.
-    pub(crate) fn witnesses(&self) -> &[Witness] {
+    pub(crate) fn witnesses(&self) -> &[StoredReceipt] {
         self.taking.as_ref().map_or(&[], |taking| &taking.witnesses)
     }
 

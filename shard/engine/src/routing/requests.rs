@@ -16,9 +16,6 @@ pub(crate) type ResolvingKey = Key<OfResolving>;
 /// The purpose of an outstanding request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// Registers the interest of a session imported from another node. Holds its client ID hash and
-    /// its claim.
-    Arrival(u64, u64),
     /// Claims an exclusive subscription for a filter of a SUBSCRIBE.
     Claim(SubscribeKey, usize),
     /// A page of a shared subscription's backlog being redispatched.
@@ -108,8 +105,8 @@ impl Requests {
     }
 }
 
-/// A route resolved for one message, and valid for it even if stale. A barrier invalidates it,
-/// because a migrating session relies on later messages also reaching its new node.
+/// A route resolved for one message, and valid for it even if stale. A barrier invalidates it, because later
+/// messages must reach the subscriptions that the barrier confirms.
 #[derive(Clone, Debug)]
 pub(crate) struct PinnedRoute {
     pub(crate) pending: Pending,

@@ -57,7 +57,6 @@ impl ClusterMetrics {
     pub(crate) fn count(&self, placed: Placed) {
         match placed {
             Placed::Dropped => add_one(&self.dropped),
-            Placed::Spooled => {}
             Placed::Sent => add_one(&self.frames_sent),
         }
     }

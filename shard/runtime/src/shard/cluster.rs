@@ -35,10 +35,7 @@ impl Shard {
             unacknowledged += outbound.link.bytes();
         }
         cluster.mailbox.metrics.set_unacknowledged(unacknowledged);
-        cluster
-            .mailbox
-            .metrics
-            .set_on_disk(self.engine.spooled_for_nodes());
+
         cluster
             .mailbox
             .metrics
@@ -57,10 +54,8 @@ impl Shard {
             return;
         };
         if let Some(Some(outbound)) = cluster.outbound_links.get_mut(index) {
-            let (link, buffer) = (&mut outbound.link, &mut cluster.scratch);
-            let placed = self
-                .engine
-                .push_to_node(link, entry, self.state.now, buffer);
+            let link = &mut outbound.link;
+            let placed = self.engine.push_to_node(link, entry, self.state.now);
             cluster.mailbox.metrics.count(placed);
         }
     }
@@ -100,8 +95,7 @@ impl Shard {
                     self.engine.forget(peer);
                     let now = self.state.now;
                     if let Some(cluster) = &mut self.cluster {
-                        let link = &mut cluster.outbound(peer, now).0.link;
-                        self.engine.clear_outbound_link(link, now);
+                        cluster.outbound(peer, now).0.link.clear();
                     }
                 }
                 ClusterCommand::Recall(peer) => {

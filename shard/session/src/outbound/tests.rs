@@ -84,29 +84,6 @@ fn v311_2_3_1_4_packet_ids_are_free() {
 }
 
 #[test]
-fn sessions_with_lanes_of_their_own_share_no_packet_id() {
-    let mut seen = std::collections::BTreeMap::new();
-    for number in 0..u64::from(Lane::COUNT) {
-        let lane = Lane::new(number);
-        assert_ne!(lane.other(number), lane);
-        assert_ne!(lane.other(number), Lane::HOME);
-        let mut outbound = Outbound::new(u16::MAX);
-        outbound.keep_to(lane, lane.id(number * 1_000));
-        // The first ones stay in use.
-        for value in 0..10_000 {
-            let id = outbound.push(qos2(value), T0).expect("room");
-            assert_eq!(*seen.entry(id).or_insert(number), number);
-            if value > 5 {
-                outbound.pubrec(id, true, T0);
-            }
-        }
-        assert_eq!(outbound.len(), 6);
-        while outbound.push(qos1(0), T0).is_some() {}
-        assert_eq!(outbound.len(), usize::from(Lane::WINDOW_MAX));
-    }
-}
-
-#[test]
 fn v5_4_3_2_1_a_new_qos_1_message_takes_a_free_packet_id() {
     let mut outbound = Outbound::new(10);
     let first = outbound.push(qos1(1), T0);

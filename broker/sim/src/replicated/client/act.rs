@@ -10,10 +10,10 @@ use wire_mqtt::{
 };
 
 use super::{Client, Connection, Environment, LONG_EXPIRY_S, Request, TOPICS};
-use crate::cluster::machine::LineId;
 use crate::replicated::context::{CLOCK_SKEW_MS, Context, label};
 use crate::replicated::faults::Trigger;
 use crate::replicated::logs::payload;
+use crate::replicated::machine::LineId;
 use crate::replicated::oracle::{GROUP_TOPIC, Kind, State, is_match, is_shared};
 use crate::replicated::world::running;
 

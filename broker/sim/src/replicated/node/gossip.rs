@@ -8,7 +8,7 @@ use shard_engine::{MemberInfo, MemberSet, Origin, OutboundLink, PeerIncarnation}
 use wire_message::Instant;
 
 use super::Node;
-use crate::replicated::context::{Context, FAILOVER_TIMEOUT, SESSION_WAIT, label};
+use crate::replicated::context::{Context, FAILOVER_TIMEOUT, label};
 use crate::replicated::network::{Network, Process, Role, Socket};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl Node {
             .iter()
             .map(|it| (info(it.process), it.state == State::Up))
             .collect();
-        let members = Arc::new(MemberSet::new(info(self.process), &others, SESSION_WAIT));
+        let members = Arc::new(MemberSet::new(info(self.process), &others));
         for id in self.machine.shards() {
             self.machine.call(id, now, |engine, now, out| {
                 engine.set_members(Arc::clone(&members), now, out);
@@ -207,7 +207,7 @@ impl Node {
             engine.mark_node_away(&mut shard.outbound[index], now);
             if state == State::Forgotten {
                 engine.forget(peer.number);
-                engine.clear_outbound_link(&mut shard.outbound[index], now);
+                shard.outbound[index].clear();
             }
         }
         context.stats.forgotten += u64::from(state == State::Forgotten);

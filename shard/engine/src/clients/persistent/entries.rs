@@ -4,9 +4,10 @@ use core::num::NonZeroU64;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_link::link::Witness;
 use shard_session::{Acknowledged, Delivery, Record};
-use store_model::{Enqueue, EntryPlace, Flight, FlightStage, Number, Operation, Queued};
+use store_model::{
+    Enqueue, EntryPlace, Flight, FlightStage, Number, Operation, Queued, StoredReceipt,
+};
 use wire_message::{Message, TopicRef};
 use wire_mqtt::PacketId;
 
@@ -26,7 +27,7 @@ pub(crate) struct Writing {
     /// The offline sessions among the recipients.
     pub(super) waiting: Vec<SessionKey>,
     /// Evidence of deliveries in earlier attempts.
-    pub(crate) witnesses: Vec<Witness>,
+    pub(crate) witnesses: Vec<StoredReceipt>,
     /// Entries being redispatched, which their own session must skip when reading.
     pub(crate) moving: BTreeMap<(Number, u64), SessionKey>,
 }
@@ -75,7 +76,7 @@ impl Clients {
 
     /// Makes the next delivery skip the sessions that `witnesses` cover. Its writes share a batch
     /// with its dedup record.
-    pub(crate) fn begin_skipping(&mut self, witnesses: &[Witness]) {
+    pub(crate) fn begin_skipping(&mut self, witnesses: &[StoredReceipt]) {
         self.store.journal_mut().begin();
         self.writing.witnesses.extend_from_slice(witnesses);
     }

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use store_model::{
-    DelayedKey, Number, Operation, PutSession, PutSubscription, PutWill, StoredSession,
-    Subscription,
+    DelayedKey, Number, Operation, PutSession, PutSubscription, PutWill, Subscription,
 };
 use wire_message::{ClientId, Instant, Message, Qos};
 
@@ -24,7 +23,7 @@ impl Clients {
         self.write_session_as(key, false);
     }
 
-    /// Writes the record of a stored session. `is_arriving` marks an import, which is invalid until
+    /// Writes the record of a stored session. `is_arriving` marks a promotion, which is invalid until
     /// complete.
     pub(crate) fn write_session_as(&mut self, key: SessionKey, is_arriving: bool) {
         let Some(session) = self.sessions.get(key).filter(|session| session.is_stored()) else {
@@ -39,11 +38,11 @@ impl Clients {
             mount: session.mount().into(),
             expiry_s: session.expiry.interval_s(),
             detached_at: detached_at.then(|| clock.at(session.detached_at)),
-            epoch: self.cluster.epoch(key),
+            epoch: 0,
             is_arriving,
             zone: self.listeners.stored_zone_name(session.zone).into(),
-            lane: self.cluster.lane(key).map(shard_session::Lane::number),
-            stays: self.cluster.residencies().of(key).cloned(),
+            lane: None,
+            stays: None,
         };
         self.store.push(Operation::PutSession(Box::new(head)));
     }
@@ -122,36 +121,6 @@ impl Clients {
         if let Some(session) = self.stored(key) {
             let operation = Operation::DropSubscription { session, filter };
             self.store.push(operation);
-        }
-    }
-
-    /// Writes a session at the start of its import from another node.
-    pub(crate) fn write_arriving(&mut self, stored: &StoredSession) {
-        let session = stored.number;
-        if session == Number(0) {
-            return;
-        }
-        let head = PutSession {
-            is_arriving: true,
-            ..stored.head()
-        };
-        self.store.push(Operation::PutSession(Box::new(head)));
-        if let Some(will) = &stored.will {
-            let will = PutWill {
-                session,
-                message: Arc::new(will.message.clone()),
-                expiry_s: will.expiry_s,
-                delay_s: will.delay_s,
-            };
-            self.store.push(Operation::PutWill(Box::new(will)));
-        }
-        for one in &stored.subscriptions {
-            let put = PutSubscription {
-                session,
-                filter: one.filter.clone(),
-                subscription: one.subscription,
-            };
-            self.store.push(Operation::PutSubscription(Box::new(put)));
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The engine's side of barriers (`barrier.rs`): it drives them and runs their continuations.
 
-use cluster_link::PeerSet;
 use cluster_link::link::{Fenced, Letter};
 use wire_message::Instant;
 
@@ -13,7 +12,7 @@ impl Engine {
     /// Runs a continuation after a barrier that begins now, or after the next one.
     pub(crate) fn barrier(&mut self, then: AfterBarrier, now: Instant, out: &mut Outputs) {
         if !self.cluster.members.is_joined() {
-            return self.run_continuation(then, PeerSet::EMPTY, now, out);
+            return self.run_continuation(then, now, out);
         }
         self.cluster.barriers.enqueue(then, now);
         if self.cluster.barriers.is_idle() {
@@ -30,7 +29,6 @@ impl Engine {
         out: &mut Outputs,
     ) {
         self.replicate(now, |it| it.push(out));
-        self.send_unaware(to, now, out);
         self.cluster.barriers.count_answered();
         self.send_rpc(to, Letter::Fenced(Fenced { number }), now, out);
     }
@@ -39,7 +37,7 @@ impl Engine {
         let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
         let context = BarrierContext::new(members, &self.info.epochs, now);
         if barriers.is_idle() {
-            if barriers.is_busy() {
+            if barriers.has_next() {
                 self.begin_barrier(now, out);
             }
         } else if barriers.retry(context, &mut Outbox::new(members, &mut self.rings), out) {
@@ -49,18 +47,17 @@ impl Engine {
 
     /// Runs the continuations of the open barrier, if no answer is missing.
     pub(super) fn end_barrier(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(completed) = self.cluster.barriers.complete(&self.cluster.members) else {
+        let Some(completed) = self.cluster.barriers.complete() else {
             return;
         };
         if let Some(begun_at) = completed.begun_at {
             self.clients.latencies.known.count(now.since(begun_at), 1);
-            self.settle_relays(completed.answered);
         }
         if completed.has_next {
             self.begin_barrier(now, out);
         }
         for continuation in completed.continuations {
-            self.run_continuation(continuation, completed.missed, now, out);
+            self.run_continuation(continuation, now, out);
         }
     }
 
@@ -77,22 +74,14 @@ impl Engine {
         }
     }
 
-    fn run_continuation(
-        &mut self,
-        continuation: AfterBarrier,
-        missed: PeerSet,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
+    fn run_continuation(&mut self, continuation: AfterBarrier, now: Instant, out: &mut Outputs) {
         match continuation {
-            AfterBarrier::Export(key) => self.export_tail(key, missed, now, out),
             AfterBarrier::Known(shard, id) if shard == self.info.shard => {
                 let request = self.rings.requests_mut().take(id);
                 self.complete_request(request, now, out);
             }
             AfterBarrier::Known(shard, id) => Self::answer(shard, RingReply::Known(id), out),
             AfterBarrier::Measured => {}
-            AfterBarrier::Dedup(client) => self.forget_dedup(client),
         }
     }
 }

@@ -8,8 +8,8 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use cluster_link::Peer;
 use cluster_link::link::{Fence, Letter};
-use cluster_link::{Peer, PeerSet};
 use shard_topics::Epochs;
 use store_model::UnixMillis;
 use wire_message::{Instant, ShardId};
@@ -17,7 +17,6 @@ use wire_message::{Instant, ShardId};
 use super::members::Members;
 use super::rpc::Outbox;
 use crate::interface::{Address, Outputs, RequestId};
-use crate::key::ExportKey;
 
 /// How long a barrier waits for a node that is up according to gossip but sends nothing to any
 /// shard. Local shards, and nodes still sending their backlog, do not time out.
@@ -26,14 +25,10 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// A continuation: what is done when a barrier has completed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AfterBarrier {
-    /// Export the remainder of a migrating session.
-    Export(ExportKey),
     /// Complete the request of a local shard.
     Known(ShardId, RequestId),
     /// Only measure the barrier's latency.
     Measured,
-    /// Drop a client's merge deduplication state: all possible duplicates have arrived.
-    Dedup(u64),
 }
 
 /// The open barrier, and the continuations that wait for the next one.
@@ -47,11 +42,6 @@ pub(super) struct Barriers {
     begun_at: Option<Instant>,
     /// Shards that have not answered.
     missing: BTreeSet<Address>,
-    /// Participating nodes that have not timed out or gone down.
-    awaited: PeerSet,
-    /// Nodes that missed the last barrier or were absent since, and so may lack this shard's
-    /// updates.
-    missed: PeerSet,
     current: Vec<AfterBarrier>,
     next: Vec<AfterBarrier>,
     /// When the first continuation was added to `next`.
@@ -63,8 +53,6 @@ pub(super) struct Completed {
     pub(super) continuations: Vec<AfterBarrier>,
     /// When the request was first sent. `None` if no other node took part.
     pub(super) begun_at: Option<Instant>,
-    pub(super) answered: PeerSet,
-    pub(super) missed: PeerSet,
     /// Whether continuations wait for another barrier.
     pub(super) has_next: bool,
 }
@@ -75,22 +63,13 @@ impl Barriers {
         self.current.is_empty()
     }
 
-    /// Whether a continuation waits, for this barrier or the next.
-    pub(super) const fn is_busy(&self) -> bool {
-        !self.current.is_empty() || !self.next.is_empty()
+    /// Whether a continuation waits for the next barrier.
+    pub(super) const fn has_next(&self) -> bool {
+        !self.next.is_empty()
     }
 
     pub(super) const fn passed(&self) -> u64 {
         self.passed
-    }
-
-    pub(super) const fn missed(&self) -> PeerSet {
-        self.missed
-    }
-
-    /// Marks a node as unreachable. Interest may be stale on both sides until it answers a barrier.
-    pub(super) fn mark_missed(&mut self, peer: Peer) {
-        self.missed.insert(peer);
     }
 
     /// Counts a barrier of another shard that this one answers.
@@ -124,8 +103,8 @@ impl Barriers {
         self.passed += 1;
         self.current = core::mem::take(&mut self.next);
         self.missing = context.participants();
-        self.awaited = self.missing.iter().filter_map(|it| it.node).collect();
-        self.begun_at = (!self.awaited.is_empty()).then_some(now);
+        let has_remote = self.missing.iter().any(|it| it.node.is_some());
+        self.begun_at = has_remote.then_some(now);
         self.send(now, outbox, out);
         true
     }
@@ -137,11 +116,9 @@ impl Barriers {
 
     /// Stops waiting for nodes that are down. Returns whether a barrier is open.
     pub(super) fn skip_absent(&mut self, context: BarrierContext<'_>) -> bool {
-        let members = context.members;
-        self.missed = self.missed.union(members.known().without(members.up()));
         if !self.is_idle() {
             let participants = context.participants();
-            self.give_up(|one| participants.contains(one));
+            self.missing.retain(|one| participants.contains(one));
         }
         !self.is_idle()
     }
@@ -159,7 +136,7 @@ impl Barriers {
         }
         // A node may have come back with fewer shards.
         let participants = context.participants();
-        self.give_up(|from| {
+        self.missing.retain(|from| {
             let node = from.node;
             participants.contains(from) && node.is_none_or(|peer| is_peer_active(epochs, peer, now))
         });
@@ -169,16 +146,11 @@ impl Barriers {
     }
 
     /// Closes the open barrier if no answer is missing.
-    pub(super) fn complete(&mut self, members: &Members) -> Option<Completed> {
-        self.missing.is_empty().then(|| {
-            self.missed = members.known().without(self.awaited);
-            Completed {
-                continuations: core::mem::take(&mut self.current),
-                begun_at: self.begun_at.take(),
-                answered: self.awaited,
-                missed: self.missed,
-                has_next: !self.next.is_empty(),
-            }
+    pub(super) fn complete(&mut self) -> Option<Completed> {
+        self.missing.is_empty().then(|| Completed {
+            continuations: core::mem::take(&mut self.current),
+            begun_at: self.begun_at.take(),
+            has_next: !self.next.is_empty(),
         })
     }
 
@@ -188,13 +160,6 @@ impl Barriers {
         for to in &self.missing {
             outbox.send(*to, Letter::Fence(Fence { number }), out);
         }
-    }
-
-    /// Stops waiting for the shards that fail `will_answer`.
-    fn give_up(&mut self, will_answer: impl Fn(&Address) -> bool) {
-        let silent = self.missing.extract_if(.., |from| !will_answer(from));
-        let silent = silent.filter_map(|it| it.node).collect();
-        self.awaited = self.awaited.without(silent);
     }
 }
 

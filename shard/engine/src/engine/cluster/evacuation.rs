@@ -1,84 +1,51 @@
-//! Node evacuation: a node hands its clients and their sessions to the others. Either all, so that it can
-//! be removed from the cluster, or as many as it has above its share (`session_count.rs`).
+//! Evacuation of connections: a node refuses new clients and disconnects those that it accepted, within a rate limit.
+//! It evicts all of them, or only those above its share (`session_count.rs`).
 //!
-//! Connected clients are disconnected, and new ones refused. An offline session is offered to the
-//! coordinator of its client id, which fetches it (`offers.rs`). Delayed messages go along (`delayed.rs`).
-//!
-//! A shard scans its sessions repeatedly until none is left, a few at a time and within a rate limit.
+//! Connections that other nodes proxy to this one are unaffected. Their sessions leave with their partitions.
 
-mod delayed;
-mod offers;
 mod session_count;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_link::link::{Letter, Offer};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
-use self::delayed::{DelayedExport, DelayedImport};
 use self::session_count::SessionCount;
 use crate::engine::Engine;
 use crate::interface::{Evacuation, Outputs};
-use crate::key::SessionKey;
-use crate::limits::{EVACUATION_SCAN_MAX, EVACUATIONS_PER_TICK_MAX, OFFERS_MAX};
+use crate::key::ConnectionKey;
+use crate::limits::{EVACUATION_SCAN_MAX, EVACUATIONS_PER_TICK_MAX};
 
-/// Delay before a just-disconnected session is offered. It migrates anyway if its client reconnects
-/// elsewhere.
-const OFFER_DELAY: Duration = Duration::from_secs(5);
+/// Time for evicted clients to reconnect elsewhere before connections are counted again.
+const RECOUNT_DELAY: Duration = Duration::from_secs(10);
 
-/// Interval at which unanswered offers and requests are repeated.
+/// Interval at which unanswered requests are repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Pause between scans of all sessions.
+/// Pause between scans of all connections.
 const SCAN_PAUSE: Duration = Duration::from_secs(1);
-
-/// The evacuation of this node, and the delayed messages that evacuations move.
-#[derive(Debug, Default)]
-pub(super) struct Evacuator {
-    /// `Some`: this node is being evacuated.
-    progress: Option<Box<EvacuationProgress>>,
-    export: DelayedExport,
-    import: DelayedImport,
-}
-
-impl Evacuator {
-    pub(super) fn is_busy(&self) -> bool {
-        self.progress.is_some() || self.export.is_busy() || self.import.is_busy()
-    }
-
-    /// The session of a client has left.
-    pub(super) fn note_left(&mut self, client: u64) {
-        if let Some(progress) = &mut self.progress {
-            progress.offered.remove(&client);
-        }
-    }
-}
 
 /// How far the evacuation of a shard has come.
 #[derive(Debug)]
-struct EvacuationProgress {
+struct Evacuator {
     terms: Arc<Evacuation>,
     stage: Stage,
     ticked_at: Instant,
-    /// Clients whose sessions were offered, and when.
-    offered: BTreeMap<u64, Instant>,
 }
 
 #[derive(Debug)]
 enum Stage {
     /// Collecting the session counts of the other nodes.
     Counting(SessionCount),
-    /// Scanning from index `next`. Up to `left` more sessions may be evicted; `has_sent` is whether
+    /// Scanning from index `next`. Up to `left` more connections may be evicted; `has_sent` is whether
     /// this scan has evicted any.
     Leaving {
         next: u32,
         left: u64,
         has_sent: bool,
     },
-    /// This node is within its share, or has no more sessions that can move.
+    /// This node is within its share, or has no more connections that can move.
     Over,
     /// Waiting until this time to start the next scan.
     Resting(Instant),
@@ -93,29 +60,26 @@ impl Engine {
         self.clients
             .cluster
             .set_evacuation(Some(Arc::clone(&terms)));
-        self.cluster.evacuation.progress = Some(Box::new(EvacuationProgress {
+        self.cluster.evacuation = Some(Box::new(Evacuator {
             terms,
             stage: Stage::Resting(now),
             ticked_at: now,
-            offered: BTreeMap::new(),
         }));
         self.tick_soon(now);
     }
 
-    /// Cancels [`Self::evacuate`] and admits clients again. Migrations in progress complete.
+    /// Cancels [`Self::evacuate`] and admits clients again.
     pub fn cancel_evacuation(&mut self) {
         self.clients.cluster.set_evacuation(None);
-        self.cluster.evacuation.progress = None;
+        self.cluster.evacuation = None;
     }
 
-    /// Estimates the remaining evacuation work: sessions, delayed messages and relay obligations.
-    /// Returns 0 when done, and `None` if there is no evacuation.
+    /// Estimates the connections left to evict. Returns 0 when done, and `None` if there is no evacuation.
     #[must_use]
     pub fn evacuation_remaining(&self) -> Option<u64> {
-        let progress = self.cluster.evacuation.progress.as_deref()?;
+        let progress = self.cluster.evacuation.as_deref()?;
         if progress.terms.is_whole {
-            let left = self.clients.sessions.len() + self.delayed.len();
-            return Some((left + self.cluster.migrations.relay_count()) as u64);
+            return Some(self.accepted_connections());
         }
         Some(match progress.stage {
             Stage::Counting(_) | Stage::Resting(_) => 1,
@@ -124,8 +88,8 @@ impl Engine {
         })
     }
 
-    fn evacuation_progress(&mut self) -> Option<&mut EvacuationProgress> {
-        self.cluster.evacuation.progress.as_deref_mut()
+    fn evacuation_progress(&mut self) -> Option<&mut Evacuator> {
+        self.cluster.evacuation.as_deref_mut()
     }
 
     /// Advances the evacuation within its rate limit.
@@ -162,7 +126,7 @@ impl Engine {
         }
     }
 
-    /// Evicts up to `due` sessions and returns the next stage.
+    /// Evicts up to `due` connections and returns the next stage.
     fn evict_batch(
         &mut self,
         (mut next, mut has_sent): (u32, bool),
@@ -174,28 +138,20 @@ impl Engine {
         let is_whole = left > u64::MAX / 2;
         let mut due = due.min(left);
         for _ in 0..EVACUATION_SCAN_MAX {
-            let has_room = self
-                .evacuation_progress()
-                .is_some_and(|it| it.offered.len() < OFFERS_MAX);
-            if left > 0 && (due == 0 || !has_room) {
+            if left > 0 && due == 0 {
                 break;
             }
-            let key = self.clients.sessions.key_from(next);
+            let key = self.clients.connections.key_from(next);
             let Some(key) = key.filter(|_| left > 0) else {
                 if !is_whole && !has_sent {
-                    // The remaining sessions belong here, so clients can be admitted again.
+                    // The remaining connections belong here, so clients can be admitted again.
                     return Stage::Over;
                 }
-                // Give evicted clients time to reconnect elsewhere and migrate their sessions.
-                let rest = if is_whole {
-                    SCAN_PAUSE
-                } else {
-                    2 * OFFER_DELAY
-                };
+                let rest = if is_whole { SCAN_PAUSE } else { RECOUNT_DELAY };
                 return Stage::Resting(now + rest);
             };
             next = key.index() + 1;
-            if self.evict_session(key, now, out) {
+            if self.evict_connection(key, now, out) {
                 due -= 1;
                 left -= 1;
                 has_sent = true;
@@ -208,48 +164,34 @@ impl Engine {
         }
     }
 
-    /// Disconnects a client or offers its offline session. Returns false if it cannot move yet.
-    fn evict_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) -> bool {
-        let Some(session) = self.clients.sessions.get(key) else {
-            return false;
-        };
-        if let Some(connection) = session.connection {
-            let reason = self.clients.cluster.evacuation().map(|terms| terms.reason);
-            let reason = reason.unwrap_or(ReasonCode::UseAnotherServer);
-            self.clients.counters.client_sent_away += 1;
-            self.disconnect(connection, reason, now, out);
-            return true;
-        }
-        if now.since(session.detached_at) < OFFER_DELAY {
+    /// Disconnects a client that this node accepted. Returns false for any other connection.
+    fn evict_connection(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) -> bool {
+        let terms = self.clients.cluster.evacuation();
+        let reason = terms.map_or(ReasonCode::UseAnotherServer, |terms| terms.reason);
+        if self.is_proxied(key) {
+            self.end_proxied(key, reason, now, out);
+        } else if !self.is_tunneled(key) && self.clients.session_of(key).is_some() {
+            self.disconnect(key, reason, now, out);
+        } else {
             return false;
         }
-        let id = session.client.clone();
-        let client = self.clients.hash_of(id.as_str());
-        let epoch = self.clients.cluster.epoch(key);
-        // A node keeps the sessions whose client IDs it coordinates.
-        let to = self.cluster.members.coordinator_of(client);
-        let to = to.filter(|to| to.node.is_some() && !self.cluster.migrations.is_incoming(client));
-        let Some((to, progress)) = to.zip(self.evacuation_progress()) else {
-            return false;
-        };
-        if progress.offered.contains_key(&client) {
-            return false;
-        }
-        progress.offered.insert(client, now);
-        let offer = Offer {
-            client: id.as_str().into(),
-            epoch,
-        };
-        self.send_rpc(to, Letter::Offer(offer), now, out);
+        self.clients.counters.client_sent_away += 1;
         true
+    }
+
+    /// The number of connections whose sockets are on this shard.
+    fn accepted_connections(&self) -> u64 {
+        self.clients
+            .connections
+            .len()
+            .saturating_sub(self.tunnel_count()) as u64
     }
 }
 
-impl EvacuationProgress {
-    /// How many sessions this shard may evict in this tick. Random rounding keeps shards from
+impl Evacuator {
+    /// How many connections this shard may evict in this tick. Random rounding keeps shards from
     /// sending their clients to other nodes in lockstep.
     fn due(&mut self, shards: usize, random: u64, now: Instant) -> u64 {
-        self.offered.retain(|_, at| now.since(*at) < RETRY_INTERVAL);
         let passed = now.since(self.ticked_at).min(SCAN_PAUSE);
         self.ticked_at = now;
         let passed_us = u64::from(passed.subsec_micros()) + 1_000_000 * passed.as_secs();

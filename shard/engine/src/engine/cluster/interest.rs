@@ -44,8 +44,6 @@ impl Engine {
         self.cluster.scans.cancel(peer);
         self.scan_interest(out);
         self.request_node_interest(peer, out);
-        // The node needs the sessions whose client IDs it coordinates.
-        self.restart_session_report(self.clients.now);
         self.restart_replica_repair(peer);
     }
 
@@ -65,8 +63,6 @@ impl Engine {
         let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
         self.cluster.scans.send_digests(peer, outbox, out);
         self.request_node_interest(peer, out);
-        // Session reports may have been lost too.
-        self.restart_session_report(self.clients.now);
         self.restart_replica_repair(peer);
     }
 
@@ -78,8 +74,6 @@ impl Engine {
             self.cluster.asked.retain(|(other, _)| *other != peer);
             self.cluster.scans.remove_node(peer);
         }
-        self.forget_spool(peer);
-        self.end_relay(peer);
     }
 
     /// Runs anti-entropy for interest and retained messages, and expires cluster state. Call it
@@ -90,12 +84,6 @@ impl Engine {
         }
         self.cluster.scans.expire(self.clients.now);
         self.compare_replicas(None);
-        self.forget_unheard(self.clients.now);
-        self.resume_relays(self.clients.now);
-        self.expire_dedup_keys(self.clients.now);
-        self.clients.expire_residencies(self.clients.now);
-        self.repeat_session_report(self.clients.now);
-        self.schedule_dedup_expiry(self.clients.now);
         self.barrier(AfterBarrier::Measured, self.clients.now, out);
     }
 

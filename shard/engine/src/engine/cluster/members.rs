@@ -4,20 +4,17 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_link::arbiter::{Electorate, OWN};
 use cluster_link::{NodeId, Peer, PeerSet};
-use wire_message::{Instant, Placement, SHARDS_MAX, Seed, ShardId};
+use wire_message::{Instant, Seed, ShardId};
 
 use crate::interface::{Address, PeerIncarnation};
-use crate::key::ConnectionKey;
 use crate::settings::ShardInfo;
 
-/// How long clients wait after a start for the first links with other nodes, which may have their sessions.
+/// How long internal publishes wait after a start for the first links with other nodes.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// For how long after a membership change sessions are reported again, and duplicates expected. A client may
-/// have claimed its id in several places meanwhile, and what one report shows follows from the one before.
-const UNSTABLE: Duration = Duration::from_mins(3);
+/// The peer number reserved for this node.
+pub(super) const OWN: Peer = Peer(127);
 
 /// A cluster member, as input to the choice of client ID coordinators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,9 +35,6 @@ pub struct MemberSet {
     pub(super) up: PeerSet,
     /// The nodes that are up and their incarnations, as one hash.
     pub(super) digest: u64,
-    /// How long a client waits for a node that has its session and does not answer.
-    pub(super) patience: Duration,
-    electorate: Electorate,
     /// Nodes with a non-zero weight, which accept clients.
     takers: PeerSet,
     /// The weight of this node, and of all that are up.
@@ -52,10 +46,8 @@ pub struct MemberSet {
 impl MemberSet {
     /// Creates a member set from this node and the `others`, indexed by peer number, each with
     /// whether it is up.
-    ///
-    /// `patience` is how long a client waits for an unresponsive node that has its session.
     #[must_use]
-    pub fn new(own: MemberInfo, others: &[(MemberInfo, bool)], patience: Duration) -> Self {
+    pub fn new(own: MemberInfo, others: &[(MemberInfo, bool)]) -> Self {
         let (mut up, mut takers, mut live) = (PeerSet::EMPTY, PeerSet::EMPTY, vec![own]);
         for (peer, (other, is_up)) in (0..OWN.0).map(Peer).zip(others) {
             if *is_up {
@@ -75,22 +67,14 @@ impl MemberSet {
             bytes.extend(member.run.to_be_bytes());
             bytes.extend(member.weight.to_be_bytes());
         }
-        let electorate = live.iter().map(|member| (member.node, member.weight));
         Self {
             own: own.node,
             up,
             digest: Seed(0).hash(&bytes),
-            patience,
-            electorate: Electorate::new(electorate),
             takers,
             weights,
             others: others.iter().map(|(other, _)| other.node).collect(),
         }
-    }
-
-    /// The coordinator of the client id with this hash.
-    pub(super) fn coordinator(&self, client: u64) -> NodeId {
-        self.electorate.arbiter(client).unwrap_or(self.own)
     }
 
     /// Whether clients may go to another node.
@@ -123,11 +107,10 @@ impl MemberSet {
 pub(super) struct Members {
     /// This shard, and the number of shards of this node.
     own: (u8, usize),
-    placement: Placement,
     /// The membership according to gossip. `None` if standalone or not yet joined.
     set: Option<Arc<MemberSet>>,
-    /// Connections waiting for the first member set. `Some` only while joining.
-    waiting: Option<Vec<ConnectionKey>>,
+    /// Whether the first member set is awaited.
+    is_joining: bool,
     /// Nodes with which there has been a link, in their last incarnation.
     linked: BTreeMap<Peer, PeerIncarnation>,
     /// Nodes that were there before this process began, and have not been heard of since.
@@ -136,8 +119,6 @@ pub(super) struct Members {
     /// are ignored.
     forgotten: PeerSet,
     joined_at: Instant,
-    /// The time of the last membership change.
-    changed_at: Instant,
     /// When interest and session reports began to converge. `None` once they have.
     unsettled_since: Option<Instant>,
     /// Whether the broker's own publishes were resumed since the last change.
@@ -145,33 +126,26 @@ pub(super) struct Members {
 }
 
 impl Members {
-    pub(super) fn new(place: &ShardInfo, placement: Placement) -> Self {
+    pub(super) fn new(place: &ShardInfo) -> Self {
         Self {
             own: (place.shard.0, place.shards),
-            placement,
             ..Self::default()
         }
     }
 
     /// Makes connections wait for the first member set.
     pub(super) fn begin_joining(&mut self) {
-        self.waiting = Some(Vec::new());
-    }
-
-    /// Queues a connection until this node has joined. Returns false if it need not wait.
-    pub(super) fn wait_for_join(&mut self, key: ConnectionKey) -> bool {
-        self.waiting.as_mut().map(|all| all.push(key)).is_some()
+        self.is_joining = true;
     }
 
     /// Takes a new member set, and returns the connections that waited for it.
-    pub(super) fn update(&mut self, set: Arc<MemberSet>, now: Instant) -> Vec<ConnectionKey> {
+    pub(super) fn update(&mut self, set: Arc<MemberSet>, now: Instant) {
         match &self.set {
             Some(before) if before.digest != set.digest => self.unsettled_since = Some(now),
             Some(_) => {}
             None => self.joined_at = now,
         }
-        (self.set, self.changed_at, self.has_resumed) = (Some(set), now, false);
-        self.waiting.take().unwrap_or_default()
+        (self.set, self.is_joining, self.has_resumed) = (Some(set), false, false);
     }
 
     /// Clears a node's forgotten and recalled marks. Returns its last incarnation.
@@ -217,7 +191,7 @@ impl Members {
     }
 
     pub(super) const fn is_joining(&self) -> bool {
-        self.waiting.is_some()
+        self.is_joining
     }
 
     pub(super) const fn is_settled(&self) -> bool {
@@ -230,11 +204,6 @@ impl Members {
             || self.is_joined()
                 && now.since(self.joined_at) < GRACE
                 && (self.up().is_empty() || !(has_interest && self.is_fully_linked()))
-    }
-
-    /// Whether the membership changed recently.
-    pub(super) fn is_unstable(&self, now: Instant) -> bool {
-        self.is_joined() && now.since(self.changed_at) < UNSTABLE
     }
 
     /// Whether no other node is known.
@@ -256,11 +225,6 @@ impl Members {
         self.linked().without(self.up()).is_empty()
     }
 
-    /// Whether a node is down that may come back, and may have sessions.
-    pub(super) fn misses_nodes(&self) -> bool {
-        self.is_joined() && !(self.recalled.is_empty() && self.are_linked_up())
-    }
-
     pub(super) fn set(&self) -> Option<&Arc<MemberSet>> {
         self.set.as_ref()
     }
@@ -277,12 +241,6 @@ impl Members {
     /// Nodes that are linked or may return.
     pub(super) fn known(&self) -> PeerSet {
         self.linked().union(self.recalled)
-    }
-
-    /// All other nodes that are up and can be asked.
-    pub(super) fn linked_live_nodes(&self) -> Vec<NodeId> {
-        let met = self.up().iter().filter(|it| self.linked.contains_key(it));
-        met.filter_map(|peer| self.node(peer)).collect()
     }
 
     pub(super) fn incarnation(&self, peer: Peer) -> Option<PeerIncarnation> {
@@ -318,24 +276,6 @@ impl Members {
         let local = local.filter(|it| self.is_joined() && *it != self.own_address());
         let remote = self.up().iter().flat_map(|peer| self.shards_of(peer));
         local.chain(remote).collect()
-    }
-
-    /// The shard that keeps the claim to a client id; `None` if it can't be reached yet.
-    pub(super) fn coordinator_of(&self, client: u64) -> Option<Address> {
-        self.home_on(self.set()?.coordinator(client), client)
-    }
-
-    /// A client's home shard on `node`.
-    pub(super) fn home_on(&self, node: NodeId, client: u64) -> Option<Address> {
-        if node == self.set()?.own {
-            return Some(self.own_address());
-        }
-        let peer = self.peer(node)?;
-        let shards = usize::from(self.linked.get(&peer)?.shards).clamp(1, SHARDS_MAX);
-        Some(Address {
-            node: Some(peer),
-            shard: self.placement.shard(client, shards),
-        })
     }
 }
 

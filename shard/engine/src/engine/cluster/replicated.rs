@@ -97,7 +97,7 @@ impl Cluster {
 
 /// These methods may be called only after [`Engine::enable_replication`].
 impl Engine {
-    /// Replicates persistent sessions instead of migrating them. Call it before anything else.
+    /// Makes this engine a shard of a cluster node. Call it before anything else.
     ///
     /// # Panics
     ///

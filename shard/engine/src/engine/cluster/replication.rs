@@ -24,7 +24,7 @@ impl Engine {
         step(&mut Replicator {
             replicas,
             members: &self.cluster.members,
-            away: self.cluster.failover.away,
+            away: self.cluster.away,
             outbox: Outbox::new(&self.cluster.members, &mut self.rings),
             retained: &mut self.retained.messages,
             settings: &self.clients.settings.retained,

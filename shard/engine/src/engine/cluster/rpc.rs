@@ -108,11 +108,8 @@ impl Engine {
         out: &mut Outputs,
     ) {
         match rpc {
-            Letter::Claim(claim) => self.handle_claim(from, &claim, now, out),
             Letter::Count(count) => self.handle_count(from, &count, now, out),
             Letter::Counted(counted) => self.handle_counted(from, &counted),
-            Letter::Delayed(delayed) => self.handle_delayed_ack(from, &delayed, now),
-            Letter::Delays(delays) => self.import_delayed_batch(from, delays, now, out),
             Letter::Differing(body) => {
                 self.replicate(now, |it| it.handle_differing(from, body, out));
             }
@@ -122,24 +119,14 @@ impl Engine {
                     self.end_barrier(now, out);
                 }
             }
-            Letter::Fetch(fetch) => self.handle_fetch(from, fetch, now, out),
             Letter::Lookup(body) => self.replicate(now, |it| it.handle_lookup(from, &body, out)),
             Letter::Matches(body) => self.replicate(now, |it| it.handle_matches(from, body, out)),
             Letter::Missing(body) => self.replicate(now, |it| it.handle_missing(from, &body, out)),
-            Letter::Offer(offer) => self.handle_offer(from, &offer, now, out),
-            Letter::Older(older) => self.handle_older(from, &older, now, out),
-            Letter::Piece(piece) => self.handle_piece(from, piece, now, out),
-            Letter::Release(release) => self.handle_release(from, &release),
             Letter::Replicas(replicas) => self.handle_replicas(from, &replicas, now, out),
-            Letter::Report(report) => self.handle_report(from, &report, now, out),
-            Letter::Search(search) => self.handle_dedup_lookup(from, search, now, out),
             Letter::Status(status) => {
                 self.handle_status(from, Stamp::default(), status, out);
             }
             Letter::Sums(body) => self.replicate(now, |it| it.handle_digests(from, body, out)),
-            Letter::Unaware(unaware) => self.handle_unaware(&unaware, now),
-            Letter::Verdict(verdict) => self.handle_verdict(&verdict, now, out),
-            Letter::Witnesses(answer) => self.handle_evidence(from, answer, now, out),
         }
     }
 }

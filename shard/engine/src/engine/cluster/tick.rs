@@ -3,35 +3,16 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use cluster_link::NodeId;
 use wire_message::Instant;
 
-use super::Cluster;
 use super::barrier::BarrierContext;
 use super::members::MemberSet;
-use super::retained::Replicas;
-use crate::clients::{TimerId, Wait};
+use crate::clients::TimerId;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 
 /// The interval of the tick while work is in progress.
 const TICK: Duration = Duration::from_millis(20);
-
-impl Cluster {
-    /// Whether another tick is needed.
-    fn is_busy(&self) -> bool {
-        self.is_replicated()
-            || self.ownership.is_busy()
-            || self.barriers.is_busy()
-            || self
-                .migrations
-                .is_busy(self.members.up(), self.barriers.missed())
-            || !self.suspended.is_empty()
-            || self.evacuation.is_busy()
-            || self.dedup_lookups.is_busy()
-            || self.replicas.as_deref().is_some_and(Replicas::is_busy)
-    }
-}
 
 impl Engine {
     /// Holds back clients until [`Self::set_members`] is called, because their publishes would not
@@ -42,27 +23,31 @@ impl Engine {
 
     /// Applies a membership change. The first call joins this shard to the cluster.
     pub fn set_members(&mut self, members: Arc<MemberSet>, now: Instant, out: &mut Outputs) {
-        self.clients.cluster.residencies_mut().own = self.hash_of_node(members.own);
         if !self.cluster.members.up().without(members.up).is_empty() {
             // The failed node's last retained writes may have reached only some peers.
             for peer in members.up.iter() {
                 self.compare_replicas(Some(peer));
             }
         }
-        for key in self.cluster.members.update(members, now) {
-            self.resume(key, Wait::Claimed, out);
-        }
-        self.resume_relays(now);
-        self.restart_session_report(now);
+        self.cluster.members.update(members, now);
+        self.tick_soon(now);
         let context = BarrierContext::new(&self.cluster.members, &self.info.epochs, now);
         if self.cluster.barriers.skip_absent(context) {
             self.end_barrier(now, out);
         }
     }
 
-    /// How residencies and delivery evidence name a node.
-    pub(super) fn hash_of_node(&self, node: NodeId) -> u64 {
-        self.info.seed.hash(&node.0)
+    /// Records the convergence time once the interest of all live nodes has arrived.
+    pub(super) fn note_settled(&mut self, now: Instant) {
+        let members = &self.cluster.members;
+        let mut asked = self.cluster.asked.iter();
+        if !members.is_settled()
+            && !asked.any(|(peer, _)| members.up().contains(*peer))
+            && members.is_fully_linked()
+            && let Some(since) = self.cluster.members.settle()
+        {
+            self.clients.latencies.settled.count(now.since(since), 1);
+        }
     }
 
     /// Schedules [`Self::tick_cluster`], which repeats while work is in progress.
@@ -77,29 +62,17 @@ impl Engine {
     /// Advances incremental work and retries unanswered requests.
     pub(crate) fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
         self.cluster.is_ticking = false;
-        self.cluster.ownership.sweep(&self.cluster.members);
         self.release_lazy_acks();
         self.tick_replication(now, out);
         self.replicate(now, |it| it.tick(out));
-        self.continue_session_report(now, out);
         self.tick_barriers(now, out);
-        self.tick_dedup_lookups(now, out);
-        self.tick_migrations(now, out);
-        self.tick_merges(now, out);
-        self.expire_dedup(now);
-        self.tick_suspended_groups(now, out);
-        self.tick_relays(now, out);
-        self.look_for_members(now);
         self.tick_evacuation(now, out);
-        self.export_delayed(now, out);
-        self.acknowledge_delayed(now, out);
         let is_warming_up = self.is_warming_up(now);
         if !is_warming_up && self.cluster.members.resume() {
             self.unblock_internal();
         }
-        if is_warming_up || self.cluster.is_busy() {
-            self.tick_soon(now);
-        }
+        self.note_settled(now);
+        self.tick_soon(now);
     }
 
     /// Whether this node has just started and lacks the interest of live nodes. Client and internal

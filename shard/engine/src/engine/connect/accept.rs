@@ -1,8 +1,11 @@
 //! Accepting a CONNECT: the former session is ended or resumed, and CONNACK is sent.
 
 use shard_rules::Signal;
-use shard_session::{ConnectLimits, Inbound, KeepAlive, Negotiated, Queue, Subscriptions};
+use shard_session::{
+    ConnectLimits, Inbound, KeepAlive, Negotiated, Outbound, Queue, Subscriptions,
+};
 use shard_topics::{Mark, SubscriptionId};
+use store_model::Number;
 use wire_message::{ClientId, Instant, PublisherId};
 use wire_mqtt::{Connack, ConnackProperties, Connect, Packet, ReasonCode};
 
@@ -59,9 +62,6 @@ impl Engine {
         };
         if self.cluster.is_replicated() {
             self.bind_client_id(key, session, client);
-        } else if self.cluster.is_joined() {
-            let may_be_older = !session_present && !terms.clean_start;
-            self.take_claim(key, (session, may_be_older), now, out);
         }
         self.apply_negotiated(key, session, terms, now);
         self.attach(key, session, terms, identity, now);
@@ -177,13 +177,18 @@ impl Engine {
         let publisher = PublisherId(self.clients.hash_of(client.as_str()) | 1);
         let persistent = terms.session_expiry.outlives_connection();
         let is_stored = persistent && self.is_durable_listener(connection);
-        let (number, outbound) = self.begin_outbound(connection, is_stored, terms.window);
+        let number = if is_stored {
+            self.clients.store.journal_mut().take_number()
+        } else {
+            Number(0)
+        };
+        let number = self.session_number(connection, number);
         self.clients.insert(Session {
             client,
             connection: None,
             publisher,
             subscriptions: Subscriptions::new(),
-            outbound,
+            outbound: Outbound::new(terms.window),
             queue: Queue::new(),
             inbound: Inbound::new(),
             extras: None,

@@ -174,14 +174,13 @@ impl Engine {
         if reason != TAKEN_OVER {
             self.clients.record_disconnect(session_key, now);
         }
-        let is_tentative = self.is_tentative(session_key);
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
             return;
         };
         session.connection = None;
         self.clients.backpressure.recheck(session_key);
         session.detached_at = now;
-        if !session.expiry.outlives_connection() || is_tentative {
+        if !session.expiry.outlives_connection() {
             self.end_session(session_key, now, out);
             return;
         }
@@ -220,19 +219,14 @@ impl Engine {
         if session.is_some_and(|session| !session.is_drained() || !session.outbound.is_empty()) {
             self.clients.note(key, Cause::SessionEnded, None);
         }
-        let lost = self.remove_session(key, now, out);
+        let lost = self.remove_session(key, out);
         self.clients.counters.delivery_dropped += lost;
         self.clients.counters.delivery_dropped_session_ended += lost;
         self.clients.counters.session_terminated += 1;
     }
 
     /// Removes a session and its subscriptions. Returns the number of undelivered messages.
-    pub(crate) fn remove_session(
-        &mut self,
-        key: SessionKey,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> u64 {
+    pub(crate) fn remove_session(&mut self, key: SessionKey, out: &mut Outputs) -> u64 {
         if self.cluster.is_replicated() {
             self.offers_to_outbox(key);
         }
@@ -248,8 +242,8 @@ impl Engine {
         let Some(session) = self.clients.remove(key) else {
             return 0;
         };
-        if let Some(epoch) = self.clients.cluster.end(key) {
-            self.release_claim(&session.client, epoch, now, out);
+        if let Some(epoch) = self.clients.cluster.take_epoch(key) {
+            self.release_client_id(&session.client, epoch, out);
         }
         let on_disk = session.disk.as_ref().map_or(0, |disk| disk.entries());
         let flying = session.disk.as_ref().map_or(0, |disk| disk.flying());

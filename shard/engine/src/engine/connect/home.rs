@@ -33,22 +33,6 @@ impl Engine {
         (home != self.info.shard).then(|| self.send_home(key, home, out))
     }
 
-    /// Takes the client ID from any other node. Returns `None` once the CONNECT can proceed.
-    pub(super) fn await_client_id(
-        &mut self,
-        key: ConnectionKey,
-        client: &ClientId,
-        clean_start: bool,
-        out: &mut Outputs,
-    ) -> Option<Step> {
-        if self.cluster.is_replicated() {
-            return self.acquire_client_id(key, client, out);
-        }
-        let now = self.clients.now;
-        (self.cluster.is_joined() && !self.holds_claim(key, client, clean_start, now, out))
-            .then_some(Step::Parked)
-    }
-
     /// Hands the connection over to the shard where its session lives.
     pub(crate) fn send_home(
         &mut self,

@@ -79,11 +79,6 @@ impl Engine {
     ) -> Step {
         let message = *envelope.message();
         envelope.taking = self.dedup_tag_for(session, publish, now);
-        if let Some(dedup_tag) = &mut envelope.taking
-            && self.awaits_delivery_evidence((key, session), dedup_tag, &message, now, out)
-        {
-            return Step::Parked;
-        }
         envelope.is_urgent = self.clients.is_strict(key);
         let held = self.take_pinned_route(key);
         match self.route(envelope, held.as_deref(), Scope::All, now, out) {

@@ -1,7 +1,7 @@
 //! Fan-out from matching filters to sessions, for plain and shared subscriptions.
 
 use shard_session::Overflow;
-use shard_topics::{FilterId, SessionIndex, Subscriber, Subscription};
+use shard_topics::{FilterId, Subscriber, Subscription};
 use wire_message::{Instant, MessageRef, Qos};
 use wire_mqtt::{ReasonCode, Version};
 
@@ -77,7 +77,7 @@ impl Engine {
         any
     }
 
-    /// Merges overlapping subscriptions into one copy per selected session, with the highest
+    /// Merges overlapping subscriptions into one copy per session, with the highest
     /// granted QoS and all subscription identifiers. Also returns whether there is any subscriber.
     ///
     /// # Specification
@@ -87,7 +87,6 @@ impl Engine {
         &mut self,
         message: &MessageRef<'_>,
         matches: &[FilterId],
-        is_selected: impl Fn(&Clients, SessionIndex) -> bool,
     ) -> (bool, Vec<Copy>) {
         let (clients, index) = (&mut self.clients, self.router.index());
         let mut any = false;
@@ -95,9 +94,7 @@ impl Engine {
         let filters = matches.iter();
         for subscriber in filters.flat_map(|id| index.filter(*id).subscribers()) {
             any = true;
-            if is_selected(clients, subscriber.session)
-                && let Some((session, options)) = clients.options_for(&subscriber, message)
-            {
+            if let Some((session, options)) = clients.options_for(&subscriber, message) {
                 let ids = subscriber.subscription.identifier.map(Into::into);
                 let ids = ids.into_iter().collect();
                 copies.push(Copy {
@@ -131,7 +128,7 @@ impl Engine {
         out: &mut Outputs,
         refused: &mut Vec<SessionKey>,
     ) -> bool {
-        let (any, copies) = self.copies(envelope.message(), matches, |_, _| true);
+        let (any, copies) = self.copies(envelope.message(), matches);
         let clients = &mut self.clients;
         if stored {
             let stored = copies.iter();
@@ -140,9 +137,6 @@ impl Engine {
         }
         for copy in copies {
             let (session, options) = (copy.session, copy.options());
-            if clients.puts_off(session, &options, envelope) {
-                continue;
-            }
             if clients.deliver(session, &options, envelope, now, out) == Delivered::Refused {
                 refused.push(session);
             }
@@ -209,7 +203,6 @@ impl Engine {
                 group_hash: pick.hash,
                 ..options
             };
-            self.note_member(session, envelope, pick.hash);
             served ^= pick.hash;
             if self.clients.deliver(session, &options, envelope, now, out) == Delivered::Refused {
                 self.refused.push(session);
@@ -267,9 +260,6 @@ impl Clients {
             ids: id.as_slice(),
             ..options
         };
-        if self.puts_off(session, &options, envelope) {
-            return None;
-        }
         let delivered = self.deliver(session, &options, envelope, now, out);
         (delivered == Delivered::Refused).then_some(session)
     }

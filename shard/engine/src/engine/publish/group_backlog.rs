@@ -9,7 +9,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use shard_topics::{GroupId, SessionIndex};
-use wire_message::{Instant, Message, Qos, ShardId};
+use wire_message::{Instant, ShardId};
 
 use crate::clients::TimerId;
 use crate::engine::Engine;
@@ -202,12 +202,9 @@ impl Engine {
             let is_reading = self.read_group_backlog(from, id, key, query);
             return if is_reading { None } else { again(query) };
         }
-        let in_cluster = self.info.epochs.is_in_cluster();
         let mut left = GROUP_BACKLOG_PAGE_MAX;
         self.redispatch_queued_if(key, |delivery| {
-            let is_taken = left > 0
-                && delivery.group() == Some(group.to_bits())
-                && is_movable(delivery.message(), in_cluster);
+            let is_taken = left > 0 && delivery.group() == Some(group.to_bits());
             left -= usize::from(is_taken);
             is_taken
         });
@@ -227,7 +224,6 @@ impl Engine {
                 let on_disk = session.disk.as_ref().is_some_and(|it| it.entries() > 0);
                 session.connection.is_none()
                     && (session.unread || on_disk || !session.queue.is_empty())
-                    && !self.is_migrating_here(&session.client)
             })
         };
         let absent = group.members()[group.online()..]
@@ -238,10 +234,4 @@ impl Engine {
         let next = next.min_by_key(|index| index.0)?;
         Some((id, self.clients.session_key(next)))
     }
-}
-
-/// Whether a message may leave an absent member's queue. In a cluster another node may be copying
-/// that queue, so only messages that may be delivered twice do.
-pub(crate) fn is_movable(message: &Message, in_cluster: bool) -> bool {
-    !in_cluster || message.qos() == Qos::AtLeastOnce
 }

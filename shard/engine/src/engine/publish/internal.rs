@@ -10,12 +10,11 @@ use std::sync::Arc;
 
 use shard_table::Slab;
 use store_model::{DelayedKey, Number, Operation};
-use wire_message::{Instant, Message};
+use wire_message::Message;
 
 use super::route::Scope;
 use super::rules::Job;
 use crate::clients::Redispatch;
-use crate::engine::cluster::Undelivered;
 use crate::engine::connect::PendingWills;
 use crate::engine::storage::InternalDedup;
 use crate::interface::Retaining;
@@ -40,10 +39,6 @@ struct InternalPublish {
     once: Option<InternalDedup>,
     /// Set while the delivery still belongs to a disconnected group member.
     redispatch: Option<Box<Redispatch>>,
-    /// Set while the message is still queued for an unreachable node.
-    undelivered: Option<Undelivered>,
-    /// When its group was first found without members.
-    alone_since: Option<Instant>,
     /// Present if it is a will.
     will: Option<Retaining>,
     /// The will's client, if rules are active.
@@ -228,15 +223,6 @@ impl InternalPublishes {
         });
     }
 
-    /// Queues a failover. The message stays queued for its node if the group has no other member.
-    pub(crate) fn push_undelivered(&mut self, message: Arc<Message>, undelivered: Undelivered) {
-        self.push_ready(InternalPublish {
-            stored: true,
-            undelivered: Some(undelivered),
-            ..InternalPublish::new(message, Scope::Group(undelivered.group), Vec::new())
-        });
-    }
-
     /// Schedules a publish to run.
     pub(crate) fn make_ready(&mut self, key: InternalKey) {
         self.ready.push_back(Ready::Item(key));
@@ -277,8 +263,6 @@ impl InternalPublish {
             route: None,
             once: None,
             redispatch: None,
-            undelivered: None,
-            alone_since: None,
             will: None,
             author: None,
             job: None,

@@ -55,12 +55,8 @@ impl Engine {
     ) -> Routed {
         let key = TopicKey::new(envelope.message().topic, self.info.seed);
         let mut matches = self.router.take_matches();
-        // A barrier invalidates a pinned route, except for an unreplicated group, where a stale pick is
-        // redispatched.
-        let is_good = |held: &&PinnedRoute| {
-            held.barriers == self.cluster.barriers_passed()
-                || scope != Scope::All && !self.cluster.is_replicated()
-        };
+        // A barrier invalidates a pinned route.
+        let is_good = |held: &&PinnedRoute| held.barriers == self.cluster.barriers_passed();
         let routed = match held.filter(is_good) {
             Some(held) => {
                 matches.extend_from_slice(self.router.local_matches(key));
@@ -72,10 +68,8 @@ impl Engine {
                     matches.extend_from_slice(local);
                     self.clients.counters.route_hits += 1;
                     let here = self.info.shard;
-                    let wants_ticket = envelope.taking.as_ref().is_some_and(|it| it.wants_ticket);
                     let is_plain = scope == Scope::All
                         && route.groups.is_empty()
-                        && !wants_ticket
                         && envelope.outbox_record.is_none();
                     if is_plain && route.shards.is_only(here) && route.persistent.is_empty() {
                         // The common single-shard case needs no copy of the route.
@@ -152,8 +146,8 @@ impl Engine {
             return Routed::NoRoom(full);
         }
         let any = !targets.is_empty() || !envelope.witnesses().is_empty();
-        if envelope.taking.is_some() && self.count_parts(envelope, &mut storing) {
-            targets.insert(here);
+        if let Some(dedup_tag) = &mut envelope.taking {
+            dedup_tag.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
         }
         let mut waits = Watermarks::NONE;
         for shard in targets.iter() {
@@ -193,7 +187,7 @@ impl Engine {
         let taking = envelope.taking.clone();
         let publish = Publish {
             message: Arc::clone(envelope.owned()),
-            picks: Picks::boxed(picked, envelope.leavers.copied(), envelope.tag),
+            picks: Picks::boxed(picked, envelope.tag),
             taking: taking.filter(|it| stored || !it.witnesses.is_empty()),
             plain,
             stored,
@@ -220,9 +214,7 @@ impl Engine {
         if let Some(dedup_tag) = &dedup_tag {
             self.clients.begin_skipping(&dedup_tag.witnesses);
         }
-        if let Some(leavers) = envelope.leavers {
-            self.deliver_relayed(envelope, matches, *leavers, now, out);
-        } else if plain && let Some(tag) = envelope.tag {
+        if plain && let Some(tag) = envelope.tag {
             self.clients.store.journal_mut().begin();
             self.clients.cluster.filter_mut().begin(tag);
             self.deliver_plain(envelope, matches, stored, now, out);
@@ -297,7 +289,6 @@ impl Engine {
         let mut envelope = Envelope::shared(&message, now);
         envelope.taking = taking;
         envelope.tag = picks.as_ref().and_then(|picks| picks.tag);
-        envelope.leavers = picks.as_ref().and_then(|picks| picks.leavers.as_ref());
         let picks = picks.as_ref().map_or(&[][..], |picks| &picks.groups);
         self.deliver_forwarded(&mut envelope, (plain, stored), picks, now, out);
     }

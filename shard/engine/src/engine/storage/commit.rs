@@ -84,7 +84,6 @@ impl Engine {
         self.clients.store.waiters_mut().reach(shard, through);
         while let Some(waiter) = self.clients.store.waiters_mut().next_ready(shard) {
             match waiter {
-                DurableWaiter::Arrival(client) => self.import_durable(client, now, out),
                 DurableWaiter::Connection(key) => {
                     self.advance_ack_queue(key, now, out);
                     self.resume_after_acks(key, out);
@@ -92,7 +91,6 @@ impl Engine {
                 DurableWaiter::Deferred(key) => self.write_deferred(key, out),
                 DurableWaiter::InboundLink(key) => self.settle_frames(key),
                 DurableWaiter::Internal(key) => self.internal.make_ready(key),
-                DurableWaiter::DedupLookups => self.answer_dedup_lookups(now, out),
                 DurableWaiter::Parked => self.resume_store_waiters(out),
             }
         }

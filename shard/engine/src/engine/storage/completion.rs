@@ -29,11 +29,8 @@ impl Engine {
                     reply: finding,
                 });
             }
-            Some(Reader::Export(key)) => return self.export_read(key, answer, now, out),
             Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
-            Some(Reader::InboundLink(key)) => return self.dedup_keys_read(key, answer, now, out),
             Some(Reader::Item(key)) => return self.handle_dedup_records(key, answer, now),
-            Some(Reader::Node(node)) => return self.spool_read(node, answer, now, out),
             None => return,
         };
         if let Answer::Queue(chunk) = &mut answer {

@@ -8,7 +8,6 @@ use store_model::{Answer, FlightStage, Number, QueueChunk, Read};
 use wire_message::{Instant, ShardId};
 
 use crate::engine::Engine;
-use crate::engine::publish::is_movable;
 use crate::interface::{BacklogPage, BacklogQuery, Outputs, RequestId, RingReply};
 use crate::key::SessionKey;
 use crate::persistence::Reader;
@@ -127,8 +126,7 @@ impl Engine {
                 && entry.queued.packet_id.is_none()
                 && !entry.is_shared
                 && !read.in_flight.contains(&entry.number)
-                && !self.is_moving(key, entry.number.0)
-                && is_movable(&entry.message, self.info.epochs.is_in_cluster());
+                && !self.is_moving(key, entry.number.0);
             if is_taken {
                 let record = Record {
                     number: entry.number.0,

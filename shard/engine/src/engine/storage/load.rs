@@ -9,7 +9,6 @@ use wire_mqtt::{PacketId, ReasonCode};
 use super::paging::key_of;
 use crate::clients::{Clients, Wait};
 use crate::engine::Engine;
-use crate::engine::cluster::ahead_in;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::{Inflight, InflightKind, Loading, ReadKind, split};
@@ -286,12 +285,7 @@ impl Engine {
             };
             outbound.restore(id, delivery, now);
         }
-        if unread && self.info.epochs.is_in_cluster() {
-            self.clients.store.journal_mut().mark_incarnation();
-            let lane = self.clients.lane_of(key);
-            let last = (flying > 0).then_some(last);
-            outbound.keep_to(lane, ahead_in(lane, last, random));
-        } else if unread {
+        if unread {
             let base = if flying == 0 { random_id(random) } else { last };
             outbound.go_on_after(ahead(base, random));
         }

@@ -35,12 +35,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let lane = self
-            .clients
-            .sessions
-            .get(key)
-            .and_then(|it| it.outbound.lane());
-        let number = self.clients.store.journal_mut().take_number_in(lane);
+        let number = self.clients.store.journal_mut().take_number();
         let number = self.session_number(connection, number);
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return false;
@@ -144,7 +139,6 @@ impl Engine {
             let exchange = InboundQos2 {
                 waits: Watermarks::NONE,
                 parts: vec![part],
-                ticket: None,
                 partial: Vec::new(),
             };
             session.disk_mut().exchanges.insert(id, exchange);

@@ -112,13 +112,10 @@ impl Engine {
 impl InternalDedup {
     /// The dedup tag that accompanies the message.
     pub(crate) fn taking(&self, engine: &Engine, now: Instant) -> DedupTag {
-        let witness = |it| engine.clients.cluster.residencies().witness(it);
         DedupTag {
             origin: self.origin(),
             receipt: Receipt::only(engine.clients.store.clock().at(now)),
-            witnesses: self.receipts.iter().map(witness).collect(),
-            since: Some(self.number),
-            wants_ticket: false,
+            witnesses: self.receipts.clone(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Recovery at startup: restoring the store's contents into the engines before their first turn.
 
-use shard_session::{Inbound, Lane, Outbound, Queue, SessionExpiry, Subscriptions, Will};
+use shard_session::{Inbound, Outbound, Queue, SessionExpiry, Subscriptions, Will};
 use shard_topics::{Mark, Presence, SessionIndex};
 use store_model::{
     Number, Operation, PutSession, StoredDelayed, StoredRetained, StoredSession, StoredSubscription,
@@ -11,8 +11,9 @@ use crate::clients::{Session, UNARMED, from_record};
 use crate::engine::Engine;
 use crate::engine::connect::RECORD_DUE;
 use crate::engine::subscribe::counts_as_wildcard;
-use crate::interface::{Interested, Outputs, Retaining};
+use crate::interface::{Interested, Outputs, Retaining, RingMessage};
 use crate::key::SessionKey;
+use crate::routing::Request;
 
 /// A restored subscription, to pass to [`Engine::restore_for`] on the filter's owner.
 #[derive(Clone, Debug)]
@@ -35,11 +36,13 @@ impl Engine {
         now: Instant,
     ) -> Vec<(ShardId, Restored)> {
         self.clients.now = now;
-        if self.restore_spool(stored, now) || self.restore_relay(stored, now) {
+        if stored.client.as_str().starts_with('\0') {
+            // An internal queue of a cluster node with store format 1 or 2. Only an import reads it.
             return Vec::new();
         }
         if stored.is_arriving {
-            self.inherit_arriving(stored.number);
+            let session = stored.number;
+            self.clients.store.push(Operation::DropSession { session });
             return Vec::new();
         }
         if let Some(earlier) = self.clients.find(stored.client.as_str()) {
@@ -64,17 +67,15 @@ impl Engine {
             self.clients.store.push(head);
         }
         self.clients.store.set_uncounted(Some(0));
-        self.insert_restored_session(stored, now).1
+        self.insert_restored_session(stored, now)
     }
 
-    /// Creates an offline session from a recovered or migrated record, and returns the updates for
-    /// its filters' owners. Number 0 means an in-memory session.
-    pub(crate) fn insert_restored_session(
+    /// Creates an offline session from its record, and returns the updates for its filters' owners.
+    fn insert_restored_session(
         &mut self,
         stored: &StoredSession,
         now: Instant,
-    ) -> (SessionKey, Vec<(ShardId, Restored)>) {
-        let is_stored = stored.number != Number(0);
+    ) -> Vec<(ShardId, Restored)> {
         let clock = self.clients.store.clock();
         let publisher = PublisherId(self.clients.hash_of(stored.client.as_str()) | 1);
         let mut session = Session {
@@ -92,28 +93,14 @@ impl Engine {
             created_at: now,
             detached_at: stored.detached_at.map_or(now, |at| clock.instant(at)),
             expiry: SessionExpiry::of(stored.expiry_s),
-            mark: if is_stored {
-                Mark::Persistent
-            } else {
-                Mark::Transient
-            },
+            mark: Mark::Persistent,
             zone: self.clients.listeners.zone_named(&stored.zone),
-            unread: is_stored,
+            unread: true,
         };
         if let Some(will) = will_of(stored) {
             session.set_will(will);
         }
         let key = self.clients.insert(session);
-        if stored.epoch != 0 {
-            self.clients.cluster.set_epoch(key, stored.epoch);
-        }
-        if let Some(lane) = stored.lane {
-            self.clients.cluster.set_lane(key, Lane::new(lane.into()));
-        }
-        if let Some(stays) = &stored.stays {
-            let residencies = self.clients.cluster.residencies_mut();
-            residencies.put(key, stays.clone());
-        }
         let mut others = Vec::new();
         for subscription in &stored.subscriptions {
             self.restore_subscription(key, subscription, &mut others);
@@ -121,7 +108,7 @@ impl Engine {
         if let Some(due) = self.session_due(key, now) {
             self.clients.arm_session(key, due);
         }
-        (key, others)
+        others
     }
 
     /// Removes a stored session that expired while the broker was down, and publishes its will.
@@ -182,6 +169,22 @@ impl Engine {
             } else {
                 others.push((owner, Restored::Claim(filter, index)));
             }
+        }
+    }
+
+    /// Sends the updates of a session that was restored at run time to its filters' owners.
+    pub(crate) fn notify_owners(&mut self, updates: Vec<(ShardId, Restored)>, out: &mut Outputs) {
+        for (owner, restored) in updates {
+            let id = self.rings.register(Request::Nobody);
+            let entry = match restored {
+                Restored::Claim(filter, session) => {
+                    RingMessage::ExclusiveClaim(id, Box::new(filter), session)
+                }
+                Restored::Interest(interested) => {
+                    RingMessage::InterestAdd(id, Box::new(interested))
+                }
+            };
+            self.rings.push(owner, entry, out);
         }
     }
 

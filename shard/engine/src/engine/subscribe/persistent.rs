@@ -5,8 +5,9 @@ use store_model::{Number, Operation, PutSubscription};
 use wire_message::Instant;
 
 use super::{Progress, target};
-use crate::clients::Wait;
+use crate::clients::{Wait, to_record};
 use crate::engine::Engine;
+use crate::engine::events::text_as_indexed;
 use crate::interface::{Interested, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::Request;
@@ -66,11 +67,17 @@ impl Engine {
 
     fn store_subscription(&mut self, key: SessionKey, session: Number, id: SubscriptionId) {
         let index = SessionIndex(key.index());
-        let (Some(stored), Some(subscription)) = (
-            self.subscription_as_stored(key, id),
-            self.router.index().subscription(id, index),
-        ) else {
+        let Some(subscription) = self.router.index().subscription(id, index) else {
             return;
+        };
+        let state = self.clients.sessions.get(key);
+        let put = PutSubscription {
+            session,
+            filter: text_as_indexed(self.router.index().target(id), &subscription).into(),
+            subscription: store_model::Subscription {
+                owes_retained: state.is_some_and(|it| it.owes_retained(id)),
+                ..to_record(&subscription)
+            },
         };
         let subscription = Subscription {
             persistent: true,
@@ -82,16 +89,12 @@ impl Engine {
             members.any(|member| member.session == index && member.online)
         });
         let filters = self.router.index_mut();
-        filters.subscribe(target(&stored.filter), index, subscription);
+        filters.subscribe(target(&put.filter), index, subscription);
         if let Some(group) = group {
             let group = self.router.index_mut().group_mut(group);
             group.set_online(index, is_online);
         }
-        let put = PutSubscription {
-            session,
-            filter: stored.filter,
-            subscription: stored.subscription,
-        };
+
         let put = Operation::PutSubscription(Box::new(put));
         self.clients.store.push(put);
     }

@@ -35,7 +35,7 @@ impl Engine {
             since: now,
             missing: self.session_count_peers(),
             asked_at: now,
-            here: self.clients.sessions.len() as u64,
+            here: self.accepted_connections(),
             there: 0,
         };
         if let Some(progress) = self.evacuation_progress() {
@@ -99,7 +99,7 @@ impl Engine {
     ) {
         let counted = Counted {
             number: count.number,
-            sessions: self.clients.sessions.len() as u64,
+            sessions: self.accepted_connections(),
         };
         self.send_rpc(from, Letter::Counted(counted), now, out);
     }
@@ -122,12 +122,12 @@ impl Engine {
 
     /// Has as many sessions leave as this shard has of the surplus, if all have answered.
     fn end_count(&mut self) {
-        let mine = self.clients.sessions.len() as u64;
+        let mine = self.accepted_connections();
         let Some(members) = self.cluster.members.set() else {
             return;
         };
         let weights = members.weights();
-        let Some(progress) = self.cluster.evacuation.progress.as_deref_mut() else {
+        let Some(progress) = self.cluster.evacuation.as_deref_mut() else {
             return;
         };
         if let Stage::Counting(session_count) = &progress.stage

@@ -3,39 +3,27 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use cluster_link::link::{
-    DeliveryTag, Freight, Leavers, Letter, LinkError, MessageFreight, PacketsFreight, Ticket,
-    Witness,
-};
+use cluster_link::link::{DeliveryTag, Freight, Letter, LinkError, MessageFreight, PacketsFreight};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::{PlainPublish, Version};
 
-use crate::interface::{
-    BatchBuffer, BatchOrigin, PublishBatch, PublishBatchRef, RingMessage, SpoolRef,
-};
+use crate::interface::{BatchBuffer, BatchOrigin, PublishBatch, PublishBatchRef, RingMessage};
 
 /// Frame overhead beyond the client's data, not counting shared subscription groups.
-const FRAME_OVERHEAD_BYTES: usize = 64 + Ticket::BYTES;
+const FRAME_OVERHEAD_BYTES: usize = 64;
 
 impl RingMessage {
-    /// Appends the frame payload for this entry to `out`. Messages carry the dedup key `ticket`.
+    /// Appends the frame payload for this entry to `out`.
     ///
     /// # Panics
     ///
     /// If the entry is of a kind that never leaves the process.
-    pub fn write_frame(
-        &self,
-        ticket: Option<Ticket>,
-        clock: WallClock,
-        now: Instant,
-        out: &mut Vec<u8>,
-    ) {
+    pub fn write_frame(&self, clock: WallClock, now: Instant, out: &mut Vec<u8>) {
         let freight = match self {
-            Self::Spooled(frame) => return frame.write_to(now, out),
             Self::NodeInterest(update) => Freight::Interest(update.shard, update.content.clone()),
             Self::Rpc(post) => Freight::Letter(post.address.shard, Cow::Borrowed(&post.letter)),
-            Self::Packets(packets) => Freight::Packets(packets.freight(ticket, clock)),
+            Self::Packets(packets) => Freight::Packets(packets.freight(clock)),
             Self::Publish(publish) => {
                 let message = &publish.message;
                 let groups = publish.picks.iter().flat_map(|picks| &picks.groups);
@@ -50,13 +38,6 @@ impl RingMessage {
                     plain: publish.plain,
                     groups: groups.map(|group| group.hash).collect(),
                     received_at: Some(clock.at(message.received_at()).0),
-                    ticket,
-                    witnesses: publish
-                        .taking
-                        .as_ref()
-                        .map(|it| it.witnesses.clone())
-                        .unwrap_or_default(),
-                    leavers: publish.picks.as_ref().and_then(|picks| picks.leavers),
                     tag: publish.tag(),
                     // Group messages need a prompt acknowledgement: until then they may be
                     // redispatched.
@@ -93,23 +74,17 @@ impl RingMessage {
         } else if let Self::Publish(publish) = self {
             // This covers the frame overhead too.
             return publish.message.cost_bytes();
-        } else if let Self::Spooled(frame) = self {
-            frame.message.payload().len()
         } else {
             0
         };
         content + FRAME_OVERHEAD_BYTES
     }
 
-    /// Whether the entry must be spooled for an unreachable node. This holds for QoS 1 and 2
-    /// messages, and for RPCs that refer to everything sent before them.
+    /// Whether the entry is buffered for an unreachable node: a QoS 1 or 2 message, or the reply to a barrier.
     #[must_use]
     pub fn is_relied_on(&self) -> bool {
         if let Self::Rpc(post) = self {
-            return matches!(
-                post.letter,
-                Letter::Fenced(_) | Letter::Search(_) | Letter::Witnesses(_)
-            );
+            return matches!(post.letter, Letter::Fenced(_));
         }
         self.qos() != Qos::AtMostOnce
     }
@@ -127,47 +102,30 @@ impl RingMessage {
 
     /// The expiry of the entry's message.
     pub(crate) fn expiry(&self) -> Expiry {
-        if let Self::Spooled(frame) = self {
-            frame.message.expiry()
-        } else if let Self::Publish(publish) = self {
+        if let Self::Publish(publish) = self {
             publish.message.expiry()
         } else {
             Expiry::NEVER
         }
     }
-
-    /// The entry's spool position, if it was read from the spool.
-    pub(crate) fn copy(&self) -> Option<SpoolRef> {
-        if let Self::Spooled(frame) = self {
-            Some(frame.copy)
-        } else {
-            None
-        }
-    }
 }
 
 impl PublishBatch {
-    fn freight(&self, ticket: Option<Ticket>, clock: WallClock) -> PacketsFreight<'_> {
+    fn freight(&self, clock: WallClock) -> PacketsFreight<'_> {
         PacketsFreight {
             publisher: self.publisher.0,
             is_v5: self.version == Version::V5,
             bytes: self.buffer.packets(),
             received_at: Some(clock.at(self.received_at).0),
-            ticket,
             is_patient: !self.is_awaited,
         }
     }
 
     /// Builds the same frame as [`RingMessage::write_frame`] in place, without copying the packets.
-    pub(crate) fn into_frame(mut self, ticket: Option<Ticket>, clock: WallClock) -> Vec<u8> {
+    pub(crate) fn into_frame(mut self, clock: WallClock) -> Vec<u8> {
         let buffer = core::mem::take(&mut self.buffer);
-        buffer.into_frame(&self.freight(ticket, clock))
+        buffer.into_frame(&self.freight(clock))
     }
-}
-
-/// Whether the batch contains a QoS 1 or 2 publish.
-pub(super) fn has_reliable_publish(packets: &PacketsFreight<'_>) -> bool {
-    publishes(packets).any(|plain| plain.qos != Qos::AtMostOnce)
 }
 
 fn publishes<'a>(packets: &PacketsFreight<'a>) -> impl Iterator<Item = PlainPublish<'a>> + use<'a> {
@@ -237,8 +195,6 @@ const fn version(packets: &PacketsFreight<'_>) -> Version {
 /// The decoded messages of a frame.
 #[derive(Debug)]
 pub(crate) enum DecodedPayload {
-    /// A duplicate of an earlier frame.
-    Known,
     /// An RPC, which must stay in order with the messages.
     Letter(ShardId, Option<Box<Letter>>),
     Message {
@@ -247,10 +203,6 @@ pub(crate) enum DecodedPayload {
         plain: bool,
         /// Shared subscriptions of which a member gets it.
         groups: Vec<u64>,
-        /// Evidence of deliveries by earlier attempts.
-        witnesses: Vec<Witness>,
-        /// Only these sessions get it.
-        relay_targets: Option<Box<Leavers>>,
         /// The replicated sessions that get it.
         tag: Option<DeliveryTag>,
     },
@@ -285,8 +237,6 @@ impl DecodedPayload {
             plain: freight.plain,
             // Zero marks a group whose copy was redispatched.
             groups: freight.groups.into_iter().filter(|it| *it != 0).collect(),
-            witnesses: freight.witnesses,
-            relay_targets: freight.leavers.map(Box::new),
             tag: freight.tag,
         })
     }

@@ -5,14 +5,13 @@ mod ack;
 use std::collections::VecDeque;
 
 use cluster_link::Peer;
-use cluster_link::link::{Hello, Ticket};
+use cluster_link::link::Hello;
 use shard_topics::Pending;
 use wire_message::{Instant, ShardId};
 
 use self::ack::Progress;
 use super::codec::DecodedPayload;
 use crate::engine::Engine;
-use crate::engine::cluster::qos2::DedupWindow;
 use crate::interface::{Outputs, PeerIncarnation, RingMessage};
 use crate::key::InboundLinkKey;
 use crate::persistence::{DurableWaiter, Watermarks};
@@ -31,10 +30,6 @@ pub(crate) struct InboundLink {
     pub(super) route: Option<Box<Pending>>,
     /// Whether a call to [`Engine::run_inbound_link`] is pending.
     pub(super) is_busy: bool,
-    /// Dedup keys of QoS 2 messages that any incarnation of the node may resend.
-    pub(crate) tickets: DedupWindow,
-    /// The combined watermarks of all frames so far.
-    waits: Watermarks,
 }
 
 #[derive(Debug)]
@@ -42,15 +37,7 @@ pub(super) struct ReceivedFrame {
     /// The frame number, or 0 for a frame of an earlier incarnation, which is not acknowledged.
     pub(super) number: u64,
     pub(super) decoded: DecodedPayload,
-    pub(super) ticket: Option<Ticket>,
     pub(super) waits: Watermarks,
-}
-
-impl InboundLink {
-    /// Whether frames of an earlier incarnation are still queued.
-    pub(crate) fn has_stale_frames(&self) -> bool {
-        self.arrivals.front().is_some_and(|first| first.number == 0)
-    }
 }
 
 impl Engine {
@@ -66,7 +53,6 @@ impl Engine {
             peer: partner.peer,
             shard: ShardId(hello.shard),
         };
-        let origin = self.origin_of_link(hello.node, key.shard);
         let inbound_link = self
             .cluster
             .inbound_links
@@ -79,13 +65,9 @@ impl Engine {
                 progress: Progress::new(0),
                 route: None,
                 is_busy: false,
-                tickets: DedupWindow::new(origin),
-                waits: Watermarks::NONE,
             });
         inbound_link.partner = partner;
-        inbound_link
-            .tickets
-            .go_on_as(origin, self.clients.store.journal_mut());
+
         inbound_link.settled = hello.first.saturating_sub(1);
         inbound_link.progress = Progress::new(inbound_link.settled);
         inbound_link.unsettled.clear();
@@ -101,9 +83,6 @@ impl Engine {
     /// Continues a link on a new connection. Notifies all local shards, because the node could not
     /// answer their requests in the meantime.
     pub fn reopen_inbound_link(&mut self, key: InboundLinkKey, out: &mut Outputs) {
-        if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
-            inbound_link.tickets.link_was_lost();
-        }
         self.restart_replica_repair(key.peer);
         let shards = (0..=u8::MAX).map(ShardId).take(self.info.shards);
         for shard in shards.filter(|shard| *shard != self.info.shard) {
@@ -159,12 +138,6 @@ impl Engine {
         }
     }
 
-    /// The watermarks that a duplicate frame must wait for.
-    pub(crate) fn watermarks_of_inbound_link(&self, key: InboundLinkKey) -> Watermarks {
-        let inbound_link = self.cluster.inbound_links.get(&key);
-        inbound_link.map_or(Watermarks::NONE, |inbound_link| inbound_link.waits.clone())
-    }
-
     /// Records that a frame is routed. It is settled once `waits` is durable.
     pub(super) fn mark_frame_routed(
         &mut self,
@@ -178,7 +151,6 @@ impl Engine {
         let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
             return;
         };
-        inbound_link.waits.join(&waits);
         if number == 0 {
             return;
         }

@@ -1,13 +1,10 @@
 //! The sending end of a node link, independent of the connection that carries it.
 //!
-//! A connected node exerts backpressure on publishers, like another shard. A node that is *away*
-//! (disconnected for longer than [`NODE_WAIT_MAX`], or considered dead) does not: its QoS 1 and 2
-//! messages are spooled in order (`spool.rs`) until it returns. A message counts as accepted only
-//! once it is on disk or acknowledged by the node.
+//! A connected node exerts backpressure on publishers, like another shard. A node that is *away* (disconnected for longer
+//! than [`NODE_WAIT_MAX`], or considered dead) does not: its QoS 1 and 2 messages wait in memory until that is full.
 
 mod frame;
 
-use core::ops::Range;
 use std::collections::VecDeque;
 
 use cluster_link::link::{LinkError, Sender};
@@ -43,8 +40,6 @@ pub struct OutboundLink {
     frames: VecDeque<Frame>,
     /// Number of frames acknowledged and freed.
     released: u64,
-    /// Indices of the frames still to be offered to shared subscription members elsewhere.
-    offers: Range<u64>,
     /// Entries that the engine has pushed.
     pushed: u64,
     /// The last entry reported to the engine as durable.
@@ -76,10 +71,8 @@ enum PeerStatus {
 /// What became of an entry for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placed {
-    /// Dropped, because it is best-effort or both memory and spool are full.
+    /// Dropped, because the node is away and the entry is best-effort or the buffer is full.
     Dropped,
-    /// Written to the spool.
-    Spooled,
     /// Queued on the link.
     Sent,
 }
@@ -94,7 +87,6 @@ impl OutboundLink {
             sender: sender(origin),
             frames: VecDeque::new(),
             released: 0,
-            offers: 0..0,
             pushed: 0,
             reported: 0,
             room_known: 0,
@@ -127,12 +119,8 @@ impl OutboundLink {
         self.lost_at.get_or_insert(now);
     }
 
-    pub(crate) const fn peer(&self) -> Peer {
-        self.peer
-    }
-
     /// Drops all buffered frames, for a node that is removed permanently.
-    pub(crate) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         // Start a new incarnation, since the peer would otherwise see a gap in the frames.
         self.origin.run += 1;
         self.sender = sender(self.origin);
@@ -140,7 +128,7 @@ impl OutboundLink {
             self.sender.compress();
         }
         self.frames.clear();
-        (self.released, self.offers) = (0, 0..0);
+        self.released = 0;
         self.status = PeerStatus::Away;
     }
 
@@ -183,20 +171,14 @@ impl OutboundLink {
         self.sender.version().is_some()
     }
 
-    /// Whether the link is open and has buffer space for frames from the spool.
-    const fn has_room(&self) -> bool {
-        self.is_open() && self.sender.bytes() < NODE_BYTES_MAX / 4
-    }
-
     /// The number of free slots, if it has changed enough to report to the engine.
-    fn room(&mut self, keeps: Option<bool>) -> Option<usize> {
+    fn room(&mut self) -> Option<usize> {
         let free = NODE_BYTES_MAX.saturating_sub(self.sender.bytes());
         let share = free / (NODE_BYTES_MAX / (RING_ENTRIES - RING_RESERVE));
-        let slots = match keeps {
-            Some(true) => RING_ENTRIES,
-            Some(false) => RING_RESERVE,
-            None if self.is_away() => RING_ENTRIES,
-            None => RING_RESERVE + share.min(RING_ENTRIES - RING_RESERVE),
+        let slots = if self.is_away() {
+            RING_ENTRIES
+        } else {
+            RING_RESERVE + share.min(RING_ENTRIES - RING_RESERVE)
         };
         let has_changed = slots < self.room_known
             || slots > self.room_known && self.room_known <= RING_ENTRIES / 2;
@@ -206,12 +188,18 @@ impl OutboundLink {
         })
     }
 
-    /// The last entry that is acknowledged or spooled, if that has advanced. `unwritten` is the
-    /// first entry whose spool write is not durable yet.
-    fn done(&mut self, unwritten: Option<u64>) -> Option<u64> {
+    /// Frees acknowledged frames.
+    fn release_frames(&mut self) {
+        while self.released < self.sender.settled() {
+            self.frames.pop_front();
+            self.released += 1;
+        }
+    }
+
+    /// The last entry that nobody needs to wait for, if that has advanced.
+    fn done(&mut self) -> Option<u64> {
         let first = self.frames.front().filter(|_| !self.is_away());
-        let first = first.map(|frame| frame.entry).into_iter().chain(unwritten);
-        let done = first.min().map_or(self.pushed, |entry| entry - 1);
+        let done = first.map_or(self.pushed, |frame| frame.entry - 1);
         (done > self.reported).then(|| {
             self.reported = done;
             done
@@ -220,95 +208,55 @@ impl OutboundLink {
 }
 
 impl Engine {
-    /// Queues, spools or drops an entry for a node. `buffer` is scratch space, empty before and
-    /// after.
+    /// Queues or drops an entry for a node.
     pub fn push_to_node(
         &mut self,
         link: &mut OutboundLink,
         mut entry: RingMessage,
         now: Instant,
-        buffer: &mut Vec<u8>,
     ) -> Placed {
         link.pushed += 1;
         link.room_known = link.room_known.saturating_sub(1);
-        let (peer, number) = (link.peer, link.pushed);
-        let copy = entry.copy();
         let is_relied_on = entry.is_relied_on();
-        let is_kept = self.cluster.is_replicated() && self.stamp_entry(&mut entry);
-        let ticket = self
-            .dedup_key_of(&entry, link.origin.run)
-            .filter(|_| !self.cluster.is_replicated());
-        if copy.is_none() && is_relied_on && (link.is_away() || self.is_spooling(peer)) {
-            entry.write_frame(ticket, self.info.clock, now, buffer);
-            let kept = self.keep(peer, number, buffer, now);
-            buffer.clear();
-            if kept.is_some() {
-                return Placed::Spooled;
-            }
-        }
-        let has_room = is_relied_on && link.sender.bytes() < NODE_BYTES_MAX || copy.is_some();
+        let is_kept = self.stamp_entry(&mut entry);
+        let has_room = is_relied_on && link.sender.bytes() < NODE_BYTES_MAX;
         if link.is_away() && !has_room && !is_kept {
             return Placed::Dropped;
         }
         let (clock, expiry) = (self.info.clock, entry.expiry());
         let pushed = if let RingMessage::Packets(packets) = entry {
-            link.sender.push_frame(packets.into_frame(ticket, clock))
+            link.sender.push_frame(packets.into_frame(clock))
         } else {
-            let write = |frame: &mut Vec<u8>| entry.write_frame(ticket, clock, now, frame);
+            let write = |frame: &mut Vec<u8>| entry.write_frame(clock, now, frame);
             link.sender.push_with(entry.frame_bytes(), write)
         };
         if pushed.is_err() {
             return Placed::Dropped;
         }
         link.frames.push_back(Frame {
-            entry: number,
-            copy,
-            is_from_disk: copy.is_some(),
+            entry: link.pushed,
             expiry,
         });
         Placed::Sent
     }
 
-    /// Marks a node as away until it reconnects, and starts spooling its QoS 1 and 2 messages.
+    /// Marks a node as away until it reconnects.
     pub fn mark_node_away(&mut self, link: &mut OutboundLink, now: Instant) {
         if core::mem::replace(&mut link.status, PeerStatus::Away) == PeerStatus::Away {
             return;
         }
-        self.cluster.failover.away.insert(link.peer);
-        if self.cluster.members.is_joined() {
-            self.cluster.barriers.mark_missed(link.peer);
-        }
-        self.release_frames(link);
-        link.offers = link.released..link.released + link.frames.len() as u64;
+        self.cluster.away.insert(link.peer);
+        link.release_frames();
         link.age(now);
         // A session that received these QoS 0 messages elsewhere may move to the node before it
         // returns.
         let dropped = link.sender.contents_mut().map(void_qos0_publishes);
         self.clients.counters.messages_nodes_dropped += dropped.sum::<u64>();
-        // The frames stay in memory for resending. The spooled copy covers a restart of this
-        // process.
-        for (frame, content) in link.frames.iter_mut().zip(link.sender.contents()) {
-            if frame.copy.is_none() && is_relied_on(content) {
-                frame.copy = self.keep(link.peer, frame.entry, content, now);
-                self.pass_over(link.peer, frame.copy);
-            }
-        }
     }
 
-    /// Frees acknowledged frames and their spooled copies.
-    fn release_frames(&mut self, link: &mut OutboundLink) {
-        while link.released < link.sender.settled() {
-            let frame = link.frames.pop_front();
-            link.released += 1;
-            if let Some(copy) = frame.and_then(|frame| frame.copy) {
-                self.remove_spooled(link.peer, copy);
-            }
-        }
-    }
-
-    /// Applies a link's acknowledgements and free space, and drains its spool. Call it every turn.
+    /// Applies a link's acknowledgements and free space. Call it every turn.
     pub fn serve_node(&mut self, link: &mut OutboundLink, now: Instant, out: &mut Outputs) {
-        self.release_frames(link);
+        link.release_frames();
         if link.is_stale {
             // Frames can still be edited: none is written before the handshake completes.
             link.age(now);
@@ -321,22 +269,14 @@ impl Engine {
         if link.lost_at.is_some_and(is_lost) {
             self.mark_node_away(link, now);
         }
-        if link.is_away() {
-            self.offer_frames(link, now);
-        } else if self.cluster.failover.away.contains(peer) {
-            self.cluster.failover.away.remove(peer);
-            self.offer_frames(link, now);
-        }
-        self.read_inherited(now);
-        if link.has_room() {
-            self.read_spool(peer, now);
+        if !link.is_away() {
+            self.cluster.away.remove(peer);
         }
         let node = self.node_shard(peer);
-        let keeps = self.keeps(peer, link.is_away(), link.is_open());
-        if let Some(slots) = link.room(keeps) {
+        if let Some(slots) = link.room() {
             self.handle_input(Input::Room { to: node, slots }, now, out);
         }
-        if let Some(through) = link.done(self.unwritten(peer, now)) {
+        if let Some(through) = link.done() {
             let from = node;
             self.handle_input(Input::Durable { from, through }, now, out);
         }

@@ -1,6 +1,6 @@
 //! Delivery of frames from other nodes to the sessions of this one.
 
-use cluster_link::link::{DeliveryTag, Freight, LinkError, Ticket, Witness};
+use cluster_link::link::{DeliveryTag, Freight, LinkError};
 use shard_topics::Pending;
 use wire_message::{Instant, Qos};
 
@@ -8,7 +8,6 @@ use super::codec::DecodedPayload;
 use super::inbound::ReceivedFrame;
 use crate::clients::Clients;
 use crate::engine::Engine;
-use crate::engine::cluster::qos2::{Seen, ticket_within};
 use crate::engine::publish::{LocalScope, Routed};
 use crate::interface::{InterestUpdate, Outputs, PublishBatchRef, RingMessage};
 use crate::key::InboundLinkKey;
@@ -19,11 +18,6 @@ use crate::routing::{Envelope, RouteWaiter};
 /// A message on its way from its frame to sessions.
 struct InboundMessage<'a> {
     key: InboundLinkKey,
-    /// The number of the frame.
-    frame: u64,
-    ticket: Option<Ticket>,
-    /// The sending node's evidence of deliveries by earlier attempts.
-    witnesses: &'a [Witness],
     /// The result of its route query, if any.
     route: &'a mut Option<Box<Pending>>,
     /// The watermarks that must be durable before the frame is acknowledged.
@@ -57,12 +51,8 @@ impl Engine {
         if progress.puts_off(number, content.len(), is_lazy_ack) {
             self.tick_soon(now);
         }
-        let mut ticket = None;
         let decoded = match payload {
             Some(Freight::Interest(to, _) | Freight::Letter(to, _)) if self.is_node(to) => {
-                if !self.cluster.is_replicated() {
-                    return Err(LinkError::Malformed);
-                }
                 // It was meant for an earlier incarnation with more shards.
                 DecodedPayload::Nothing
             }
@@ -84,18 +74,10 @@ impl Engine {
                 DecodedPayload::Letter(to, Some(Box::new(rpc.into_owned())))
             }
             Some(Freight::Message(payload)) => {
-                ticket = payload.ticket;
                 DecodedPayload::message(payload, self.info.clock, now)?
             }
-            Some(Freight::Packets(payload))
-                if payload
-                    .ticket
-                    .is_some_and(|it| self.has_come(key, it, number, now)) =>
-            {
-                DecodedPayload::Known
-            }
+
             Some(Freight::Packets(payload)) => {
-                ticket = payload.ticket;
                 let packets = super::codec::packets(&payload, self.info.clock, now);
                 let Some(done) = self.deliver_frame_fast(key, number, &packets, now, out) else {
                     return Ok(());
@@ -108,7 +90,6 @@ impl Engine {
             inbound_link.arrivals.push_back(ReceivedFrame {
                 number,
                 decoded,
-                ticket,
                 waits: Watermarks::NONE,
             });
             let (shard, end) = (self.info.shard, Instant::from_nanos(u64::MAX));
@@ -132,9 +113,7 @@ impl Engine {
     ) -> Option<usize> {
         let mut done = 0;
         let inbound_link = self.cluster.inbound_links.get(&key);
-        if inbound_link.is_some_and(|inbound_link| !inbound_link.arrivals.is_empty())
-            || self.relay_targets_of(key.peer).is_some()
-        {
+        if inbound_link.is_some_and(|inbound_link| !inbound_link.arrivals.is_empty()) {
             return Some(done);
         }
         self.clients.now = now;
@@ -201,17 +180,10 @@ impl Engine {
     ) -> bool {
         let mut inbound = InboundMessage {
             key,
-            frame: arrival.number,
-            ticket: arrival.ticket,
-            witnesses: &[],
             route,
             waits: &mut arrival.waits,
         };
         match &mut arrival.decoded {
-            DecodedPayload::Known => {
-                inbound.waits.join(&self.watermarks_of_inbound_link(key));
-                true
-            }
             DecodedPayload::Letter(to, rpc) => {
                 if let Some(rpc) = rpc.take() {
                     self.route_rpc(key, *to, *rpc, now, out);
@@ -222,21 +194,13 @@ impl Engine {
                 message,
                 plain,
                 groups,
-                witnesses,
-                relay_targets,
                 tag,
             } => {
-                inbound.witnesses = witnesses;
                 let scope = LocalScope {
                     plain: *plain,
                     groups,
-                    // Never relay a relayed message: two nodes may be relaying for each other.
-                    leavers: self
-                        .relay_targets_of(key.peer)
-                        .filter(|_| *plain && relay_targets.is_none()),
                 };
                 let mut envelope = Envelope::shared(message, now);
-                envelope.leavers = relay_targets.as_deref();
                 envelope.tag = *tag;
                 self.send_local(&mut inbound, &mut envelope, scope, now, out)
             }
@@ -260,11 +224,9 @@ impl Engine {
         let scope = LocalScope {
             plain: true,
             groups: &[],
-            leavers: self.relay_targets_of(inbound.key.peer),
         };
-        let of_frame = inbound.ticket;
         loop {
-            if inbound.route.is_none() && scope.leavers.is_none() {
+            if inbound.route.is_none() {
                 self.packets_from_node(packets, done, out);
             }
             let Some((plain, packet)) = packets.parse(*done) else {
@@ -274,8 +236,6 @@ impl Engine {
                 self.rings.send_packets(out);
                 let mut envelope =
                     Envelope::borrowed(message, now).arrived(packets.arrived_at(now));
-                let ticket = of_frame.filter(|_| plain.qos == Qos::ExactlyOnce);
-                inbound.ticket = ticket.map(|ticket| ticket_within(ticket, *done));
                 if !self.send_local(inbound, &mut envelope, scope, now, out) {
                     return false;
                 }
@@ -298,7 +258,7 @@ impl Engine {
     ) -> bool {
         let key = inbound.key;
         envelope.is_urgent = envelope.message().qos != Qos::AtMostOnce;
-        if envelope.is_urgent && self.cluster.is_replicated() {
+        if envelope.is_urgent {
             // The sender knows of no stored subscription, and wants no confirmation.
             envelope.tag.get_or_insert(DeliveryTag {
                 last_epoch: u64::MAX,
@@ -306,32 +266,9 @@ impl Engine {
             });
         }
         let route = inbound.route.take();
-        let seen = inbound
-            .ticket
-            .map(|ticket| self.check_dedup_key(key, ticket, envelope, now));
-        if let Some(Seen::Again | Seen::Repeated) = seen {
-            inbound.waits.join(&self.watermarks_of_inbound_link(key));
-        }
-        match seen {
-            None | Some(Seen::New | Seen::Repeated) => {}
-            Some(Seen::Again) => return true,
-            Some(Seen::Unknown) => return false,
-        }
-        if let Some(dedup_tag) = &mut envelope.taking {
-            dedup_tag.witnesses.extend(inbound.witnesses);
-        }
         match self.route_locally(envelope, route.as_deref(), &scope, now, out) {
             Routed::Sent(any, more) => {
                 self.clients.count_from_node(any, 1);
-                if let Some(ticket) = inbound.ticket {
-                    self.keep_dedup_key(
-                        (key, inbound.frame),
-                        ticket,
-                        (envelope, scope),
-                        &more,
-                        now,
-                    );
-                }
                 match envelope.tag {
                     Some(tag) => self.confirm_after(key, tag, more),
                     None => inbound.waits.join(&more),

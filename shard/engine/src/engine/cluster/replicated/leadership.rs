@@ -12,7 +12,6 @@ use super::Replicated;
 use crate::engine::Engine;
 use crate::interface::{Output, Outputs};
 use crate::key::SessionKey;
-use crate::routing::Request;
 
 impl Engine {
     /// Applies a committed partition map. Versions may be skipped, and an older one is ignored.
@@ -136,7 +135,8 @@ impl Engine {
         // A clean connection that was admitted without its claim gives way.
         self.take_over(stored.client.as_str(), true, now, out);
         let updates = self.restore_session(stored, now);
-        self.notify_owners(updates, Request::Nobody, out);
+        self.clients.counters.session_moved_in += 1;
+        self.notify_owners(updates, out);
         // A waiting CONNECT would discard a due will before its timer fires.
         if let Some(key) = self.clients.find(stored.client.as_str())
             && self.session_due(key, now).is_some_and(|due| due <= now)
@@ -165,7 +165,8 @@ impl Engine {
             }
             self.disconnect_hosted(key, now, out);
             if self.clients.stored(key).is_some() {
-                self.remove_session(key, now, out);
+                self.clients.counters.session_moved_out += 1;
+                self.remove_session(key, out);
             } else if self.clients.sessions.contains(key) {
                 self.end_session(key, now, out);
             }

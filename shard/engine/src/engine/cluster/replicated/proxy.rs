@@ -106,6 +106,11 @@ impl Engine {
         self.proxy().is_some_and(|proxy| proxy.is_driving)
     }
 
+    /// The number of connections that other nodes proxy to this shard.
+    pub(crate) fn tunnel_count(&self) -> usize {
+        self.proxy().map_or(0, |proxy| proxy.tunnels.len())
+    }
+
     fn end_proxied_to(
         &mut self,
         is_lost: impl Fn(&Proxied) -> bool,

@@ -93,11 +93,6 @@ impl Engine {
         if !self.detach_for_redispatch(key, pending) {
             return;
         }
-        if let (Scope::Group(group), Some(route)) = (scope, pending)
-            && self.waits_for_member(key, group, route, now)
-        {
-            return;
-        }
         let mut envelope = Envelope::shared(&message, now);
         (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record);
         let once = self.internal.once(key).cloned();
@@ -172,21 +167,12 @@ impl Engine {
         }
     }
 
-    /// Detaches a redispatched message from its previous session or node. If it must stay there,
+    /// Detaches a redispatched message from its previous session. If it must stay there,
     /// drops the publish and returns false.
     fn detach_for_redispatch(&mut self, key: InternalKey, route: Option<&Pending>) -> bool {
         let Some(item) = self.internal.items.get_mut(key) else {
             return false;
         };
-        if let Some(undelivered) = item.undelivered.take() {
-            let is_detached = self.inherits(undelivered, route);
-            if is_detached {
-                self.clients.counters.delivery_redispatched += 1;
-            } else {
-                self.internal.items.remove(key);
-            }
-            return is_detached;
-        }
         let (Scope::Group(group), Some(offer)) = (item.scope, item.redispatch.take()) else {
             return true;
         };
@@ -204,12 +190,6 @@ impl Engine {
         }
         self.internal.items.remove(key);
         false
-    }
-
-    /// Marks a publish as having no group member, and returns when that was first the case.
-    pub(crate) fn alone_since(&mut self, key: InternalKey, now: Instant) -> Option<Instant> {
-        let item = self.internal.items.get_mut(key)?;
-        Some(*item.alone_since.get_or_insert(now))
     }
 
     /// Completes an item's route query.

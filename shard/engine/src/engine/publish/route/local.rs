@@ -1,11 +1,9 @@
 //! Routing a message from another node to the sessions of this node only.
 
-use cluster_link::link::Leavers;
 use shard_topics::{GroupRoute, Lookup, Pending, Route, TopicKey};
-use wire_message::{Instant, Qos, ShardSet};
+use wire_message::{Instant, ShardSet};
 
 use super::{Routed, Scope};
-use crate::clients::served;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::routing::Envelope;
@@ -17,8 +15,6 @@ pub(crate) struct LocalScope<'a> {
     pub(crate) plain: bool,
     /// For one member of each of these shared subscriptions, by their hashes.
     pub(crate) groups: &'a [u64],
-    /// Sessions that have migrated without the sender's knowledge, and need a relay.
-    pub(crate) leavers: Option<Leavers>,
 }
 
 impl Engine {
@@ -33,20 +29,10 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
-        let leavers = near
-            .leavers
-            .filter(|_| envelope.message().qos != Qos::AtMostOnce);
-        if leavers.is_some() && self.clients.store.journal().is_congested() {
-            return Routed::Behind;
-        }
         let key = TopicKey::new(envelope.message().topic, self.info.seed);
         let mut matches = self.router.take_matches();
         let shards = self.info.shards;
-        let part = |route: &Route| {
-            let served = served(envelope.witnesses(), &route.groups);
-            let onward = leavers.map(|leavers| (leavers, route.shards));
-            (near.part(route, &served, shards), served, onward)
-        };
+        let part = |route: &Route| near.part(route, shards);
         let route = if let Some(held) = held {
             matches.extend_from_slice(self.router.local_matches(key));
             Some(part(held.route()))
@@ -59,18 +45,16 @@ impl Engine {
                 }
             }
         };
-        let routed = route.map_or(Routed::Unknown, |(mut route, served, onward)| {
-            if self.cluster.is_replicated() {
-                self.add_missing_groups(near.groups, &mut route);
-            }
+        let routed = route.map_or(Routed::Unknown, |mut route| {
+            self.add_missing_groups(near.groups, &mut route);
             let mut routed = self.send_on_route(envelope, &route, &matches, Scope::All, now, out);
             if let Routed::Sent(_, waits) = &mut routed {
                 let before = self.clients.store.journal().operations();
-                let wanted = near.groups.iter().filter(|group| !served.contains(group));
-                self.redispatch_to_other_nodes(envelope, wanted.copied(), &route.groups);
-                if let Some(onward) = onward {
-                    self.relay_to_targets(envelope, onward, now, out);
-                }
+                self.redispatch_to_other_nodes(
+                    envelope,
+                    near.groups.iter().copied(),
+                    &route.groups,
+                );
                 waits.join(&self.clients.waits_since(before));
             }
             routed
@@ -96,15 +80,14 @@ impl Engine {
 }
 
 impl LocalScope<'_> {
-    /// Restricts a route to this scope and the local shards, without the groups already `served`.
-    fn part(&self, route: &Route, served: &[u64], shards: usize) -> Route {
+    /// Restricts a route to this scope and the local shards.
+    fn part(&self, route: &Route, shards: usize) -> Route {
         let near = |set: &ShardSet| {
             let set = set.iter().filter(|shard| shard.index() < shards);
             set.collect::<ShardSet>()
         };
         let groups = route.groups.iter();
-        let groups = groups
-            .filter(|group| self.groups.contains(&group.hash) && !served.contains(&group.hash));
+        let groups = groups.filter(|group| self.groups.contains(&group.hash));
         let groups = groups.filter_map(|group| {
             let members = group.shards.iter().copied();
             let members = members.filter(|members| members.shard.index() < shards);

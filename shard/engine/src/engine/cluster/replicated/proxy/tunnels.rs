@@ -36,6 +36,10 @@ pub(super) struct Tunnel {
 }
 
 impl Tunnels {
+    pub(super) fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
     pub(super) fn insert(&mut self, key: ConnectionKey, stream: Stream, connect: &[u8]) {
         let tunnel = Tunnel {
             stream: Some(stream),

@@ -7,12 +7,6 @@ use wire_message::{Instant, ShardId};
 use super::{Item, Machine};
 
 impl Machine {
-    pub(super) fn settle_rings(&mut self, now: Instant) {
-        while let Some((from, to, item)) = self.rings.pop_front() {
-            self.deliver(from, to, item, now);
-        }
-    }
-
     pub(super) fn deliver(&mut self, from: ShardId, to: ShardId, item: Item, now: Instant) {
         match item {
             Item::Adopt(handover, line) => {

@@ -78,12 +78,6 @@ pub(crate) struct Start {
 }
 
 impl Machine {
-    pub(crate) fn new(start: Start, settings: Settings, now: Instant) -> Self {
-        let mut machine = Self::boot(start, settings, None, now);
-        machine.settle(now);
-        machine
-    }
-
     /// Opens the store and restores the engines, without running a turn.
     pub(crate) fn boot(
         start: Start,
@@ -163,45 +157,10 @@ impl Machine {
         });
     }
 
-    /// Fires due timers and processes their effects.
-    pub(crate) fn tick(&mut self, now: Instant) {
-        for shard in self.shards() {
-            self.report_room(shard, now);
-            let due = self.engines[shard.index()].next_timeout();
-            if due.is_some_and(|due| due <= now) {
-                self.call(shard, now, Engine::handle_timeout);
-            }
-        }
-        self.settle(now);
-    }
-
     /// Tells a shard that its rings are empty.
     pub(crate) fn report_room(&mut self, shard: ShardId, now: Instant) {
         for to in self.shards().filter(|to| *to != shard) {
             self.input(shard, Input::Room { to, slots: ROOM }, now);
-        }
-    }
-
-    /// Drains the rings and advances the store by a random number of steps.
-    pub(crate) fn settle(&mut self, now: Instant) {
-        loop {
-            self.settle_rings(now);
-            for shard in self.shards() {
-                self.call(shard, now, Engine::end_turn);
-            }
-            let mut has_moved = false;
-            while self.rng.chance(900) {
-                has_moved |= self.store.step();
-            }
-            for shard in self.shards() {
-                while let Some(event) = self.store.poll(shard) {
-                    has_moved = true;
-                    self.input(shard, Input::Store(event), now);
-                }
-            }
-            if !has_moved && self.rings.is_empty() {
-                return;
-            }
         }
     }
 
