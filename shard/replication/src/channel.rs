@@ -50,6 +50,8 @@ pub enum Service {
     Retained = 4,
     /// The levels of action buffers.
     Buffers = 5,
+    /// Reading streams and queues.
+    Stream = 6,
 }
 
 /// The buffers of a shard's open channels.
@@ -202,6 +204,7 @@ impl Channels {
             Service::Proxy,
             Service::Retained,
             Service::Buffers,
+            Service::Stream,
         ];
         let service = services
             .get(usize::from(code))

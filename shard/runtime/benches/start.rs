@@ -208,6 +208,7 @@ fn session(index: u64, number: Number) -> [Operation; 2] {
             exclusive: false,
             identifier: None,
             owes_retained: false,
+            position: None,
         },
     };
     [

@@ -10,7 +10,7 @@ use store_model::{
 use thiserror::Error;
 use wire_message::Seed;
 
-use crate::header::{FAMILIES, RECORDS_ONLY, WITH_ATTACHMENTS};
+use crate::header::{FAMILIES, RECORDS_ONLY, WITH_ATTACHMENTS, WITH_BUFFERS};
 use crate::limits::KNOWN_BODIES_MAX;
 use crate::{ARCHIVE, Attachment, Encoder, Header};
 
@@ -89,10 +89,17 @@ fn version<S: Source, W>(source: &S, least: u32) -> Result<u32, ExportError<S::E
     if logged.map_err(ExportError::Read)?.is_some() {
         return Err(ExportError::Partitions);
     }
+    if source
+        .last_key(Family::Streams, &[])
+        .map_err(ExportError::Read)?
+        .is_some()
+    {
+        return Ok(ARCHIVE);
+    }
     let buffered = source.last_key(Family::Buffers, &[]);
     Ok(buffered
         .map_err(ExportError::Read)?
-        .map_or(least, |_| ARCHIVE))
+        .map_or(least, |_| WITH_BUFFERS))
 }
 
 /// Writes the records and the end of an archive that has been begun.
@@ -193,6 +200,7 @@ impl<'a, S: Source> Selector<'a, S> {
     fn of(&mut self, stored: &Stored<'_>) -> Result<Disposition, S::Error> {
         match stored {
             Stored::Session(session, _)
+            | Stored::Stream(session, _)
             | Stored::Subscription(session, ..)
             | Stored::Will(session, _) => self.session(*session),
             Stored::Entry(place, entry) => {

@@ -5,8 +5,11 @@ use wire_message::Seed;
 
 use crate::ArchiveError;
 
-/// The latest version of archives, which has action buffers. This program reads it and all earlier ones.
-pub const ARCHIVE: u32 = 3;
+/// The latest version of archives, which has streams. This program reads it and all earlier ones.
+pub const ARCHIVE: u32 = 4;
+
+/// The version that adds action buffers.
+pub(crate) const WITH_BUFFERS: u32 = 3;
 
 /// The version that adds attachments. An archive has the lowest version that can hold it, for older programs.
 pub(crate) const WITH_ATTACHMENTS: u32 = 2;
@@ -21,7 +24,7 @@ const MAGIC: [u8; 8] = *b"SKEINARC";
 pub const HEADER_BYTES: usize = 36;
 
 /// The families in an archive, in order: all except the store's bookkeeping.
-pub const FAMILIES: [Family; 8] = [
+pub const FAMILIES: [Family; 9] = [
     Family::Sessions,
     Family::Queue,
     Family::Bodies,
@@ -30,11 +33,15 @@ pub const FAMILIES: [Family; 8] = [
     Family::Retained,
     Family::Delayed,
     Family::Buffers,
+    Family::Streams,
 ];
 
 /// The families of an archive of this version.
 pub(crate) fn families(version: u32) -> impl Iterator<Item = Family> {
-    let has = move |family: &Family| *family != Family::Buffers || version > WITH_ATTACHMENTS;
+    let has = move |family: &Family| {
+        (*family != Family::Buffers || version >= WITH_BUFFERS)
+            && (*family != Family::Streams || version > WITH_BUFFERS)
+    };
     FAMILIES.into_iter().filter(has)
 }
 

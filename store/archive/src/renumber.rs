@@ -63,6 +63,7 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
         }
         Stored::Replica(body, stamp) => body.write_stamped(*stamp, key, value),
         Stored::Retained(body) => body.write(key, value),
+        Stored::Stream(stream, item) => item.write(add(*stream)?, key, value),
         Stored::Delayed(place, body) => {
             let place = DelayedKey {
                 number: add(place.number)?,

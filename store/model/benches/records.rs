@@ -134,6 +134,7 @@ fn sizes() {
             exclusive: false,
             identifier: None,
             owes_retained: false,
+            position: None,
         },
     }));
     let mut last = Last {

@@ -7,7 +7,7 @@ use wire_message::{ClientId, Message};
 use crate::record::{Flight, Receipt, Stays, Subscription};
 use crate::{
     DelayedKey, EntryKey, EntryPlace, FlightKey, LwwTimestamp, Number, PutSession, Queued,
-    ReceiptKey, UnixMillis,
+    ReceiptKey, StreamHead, UnixMillis,
 };
 
 /// A page of a session's queue.
@@ -105,6 +105,8 @@ pub struct StoredSession {
     pub will: Option<StoredWill>,
     /// In the order of the filters' bytes.
     pub subscriptions: Vec<StoredSubscription>,
+    /// Present if the record stands for a [stream](crate::stream_client).
+    pub stream: Option<Box<StreamHead>>,
 }
 
 impl StoredSession {

@@ -4,6 +4,7 @@ use crate::chunk::{DelayedChunk, QueueChunk, RetainedChunk, SessionsChunk};
 use crate::chunk::{StoredFlight, StoredReceipt};
 use crate::{
     DelayedKey, EntryKey, EntryPlace, LogEntry, LogState, Number, Sequence, SnapshotChunk,
+    StreamChunk, StreamRead,
 };
 
 /// Correlates a read with its reply; chosen by the caller.
@@ -113,6 +114,8 @@ pub enum Read {
         /// Whether to take the snapshot now.
         is_first: bool,
     },
+    /// A range of a stream.
+    Stream(Box<StreamRead>),
 }
 
 /// A notification from the store to a shard.
@@ -168,6 +171,8 @@ pub enum Answer {
     Sessions(SessionsChunk),
     /// To [`Read::Snapshot`], and without a chunk to [`Read::CloseSnapshot`].
     Snapshot(Option<Box<SnapshotChunk>>),
+    /// To [`Read::Stream`].
+    Stream(Box<StreamChunk>),
     /// To any read that failed with an I/O error. No data is lost, and the read may be retried. Also to a read
     /// of a log record that is missing or damaged.
     Unreadable,

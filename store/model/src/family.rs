@@ -36,11 +36,13 @@ pub enum Family {
     Producers = 14,
     /// The action buffers of partitions. Since format 3.
     PartitionBuffers = 15,
+    /// The messages of streams and queues. Since format 3.
+    Streams = 16,
 }
 
 impl Family {
     /// Every family, in the order of their tags.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Meta,
         Self::Sessions,
         Self::Queue,
@@ -57,13 +59,14 @@ impl Family {
         Self::Outbox,
         Self::Producers,
         Self::PartitionBuffers,
+        Self::Streams,
     ];
 
     /// The families that log entries write to. Their keys begin with a number, which names the partition.
     ///
     /// Snapshots are installed in this order. Reference counts follow their bodies and tombstones come last, so that
     /// garbage collection sees either only when the records that it would delete are complete.
-    pub const PARTITIONED: [Self; 10] = [
+    pub const PARTITIONED: [Self; 11] = [
         Self::Sessions,
         Self::Queue,
         Self::Bodies,
@@ -73,6 +76,7 @@ impl Family {
         Self::Outbox,
         Self::Producers,
         Self::PartitionBuffers,
+        Self::Streams,
         Self::Dropped,
     ];
 
@@ -96,6 +100,7 @@ impl Family {
             Self::Outbox => "outbox",
             Self::Producers => "producers",
             Self::PartitionBuffers => "partition_buffers",
+            Self::Streams => "streams",
         }
     }
 

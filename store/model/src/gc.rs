@@ -32,7 +32,8 @@ pub struct Gc {
 }
 
 /// Families that have records of sessions.
-const SESSION_FAMILIES: [Family; 4] = [
+const SESSION_FAMILIES: [Family; 5] = [
+    Family::Streams,
     Family::Sessions,
     Family::Flight,
     Family::Receipts,

@@ -34,6 +34,7 @@ mod snapshot;
 mod source;
 mod stamp;
 mod stored;
+mod stream;
 mod unix_millis;
 mod watermark_map;
 mod writer;
@@ -64,6 +65,7 @@ pub use operation::{
     PutWill, Queued, Sequence,
 };
 pub use reader::Reader;
+pub use record::stream::{StreamEntry, StreamHead, StreamItem};
 pub use record::{
     Body, Entry, Flight, FlightStage, Receipt, RecordError, Refcount, Session, Stay, Stays,
     Subscription, Ticket, Will,
@@ -72,6 +74,10 @@ pub use snapshot::{OpenSnapshots, SnapshotChunk};
 pub use source::{Source, Visit, prefix_end};
 pub use stamp::LwwTimestamp;
 pub use stored::{Damage, DamageError, Stored};
+pub use stream::{
+    StreamChunk, StreamPosition, StreamRead, StreamRecord, StreamScan, StreamStart, StreamSummary,
+    StreamUpdate, StreamWrite, stream_client, stream_name,
+};
 pub use unix_millis::{UnixMillis, WallClock};
 pub use watermark_map::WatermarkMap;
 pub use writer::{Purged, Sink, Writer};

@@ -41,3 +41,12 @@ pub const FINDINGS_MAX: usize = 1000;
 
 /// Bytes of a snapshot chunk, above which it ends; a single record may be larger. Full: the next chunk takes the rest.
 pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = 256 << 10;
+
+/// Bytes of a page of a stream, above which it ends. Full: the next page takes the rest.
+pub const STREAM_PAGE_BYTES_MAX: u64 = 128 << 10;
+
+/// Messages of a stream that one read examines. Full: the next read continues.
+pub const STREAM_SCAN_RECORDS_MAX: u64 = 8192;
+
+/// Bytes of those messages. Full: the same.
+pub const STREAM_SCAN_BYTES_MAX: u64 = 8 << 20;

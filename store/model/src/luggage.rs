@@ -104,6 +104,7 @@ mod tests {
     #[test]
     fn a_session_is_read_from_its_records() {
         let session = StoredSession {
+            stream: None,
             number: Number(5),
             client: ClientId::new("c"),
             username: Some("u".into()),
@@ -143,6 +144,7 @@ mod tests {
                     exclusive: false,
                     identifier: core::num::NonZeroU32::new(4),
                     owes_retained: true,
+                    position: None,
                 },
             }],
         };

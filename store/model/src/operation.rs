@@ -8,7 +8,9 @@ use wire_message::{ClientId, Message, Qos, TopicName};
 use wire_mqtt::PacketId;
 
 use crate::record::{Flight, Receipt, Stays, Subscription};
-use crate::{Append, EntryKey, Home, LwwTimestamp, Number, Release, UnixMillis, WriteLog};
+use crate::{
+    Append, EntryKey, Home, LwwTimestamp, Number, Release, StreamWrite, UnixMillis, WriteLog,
+};
 
 /// A batch's sequence number: consecutive per shard, starting at 1 in each run of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -158,6 +160,8 @@ pub enum Operation {
     Release(Box<Release>),
     /// Delete an entry that was acknowledged, expired or dropped.
     Remove(EntryPlace),
+    /// Change the stream whose session record has this number.
+    Stream(Number, StreamWrite),
     /// Delete the oldest entries of a log, which must be applied.
     TrimLog {
         /// The partition.

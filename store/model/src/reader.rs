@@ -3,6 +3,7 @@
 mod log;
 mod oldest;
 mod scan;
+mod stream;
 
 use core::ops::{Bound, ControlFlow};
 use std::sync::Arc;
@@ -75,6 +76,7 @@ impl<'a, S: Source> Reader<'a, S> {
                 Answer::Sequences(self.sequences(*partition, *after)?)
             }
             Read::Sessions { after, until } => Answer::Sessions(self.sessions(*after, *until)?),
+            Read::Stream(read) => Answer::Stream(Box::new(self.stream(read)?)),
         })
     }
 

@@ -6,6 +6,7 @@ mod entry;
 mod exchange;
 mod session;
 mod stays;
+pub(crate) mod stream;
 
 use thiserror::Error;
 

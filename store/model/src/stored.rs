@@ -13,7 +13,7 @@ use crate::record::{
 };
 use crate::{
     BufferEntry, BufferKey, Family, FormatError, LogEntry, LogKey, LwwTimestamp, Number,
-    check_format,
+    StreamItem, check_format,
 };
 
 /// A record with its key.
@@ -57,6 +57,8 @@ pub enum Stored<'a> {
     Sequence(ProducerKey, u64),
     /// A session record.
     Session(Number, Session<'a>),
+    /// A record of the stream whose session record has this number.
+    Stream(Number, StreamItem<'a>),
     /// A subscription of a session to a filter, which is valid.
     Subscription(Number, &'a str, Subscription),
     /// The will of a session.
@@ -134,6 +136,10 @@ fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'
             }
         }
         Family::Sessions => session(key, value)?,
+        Family::Streams => {
+            let (stream, item) = StreamItem::read(key, value)?;
+            Stored::Stream(stream, item)
+        }
     })
 }
 

@@ -2,6 +2,7 @@
 
 mod log;
 mod queue;
+mod stream;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -141,6 +142,7 @@ impl Writer {
             Operation::PutWill(will) => self.put_will(will, sink),
             Operation::Release(release) => self.release_entries(release, sink),
             Operation::Remove(place) => self.remove(*place, sink),
+            Operation::Stream(stream, write) => self.write_stream(*stream, write, sink),
             Operation::TrimLog {
                 partition,
                 after,

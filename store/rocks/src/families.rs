@@ -120,6 +120,7 @@ const fn is_short_lived(family: Family) -> bool {
             | Family::PartitionBuffers
             | Family::Delayed
             | Family::Outbox
+            | Family::Streams
             | Family::Log
             | Family::Dropped
     )
@@ -132,7 +133,8 @@ const fn table_bytes(family: Family) -> usize {
         | Family::Buffers
         | Family::PartitionBuffers
         | Family::Log
-        | Family::Queue => 64 << 20,
+        | Family::Queue
+        | Family::Streams => 64 << 20,
         Family::Outbox | Family::Retained | Family::Sessions => 32 << 20,
         Family::Delayed
         | Family::Dropped

@@ -199,6 +199,7 @@ impl Database {
             Family::Outbox,
             Family::Producers,
             Family::PartitionBuffers,
+            Family::Streams,
         ]
         .map(Family::name)
         {

@@ -6,7 +6,9 @@ mod tests;
 use std::collections::VecDeque;
 
 use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX};
-use store_model::{Batch, Number, Numbers, Operation, Sequence, StoreState, WallClock};
+use store_model::{
+    Batch, Number, Numbers, Operation, Sequence, StoreState, StreamWrite, WallClock,
+};
 use wire_message::ShardId;
 
 use crate::interface::{Output, Outputs};
@@ -314,6 +316,10 @@ fn size_bytes(operation: &Operation) -> u64 {
         }
         Operation::Release(release) => return OPERATION_BYTES * release.positions.len() as u64,
         Operation::PutWill(will) => &will.message,
+        Operation::Stream(_, StreamWrite::Put(record)) => &record.message,
+        Operation::Stream(_, StreamWrite::Update(update)) => {
+            return OPERATION_BYTES * (1 + update.removed.len() + update.latest.len()) as u64;
+        }
         Operation::DropDelayed { .. }
         | Operation::DropFlight { .. }
         | Operation::DropReceipt { .. }

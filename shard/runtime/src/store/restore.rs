@@ -240,6 +240,7 @@ impl Dispatcher<'_> {
             | Answer::LogState(_)
             | Answer::Snapshot(_)
             | Answer::Sequences(_)
+            | Answer::Stream(_)
             | Answer::Measured { .. }
             | Answer::Oldest(_)
             | Answer::Queue(_)

@@ -9,6 +9,15 @@ use super::{Outbound, Untaken};
 use crate::Delivery;
 
 impl Outbound {
+    /// How many more deliveries the window takes, unless their size fills it first.
+    #[must_use]
+    pub fn room(&self) -> usize {
+        if !self.has_room() {
+            return 0;
+        }
+        usize::from(self.window) - self.flight.as_ref().map_or(0, |flight| flight.open())
+    }
+
     /// The messages awaiting PUBACK or PUBREC, in order. They are lost if the session ends now.
     pub fn untaken(&self) -> impl Iterator<Item = Untaken<'_>> {
         let flight = self.flight.iter().flat_map(|flight| flight.iter());

@@ -129,7 +129,7 @@ fn wrong_magic_version_and_format_are_reported() {
         read(&bytes, &mut |_| ()).map(|_| ())
     };
     assert_eq!(changed(0, b'X'), Err(ArchiveError::Magic));
-    assert_eq!(changed(11, 4), Err(ArchiveError::Version { version: 4 }));
+    assert_eq!(changed(11, 5), Err(ArchiveError::Version { version: 5 }));
     let newer = FormatError::Newer { found: 9 };
     assert_eq!(changed(15, 9), Err(ArchiveError::Store(newer)));
 }

@@ -86,6 +86,7 @@ fn operations() -> Vec<Operation> {
         exclusive: false,
         identifier: None,
         owes_retained: false,
+        position: None,
     };
     vec![
         session(1),

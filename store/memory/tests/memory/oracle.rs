@@ -37,6 +37,7 @@ impl Oracle {
             | Operation::ApplyLog { .. }
             | Operation::AppendAt(..)
             | Operation::PutSequence(_)
+            | Operation::Stream(..)
             | Operation::Release(_)
             | Operation::BeginSnapshot { .. }
             | Operation::ClearPartition { .. }
@@ -196,6 +197,7 @@ impl Oracle {
             | Stored::LogEntry(..)
             | Stored::LogTrimmed(..)
             | Stored::Sequence(..)
+            | Stored::Stream(..)
             | Stored::Seed(_) => {}
         }
     }

@@ -236,6 +236,7 @@ fn put_subscription(session: Number, rng: &mut TestRng) -> Operation {
         exclusive: false,
         identifier: NonZeroU32::new(u32::try_from(rng.below(9)).expect("small")),
         owes_retained: rng.below(2) == 1,
+        position: None,
     };
     Operation::PutSubscription(Box::new(PutSubscription {
         session,

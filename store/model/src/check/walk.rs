@@ -203,6 +203,7 @@ where
             Family::Outbox,
             Family::Producers,
             Family::PartitionBuffers,
+            Family::Streams,
         ] {
             self.each(family, |walk, key, stored| {
                 if let Stored::Delayed(DelayedKey { number, .. }, _) | Stored::Dropped(number) =

@@ -79,6 +79,7 @@ fn partition_of(operation: &Operation) -> Option<u16> {
         | Operation::DropSession { session }
         | Operation::DropSubscription { session, .. }
         | Operation::DropWill { session }
+        | Operation::Stream(session, _)
         | Operation::PutFlight { session, .. } => session.partition(),
         Operation::DropReceipt { origin, .. } | Operation::PutReceipt { origin, .. } => {
             origin.number.partition()

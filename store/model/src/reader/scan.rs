@@ -10,7 +10,7 @@ use crate::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX};
 use crate::{
     DelayedChunk, DelayedKey, Family, LwwTimestamp, Number, ProducerKey, RetainedChunk,
     SessionsChunk, Source, Stays, Stored, StoredDelayed, StoredRetained, StoredSession,
-    StoredSubscription, StoredWill, WallClock,
+    StoredSubscription, StoredWill, WallClock, stream_name,
 };
 
 impl<S: Source> Reader<'_, S> {
@@ -152,7 +152,12 @@ impl<S: Source> Reader<'_, S> {
         )?;
         for (number, parts) in parts {
             match parts.into_session() {
-                Some(session) => chunk.sessions.push(session),
+                Some(mut session) => {
+                    if stream_name(session.client.as_str()).is_some() {
+                        session.stream = Some(Box::new(self.stream_head(number)?));
+                    }
+                    chunk.sessions.push(session);
+                }
                 // The session has ended and awaits garbage collection.
                 None if self.is_dropped(number)? => {}
                 // Without the session record, the client ID is unknown.
@@ -235,6 +240,7 @@ impl Parts {
                     stays: Stays::from_bytes(session.stays).ok(),
                     will: None,
                     subscriptions: Vec::new(),
+                    stream: None,
                 });
             }
             Ok(Stored::Will(_, will)) => {

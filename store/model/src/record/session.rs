@@ -8,7 +8,7 @@ use wire_message::Qos;
 
 use super::body::BodyV1;
 use super::{Body, RecordError, archive, open};
-use crate::UnixMillis;
+use crate::{StreamPosition, UnixMillis};
 
 /// The session record (head), in [`crate::Family::Sessions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -205,6 +205,8 @@ pub struct Subscription {
     pub identifier: Option<NonZeroU32>,
     /// Not all retained messages for it have been sent.
     pub owes_retained: bool,
+    /// Present if it reads a stream, which excludes retained messages.
+    pub position: Option<StreamPosition>,
 }
 
 /// The archive, versions 1 and 2.
@@ -217,6 +219,13 @@ struct SubscriptionV1 {
 
 /// The record version that marks an unfinished retained replay. Its layout is that of version 1.
 const REPLAY_PENDING: u8 = 2;
+
+/// The archive, version 3: with the position in a stream.
+#[derive(Archive, Serialize)]
+struct SubscriptionV3 {
+    subscription: SubscriptionV1,
+    position: [u64; 3],
+}
 
 impl Subscription {
     /// Replaces the content of `out` with the record for `key`.
@@ -231,6 +240,17 @@ impl Subscription {
             identifier,
             options,
         };
+        if let Some(position) = self.position.map(StreamPosition::to_words) {
+            return archive::write(
+                3,
+                key,
+                &SubscriptionV3 {
+                    subscription,
+                    position,
+                },
+                out,
+            );
+        }
         let version = if self.owes_retained {
             REPLAY_PENDING
         } else {
@@ -246,10 +266,18 @@ impl Subscription {
     /// [`RecordError`].
     pub fn read(key: &[u8], value: &[u8]) -> Result<Self, RecordError> {
         let (version, bytes) = open(key, value)?;
-        if !matches!(version, 1 | REPLAY_PENDING) {
-            return Err(RecordError::Version { version });
-        }
-        let archive: &ArchivedSubscriptionV1 = archive::access(bytes)?;
+        let (archive, position): (&ArchivedSubscriptionV1, _) = match version {
+            1 | REPLAY_PENDING => (archive::access(bytes)?, None),
+            3 => {
+                let whole: &ArchivedSubscriptionV3 = archive::access(bytes)?;
+                let position = StreamPosition::from_words(whole.position.map(u64::from));
+                (
+                    &whole.subscription,
+                    Some(position.ok_or(RecordError::Meaning { what: "position" })?),
+                )
+            }
+            _ => return Err(RecordError::Version { version }),
+        };
         let error = RecordError::Meaning { what: "options" };
         let options = archive.options;
         let retain_handling = options >> 4 & 3;
@@ -264,6 +292,7 @@ impl Subscription {
             exclusive: options & 64 != 0,
             identifier: NonZeroU32::new(archive.identifier.to_native()),
             owes_retained: version == REPLAY_PENDING,
+            position,
         })
     }
 }

@@ -97,6 +97,7 @@ fn session_parts() -> Vec<Stored<'static>> {
         exclusive: false,
         identifier: NonZeroU32::new(7),
         owes_retained: false,
+        position: None,
     };
     let owing = Subscription {
         owes_retained: true,
@@ -280,6 +281,7 @@ fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
         | Stored::LogEntry(..)
         | Stored::LogTrimmed(..)
         | Stored::Sequence(..)
+        | Stored::Stream(..)
         | Stored::Seed(_) => unreachable!("not among the samples"),
     };
     (family, key, value)

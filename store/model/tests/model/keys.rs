@@ -84,7 +84,7 @@ proptest! {
 
     #[test]
     fn quarantine_keys_round_trip(
-        tag in 0..=Family::PartitionBuffers.tag(), key in prop::collection::vec(any::<u8>(), 0..20),
+        tag in 0..=Family::Streams.tag(), key in prop::collection::vec(any::<u8>(), 0..20),
     ) {
         let family = Family::from_tag(tag).expect("a tag in use");
         let one = QuarantineKey { family, key: &key };

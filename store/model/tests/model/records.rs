@@ -99,7 +99,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_are_errors_and_never_panics(
-        tag in 0..=Family::PartitionBuffers.tag(),
+        tag in 0..=Family::Streams.tag(),
         key in prop::collection::vec(any::<u8>(), 0..24),
         value in prop::collection::vec(any::<u8>(), 0..80),
     ) {

@@ -115,6 +115,7 @@ pub(crate) fn subscription() -> impl Strategy<Value = Subscription> {
             exclusive: flags.2,
             identifier,
             owes_retained: flags.3,
+            position: None,
         }
     })
 }

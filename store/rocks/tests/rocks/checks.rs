@@ -27,6 +27,7 @@ fn store(folder: &Path) {
         exclusive: false,
         identifier: None,
         owes_retained: false,
+        position: None,
     };
     let operations = vec![
         put_session(1),

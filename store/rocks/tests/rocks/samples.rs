@@ -8,7 +8,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use store_memory::Image;
-use store_model::{Answer, EntryPlace, FORMAT, Family, Number, Operation, Read};
+use store_model::{
+    Answer, EntryPlace, FORMAT, Family, Number, Operation, Read, StreamRecord, StreamUpdate,
+    StreamWrite, UnixMillis,
+};
 use store_rocks::{Database, Existing, Settings, check, import};
 use wire_message::Seed;
 
@@ -74,6 +77,27 @@ fn text(image: &Image) -> String {
     text
 }
 
+/// A stream with a record of each kind.
+fn stream(number: u64) -> [Operation; 3] {
+    let record = StreamRecord {
+        offset: 6,
+        time: UnixMillis(7),
+        key: 8,
+        failures: 9,
+        message: message("streamed", b"1"),
+    };
+    let mut update = StreamUpdate {
+        latest: vec![record.summary()],
+        ..StreamUpdate::default()
+    };
+    update.head.append(record.summary(), record.time);
+    [
+        put_session(number),
+        Operation::Stream(Number(number), StreamWrite::Put(record)),
+        Operation::Stream(Number(number), StreamWrite::Update(Box::new(update))),
+    ]
+}
+
 /// Writes a sample with records both in SST files and only in the WAL, without a clean shutdown.
 fn write_sample() {
     let folder = tempfile::tempdir().expect("the disk is writable");
@@ -96,6 +120,7 @@ fn write_sample() {
     if let Operation::Append(output) = append("http:a", b"out") {
         applied.push(Operation::AppendAt(Number(1_004).in_partition(3), output));
     }
+    applied.extend(stream(session(3, 3)));
     write(&mut ports[0], 2, replicate(1, applied));
     let remove = Operation::Remove(EntryPlace {
         session: Number(REPLICATED[0]),

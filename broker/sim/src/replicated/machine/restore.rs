@@ -79,6 +79,7 @@ impl Machine {
             | Answer::Queue(_)
             | Answer::Receipts(_)
             | Answer::Sequences(_)
+            | Answer::Stream(_)
             | Answer::Snapshot(_)
             | Answer::Unreadable => None,
         }

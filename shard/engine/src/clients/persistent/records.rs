@@ -139,6 +139,7 @@ pub(crate) fn to_record(subscription: &shard_topics::Subscription) -> Subscripti
         exclusive: subscription.exclusive,
         identifier: subscription.identifier,
         owes_retained: false,
+        position: None,
     }
 }
 

@@ -197,7 +197,7 @@ impl Engine {
             let state = self.cluster.replication();
             match state.channels.next_frame(from)? {
                 None => return Ok(()),
-                Some((Service::Ping | Service::Buffers, _)) => {}
+                Some((Service::Ping | Service::Stream | Service::Buffers, _)) => {}
                 Some((Service::Log, frame)) => {
                     state
                         .store

@@ -1,0 +1,38 @@
+//! Writing and deleting the records of streams.
+
+use super::{Sink, Writer};
+use crate::record::stream::{ENTRY, LATEST, key_of};
+use crate::{Family, Number, StreamItem, StreamWrite};
+
+impl Writer {
+    #[inline(never)]
+    pub(super) fn write_stream(
+        &mut self,
+        stream: Number,
+        write: &StreamWrite,
+        sink: &mut impl Sink,
+    ) {
+        match write {
+            StreamWrite::Put(record) => {
+                self.put_item(stream, &StreamItem::Entry(record.entry(self.clock)), sink);
+            }
+            StreamWrite::Update(update) => {
+                for removed in &update.removed {
+                    sink.delete(Family::Streams, &key_of(stream, ENTRY, removed.offset));
+                    if removed.offset < update.head.compacted {
+                        sink.delete(Family::Streams, &key_of(stream, LATEST, removed.key));
+                    }
+                }
+                for latest in &update.latest {
+                    self.put_item(stream, &StreamItem::Latest(*latest), sink);
+                }
+                self.put_item(stream, &StreamItem::Head(update.head), sink);
+            }
+        }
+    }
+
+    fn put_item(&mut self, stream: Number, item: &StreamItem<'_>, sink: &mut impl Sink) {
+        item.write(stream, &mut self.key, &mut self.value);
+        sink.put(Family::Streams, &self.key, &self.value);
+    }
+}
