@@ -8,7 +8,7 @@ use cluster_link::NodeId;
 use shard_replication::{Command, Heartbeat, Incarnation, Member, Registration, Version};
 use tokio::time::sleep;
 
-use crate::Cluster;
+use crate::{Cluster, add};
 
 const A: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 const B: &str = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
@@ -71,17 +71,14 @@ impl Cluster {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_map_needs_three_voters_without_partitions_of_another() {
+async fn a_map_is_created_when_all_nodes_have_reported() {
     let cluster = Cluster::of(&[A, B, C]).await;
     cluster.beat(&[A, B], None).await;
     assert_eq!(cluster.map(A), None);
     cluster.beat(&[A, B, C], None).await;
     let created = cluster.map(A).unwrap();
     assert_eq!(cluster.node(A).applied().unwrap().state.version, 0);
-
-    let other = Cluster::of(&[A, B, C]).await;
-    other.beat(&[A, B, C], Some(created.id)).await;
-    assert_eq!(other.map(A), None);
+    assert_eq!(created.map.live_nodes().count(), 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,4 +112,40 @@ async fn new_and_restarted_members_have_the_same_map() {
     for name in [A, B, C, D] {
         assert_eq!(cluster.map(name).as_ref(), Some(&expected), "{name}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_one_of_two_nodes_recovers_by_itself() {
+    for names in [&[A, B][..], &[A, B, C]] {
+        let cluster = Cluster::of(names).await;
+        cluster.beat(names, None).await;
+        let before = cluster.map(A).unwrap();
+        cluster.isolate(&[A]);
+        sleep(Duration::from_secs(25)).await;
+        assert_eq!(cluster.map(A).unwrap().id, before.id);
+        sleep(Duration::from_secs(10)).await;
+        let parent = cluster
+            .map(A)
+            .unwrap()
+            .parent
+            .map(|it| (it.id, it.is_lossless));
+        assert_eq!(parent, (names.len() == 2).then_some((before.id, true)));
+        cluster.isolate(&[]);
+        cluster.settle().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_with_a_map_takes_the_older_configuration_of_a_newcomer() {
+    let cluster = Cluster::of(&[A, B]).await;
+    cluster.beat(&[A, B], None).await;
+    let before = cluster.map(A).unwrap().id;
+    cluster.isolate(&[C]);
+    cluster.start(C).await;
+    add(&cluster.node(C), "older").await.unwrap();
+    add(&cluster.node(A), "younger").await.unwrap();
+    cluster.isolate(&[]);
+    assert_eq!(cluster.settle().await, ["older"]);
+    assert_eq!(cluster.map(C).unwrap().id, before);
+    assert_eq!(cluster.node(C).applied().unwrap().state.version, 2);
 }

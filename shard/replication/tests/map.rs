@@ -149,3 +149,54 @@ fn the_last_live_in_sync_replica_cannot_be_removed() {
     );
     assert_eq!(map.apply(Command::Remove(id(1))), Ok(()));
 }
+
+#[test]
+fn abandoning_the_whole_isr_promotes_the_replica_that_left_it_last() {
+    let mut map = PartitionMap::new(1, 4, (1..=4).map(registration)).unwrap();
+    for number in 1..=4 {
+        map.apply(Command::MarkFailed(member(number))).unwrap();
+    }
+    for number in 1..=2 {
+        map.apply(Command::Register(registration(number))).unwrap();
+    }
+    map.apply(Command::Abandon(id(3))).unwrap();
+    assert_eq!((first(&map).leader, first(&map).history.0), (None, 0));
+    map.apply(Command::Abandon(id(4))).unwrap();
+    assert_eq!((led_by(&map, 2), first(&map).history), (1, map.version()));
+    assert_eq!(first(&map).min_isr, 2);
+}
+
+#[test]
+fn a_recovery_is_lossless_only_if_nothing_could_commit_without_the_survivor() {
+    for (nodes, is_current, is_lossless) in [(2, true, true), (2, false, false), (3, true, false)] {
+        let mut map = new_map(4, nodes);
+        assert_eq!(
+            map.recover(&BTreeSet::from([id(2)]), is_current),
+            is_lossless
+        );
+        assert_eq!((led_by(&map, 2), map.is_unreplicated()), (4, true));
+        assert_eq!(first(&map).history.0 == 0, is_lossless);
+    }
+}
+
+#[test]
+fn a_node_from_another_map_gets_a_later_generation() {
+    let (mut map, mut newcomer) = (new_map(1, 2), registration(3));
+    newcomer.min_version.0 = 500;
+    map.apply(Command::Register(newcomer)).unwrap();
+    assert_eq!(map.generation(id(3)).unwrap().0, 501);
+    assert_eq!(
+        map.apply(Command::Register(registration(3))),
+        Err(MapError::Stale)
+    );
+}
+
+#[test]
+fn an_import_is_awaited_until_it_ends_or_its_node_is_removed() {
+    let mut map = new_map(1, 1);
+    map.await_imports([id(1), id(2)]);
+    map.apply(Command::Imported(id(1))).unwrap();
+    assert_eq!(map.importing().collect::<Vec<_>>(), [id(2)]);
+    map.apply(Command::Abandon(id(2))).unwrap();
+    assert_eq!(map.importing().next(), None);
+}

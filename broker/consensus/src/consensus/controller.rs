@@ -88,7 +88,7 @@ pub(super) async fn run(consensus: Consensus) {
         let Some(running) = voter else {
             continue;
         };
-        let change = if let Some(CommittedMap { id, map }) = current {
+        let change = if let Some(CommittedMap { id, map, .. }) = current {
             let (mut commands, mut proposals) = (Vec::new(), Vec::new());
             for report in reports {
                 if report.follows.is_none_or(|follows| follows == id) {

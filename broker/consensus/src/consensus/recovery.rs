@@ -125,7 +125,10 @@ impl Consensus {
         };
         let up = voters.iter().filter(is_up);
         let is_first = 2 * up.clone().count() <= voters.len() && up.min() == Some(&settings.node);
-        let default = (voters.len() == 2).then_some(TWO_VOTERS_DELAY);
+        // An evacuated third node has no vote, but still has its replicas.
+        let map = self.applied()?.state.partitions.clone()?.map;
+        let is_pair = voters.len() == 2 && map.partitions().all(|(_, it)| it.replicas.len() <= 2);
+        let default = is_pair.then_some(TWO_VOTERS_DELAY);
         settings.map?.recover_after.or(default).filter(|_| is_first)
     }
 }

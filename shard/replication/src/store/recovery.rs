@@ -10,7 +10,7 @@ use super::{ReplicatedStore, Slot, StoreEvent};
 use crate::channel::Channels;
 use crate::log::{Log, LogId};
 use crate::map::{PartitionId, Version};
-use crate::protocol::Input;
+
 use crate::replica::Replica;
 
 /// What a read is for.
