@@ -326,6 +326,7 @@ impl Consensus {
         let status = self.running().map(|running| running.status());
         Status {
             is_core,
+            rack: self.rack().unwrap_or_default(),
             ..status.unwrap_or_default()
         }
     }

@@ -43,6 +43,9 @@ pub(crate) struct Status {
     pub(crate) id: u64,
     /// Whether it may vote now.
     pub(crate) is_core: bool,
+    /// A hash of its rack.
+    #[serde(default)]
+    pub(crate) rack: u32,
     pub(crate) since_ms: Option<u64>,
     #[serde(default)]
     pub(crate) backup: Option<Backup>,

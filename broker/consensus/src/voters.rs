@@ -31,6 +31,22 @@ impl Roster {
         2 * self.live_voters(statuses).count() > self.voters.len()
     }
 
+    /// A follower whose rack has at least two more voters than that of `spare`.
+    fn crowded_voter(
+        &self,
+        spare: u64,
+        leader: &Status,
+        statuses: &BTreeMap<String, Status>,
+    ) -> Option<u64> {
+        let voters = || statuses.values().filter(|it| self.voters.contains(&it.id));
+        let in_rack = |of: &Status| voters().filter(|it| it.rack == of.rack).count();
+        let beside_spare = in_rack(statuses.values().find(|it| it.id == spare)?);
+        let crowded = voters()
+            .filter(|it| it.id != leader.id)
+            .max_by_key(|it| in_rack(it))?;
+        (in_rack(crowded) > beside_spare + 1).then_some(crowded.id)
+    }
+
     /// The roster that should follow this one. `statuses` has the nodes that have answered lately, and the leader.
     pub(crate) fn wanted(
         &self,
@@ -65,10 +81,12 @@ impl Roster {
                         .iter()
                         .any(|peer| peer.node == next.members[id].node && !peer.is_up)
                 };
-                let Some(down) = next.voters.iter().copied().find(is_down) else {
-                    break;
+                let down = next.voters.iter().copied().find(is_down);
+                let Some(replaced) = down.or_else(|| next.crowded_voter(spare, leader, statuses))
+                else {
+                    continue;
                 };
-                next.voters.remove(&down);
+                next.voters.remove(&replaced);
             }
             next.voters.insert(spare);
         }
@@ -139,7 +157,7 @@ mod tests {
     use crate::group::Group;
 
     /// One letter for each node, the leader first: `c` core, `r` replicant, `d` down, `n` a core with a new ID, `o` in another
-    /// group, `-` gone. The first `voters` nodes vote now. Returns the members and voters that should follow.
+    /// group, `-` gone, a digit: a core in that rack. The first `voters` nodes vote now. Returns the members and voters that should follow.
     fn wanted(nodes: &str, voters: u64) -> (Vec<u64>, Vec<u64>) {
         let (mut roster, mut peers, mut statuses) =
             (Roster::default(), Vec::new(), BTreeMap::new());
@@ -153,6 +171,7 @@ mod tests {
                 group: (kind != 'o').then(Group::default),
                 id: if kind == 'n' { id + 100 } else { id },
                 is_core: kind != 'r',
+                rack: kind.to_digit(10).unwrap_or_default(),
                 ..Status::default()
             };
             statuses.extend((!"d-".contains(kind)).then(|| (node.clone(), status)));
@@ -180,6 +199,12 @@ mod tests {
     fn a_voter_that_is_down_stays_unless_a_spare_needs_its_place() {
         assert_eq!(wanted("ccd", 3).1, [0, 1, 2]);
         assert_eq!(wanted("ccdccc", 5), ((0..6).collect(), vec![0, 1, 3, 4, 5]));
+    }
+
+    #[test]
+    fn voters_spread_over_racks() {
+        assert_eq!(wanted("111112233", 5).1, [0, 1, 5, 6, 7]);
+        assert_eq!(wanted("112231233", 5).1, [0, 1, 2, 3, 4]);
     }
 
     #[test]

@@ -43,6 +43,8 @@ fn report(name: &str, follows: Option<MapId>, proposals: Vec<Command>) -> Report
     let heartbeat = Heartbeat {
         registration,
         store_failed: false,
+        stopping: false,
+        release_rate: 0,
         unreachable: BTreeSet::new(),
     };
     Report {

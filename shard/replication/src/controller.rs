@@ -19,6 +19,10 @@ pub struct Heartbeat {
     /// The nodes that it has not reached for the failover timeout.
     #[serde(with = "encoding::node_ids")]
     pub unreachable: BTreeSet<NodeId>,
+    /// It is shutting down or leaving the cluster.
+    pub stopping: bool,
+    /// The moves per second that the balancer may take from it at once. Zero leaves it to the balancer's own pace.
+    pub release_rate: u16,
 }
 
 impl Heartbeat {
@@ -51,11 +55,12 @@ impl Controller {
         }
     }
 
-    /// Records a heartbeat, unless a later incarnation has reported.
+    /// Records a heartbeat, unless a later incarnation has reported, or this one has said that it stops.
     pub fn handle_heartbeat(&mut self, heartbeat: Heartbeat, now: Instant) {
         let member = heartbeat.registration.member;
         let known = self.heartbeats.get(&member.node);
-        if known.is_none_or(|(_, it)| it.registration.member.incarnation <= member.incarnation) {
+        let order = |it: &Heartbeat| (it.registration.member.incarnation, it.stopping);
+        if known.is_none_or(|(_, it)| order(it) <= order(&heartbeat)) {
             self.heartbeats.insert(member.node, (now, heartbeat));
         }
     }
@@ -83,11 +88,21 @@ impl Controller {
         }
     }
 
+    /// The nodes with a [`Heartbeat::release_rate`].
+    #[must_use]
+    pub fn release_rates(&self) -> BTreeMap<NodeId, u16> {
+        let rates = self
+            .heartbeats
+            .iter()
+            .map(|(id, (_, it))| (*id, it.release_rate));
+        rates.filter(|(_, rate)| *rate > 0).collect()
+    }
+
     /// Nodes with a working store that all reach each other. Of the two ends of a broken link, the one with fewer broken
     /// links stays, or else the one that is live already, so that the choice does not flap.
     fn healthy(&self, map: &PartitionMap) -> Vec<&Heartbeat> {
         let reported = self.heartbeats.values().map(|(_, heartbeat)| heartbeat);
-        let working = reported.filter(|heartbeat| !heartbeat.store_failed);
+        let working = reported.filter(|heartbeat| !heartbeat.store_failed && !heartbeat.stopping);
         let mut candidates: Vec<_> = working.clone().collect();
         candidates.sort_by_cached_key(|candidate| {
             let broken = working.clone().filter(|it| it.is_cut_off_from(candidate));

@@ -6,6 +6,7 @@ pub(crate) mod encoding;
 mod moves;
 mod partition;
 mod placement;
+mod queries;
 mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -180,8 +181,8 @@ impl PartitionMap {
         self.version.0 += 1;
         if affects_routing {
             self.epoch = self.version;
+            self.repair();
         }
-        self.repair();
         Ok(())
     }
 

@@ -117,13 +117,8 @@ fn rounds_are_paced_and_need_stable_nodes() {
     catch_up(&mut map);
     let sizes = [10, 12, 13, 13, 14].map(|time| round(&mut balancer, &map, time).len());
     assert_eq!(sizes, [0, 0, 8, 0, 8]);
-    apply(
-        &mut map,
-        [
-            Command::Register(registration(4)),
-            Command::MarkFailed(member(4)),
-        ],
-    );
+    apply(&mut map, [Command::MarkFailed(member(3))]);
+    assert!(!map.has_moves(|_| true));
     assert!((15..25).all(|time| round(&mut balancer, &map, time).is_empty()));
 }
 
@@ -152,4 +147,44 @@ fn a_replica_is_dropped_once_replaced_and_returns_in_a_new_epoch() {
     assert_eq!(move_first(&mut map, MoveStep::AddReplica, 2), Ok(()));
     let leader = map.partition(PartitionId(0)).and_then(|it| it.leader);
     assert_eq!(leader.map(|it| it.epoch), Some(map.version()));
+}
+
+/// Applies the moves that node 1 offers at `rate`, and returns their number.
+fn release(balancer: &mut Balancer, map: &mut PartitionMap, rate: u16, millis: u64) -> usize {
+    let (mut commands, now) = (Vec::new(), Instant::from_millis(millis));
+    catch_up(map);
+    balancer.release(map, [(id(1), rate)].into(), now, &mut commands);
+    apply(map, commands.clone());
+    commands.len()
+}
+
+#[test]
+fn a_node_releases_its_surplus_at_its_own_rate() {
+    let (mut map, mut balancer) = (new_map(60, 1), Balancer::new(TIMEOUT));
+    apply(&mut map, [2, 3].map(registration).map(Command::Register));
+    let moves = [(5, 0), (5, 999), (5, 1000), (u16::MAX, 2000)];
+    let moves = moves.map(|(rate, millis)| release(&mut balancer, &mut map, rate, millis));
+    assert_eq!(moves, [5, 0, 5, 30]);
+    assert!(!map.has_moves(|_| true));
+}
+
+#[test]
+fn an_evacuated_node_keeps_only_copies_that_nobody_can_take_or_needs() {
+    for (nodes, keeps_copies, min_isr) in [(2, false, 1), (3, true, 2), (4, false, 2)] {
+        let (mut map, mut balancer) = (new_map(60, nodes), Balancer::new(TIMEOUT));
+        let drained = Registration {
+            weight: 0,
+            ..registration(1)
+        };
+        apply(&mut map, [Command::Register(drained)]);
+        assert!(map.dependent_partitions(id(1)) > 0);
+        while release(&mut balancer, &mut map, u16::MAX, 0) > 0 {}
+        assert_eq!(map.dependent_partitions(id(1)), 0);
+        for (_, it) in map.partitions() {
+            assert_eq!(
+                (it.isr.contains(&id(1)), it.min_isr),
+                (keeps_copies, min_isr)
+            );
+        }
+    }
 }

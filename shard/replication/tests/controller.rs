@@ -9,6 +9,8 @@ fn heartbeat(number: u8, unreachable: &[u8]) -> Heartbeat {
     Heartbeat {
         registration: registration(number),
         store_failed: false,
+        stopping: false,
+        release_rate: 0,
         unreachable: unreachable.iter().copied().map(id).collect(),
     }
 }
@@ -66,4 +68,14 @@ fn heartbeats_of_an_earlier_incarnation_keep_no_node_live() {
     map.apply(Command::Register(current.clone())).unwrap();
     let commands = decide(&map, 500, &[heartbeat(1, &[])]);
     assert!(commands.contains(&Command::MarkFailed(current.member)));
+}
+
+#[test]
+fn a_stopping_node_is_failed_at_once_despite_a_late_heartbeat() {
+    let mut heard = [heartbeat(1, &[]), heartbeat(1, &[])];
+    heard[0].stopping = true;
+    assert_eq!(
+        decide(&new_map(1, 3), 0, &heard),
+        [Command::MarkFailed(member(1))]
+    );
 }

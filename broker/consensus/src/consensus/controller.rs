@@ -97,6 +97,9 @@ pub(super) async fn run(consensus: Consensus) {
                 }
             }
             controller.reconcile(&map, now, &mut commands);
+            if commands.is_empty() && running.is_leader() {
+                balancer.release(&map, controller.release_rates(), now, &mut commands);
+            }
             if commands.is_empty() {
                 balancer.balance(&map, now, &mut commands);
             }

@@ -1,5 +1,6 @@
 //! Whether the group can spare a node, and the handover before a node stops.
 
+use cluster_link::NodeId;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -50,6 +51,18 @@ impl Consensus {
             }
         };
         _ = timeout(TRANSFER_TIME, transfer).await;
+    }
+
+    /// A hash of this node's rack, once the partition map has it.
+    pub(super) fn rack(&self) -> Option<u32> {
+        let (state, own) = (
+            self.running()?.state(),
+            NodeId::parse(&self.0.settings.node)?,
+        );
+        let rack = state.partitions.as_ref()?.map.live_node(own)?.rack.bytes();
+        Some(rack.fold(0, |hash: u32, byte| {
+            hash.wrapping_mul(257) ^ u32::from(byte)
+        }))
     }
 
     /// The last statuses that were polled while waiting for the voters to be complete.

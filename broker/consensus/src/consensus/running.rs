@@ -114,6 +114,7 @@ impl Running {
             group: Some(self.group),
             id: self.id,
             is_core: false,
+            rack: 0,
             since_ms: state.since_ms,
             backup: state.origin.zip(state.restored_ms).map(backup),
             map: state.partitions.as_ref().map(|it| it.id),

@@ -86,6 +86,8 @@ impl Partitions {
                 heartbeat: Heartbeat {
                     registration,
                     store_failed: self.store.refuses_writes(),
+                    stopping: false,
+                    release_rate: 0,
                     unreachable: nodes.unreachable_for(self.failover_timeout),
                 },
                 proposals,

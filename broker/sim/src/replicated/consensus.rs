@@ -111,6 +111,8 @@ impl Consensus {
             let heartbeat = Heartbeat {
                 registration: registration(member),
                 store_failed: false,
+                stopping: false,
+                release_rate: 0,
                 unreachable,
             };
             controller.handle_heartbeat(heartbeat, now);

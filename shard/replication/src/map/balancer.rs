@@ -2,7 +2,6 @@
 //!
 //! A replica or a leader moves only to where it costs strictly less, so the moves come to an end.
 
-use core::cmp::Reverse;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -10,13 +9,16 @@ use cluster_link::NodeId;
 use wire_message::Instant;
 
 use super::placement::Load;
-use super::{Command, Move, MoveStep, Partition, PartitionId, PartitionMap, Registration};
+use super::{Command, Move, MoveStep, Partition, PartitionId, PartitionMap, Registration, Version};
 use crate::limits::MOVES_PER_ROUND_MAX;
 
-/// The failover timeouts for which the nodes must be unchanged before anything moves.
+/// The failover timeouts for which the nodes must be unchanged before the paced rounds begin.
 const STABLE_TIMEOUTS: u32 = 3;
 
-/// Plans moves while no node is marked as failed. It runs beside the controller.
+/// How many moves may be taken from each node.
+type Quotas = BTreeMap<NodeId, u16>;
+
+/// Plans moves while no failed node has replicas. It runs beside the controller.
 #[derive(Debug)]
 pub struct Balancer {
     failover_timeout: Duration,
@@ -24,6 +26,11 @@ pub struct Balancer {
     next_round: Instant,
     /// The replicas to drop once their replacements are in sync.
     leaving: BTreeMap<PartitionId, NodeId>,
+    /// What is left of the release rates until `next_refill`.
+    quotas: Quotas,
+    next_refill: Instant,
+    /// The input of the last release, if that found nothing to move.
+    exhausted: Option<(Version, Quotas)>,
 }
 
 impl Balancer {
@@ -35,116 +42,195 @@ impl Balancer {
             nodes: Vec::new(),
             next_round: Instant::ZERO,
             leaving: BTreeMap::new(),
+            quotas: BTreeMap::new(),
+            next_refill: Instant::ZERO,
+            exhausted: None,
         }
     }
 
-    /// Adds the commands of a round, if one is due. To be called once per heartbeat interval.
+    /// Adds the commands of a paced round, if one is due. To be called once per heartbeat interval.
     pub fn balance(&mut self, map: &PartitionMap, now: Instant, out: &mut Vec<Command>) {
-        if map.failed_nodes().next().is_some() || !map.live_nodes().eq(&self.nodes) {
+        if map.has_failed_replica() || !map.live_nodes().eq(&self.nodes) {
             self.nodes = map.live_nodes().cloned().collect();
             self.next_round = now + self.failover_timeout * STABLE_TIMEOUTS;
         } else if now >= self.next_round {
             self.next_round = now + self.failover_timeout;
-            let mut round = Round {
-                map: map.clone(),
-                out,
-            };
-            round.drop_replicas(&self.leaving);
-            round.move_leaders();
-            // A replica that is still moving would be counted twice.
-            if round
-                .map
-                .partitions
-                .iter()
-                .all(|it| it.replicas.len() <= map.replication_factor)
-            {
-                self.leaving = round.add_replicas();
-            }
+            let mut quotas = map.nodes.keys().map(|id| (*id, u16::MAX)).collect();
+            out.extend(Round::plan(
+                map,
+                &mut quotas,
+                MOVES_PER_ROUND_MAX,
+                &mut self.leaving,
+            ));
         }
+    }
+
+    /// Adds moves away from the nodes that offer them, within their `rates` per second.
+    pub fn release(
+        &mut self,
+        map: &PartitionMap,
+        mut rates: BTreeMap<NodeId, u16>,
+        now: Instant,
+        out: &mut Vec<Command>,
+    ) {
+        if now >= self.next_refill {
+            self.next_refill = now + Duration::from_secs(1);
+            self.quotas.clear();
+        }
+        for (node, rate) in &mut rates {
+            *rate = self
+                .quotas
+                .get(node)
+                .map_or(*rate, |left| (*left).min(*rate));
+        }
+        let input = Some((map.version, rates.clone()));
+        if input != self.exhausted {
+            let commands = Round::plan(map, &mut rates, usize::MAX, &mut self.leaving);
+            self.quotas = rates;
+            self.exhausted = input.filter(|_| commands.is_empty());
+            out.extend(commands);
+        }
+    }
+}
+
+impl PartitionMap {
+    /// Whether the balancer would now take a leader or a replica from a node for which `is_source` holds.
+    pub fn has_moves(&self, is_source: impl Fn(NodeId) -> bool) -> bool {
+        let sources = self.nodes.keys().filter(|id| is_source(**id));
+        let mut quotas = sources.map(|id| (*id, 1)).collect();
+        !Round::plan(self, &mut quotas, 1, &mut BTreeMap::new()).is_empty()
+    }
+
+    fn has_failed_replica(&self) -> bool {
+        self.failed_nodes()
+            .any(|id| self.partitions.iter().any(|it| it.replicas.contains(&id)))
     }
 }
 
 /// The commands of a round, and the map after them.
 struct Round<'a> {
     map: PartitionMap,
-    out: &'a mut Vec<Command>,
+    quotas: &'a mut Quotas,
+    /// Of each kind.
+    moves_max: usize,
+    commands: Vec<Command>,
 }
 
 impl Round<'_> {
+    fn plan(
+        map: &PartitionMap,
+        quotas: &mut Quotas,
+        moves_max: usize,
+        leaving: &mut BTreeMap<PartitionId, NodeId>,
+    ) -> Vec<Command> {
+        if quotas.is_empty() || map.has_failed_replica() {
+            return Vec::new();
+        }
+        let mut round = Round {
+            map: map.clone(),
+            quotas,
+            moves_max,
+            commands: Vec::new(),
+        };
+        round.drop_replicas(leaving);
+        round.spread(MoveStep::Lead, round.leaders());
+        // A replica that is still moving would be counted twice.
+        if round
+            .map
+            .partitions
+            .iter()
+            .all(|it| it.replicas.len() <= map.replication_factor)
+        {
+            leaving.extend(round.spread(MoveStep::AddReplica, round.replicas()));
+        }
+        round.commands
+    }
+
     fn drop_replicas(&mut self, leaving: &BTreeMap<PartitionId, NodeId>) {
-        for _ in 0..MOVES_PER_ROUND_MAX {
-            let Some((id, partition)) = self.in_sync(true).next() else {
-                return;
-            };
-            let (replicas, leaders) = (self.replicas(), self.leaders());
-            // The plan of a previous controller is unknown.
+        let (mut replicas, mut leaders) = (self.replicas(), self.leaders());
+        let mut dropped = 0;
+        for id in (0..).map(PartitionId).take(self.map.partitions.len()) {
+            let partition = &self.map.partitions[usize::from(id.0)];
             let nodes = partition.replicas.iter().copied();
-            let Some(node) = nodes.clone().max_by_key(|it| {
+            let surplus = nodes.clone().filter(|it| {
+                partition.isr == partition.replicas
+                    && partition.isr.len() > self.map.replicas_after_drop(*it)
+            });
+            // The plan of a previous controller is unknown.
+            let node = surplus.max_by_key(|it| {
                 (
                     leaving.get(&id) == Some(it),
                     self.cost(partition, *it, *it, &replicas),
                 )
-            }) else {
-                return;
+            });
+            let Some(node) = node.filter(|it| dropped < self.moves_max && self.has_quota(*it))
+            else {
+                continue;
             };
             let others = nodes.filter(|it| *it != node);
             let successor = others.min_by_key(|it| leaders.per_weight(self.node(*it), 1));
             let is_leader = partition.leader.is_some_and(|it| it.member.node == node);
             if is_leader && let Some(successor) = successor {
+                leaders.remove(node);
+                leaders.add(successor);
+                self.charge(node);
                 self.push(id, MoveStep::Lead, successor);
             }
+            replicas.remove(node);
             self.push(id, MoveStep::DropReplica, node);
+            dropped += 1;
         }
     }
 
-    fn move_leaders(&mut self) {
-        for _ in 0..MOVES_PER_ROUND_MAX {
-            let load = self.leaders();
-            let moves = self.in_sync(false).filter_map(|(id, partition)| {
-                let before = load.per_weight(self.node(partition.leader?.member.node), 0);
-                let costs = partition
-                    .isr
-                    .iter()
-                    .map(|it| (load.per_weight(self.node(*it), 1), *it));
-                let (after, to) = costs.min()?;
-                (after < before).then_some((Reverse(before), after, id, to))
-            });
-            let Some((.., id, to)) = moves.min() else {
-                return;
-            };
-            self.push(id, MoveStep::Lead, to);
-        }
-    }
-
-    /// Returns the replicas that the new ones replace.
-    fn add_replicas(&mut self) -> BTreeMap<PartitionId, NodeId> {
-        let (mut load, mut leaving) = (self.replicas(), BTreeMap::new());
-        for _ in 0..MOVES_PER_ROUND_MAX {
-            let replicas = self
-                .in_sync(false)
-                .flat_map(|(id, it)| it.replicas.iter().map(move |from| (id, it, *from)));
-            let moves = replicas.filter_map(|(id, partition, from)| {
-                let before = self.cost(partition, from, from, &load);
-                let free =
-                    self.map.nodes.keys().filter(|it| {
-                        self.node(**it).weight > 0 && !partition.replicas.contains(*it)
-                    });
-                let (after, to) = free
-                    .map(|to| (self.cost(partition, from, *to, &load), *to))
-                    .min()?;
-                // Replacing a follower disconnects no client.
-                let is_leader = partition.leader?.member.node == from;
-                (after < before).then_some((Reverse(before), after, is_leader, id, from, to))
-            });
-            let Some((.., id, from, to)) = moves.min() else {
+    /// Moves leaders or replicas, always from the most loaded node, and returns where each was. Each node's partitions are scanned once.
+    fn spread(&mut self, step: MoveStep, mut load: Load) -> BTreeMap<PartitionId, NodeId> {
+        let ids = (0..).map(PartitionId).take(self.map.partitions.len());
+        let mut scans: BTreeMap<_, _> =
+            self.map.nodes.keys().map(|id| (*id, ids.clone())).collect();
+        let mut moved = BTreeMap::new();
+        while moved.len() < self.moves_max {
+            let sources = scans.iter_mut().filter(|(id, _)| self.has_quota(**id));
+            let Some((&from, scan)) =
+                sources.max_by_key(|(id, _)| load.per_weight(self.node(**id), 0))
+            else {
                 break;
+            };
+            let Some((id, to)) =
+                scan.find_map(|id| Some((id, self.target(step, id, from, &load)?)))
+            else {
+                scans.remove(&from);
+                continue;
             };
             load.remove(from);
             load.add(to);
-            leaving.insert(id, from);
-            self.push(id, MoveStep::AddReplica, to);
+            moved.insert(id, from);
+            self.charge(from);
+            self.push(id, step, to);
         }
-        leaving
+        moved
+    }
+
+    /// The best node for the leader or the replica that `from` has of a partition, if that is a better one.
+    fn target(&self, step: MoveStep, id: PartitionId, from: NodeId, load: &Load) -> Option<NodeId> {
+        let partition = self.map.partition(id).filter(|it| {
+            it.replicas.contains(&from)
+                && it.isr == it.replicas
+                && it.replicas.len() <= self.map.replication_factor
+        })?;
+        if step == MoveStep::Lead {
+            partition.leader.filter(|it| it.member.node == from)?;
+            let costs = partition
+                .isr
+                .iter()
+                .map(|it| (load.per_weight(self.node(*it), 1), *it));
+            let (after, to) = costs.min()?;
+            return (after < load.per_weight(self.node(from), 0)).then_some(to);
+        }
+        let free = self.map.spare_nodes(partition);
+        let (after, to) = free
+            .map(|to| (self.cost(partition, from, to, load), to))
+            .min()?;
+        (after < self.cost(partition, from, from, load)).then_some(to)
     }
 
     /// The cost of having the replica of `from` on `to`: a weight of zero, the other replicas in its rack, and its load.
@@ -165,14 +251,6 @@ impl Round<'_> {
             in_rack.count(),
             load.per_weight(node, u64::from(from != to)),
         )
-    }
-
-    /// The partitions whose replicas are all in sync, with or without one beyond the replication factor.
-    fn in_sync(&self, has_surplus: bool) -> impl Iterator<Item = (PartitionId, &Partition)> {
-        let factor = self.map.replication_factor;
-        self.map.partitions().filter(move |(_, it)| {
-            it.isr == it.replicas && (it.replicas.len() > factor) == has_surplus
-        })
     }
 
     fn node(&self, id: NodeId) -> &Registration {
@@ -198,6 +276,14 @@ impl Round<'_> {
         )
     }
 
+    fn has_quota(&self, node: NodeId) -> bool {
+        self.quotas.get(&node).is_some_and(|left| *left > 0)
+    }
+
+    fn charge(&mut self, node: NodeId) {
+        self.quotas.entry(node).and_modify(|left| *left -= 1);
+    }
+
     fn push(&mut self, partition: PartitionId, step: MoveStep, node: NodeId) {
         let revision = self.map.partitions[usize::from(partition.0)].revision;
         let command = Command::Move(Move {
@@ -207,7 +293,7 @@ impl Round<'_> {
             node,
         });
         if self.map.apply(command.clone()).is_ok() {
-            self.out.push(command);
+            self.commands.push(command);
         }
     }
 }

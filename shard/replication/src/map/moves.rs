@@ -24,7 +24,7 @@ pub struct Move {
 pub enum MoveStep {
     /// Adds a replica, at most one beyond the replication factor.
     AddReplica,
-    /// Drops a follower, if the other live in-sync replicas reach the replication factor.
+    /// Drops a follower, if the other live in-sync replicas reach the replication factor, or if all data is to be on one node.
     DropReplica,
     /// Makes an in-sync follower the leader.
     Lead,
@@ -53,12 +53,12 @@ impl PartitionMap {
             MoveStep::AddReplica if !is_replica && partition.replicas.len() <= factor => {
                 self.add_replica(index, node, version);
             }
-            MoveStep::DropReplica if is_follower && others >= factor => {
+            MoveStep::DropReplica if is_follower && others >= self.replicas_after_drop(node) => {
                 let partition = &mut self.partitions[index];
                 partition.replicas.remove(&node);
                 partition.isr.remove(&node);
                 partition.dropped.insert(node);
-                partition.min_isr = partition.min_isr.min(factor);
+                partition.min_isr = partition.min_isr.min(factor).min(others);
             }
             MoveStep::Lead if is_follower && partition.isr.contains(&node) => {
                 self.appoint(index, member, version);
@@ -69,6 +69,19 @@ impl PartitionMap {
         }
         self.partitions[index].revision += 1;
         Ok(())
+    }
+
+    /// The replicas that must remain when a node's is dropped. The last node with a weight keeps the only copy, so that it can
+    /// commit when the evacuated ones have stopped.
+    pub(super) fn replicas_after_drop(&self, node: NodeId) -> usize {
+        let mut weighted = self
+            .nodes
+            .iter()
+            .filter(|(_, it)| it.registration.weight > 0);
+        match (weighted.next(), weighted.next()) {
+            (Some((last, _)), None) if *last != node => 1,
+            _ => self.replication_factor,
+        }
     }
 
     /// A dropped replica returns only in a new leader epoch, since it may yet clear what it acknowledges in the old one.

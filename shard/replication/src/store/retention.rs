@@ -18,6 +18,14 @@ pub(super) struct Retention {
     segments: VecDeque<(u64, u64)>,
 }
 
+impl super::ReplicatedStore {
+    /// The size of the applied entries that the logs keep for followers.
+    #[must_use]
+    pub fn log_bytes(&self) -> u64 {
+        self.slots.values().map(|it| it.tail.applied_bytes()).sum()
+    }
+}
+
 impl Retention {
     /// For a log that has `entries` with `data_bytes` each.
     pub(super) fn new(bytes_max: u64, mut entries: u64, data_bytes: u64) -> Self {
@@ -52,6 +60,10 @@ impl Retention {
 
     pub(super) fn clear(&mut self) {
         *self = Self::new(self.bytes_max, 0, 0);
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub(super) const fn is_exceeded(&self) -> bool {

@@ -107,6 +107,10 @@ impl Tail {
         self.retention.is_exceeded() && !self.is_reading
     }
 
+    pub(super) const fn applied_bytes(&self) -> u64 {
+        self.retention.bytes()
+    }
+
     /// The index through which to trim, at most `limit`. Cancels the transfers of those entries.
     pub(super) fn trim(&mut self, after: u64, limit: u64) -> Option<u64> {
         let through = after + self.retention.trim(limit.saturating_sub(after));

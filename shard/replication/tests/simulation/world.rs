@@ -152,6 +152,8 @@ impl World {
             let heartbeat = Heartbeat {
                 registration: node.registration.clone(),
                 store_failed: false,
+                stopping: false,
+                release_rate: 0,
                 unreachable: lasting.map(|((_, to), _)| *to).collect(),
             };
             self.controller.handle_heartbeat(heartbeat, self.now);
