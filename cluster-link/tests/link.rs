@@ -245,8 +245,9 @@ fn a_hello_of_version_1_is_read_for_ever() {
     let mut now = Vec::new();
     sender(0x0102_0304).connect(&mut now);
     let mut later = HELLO.to_vec();
-    later[HELLO.len() - 5] = 2;
-    assert_eq!(now, later, "only the latest version is another");
+    later[HELLO.len() - 7] = 3;
+    later[HELLO.len() - 5] = 3;
+    assert_eq!(now, later, "only the versions differ");
     let (hello, length) = Hello::read(HELLO).expect("valid").expect("whole");
     assert_eq!(
         (hello.node, hello.run, length),
@@ -262,16 +263,15 @@ fn a_hello_of_version_1_is_read_for_ever() {
 }
 
 #[test]
-fn frames_are_compressed_if_the_receiver_supports_it() {
-    for (latest, is_compressed) in [(1, false), (2, true)] {
+fn frames_are_compressed_on_request() {
+    for is_compressed in [false, true] {
         let (mut sender, mut hello) = (sender(1), Vec::new());
-        sender.compress();
+        if is_compressed {
+            sender.compress();
+        }
         sender.connect(&mut hello);
         let (hello, _) = Hello::read(&hello).expect("valid").expect("whole");
-        let hello = Hello {
-            versions: (1, latest),
-            ..hello
-        };
+
         let (mut receiver, mut answer) = (Receiver::new(&hello, WINDOW), Vec::new());
         receiver.connect(&hello, &mut answer).expect("they fit");
         sender.handle_bytes(&answer).expect("valid");
@@ -303,11 +303,11 @@ fn what_later_versions_add_is_skipped() {
     let (mut receiver, mut out) = (Receiver::new(&newer, WINDOW), Vec::new());
     receiver
         .connect(&newer, &mut out)
-        .expect("both speak version 2");
+        .expect("both speak version 3");
     let unknown = [3, 0, 0, 0, 200, 1, 2];
     out.extend(unknown);
     sender.handle_bytes(&out).expect("it is skipped");
-    assert_eq!(sender.version(), Some(2));
+    assert_eq!(sender.version(), Some(3));
     sender.push(b"x").expect("there is room");
     let mut frames = unknown.to_vec();
     sender.write(usize::MAX, &mut frames);
@@ -318,10 +318,12 @@ fn what_later_versions_add_is_skipped() {
         })
         .expect("valid");
     assert_eq!(taken, [(1, b"x".to_vec())]);
-    let strange = Hello {
-        versions: (3, 9),
-        ..hello
-    };
-    let refused = Receiver::new(&strange, WINDOW).connect(&strange, &mut out);
-    assert_eq!(refused, Err(LinkError::Version { min: 3, max: 9 }));
+    for (min, max) in [(1, 2), (4, 9)] {
+        let strange = Hello {
+            versions: (min, max),
+            ..hello
+        };
+        let refused = Receiver::new(&strange, WINDOW).connect(&strange, &mut out);
+        assert_eq!(refused, Err(LinkError::Version { min, max }));
+    }
 }

@@ -1,4 +1,4 @@
-//! Golden samples of the wire format. This version must decode those of every version, and encode what the previous
+//! Golden samples of the wire format. This version must decode those of every supported version, and encode what the previous
 //! version can decode.
 //!
 //! A new message kind needs a new sample, which a failing test names. A new protocol version gets its own file, and
@@ -19,7 +19,7 @@ use wire_message::Instant;
 use catalogue::{Sample, all};
 
 /// A name and hexadecimal digits in each line.
-const VERSION_2: &str = include_str!("samples/version_2.txt");
+const VERSION_3: &str = include_str!("samples/version_3.txt");
 
 fn hex(bytes: &[u8]) -> String {
     let mut text = String::new();
@@ -38,7 +38,7 @@ fn unhex(text: &str) -> Vec<u8> {
 }
 
 fn samples() -> BTreeMap<&'static str, Vec<u8>> {
-    let lines = VERSION_2.lines().filter_map(|line| line.split_once(' '));
+    let lines = VERSION_3.lines().filter_map(|line| line.split_once(' '));
     lines.map(|(name, bytes)| (name, unhex(bytes))).collect()
 }
 
@@ -57,7 +57,7 @@ fn nothing_is_without_a_sample() {
 }
 
 #[test]
-fn version_2_is_compatible_in_both_directions() {
+fn version_3_is_compatible_in_both_directions() {
     let samples = samples();
     for (name, sample) in all() {
         let (bytes, written) = (&samples[name], sample.write());
@@ -143,7 +143,7 @@ fn link() -> [(&'static str, Vec<u8>); 4] {
 }
 
 #[test]
-fn a_link_is_opened_and_used_as_by_version_2() {
+fn a_link_is_opened_and_used_as_by_version_3() {
     let samples = samples();
     let sample = |name: &str| &samples[name];
     let (hello, length) = Hello::read(sample("link-hello"))
@@ -211,7 +211,7 @@ fn announcement() -> (&'static str, Vec<u8>) {
 }
 
 #[test]
-fn a_node_that_gossips_as_in_version_2_joins() {
+fn a_node_that_gossips_as_in_version_3_joins() {
     let (samples, mut out) = (samples(), Outputs::default());
     let datagram = &samples["gossip-announce"];
     let from = ([10, 0, 0, 2], 7946).into();

@@ -23,6 +23,7 @@ mod rpc;
 mod seeds;
 mod stream;
 mod tls;
+mod upgrade;
 mod view;
 
 use core::net::SocketAddr;
@@ -61,6 +62,7 @@ pub(crate) use self::replica::APPLIED;
 pub use self::rpc::FromNode;
 pub use self::seeds::{Discovery, read_seeds};
 pub use self::tls::{ClusterTls, TlsFailure};
+pub use self::upgrade::find_older_node;
 pub use self::view::{ClusterView, ConfigGroup, MemberState, MemberView};
 
 /// Capacity of the gossip task's command queue. Full: the sender waits, or drops the command.
@@ -200,7 +202,8 @@ impl Cluster {
             profile.weight,
         ));
         let settings = Settings {
-            cluster: start.cluster,
+            // Gossip keys are derived from this, so nodes before link version 3 never become members.
+            cluster: format!("{}/3", start.cluster).into(),
             node: start.node,
             run: start.run,
             salt: start.salt,

@@ -1,6 +1,7 @@
 //! This process as a node of a cluster: who it is, and what it needs for that.
 
 pub(crate) mod address;
+mod upgrade;
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -48,7 +49,7 @@ struct Identity {
 /// # Errors
 ///
 /// In one sentence which file can't be used, and why.
-pub(crate) fn prepare(
+pub(crate) async fn prepare(
     config: &Config,
     certificates: Option<SharedTls>,
 ) -> anyhow::Result<Option<Membership>> {
@@ -59,6 +60,7 @@ pub(crate) fn prepare(
     };
     let bind = address::bind(&config.cluster)?;
     let addresses = (bind, address::advertised(&config.cluster, bind)?);
+    upgrade::check_peers(config, &keys, certificates.clone()).await?;
     broker_control::prepare_to_join(config.node.data_dir.as_ref()).context("`node.data_dir`")?;
     let file = Path::new(&config.node.data_dir).join("node");
     let identity = identify(&file).with_context(|| format!("node id in {}", file.display()))?;

@@ -124,7 +124,7 @@ async fn serve(
     let mut hangups = signal(SignalKind::hangup()).context("install signal handlers")?;
     let config = &loaded.config;
     let (transports, certificates) = transports(config, None)?;
-    let membership = cluster::prepare(config, certificates.cluster())?;
+    let membership = cluster::prepare(config, certificates.cluster()).await?;
     let dynamic = dynamic(config, membership.as_ref())?;
     let mut access = access::load(config, &dynamic, None)?;
     let api_keys = ApiKeys::new(config, random_bytes()?)?;

@@ -44,7 +44,7 @@ pub(crate) fn shards_settings(
         transports,
         driver: DriverSettings::default(),
         grace: config.shutdown.grace_period.0,
-        store: config.store.enabled.then(|| store(config)),
+        store: (config.store.enabled || !config.cluster.key_file.is_empty()).then(|| store(config)),
         cluster: None,
         cores: cores.shards,
         free_cores: cores.free,
@@ -80,6 +80,7 @@ fn store(config: &Config) -> StoreSettings {
     let readers = NonZeroUsize::new(config.store.reader_threads.into());
     StoreSettings {
         folder: Path::new(&config.node.data_dir).join("store"),
+        is_volatile: !config.store.enabled,
         sync_interval: config.store.sync_interval.0,
         reserve_bytes: config.store.reserve_bytes.0,
         memory_bytes: usize::try_from(config.store.memory_bytes.0).unwrap_or(usize::MAX),

@@ -14,6 +14,8 @@ pub struct Introduction {
     pub cluster: Box<str>,
     /// The node's name.
     pub name: Box<str>,
+    /// The latest link version that it speaks; 0 from a node before version 3.
+    pub version: u16,
 }
 
 impl Introduction {
@@ -26,6 +28,7 @@ impl Introduction {
             out.extend(length.to_be_bytes());
             out.extend(&text.as_bytes()[..length.into()]);
         }
+        out.extend(self.version.to_be_bytes());
     }
 
     /// Decodes the message, ignoring fields from later versions; `None` if it is invalid.
@@ -43,6 +46,7 @@ impl Introduction {
             has_left,
             cluster: text()?,
             name: text()?,
+            version: reader.array().map_or(0, u16::from_be_bytes),
         })
     }
 }
@@ -54,6 +58,7 @@ mod tests {
     #[test]
     fn an_introduction_round_trips() {
         let introduction = Introduction {
+            version: 3,
             node: NodeId([7; 16]),
             has_left: true,
             cluster: "skein".into(),
@@ -61,7 +66,7 @@ mod tests {
         };
         let mut bytes = Vec::new();
         introduction.write(&mut bytes);
-        for end in 0..bytes.len() {
+        for end in 0..bytes.len() - 2 {
             assert_eq!(Introduction::read(&bytes[..end]), None);
         }
         bytes.push(1);

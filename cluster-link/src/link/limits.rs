@@ -20,14 +20,11 @@ pub const RECORD_BYTES: usize = 1 << 14;
 pub const PACKED_BYTES_MAX: usize = 1 << 20;
 
 /// The oldest supported link protocol version.
-pub const VERSION_MIN: u16 = 1;
+pub const VERSION_MIN: u16 = 3;
 
 /// The latest supported link protocol version.
 ///
 /// Full: two nodes use the latest version that both support.
-pub const VERSION_MAX: u16 = 2;
-
-/// From this version on, frames may come compressed.
-pub(super) const VERSION_PACKED: u16 = 2;
+pub const VERSION_MAX: u16 = 3;
 
 const _: () = assert!(VERSION_MIN <= VERSION_MAX);

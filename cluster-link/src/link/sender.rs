@@ -6,7 +6,7 @@ use thiserror::Error;
 use wire_message::append;
 
 use super::frame::{self, ArchivedProgressV1, ArchivedWelcomeV1, CONTENT, FRAME_ROOM, HEAD};
-use super::limits::{CONTENT_BYTES_MAX, VERSION_MAX, VERSION_MIN, VERSION_PACKED};
+use super::limits::{CONTENT_BYTES_MAX, VERSION_MAX, VERSION_MIN};
 use super::{Hello, LinkError, packed};
 use crate::NodeId;
 
@@ -186,8 +186,7 @@ impl Sender {
         }
         self.written = self.written.max(self.settled() + self.sent as u64);
         if let Some(buffer) = &mut self.compression_buffer
-            && let Connection::Open { version } = self.connection
-            && version >= VERSION_PACKED
+            && matches!(self.connection, Connection::Open { .. })
         {
             packed::pack(out, begin, buffer);
         }

@@ -66,6 +66,7 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
         (
             "introduction",
             Sample::Introduction(Introduction {
+                version: 0,
                 node: NodeId([1; 16]),
                 has_left: true,
                 cluster: "skein".into(),

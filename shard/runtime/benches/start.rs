@@ -243,6 +243,7 @@ fn start(folder: &Path) -> Shards {
         driver: DriverSettings::default(),
         grace: Duration::from_secs(10),
         store: Some(StoreSettings {
+            is_volatile: false,
             folder: folder.to_owned(),
             sync_interval: Duration::from_secs(1),
             reserve_bytes: 0,

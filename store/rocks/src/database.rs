@@ -51,6 +51,7 @@ pub struct Database {
     /// Whether the WAL has unsynced writes.
     pub(crate) has_unsynced: AtomicBool,
     pub(crate) on_append: OnceLock<AppendListener>,
+    pub(crate) is_volatile: bool,
     _lock: Option<File>,
 }
 
@@ -73,6 +74,7 @@ impl Database {
             space_checked_ms: AtomicU64::new(0),
             has_unsynced: AtomicBool::new(false),
             on_append: OnceLock::new(),
+            is_volatile: false,
             _lock: lock,
         }
     }

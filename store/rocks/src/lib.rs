@@ -46,6 +46,7 @@ mod store;
 mod swap;
 mod sweeps;
 mod view;
+mod volatile;
 mod wal;
 mod writer;
 mod yielding_read;

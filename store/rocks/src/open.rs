@@ -340,7 +340,7 @@ fn has_records(path: &Path) -> io::Result<bool> {
 }
 
 /// Writes the metadata of a new store.
-fn create(database: &Database, folder: &Path, seed: Seed) -> Result<(), OpenError> {
+pub(crate) fn create(database: &Database, folder: &Path, seed: Seed) -> Result<(), OpenError> {
     for family in Family::ALL {
         let mut is_empty = true;
         let walked = database.walk(family, &mut |_, _| {
@@ -375,7 +375,7 @@ fn meta(view: &View<'_>, folder: &Path, key: MetaKey) -> Result<u64, OpenError> 
     }
 }
 
-fn database_error(folder: &Path, error: &rocksdb::Error) -> OpenError {
+pub(crate) fn database_error(folder: &Path, error: &rocksdb::Error) -> OpenError {
     let (folder, reason) = (folder.into(), error.to_string());
     if error.kind() == ErrorKind::Corruption || reason.contains("No such file") {
         OpenError::Damaged { folder, reason }

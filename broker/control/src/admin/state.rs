@@ -149,27 +149,31 @@ impl Shared {
         self.store.as_ref().is_some_and(StoreHandle::has_failed)
     }
 
+    fn disk_store(&self) -> Option<&StoreHandle> {
+        self.store.as_ref().filter(|it| !it.is_volatile())
+    }
+
     pub(crate) fn node(&self) -> Node {
         read_locked(&self.node).clone()
     }
 
     /// The store's metrics. They need disk I/O, so they are read on a blocking thread.
     async fn store_metrics(&self) -> Option<StoreMetrics> {
-        let store = self.store.clone()?;
+        let store = self.disk_store()?.clone();
         let stats = tokio::task::spawn_blocking(move || store.metrics());
         stats.await.ok().flatten()
     }
 
     /// Creates a named checkpoint of the store and all other state. Blocks on disk I/O.
     pub(crate) fn checkpoint(&self, name: &str) -> Result<Checkpoint, CheckpointError> {
-        let store = self.store.as_ref().ok_or(CheckpointError::NoStore)?;
+        let store = self.disk_store().ok_or(CheckpointError::NoStore)?;
         self.checkpoints
             .create(name, |to| self.copy_data(store, to))
     }
 
     /// Creates an archive of all state, using at most half of the free space above the reserve. Blocks on disk I/O.
     pub(crate) fn create_archive(&self, name: &str) -> Result<Archive, ArchiveError> {
-        let store = self.store.as_ref().ok_or(ArchiveError::NoStore)?;
+        let store = self.disk_store().ok_or(ArchiveError::NoStore)?;
         let space = store.metrics().and_then(|stats| stats.space);
         let bytes_max = space.map_or(0, |it| it.free_bytes.saturating_sub(it.reserve_bytes) / 2);
         self.archives

@@ -29,7 +29,7 @@ use wire_message::ShardId;
 
 use super::local_node::LocalNode;
 use super::stream::PeerStream;
-use super::tls::TlsFailure;
+use super::tls::{Tls, TlsFailure};
 
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,14 +47,14 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
-    /// The first bytes of the connection. The last of them is the protocol version.
+    /// The first bytes of the connection. The last of them is the protocol version; introductions work across versions.
     const fn magic(self) -> [u8; 8] {
         match self {
-            Self::Link => *b"skein \x00\x01",
-            Self::Replication => *b"skein \x01\x01",
+            Self::Link => *b"skein \x00\x03",
+            Self::Replication => *b"skein \x01\x03",
             Self::Introduction => *b"skein \x02\x01",
-            Self::Requests => *b"skein \x03\x01",
-            Self::Channel(_) => *b"skein \x04\x01",
+            Self::Requests => *b"skein \x03\x03",
+            Self::Channel(_) => *b"skein \x04\x03",
         }
     }
 
@@ -195,36 +195,36 @@ async fn initiate_on(
 /// Fails if the remote end is not a node.
 pub(super) async fn identify(
     mut socket: TcpStream,
-    own: &LocalNode,
+    settings: &Tls,
+    (own, key): (&Introduction, &ClusterKey),
 ) -> io::Result<Option<Introduction>> {
-    if let Some(tls) = own.tls.current() {
+    if let Some(tls) = settings.current() {
         let address = socket.peer_addr()?;
         let attempt = match PeerStream::secure(socket, &tls, Side::Connected).await {
-            Ok(transport) => identify_on(transport, own).await,
+            Ok(transport) => identify_on(transport, (own, key)).await,
             Err(error) => Err(error),
         };
-        if !own.tls.should_fall_back(&tls, address, &attempt) {
+        if !settings.should_fall_back(&tls, address, &attempt) {
             return attempt;
         }
         socket = TcpStream::connect(address).await?;
     }
-    identify_on(PeerStream::plain(socket), own).await
+    identify_on(PeerStream::plain(socket), (own, key)).await
 }
 
 async fn identify_on(
     mut transport: PeerStream,
-    own: &LocalNode,
+    (own, key): (&Introduction, &ClusterKey),
 ) -> io::Result<Option<Introduction>> {
     let purpose = Purpose::Introduction;
     let agreement = exchange_keys(&mut transport, Some(purpose)).await?;
     let exchange = Exchange {
-        cluster: purpose.cluster(own),
+        cluster: "",
         offers: [&agreement.own, &agreement.other],
         secret: &agreement.secret,
     };
-    let mut stream = SealedStream::new(&own.keys.sending, &exchange, End::Connected);
-    let introduction = own.introduction(false);
-    let sent = send(&mut transport, &mut stream, |out| introduction.write(out)).await;
+    let mut stream = SealedStream::new(key, &exchange, End::Connected);
+    let sent = send(&mut transport, &mut stream, |out| own.write(out)).await;
     // A node that cannot decrypt the request closes the connection.
     let Ok(sealed) = sent.and(receive(&mut transport).await) else {
         return Ok(None);

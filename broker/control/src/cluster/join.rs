@@ -1,5 +1,6 @@
 //! Joining a node that an operator names, instead of one found by discovery.
 
+use cluster_link::link::limits::VERSION_MIN;
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::io;
@@ -124,11 +125,19 @@ impl Cluster {
         let unreachable = |source| JoinError::Unreachable { address, source };
         let connected = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await;
         let socket = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        let identifying = handshake::identify(socket.map_err(unreachable)?, own);
+        let introduction = own.introduction(false);
+        let identifying = handshake::identify(
+            socket.map_err(unreachable)?,
+            &own.tls,
+            (&introduction, &own.keys.sending),
+        );
         let outcome = timeout(HANDSHAKE_TIMEOUT, identifying).await;
         // A server that does not reply speaks another protocol.
         let identity = outcome.map_err(|_| JoinError::NoNode(address))?;
         let other = match identity {
+            Ok(Some(other)) if other.version < VERSION_MIN => {
+                return Err(JoinError::NoNode(address));
+            }
             Ok(Some(other)) => other,
             Ok(None) => return Err(JoinError::Key(address)),
             Err(error) => {

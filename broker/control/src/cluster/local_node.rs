@@ -1,5 +1,6 @@
 //! This node's identity and credentials.
 
+use cluster_link::link::limits::VERSION_MAX;
 use core::net::SocketAddr;
 use core::time::Duration;
 use shard_runtime::ReplicatedMode;
@@ -33,6 +34,7 @@ impl LocalNode {
             has_left,
             cluster: self.cluster.clone(),
             name: self.name.clone(),
+            version: VERSION_MAX,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Seed discovery from the configuration, SRV records, a file, and manual joins.
 
 mod file;
-mod services;
+pub(super) mod services;
 
 use core::net::SocketAddr;
 use core::sync::atomic::Ordering;

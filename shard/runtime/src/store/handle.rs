@@ -89,6 +89,13 @@ impl StoreHandle {
         store.as_ref().is_some_and(Store::has_partitions)
     }
 
+    /// Whether the store is kept in memory.
+    #[must_use]
+    pub fn is_volatile(&self) -> bool {
+        let store = self.0.try_read();
+        store.is_ok_and(|store| store.as_ref().is_some_and(Store::is_volatile))
+    }
+
     /// Whether the store has failed. Never waits for the disk.
     #[must_use]
     pub fn has_failed(&self) -> bool {

@@ -52,12 +52,16 @@ pub(crate) fn open(
         memory_bytes: settings.memory_bytes,
         reserve_bytes: settings.reserve_bytes,
     };
-    let opened = Database::open_to_serve(&settings.folder, options, seed, cluster);
+    let opened = if settings.is_volatile {
+        Database::open_volatile(&settings.folder, options, seed)
+    } else {
+        Database::open_to_serve(&settings.folder, options, seed, cluster)
+    };
     let (database, opened) = opened.map_err(|error| start_error(settings, &error))?;
     let settings = Settings {
         sync_interval: settings.sync_interval,
         readers: settings.readers,
-        long_logs: true,
+        long_logs: !settings.is_volatile,
         prepare: request_short_slices,
         ..Settings::default()
     };
@@ -123,6 +127,7 @@ mod tests {
     /// The error message for a store in `/data/store`.
     fn message(error: &OpenError) -> String {
         let settings = StoreSettings {
+            is_volatile: false,
             folder: PathBuf::from("/data/store"),
             sync_interval: Duration::ZERO,
             reserve_bytes: 0,

@@ -9,6 +9,8 @@ use std::time::Duration;
 pub struct StoreSettings {
     /// The store's directory, created if missing. Only one process may use it at a time.
     pub folder: PathBuf,
+    /// Whether the store is kept in memory instead, and is empty at each start.
+    pub is_volatile: bool,
     /// Maximum delay before an unawaited write is synced.
     pub sync_interval: Duration,
     /// Minimum free disk space. Writes pause below it.

@@ -46,6 +46,7 @@ pub(crate) fn settings(count: usize) -> ShardsSettings {
 pub(crate) fn stored(count: usize, folder: &Path) -> ShardsSettings {
     ShardsSettings {
         store: Some(StoreSettings {
+            is_volatile: false,
             folder: folder.to_owned(),
             sync_interval: Duration::from_millis(20),
             reserve_bytes: 0,

@@ -10,7 +10,7 @@ use domain::resolv::StubResolver;
 use domain::resolv::stub::conf::ResolvOptions;
 
 /// Resolves a service name to a list of `host:port`.
-pub(super) async fn look_up(service: &str) -> io::Result<Vec<String>> {
+pub(in crate::cluster) async fn look_up(service: &str) -> io::Result<Vec<String>> {
     // A new resolver each time, because the system's name servers may have changed.
     look_up_with(&StubResolver::new(), service).await
 }
