@@ -36,7 +36,6 @@ impl InboundLink {
         (partner, sender): (PeerIncarnation, ShardId),
         (machine, shard): (&mut Machine, ShardId),
         now: Instant,
-        mut loses: impl FnMut(&[u8]) -> bool,
     ) -> Result<(), LinkError> {
         let peer = partner.peer;
         let key = InboundLinkKey {
@@ -74,8 +73,6 @@ impl InboundLink {
         machine.call(shard, now, |engine, now, out| {
             let mut taken = Ok(());
             receiver.handle_bytes(&rest, |number, content| {
-                // A frame of unknown type is skipped and counts as settled.
-                let content = if loses(content) { &[u8::MAX] } else { content };
                 let result = engine.frame_arrived(key, number, content, now, out);
                 taken = taken.and(result);
             })?;

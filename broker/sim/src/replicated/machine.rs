@@ -45,8 +45,8 @@ pub(crate) struct Machine {
     taken: Vec<(ShardId, Input)>,
     /// Per shard: whether it has had input since it last ended a turn.
     has_input: Vec<bool>,
-    /// Submitted operations that are not synced yet. Recorded only with replication.
-    unsynced: Option<Vec<(ShardId, Sequence, Vec<Operation>)>>,
+    /// Submitted operations that are not synced yet.
+    unsynced: Vec<(ShardId, Sequence, Vec<Operation>)>,
 }
 
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl Machine {
     pub(crate) fn boot(
         start: Start,
         settings: Settings,
-        replication: Option<&ReplicationSettings>,
+        replication: &ReplicationSettings,
         now: Instant,
     ) -> Self {
         let Start {
@@ -106,9 +106,7 @@ impl Machine {
                 chance: chance.wrapping_add(shard.index() as u64),
             };
             let mut engine = Engine::new(Arc::clone(&settings), place, now);
-            if let Some(replication) = replication {
-                engine.enable_replication(replication.clone());
-            }
+            engine.enable_replication(replication.clone());
             engine
         };
         let all = (0..=u8::MAX).map(ShardId).take(shards);
@@ -123,7 +121,7 @@ impl Machine {
             posted: Vec::new(),
             taken: Vec::new(),
             has_input: vec![true; shards],
-            unsynced: replication.map(|_| Vec::new()),
+            unsynced: Vec::new(),
         };
         machine.restore(clock, now);
         machine

@@ -90,7 +90,7 @@ impl Node {
         };
         let mut node = Self {
             process,
-            machine: Machine::boot(start, settings, Some(&replication), context.now),
+            machine: Machine::boot(start, settings, &replication, context.now),
             shards: (0..shards).map(|_| Shard::default()).collect(),
             paused_until: Instant::ZERO,
             disk_stalled_until: Instant::ZERO,

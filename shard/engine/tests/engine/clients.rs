@@ -238,3 +238,12 @@ impl Broker {
         self.send(client, &Packet::Disconnect(disconnect));
     }
 }
+
+pub(crate) fn lasting(client: &str) -> Connect<'_> {
+    let mut connect = Connect {
+        clean_start: false,
+        ..Connect::new(Version::V5, client)
+    };
+    connect.properties.session_expiry_interval_s = Some(3_600);
+    connect
+}

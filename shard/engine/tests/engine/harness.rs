@@ -93,13 +93,23 @@ impl Broker {
 
     /// Several shards whose sessions are stored, on a disk that may have some.
     pub(crate) fn stored(settings: Settings, shards: usize, disk: Disk) -> Self {
+        Self::boot(settings, shards, disk, |_| {})
+    }
+
+    /// Like [`Self::stored`], and calls `prepare` on each engine before recovery.
+    pub(crate) fn boot(
+        settings: Settings,
+        shards: usize,
+        disk: Disk,
+        prepare: impl Fn(&mut Engine),
+    ) -> Self {
         let plan = FaultPlan::calm(1);
         let opened = MemoryStore::open(disk, plan, shards, CLOCK, SEED);
         let (store, opened) = opened.expect("the disk is sound");
         let sources = [
             Read::Sessions {
                 after: None,
-                until: None,
+                until: Some(Number::FIRST_REPLICATED),
             },
             Read::Retained { after: None },
             Read::Delayed { after: None },
@@ -111,6 +121,7 @@ impl Broker {
         });
         let mut broker = Self::on(settings, shards, opened.seed, Some(opened.first));
         broker.store = Some(store);
+        broker.engines.iter_mut().for_each(prepare);
         for answer in answers {
             broker.restore(answer);
         }

@@ -21,7 +21,6 @@ use wire_mqtt::{Ack, Connect, Packet, ReasonCode, Version};
 
 use super::clients::{id, mounted_at, payloads, settings_with_access, settings_with_listener};
 use super::harness::{Broker, Client};
-use super::nodes::Nodes;
 
 /// Everybody may publish everything, and subscribe to what begins with his name or with `all`. Somebody else decides
 /// about other subscriptions, or nobody may have them.
@@ -67,7 +66,7 @@ fn own(others: Permission) -> Settings {
 fn lasting<'a>(client: &'a str, username: &'a str) -> Connect<'a> {
     Connect {
         username: Some(username),
-        ..super::moving::lasting(client)
+        ..super::clients::lasting(client)
     }
 }
 
@@ -215,32 +214,6 @@ fn who_decides_elsewhere_is_asked_again_before_the_client_is_connected() {
         assert_eq!(payloads(&mut broker, mallory), due, "{verdict:?}");
         assert_eq!(subscriptions(&broker), subscribed, "{verdict:?}");
         assert!(question(&mut broker).is_none(), "it is asked once");
-    }
-}
-
-#[test]
-fn a_client_that_waits_for_who_decides_gets_no_second_session_beside_one_on_another_node() {
-    let mut nodes = Nodes::with(&[1, 1], |_, settings| {
-        *settings = own(Permission::Undecided);
-    });
-    // Either node is the arbiter of some.
-    for (number, name) in (1..).zip(["a", "b", "c", "d", "e", "f"]) {
-        let (client, _) = nodes.connect(0, &lasting(name, "alice"));
-        nodes.subscribe(0, client, "alice/#", Qos::AtLeastOnce);
-        nodes.brokers[0].lose(client);
-        let waiting = nodes.brokers[0].connect(&lasting(name, "bob"));
-        nodes.settle();
-        let (connection, ..) = question(&mut nodes.brokers[0]).expect("it asks");
-        let elsewhere = nodes.brokers[1].connect(&lasting(name, "alice"));
-        nodes.pass(Duration::from_millis(100));
-        answer(&mut nodes.brokers[0], connection, vec![Permission::Allow]);
-        nodes.pass(Duration::from_millis(100));
-        assert_eq!(
-            (nodes.sessions(0), nodes.sessions(1)),
-            (0, number),
-            "{name}"
-        );
-        assert!(nodes.brokers[0].is_closed(waiting) && !nodes.brokers[1].is_closed(elsewhere));
     }
 }
 

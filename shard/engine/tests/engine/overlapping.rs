@@ -10,7 +10,6 @@ use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 
 use super::clients::{publish_packet, topic};
 use super::harness::{Broker, Client};
-use super::nodes::Nodes;
 use super::real_clients::troubles;
 
 /// It matches all filters of [`subscribe_overlapping`].
@@ -19,7 +18,7 @@ const FILTERS: usize = 1 << 10;
 const MESSAGES_PER_TURN: usize = MATCHES_PER_TURN_MAX / FILTERS;
 const MESSAGES: usize = 5 * MESSAGES_PER_TURN + 1;
 
-fn subscribe_overlapping(broker: &mut Broker, client: Client, qos: Qos) {
+pub(crate) fn subscribe_overlapping(broker: &mut Broker, client: Client, qos: Qos) {
     let filter = |bits: usize| {
         let levels = (0..10).map(|bit| if bits >> bit & 1 == 1 { "+" } else { "a" });
         levels.collect::<Vec<_>>().join("/")
@@ -33,12 +32,12 @@ fn subscribe_overlapping(broker: &mut Broker, client: Client, qos: Qos) {
     }
 }
 
-fn numbers() -> Vec<String> {
+pub(crate) fn numbers() -> Vec<String> {
     (0..MESSAGES).map(|number| number.to_string()).collect()
 }
 
 /// One packet for each of [`numbers`].
-fn burst(qos: Qos) -> Vec<u8> {
+pub(crate) fn burst(qos: Qos) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (id, number) in (1..).zip(numbers()) {
         let publish = match qos {
@@ -156,16 +155,4 @@ fn publishes_for_a_stored_session_are_acknowledged_only_after_the_rest_of_their_
     payloads.extend(broker.take_payloads(subscriber));
     assert_eq!(payloads, numbers());
     assert_eq!(acknowledged + broker.take(publisher).len(), MESSAGES);
-}
-
-#[test]
-fn a_frame_of_another_node_that_yields_is_delivered_whole_and_in_order() {
-    let mut nodes = Nodes::new(&[1, 1]);
-    let subscriber = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
-    subscribe_overlapping(&mut nodes.brokers[1], subscriber, Qos::AtMostOnce);
-    nodes.pass(Duration::from_secs(1));
-    let publisher = nodes.publisher(0);
-    nodes.brokers[0].send_bytes(publisher, &burst(Qos::AtMostOnce));
-    nodes.pass(Duration::from_secs(1));
-    assert_eq!(nodes.brokers[1].take_payloads(subscriber), numbers());
 }

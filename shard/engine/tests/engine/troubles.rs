@@ -11,7 +11,6 @@ use wire_message::Qos;
 use wire_mqtt::{Connect, ReasonCode, Version};
 
 use super::harness::{Broker, Client};
-use super::nodes::Nodes;
 use super::real_clients::troubles;
 use super::rights::{change, forbidding};
 
@@ -120,7 +119,7 @@ fn who_keeps_messages_waiting_is_found_and_who_was_away_is_not() {
 }
 
 /// Clients that have kept a message waiting for longer than that.
-fn slow_clients(broker: &mut Broker, longer_than: Duration) -> Vec<String> {
+pub(crate) fn slow_clients(broker: &mut Broker, longer_than: Duration) -> Vec<String> {
     let wanted = PageRequest {
         filter: longer_than,
         rows_max: 10,
@@ -141,21 +140,6 @@ fn slow_clients(broker: &mut Broker, longer_than: Duration) -> Vec<String> {
     };
     let names = part.rows.iter().map(|it| it.client.as_str().to_owned());
     names.collect()
-}
-
-#[test]
-fn what_another_node_has_sent_waits_since_it_came_whatever_the_clock_there_says() {
-    let mut nodes = Nodes::new(&[1, 1]);
-    let (client, _) = nodes.resume(0, "slow");
-    nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
-    let (publisher, _) = nodes.resume(1, "p");
-    // The first node's clock is ahead.
-    nodes.brokers[0].pass(Duration::from_mins(1));
-    assert!(nodes.publish(1, publisher, "t", "x"));
-    let second = Duration::from_secs(1);
-    assert!(slow_clients(&mut nodes.brokers[0], second).is_empty());
-    nodes.brokers[0].pass(second);
-    assert_eq!(slow_clients(&mut nodes.brokers[0], second), ["slow"]);
 }
 
 /// One that may have one message at a time.

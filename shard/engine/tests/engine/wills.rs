@@ -1,4 +1,4 @@
-//! Wills of sessions that are not stored, across a crash and between nodes.
+//! Wills of sessions that are not stored, across a crash.
 
 use std::time::Duration;
 
@@ -6,13 +6,12 @@ use wire_message::Qos;
 use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode, Version};
 
 use super::harness::Broker;
-use super::nodes::Nodes;
 use super::real_clients::{retained, with_will};
 use super::stored::{restarted, stored};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn device(retain: bool) -> Connect<'static> {
+pub(crate) fn device(retain: bool) -> Connect<'static> {
     with_will(&Connect::new(Version::V5, "device"), "state", retain)
 }
 
@@ -110,59 +109,4 @@ fn a_will_that_is_stuck_holds_the_next_connection_for_a_bounded_time() {
     assert_eq!(broker.take(client).len(), 1, "only CONNACK");
     broker.pass(Duration::from_mins(1));
     assert_eq!(broker.take(client), ["Pingresp"]);
-}
-
-#[test]
-fn in_a_cluster_any_will_comes_when_its_node_is_back() {
-    let mut nodes = Nodes::new(&[2, 2]);
-    let (watcher, _) = nodes.resume(1, "watcher");
-    nodes.subscribe(1, watcher, "state", Qos::AtLeastOnce);
-    nodes.connect(0, &device(false));
-    let publisher = nodes.publisher(0);
-    nodes.brokers[0].send(publisher, &retained("sync", "x"));
-    nodes.restart(0);
-    nodes.pass(3 * SECOND);
-    assert_eq!(nodes.receive(1, watcher), ["offline"]);
-}
-
-#[test]
-fn a_recovered_will_does_not_replace_what_its_client_retained_elsewhere() {
-    for (is_back, expected) in [(true, "online again"), (false, "offline")] {
-        let mut nodes = Nodes::new(&[2, 2]);
-        let (client, _) = nodes.connect(0, &device(true));
-        nodes.brokers[0].send(client, &retained("state", "online"));
-        nodes.pass(SECOND);
-        nodes.cut(0, 1, true);
-        nodes.pass(SECOND);
-        if is_back {
-            let (client, _) = nodes.connect(1, &device(true));
-            nodes.brokers[1].send(client, &retained("state", "online again"));
-        }
-        nodes.start_again(0);
-        nodes.cut(0, 1, false);
-        nodes.meet();
-        nodes.pass(5 * SECOND);
-        for node in 0..2 {
-            let (late, _) = nodes.resume(node, &format!("late{node}"));
-            nodes.brokers[node].send_subscribe(late, &["state"]);
-            nodes.pass(SECOND);
-            assert_eq!(nodes.brokers[node].take_payloads(late), [expected]);
-        }
-    }
-}
-
-#[test]
-fn a_will_precedes_what_its_client_sends_to_another_node() {
-    let mut nodes = Nodes::new(&[2, 2]);
-    let (watcher, _) = nodes.resume(1, "watcher");
-    nodes.subscribe(1, watcher, "state", Qos::AtLeastOnce);
-    nodes.connect(0, &device(true));
-    let client = nodes.brokers[1].connect(&device(true));
-    nodes.brokers[1].send(client, &retained("state", "online"));
-    nodes.pass(SECOND);
-    assert_eq!(nodes.receive(1, watcher), ["offline", "online"]);
-    let (late, _) = nodes.resume(0, "late");
-    nodes.brokers[0].send_subscribe(late, &["state"]);
-    nodes.pass(SECOND);
-    assert_eq!(nodes.brokers[0].take_payloads(late), ["online"]);
 }

@@ -104,9 +104,8 @@ impl Machine {
                 message,
             } => self.sent(shard, connection, message.payload()),
             Output::Store(batch) => {
-                if let Some(unsynced) = &mut self.unsynced {
-                    unsynced.push((shard, batch.sequence, batch.operations.clone()));
-                }
+                self.unsynced
+                    .push((shard, batch.sequence, batch.operations.clone()));
                 let taken = self.store.submit(shard, batch);
                 taken.expect("the engine counts the room");
             }

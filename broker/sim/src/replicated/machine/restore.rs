@@ -14,7 +14,7 @@ impl Machine {
         let mut reader = Reader::new(&image, clock);
         let mut next = Some(Read::Sessions {
             after: None,
-            until: self.local_end(),
+            until: Some(Number::FIRST_REPLICATED),
         });
         while let Some(read) = next.take() {
             let answer: Result<_, Infallible> = reader.answer(&read);
@@ -23,17 +23,12 @@ impl Machine {
         }
     }
 
-    /// The end of the sessions to restore. Replicated ones are loaded by their leader.
-    fn local_end(&self) -> Option<Number> {
-        self.unsynced.is_some().then_some(Number::FIRST_REPLICATED)
-    }
-
     /// Restores one chunk and returns the next read.
     fn restore_part(&mut self, answer: Answer, now: Instant) -> Option<Read> {
         let shards = self.engines.len();
         match answer {
             Answer::Sessions(chunk) => {
-                let until = self.local_end();
+                let until = Some(Number::FIRST_REPLICATED);
                 for session in &chunk.sessions {
                     let client = session.client.as_str();
                     let home = if until.is_some() {

@@ -40,9 +40,10 @@ impl Machine {
         }
         for shard in self.shards() {
             while let Some(event) = self.store.poll(shard) {
-                if let (Event::Durable { through }, Some(unsynced)) = (&event, &mut self.unsynced) {
-                    let batches =
-                        unsynced.extract_if(.., |it| it.0 == shard && it.1.0 <= through.0);
+                if let Event::Durable { through } = &event {
+                    let batches = self
+                        .unsynced
+                        .extract_if(.., |it| it.0 == shard && it.1.0 <= through.0);
                     synced.extend(batches.flat_map(|(_, _, operations)| operations));
                 }
                 self.rings.push_back((shard, shard, Item::Store(event)));

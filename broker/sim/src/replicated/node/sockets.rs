@@ -154,13 +154,7 @@ impl Node {
         let shard = &mut self.shards[id.index()];
         let result = if socket.role == Role::Inbound {
             let link = shard.inbound.entry(from).or_default();
-            link.take(
-                bytes,
-                (partner, from.shard),
-                (&mut self.machine, id),
-                now,
-                |_| false,
-            )
+            link.take(bytes, (partner, from.shard), (&mut self.machine, id), now)
         } else {
             shard.outbound[usize::from(partner.peer.0)].handle_bytes(bytes)
         };

@@ -28,7 +28,7 @@ const SCAN_PAUSE: Duration = Duration::from_secs(1);
 
 /// How far the evacuation of a shard has come.
 #[derive(Debug)]
-struct Evacuator {
+pub(super) struct Evacuator {
     terms: Arc<Evacuation>,
     stage: Stage,
     ticked_at: Instant,

@@ -6,6 +6,7 @@ use super::{Broker, Item, shard_id};
 
 impl Broker {
     pub(super) fn perform(&mut self, shard: usize) {
+        self.engines[shard].divert_proxied(&mut self.out);
         let mut out = std::mem::take(&mut self.out);
         let mut resumed = Vec::new();
         let pushes = out

@@ -11,7 +11,7 @@ use cluster_link::link::{LinkError, Sender};
 use cluster_link::{NodeId, Peer};
 use wire_message::{Instant, ShardId};
 
-use self::frame::{Frame, is_relied_on};
+use self::frame::Frame;
 use super::codec::void_qos0_publishes;
 use crate::engine::Engine;
 use crate::interface::{Input, Outputs, RingMessage};

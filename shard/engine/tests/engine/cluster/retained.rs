@@ -5,10 +5,10 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, Publish, Version};
 
-use super::clients::{publish_packet, topic};
-use super::harness::Client;
-use super::knowing::subscribe;
+use super::barriers::subscribe;
 use super::nodes::Nodes;
+use crate::engine_stored::clients::{publish_packet, topic};
+use crate::engine_stored::harness::Client;
 
 const ALL: &[FilterRequest<'static>] = &[FilterRequest::new("#", Qos::AtLeastOnce)];
 
@@ -122,8 +122,8 @@ fn nodes_that_did_not_see_each_other_agree_afterwards() {
 
 #[test]
 fn a_node_that_can_answer_only_later_is_asked_again() {
-    // Also by one that has had no link from it since its start, which takes a store.
-    for is_restarted in [false, super::STORED] {
+    // Also by one that has had no link from it since its start.
+    for is_restarted in [false, true] {
         let mut nodes = Nodes::new(&[1, 2]);
         let publisher = nodes.publisher(1);
         nodes.cut(0, 1, true);
@@ -221,9 +221,6 @@ fn a_node_that_does_not_answer_is_asked_again_when_it_is_back_and_others_at_once
 
 #[test]
 fn what_was_removed_is_remembered_over_a_restart() {
-    if !super::STORED {
-        return;
-    }
     let mut nodes = Nodes::new(&[1, 1]);
     let one = nodes.publisher(0);
     nodes.retain(0, one, "t", "x");

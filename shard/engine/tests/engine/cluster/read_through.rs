@@ -6,9 +6,9 @@ use shard_engine::limits::LOOKUPS_MAX;
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Version};
 
-use super::harness::Client;
-use super::knowing::subscribe;
+use super::barriers::subscribe;
 use super::nodes::Nodes;
+use crate::engine_stored::harness::Client;
 
 const MESSAGES: u64 = 3_000;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, UserProperties, Version};
 
-use super::clients::subscribe_packet;
-use super::harness::Client;
 use super::nodes::Nodes;
+use crate::engine_stored::clients::subscribe_packet;
+use crate::engine_stored::harness::Client;
 
 /// A SUBSCRIBE, for those who look at all that follows it.
 pub(crate) fn subscribe<'a>(requests: &'a [FilterRequest<'a>]) -> Packet<'a> {

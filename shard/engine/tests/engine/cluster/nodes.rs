@@ -9,19 +9,19 @@ use cluster_link::{NodeId, Peer};
 use shard_engine::{
     InboundLinkKey, Input, MemberInfo, MemberSet, Origin, OutboundLink, PeerIncarnation, Settings,
 };
+use shard_replication::Member;
 use store_memory::Disk;
 use wire_message::{Instant, ShardId};
 
-use super::harness::{Broker, NODE};
-
-/// How long clients wait for nodes that do not answer.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+use super::partitions::{self, Partitions, member};
+use crate::engine_stored::harness::{Broker, NODE};
 
 /// Brokers and the links between their shards.
 pub(crate) struct Nodes {
     /// By their index.
     pub(crate) brokers: Vec<Broker>,
     runs: Vec<u64>,
+    partitions: Partitions,
     /// 0: a node takes no clients.
     pub(crate) weights: Vec<u16>,
     /// From a shard of a node to a node.
@@ -62,11 +62,12 @@ impl Nodes {
         let brokers = brokers.map(|(number, shards)| {
             let mut settings = Settings::default();
             change(number, &mut settings);
-            node(settings, *shards, Disk::new())
+            node(settings, *shards, Disk::new(), member(number, 1))
         });
         let mut nodes = Self {
             brokers: brokers.collect(),
             runs: vec![1; shards.len()],
+            partitions: Partitions::new(shards.len()),
             weights: vec![100; shards.len()],
             links: BTreeMap::new(),
             cut: BTreeSet::new(),
@@ -89,7 +90,7 @@ impl Nodes {
             let others = (0..self.brokers.len()).filter(|there| *there != here);
             let is_up = |there| !self.is_cut(here, there) && !self.unheard.contains(&(here, there));
             let others: Vec<_> = others.map(|there| (voter(there), is_up(there))).collect();
-            let roster = Arc::new(MemberSet::new(voter(here), &others, PATIENCE));
+            let roster = Arc::new(MemberSet::new(voter(here), &others));
             for shard in 0..self.brokers[here].engines.len() {
                 let roster = Arc::clone(&roster);
                 for there in (0..self.brokers.len()).filter(|there| *there != here) {
@@ -161,38 +162,9 @@ impl Nodes {
         self.settle();
     }
 
-    /// The shards of a node are told how much room there is for another node.
-    pub(crate) fn set_room(&mut self, here: usize, there: usize, slots: usize) {
-        let peer = self.partner(here, there).peer;
-        for shard in 0..self.brokers[here].engines.len() {
-            self.brokers[here].call(shard, |engine, now, out| {
-                let to = engine.node_shard(peer);
-                engine.handle_input(Input::Room { to, slots }, now, out);
-            });
-        }
-    }
-
     /// Bytes that the first shard of a node keeps because another node has not said to be done with them.
     pub(crate) fn unsettled_bytes(&self, here: usize, there: usize) -> usize {
         self.links[&(here, 0, there)].outlet.bytes()
-    }
-
-    /// The others are told that a node won't come back, from which they are cut off.
-    pub(crate) fn remove(&mut self, gone: usize) {
-        let now = self.now();
-        for here in (0..self.brokers.len()).filter(|here| *here != gone) {
-            let peer = self.partner(here, gone).peer;
-            for shard in 0..self.brokers[here].engines.len() {
-                self.link(here, shard, gone);
-                let link = self.links.get_mut(&(here, shard, gone));
-                let outlet = &mut link.expect("it is there").outlet;
-                self.brokers[here].call(shard, |engine, _, _| {
-                    engine.forget(peer);
-                    engine.clear_outbound_link(outlet, now);
-                });
-            }
-        }
-        self.settle();
     }
 
     /// A node loses its power, and starts again with what is on its disk.
@@ -218,7 +190,9 @@ impl Nodes {
         let store = self.brokers[node_index].store.take();
         let disk = store.expect("there is a store").crash();
         let now = self.brokers[node_index].now;
-        let mut broker = node(Settings::default(), shards, disk);
+        let member = member(node_index, self.runs[node_index] + 1);
+        self.partitions.register(member);
+        let mut broker = node(Settings::default(), shards, disk, member);
         broker.now = now;
         self.brokers[node_index] = broker;
         self.runs[node_index] += 1;
@@ -231,6 +205,24 @@ impl Nodes {
                 link.close(now);
             }
         }
+    }
+
+    /// Isolates a node, and marks it as failed in the map.
+    pub(crate) fn fail(&mut self, node: usize) {
+        for other in (0..self.brokers.len()).filter(|other| *other != node) {
+            self.cut(node, other, true);
+        }
+        self.partitions.mark_failed(member(node, self.runs[node]));
+        self.settle();
+    }
+
+    /// A client ID whose partition `node` leads.
+    pub(crate) fn led_by(&self, node: usize, prefix: &str) -> String {
+        let mut names = (0..100).map(|number| format!("{prefix}{number}"));
+        let leader = Some(member(node, self.runs[node]));
+        names
+            .find(|name| self.partitions.leader_of(name) == leader)
+            .expect("the node leads a partition")
     }
 
     fn is_cut(&self, one: usize, other: usize) -> bool {
@@ -258,12 +250,15 @@ impl Nodes {
 
     /// Delivers one frame, of the link that `choice` falls on; false if there is none.
     pub(crate) fn step(&mut self, choice: usize) -> bool {
+        let has_replicated = self
+            .partitions
+            .exchange(&mut self.brokers, &self.runs, &self.cut);
         self.collect();
         let links = self.links.iter();
         let ready = links.filter(|(key, link)| !link.wire.is_empty() && !self.slow.contains(key));
         let ready: Vec<_> = ready.map(|(key, _)| *key).collect();
         let next = ready.get(choice % ready.len().max(1)).copied();
-        next.is_some_and(|link| self.deliver(link))
+        next.is_some_and(|link| self.deliver(link)) || has_replicated
     }
 
     /// Delivers the next frame of a link; false if there is none.
@@ -328,7 +323,7 @@ impl Nodes {
                 self.link(from, shard, to);
                 let link = self.links.get_mut(&(from, shard, to)).expect("it is there");
                 self.brokers[from].call(shard, |engine, now, _| {
-                    engine.push_to_node(&mut link.outlet, entry, now, &mut Vec::new());
+                    engine.push_to_node(&mut link.outlet, entry, now);
                 });
             }
         }
@@ -423,16 +418,15 @@ impl Link {
 }
 
 /// A broker that is a node.
-fn node(settings: Settings, shards: usize, disk: Disk) -> Broker {
+fn node(settings: Settings, shards: usize, disk: Disk, member: Member) -> Broker {
     let settings = Settings {
         node: NODE.into(),
         ..settings
     };
-    let mut broker = if super::STORED {
-        Broker::stored(settings, shards, disk)
-    } else {
-        Broker::with(settings, shards)
-    };
+    let replication = partitions::settings(member);
+    let mut broker = Broker::boot(settings, shards, disk, |engine| {
+        engine.enable_replication(replication.clone())
+    });
     for shard in 0..shards {
         broker.engines[shard].await_members();
         for peer in (0..8).map(Peer) {

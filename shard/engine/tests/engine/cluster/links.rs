@@ -1,0 +1,224 @@
+//! Links between nodes: batching, acknowledgements, and retransmission without duplicates.
+
+use std::time::Duration;
+
+use shard_engine::RingMessage;
+use shard_engine::limits::LAZY_ACK_BYTES_MAX;
+use wire_message::Qos;
+use wire_mqtt::{Connect, Packet, Publish, Version};
+
+use super::nodes::Nodes;
+use crate::engine_stored::clients::{id, publish_packet, topic};
+use crate::engine_stored::harness::Client;
+use crate::engine_stored::overlapping::{burst, numbers, subscribe_overlapping};
+use crate::engine_stored::troubles::slow_clients;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Two nodes, a publisher on the first, and a client of the second that wants `filter`.
+fn with_pair(filter: &str) -> (Nodes, Client, Client) {
+    let mut nodes = Nodes::new(&[1, 1]);
+    let (client, _) = nodes.connect_clean(1, "s");
+    nodes.subscribe(1, client, filter, Qos::AtLeastOnce);
+    let publisher = nodes.publisher(0);
+    // Both look up the way of the first one.
+    assert!(nodes.publish(0, publisher, "t", "first"));
+    assert_eq!(nodes.receive(1, client), ["first"]);
+    nodes.pass(2 * SECOND);
+    (nodes, publisher, client)
+}
+
+impl Nodes {
+    /// Publishes of these qualities of service in one piece; the payload of each says which it has.
+    fn publish_together(&mut self, publisher: Client, qualities: &[Qos]) {
+        let mut bytes = Vec::new();
+        for (number, qos) in (1..).zip(qualities) {
+            let payload = [b'0' + qos.bits()];
+            let publish = Publish {
+                qos: *qos,
+                packet_id: (*qos != Qos::AtMostOnce).then(|| id(number)),
+                ..Publish::new(topic("t"), &payload)
+            };
+            let encoded = Packet::Publish(publish).encode(Version::V5, &mut bytes);
+            encoded.expect("it is short");
+        }
+        self.brokers[0].send_bytes(publisher, &bytes);
+    }
+}
+
+#[test]
+fn what_was_on_its_way_when_a_connection_was_lost_comes_on_the_next() {
+    let (mut nodes, publisher, client) = with_pair("t");
+    nodes.slow.insert((0, 0, 1));
+    nodes.publish_together(publisher, &[Qos::AtMostOnce]);
+    nodes.settle();
+    nodes.lose_connection(0, 1);
+    nodes.pass(SECOND);
+    assert_eq!(nodes.receive(1, client), ["0"]);
+}
+
+#[test]
+fn what_was_on_its_way_to_a_node_that_is_given_up_is_dropped_and_counted_once() {
+    let (mut nodes, publisher, client) = with_pair("t");
+    nodes.slow.insert((0, 0, 1));
+    nodes.publish_together(
+        publisher,
+        &[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::AtMostOnce],
+    );
+    nodes.settle();
+    for is_cut in [true, false, true, false] {
+        nodes.cut(0, 1, is_cut);
+        nodes.settle();
+    }
+    nodes.pass(SECOND);
+    assert_eq!(nodes.receive(1, client), ["1"]);
+    assert_eq!(nodes.brokers[0].count(|it| it.messages_nodes_dropped), 2);
+}
+
+#[test]
+fn a_node_says_at_once_what_somebody_waits_for_and_the_rest_a_little_later() {
+    for (filter, qos, is_awaited) in [
+        ("t", Qos::AtMostOnce, false),
+        ("t", Qos::AtLeastOnce, false),
+        ("$share/g/t", Qos::AtLeastOnce, true),
+    ] {
+        let (mut nodes, publisher, _) = with_pair(filter);
+        nodes.publish_together(publisher, &[qos]);
+        nodes.settle();
+        let is_told = nodes.unsettled_bytes(0, 1) == 0;
+        assert_eq!(is_told, is_awaited, "{filter} {qos:?}");
+        nodes.pass(SECOND / 10);
+        assert_eq!(nodes.unsettled_bytes(0, 1), 0);
+    }
+}
+
+#[test]
+fn much_that_nobody_waits_for_is_spoken_of_as_it_comes() {
+    let (mut nodes, publisher, _) = with_pair("t");
+    let payload = "x".repeat(1000);
+    for _ in 0..200 {
+        nodes.brokers[0].publish(publisher, "t", &payload, Qos::AtMostOnce);
+        nodes.settle();
+        assert!(nodes.unsettled_bytes(0, 1) < 2 * LAZY_ACK_BYTES_MAX);
+    }
+}
+
+#[test]
+fn a_link_that_is_cut_for_a_while_doubles_nothing() {
+    for steps in 0..12 {
+        let mut nodes = Nodes::new(&[1, 1]);
+        let (publisher, _) = nodes.connect_clean(0, "p");
+        let (client, _) = nodes.connect_clean(1, "s");
+        nodes.subscribe(1, client, "t", Qos::AtLeastOnce);
+        for payload in ["a", "b", "c"] {
+            nodes.brokers[0].publish(publisher, "t", payload, Qos::AtLeastOnce);
+            for _ in 0..steps / 3 {
+                nodes.step(0);
+            }
+        }
+        nodes.cut(0, 1, true);
+        nodes.pass(Duration::from_secs(1));
+        nodes.cut(0, 1, false);
+        nodes.pass(Duration::from_secs(1));
+        let mut got = Vec::new();
+        nodes.brokers[1].take_publishes(client, |publish| {
+            got.push(String::from_utf8_lossy(publish.payload).into_owned());
+        });
+        assert_eq!(got, ["a", "b", "c"], "{steps} steps");
+    }
+}
+
+#[test]
+fn what_expires_on_its_way_to_a_node_that_is_away_does_not_come() {
+    let mut nodes = Nodes::new(&[1, 1]);
+    let (publisher, _) = nodes.connect_clean(0, "p");
+    let (client, _) = nodes.connect_clean(1, "s");
+    nodes.subscribe(1, client, "t", Qos::AtLeastOnce);
+    for (number, (payload, expiry_s)) in (1..).zip([("a", 100), ("short", 1), ("long", 100)]) {
+        let mut publish = publish_packet("t", payload.as_bytes(), Qos::AtLeastOnce, number);
+        publish.properties.expiry_interval_s = Some(expiry_s);
+        nodes.brokers[0].send(publisher, &Packet::Publish(publish));
+    }
+    // The others are in memory, and have been sent in vain.
+    assert!(nodes.step(0));
+    nodes.cut(0, 1, true);
+    nodes.pass(Duration::from_secs(3));
+    nodes.cut(0, 1, false);
+    nodes.pass(Duration::from_secs(1));
+    assert_eq!(nodes.receive(1, client), ["a", "long"]);
+}
+
+#[test]
+fn a_node_that_has_left_and_still_takes_a_connection_holds_nobody() {
+    let mut nodes = Nodes::new(&[1, 1]);
+    let [near, far] = [(0, "near"), (1, "far")].map(|(node, name)| {
+        let (client, _) = nodes.connect_clean(node, name);
+        nodes.subscribe(node, client, "t", Qos::AtLeastOnce);
+        client
+    });
+    let (publisher, _) = nodes.connect_clean(0, "p");
+    nodes.cut(0, 1, true);
+    assert!(nodes.publish(0, publisher, "t", "1"));
+    nodes.connect_in_vain(1, true);
+    assert!(nodes.publish(0, publisher, "t", "2"));
+    nodes.connect_in_vain(1, false);
+    assert!(nodes.publish(0, publisher, "t", "3"));
+    assert_eq!(nodes.receive(0, near), ["1", "2", "3"]);
+    nodes.cut(0, 1, false);
+    nodes.pass(Duration::from_secs(1));
+    assert_eq!(nodes.receive(1, far), ["1", "2", "3"]);
+}
+
+#[test]
+fn a_frame_of_another_node_that_yields_is_delivered_whole_and_in_order() {
+    let mut nodes = Nodes::new(&[1, 1]);
+    let subscriber = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
+    subscribe_overlapping(&mut nodes.brokers[1], subscriber, Qos::AtMostOnce);
+    nodes.pass(Duration::from_secs(1));
+    let publisher = nodes.publisher(0);
+    nodes.brokers[0].send_bytes(publisher, &burst(Qos::AtMostOnce));
+    nodes.pass(Duration::from_secs(1));
+    assert_eq!(nodes.brokers[1].take_payloads(subscriber), numbers());
+}
+
+#[test]
+fn what_another_node_has_sent_waits_since_it_came_whatever_the_clock_there_says() {
+    let mut nodes = Nodes::new(&[1, 1]);
+    let (client, _) = nodes.connect_clean(0, "slow");
+    nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
+    let (publisher, _) = nodes.connect_clean(1, "p");
+    // The first node's clock is ahead.
+    nodes.brokers[0].pass(Duration::from_mins(1));
+    assert!(nodes.publish(1, publisher, "t", "x"));
+    let second = Duration::from_secs(1);
+    assert!(slow_clients(&mut nodes.brokers[0], second).is_empty());
+    nodes.brokers[0].pass(second);
+    assert_eq!(slow_clients(&mut nodes.brokers[0], second), ["slow"]);
+}
+
+#[test]
+fn publishes_of_one_read_share_a_frame_and_are_acknowledged() {
+    for qos in [Qos::AtLeastOnce, Qos::ExactlyOnce] {
+        let (mut nodes, publisher, client) = with_pair("t");
+        nodes.publish_together(publisher, &[qos; 8]);
+        assert!(matches!(
+            nodes.brokers[0].posted[..],
+            [(_, _, RingMessage::Packets(_))]
+        ));
+        nodes.settle();
+        assert_eq!(nodes.brokers[0].take(publisher).len(), 8);
+        assert_eq!(nodes.receive(1, client).len(), 8);
+    }
+}
+
+#[test]
+fn a_restarted_node_does_not_get_qos_0_again() {
+    let (mut nodes, publisher, client) = with_pair("t");
+    nodes.publish_together(publisher, &[Qos::AtMostOnce, Qos::AtLeastOnce]);
+    nodes.settle();
+    assert_eq!(nodes.receive(1, client), ["0", "1"]);
+    assert!(nodes.unsettled_bytes(0, 1) > 0);
+    nodes.restart(1);
+    nodes.pass(SECOND);
+    assert_eq!(nodes.brokers[1].count(|it| it.messages_nodes_received), 1);
+}

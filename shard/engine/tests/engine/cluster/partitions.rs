@@ -1,0 +1,146 @@
+//! The partition map and the replication channels of a test cluster. Only tests mark nodes as failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_link::NodeId;
+use shard_replication::{
+    Command, Endpoint, Incarnation, Member, NodeGeneration, PartitionMap, Registration,
+    ReplicationSettings, Version,
+};
+use wire_message::ShardId;
+
+use crate::engine_stored::harness::Broker;
+
+const PARTITIONS: u16 = 6;
+
+/// The indices of a node and one of its shards.
+type Shard = (usize, usize);
+
+pub(crate) struct Partitions {
+    map: Arc<PartitionMap>,
+    /// The incarnations at both ends of each open channel.
+    channels: BTreeMap<(Shard, Shard), (u64, u64)>,
+}
+
+impl Partitions {
+    pub(crate) fn new(nodes: usize) -> Self {
+        let founders = (0..nodes).map(|node| registration(member(node, 1)));
+        Self {
+            map: Arc::new(PartitionMap::new(PARTITIONS, 3, founders).expect("the sizes are valid")),
+            channels: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn register(&mut self, member: Member) {
+        assert!(self.apply(Command::Register(registration(member))));
+    }
+
+    pub(crate) fn mark_failed(&mut self, member: Member) {
+        assert!(self.apply(Command::MarkFailed(member)));
+    }
+
+    pub(crate) fn leader_of(&self, client: &str) -> Option<Member> {
+        Some(
+            self.map
+                .partition(self.map.partition_of(client))?
+                .leader?
+                .member,
+        )
+    }
+
+    fn apply(&mut self, command: Command) -> bool {
+        Arc::make_mut(&mut self.map).apply(command).is_ok()
+    }
+
+    /// Distributes the map, and carries the output of all channels that are not `cut`. Returns whether there was any.
+    pub(crate) fn exchange(
+        &mut self,
+        brokers: &mut [Broker],
+        runs: &[u64],
+        cut: &BTreeSet<(usize, usize)>,
+    ) -> bool {
+        let shards_of =
+            |node: usize| (0..brokers[node].engines.len()).map(move |shard| (node, shard));
+        let shards: Vec<Shard> = (0..brokers.len()).flat_map(shards_of).collect();
+        for &here in &shards {
+            for &there in shards.iter().filter(|it| it.0 != here.0) {
+                let (key, ends) = ((here, there), (runs[here.0], runs[there.0]));
+                let count = u16::try_from(brokers[there.0].engines.len()).expect("few shards");
+                if cut.contains(&(here.0.min(there.0), here.0.max(there.0))) {
+                    self.channels.remove(&key);
+                    brokers[here.0].call(here.1, |engine, now, out| {
+                        engine.channel_closed(endpoint(there), now, out);
+                    });
+                } else if self.channels.insert(key, ends) != Some(ends) {
+                    brokers[here.0].call(here.1, |engine, now, out| {
+                        engine.channel_opened(
+                            endpoint(there),
+                            Incarnation(ends.1),
+                            count,
+                            now,
+                            out,
+                        );
+                    });
+                }
+            }
+            for command in brokers[here.0].engines[here.1].take_proposals() {
+                self.apply(command);
+            }
+        }
+        for (node, shard) in shards {
+            brokers[node].call(shard, |engine, now, out| {
+                engine.set_partition_map(Arc::clone(&self.map), now, out);
+            });
+        }
+        let mut has_output = false;
+        for &(from, to) in self.channels.keys() {
+            let mut bytes = Vec::new();
+            brokers[from.0].engines[from.1].channel_output(endpoint(to), 1 << 20, &mut bytes);
+            if !bytes.is_empty() {
+                has_output = true;
+                let result = brokers[to.0].call(to.1, |engine, now, out| {
+                    engine.channel_received(endpoint(from), &bytes, now, out)
+                });
+                result.expect("the frames are valid");
+            }
+        }
+        has_output
+    }
+}
+
+pub(crate) fn member(node: usize, incarnation: u64) -> Member {
+    Member {
+        node: NodeId([u8::try_from(node + 1).expect("few nodes"); 16]),
+        incarnation: Incarnation(incarnation),
+    }
+}
+
+pub(crate) fn settings(member: Member) -> ReplicationSettings {
+    ReplicationSettings {
+        member,
+        partitions: PARTITIONS,
+        failover_timeout: Duration::from_secs(3),
+        session_wait: Duration::from_millis(300),
+        log_bytes_max: 1 << 24,
+        generation: NodeGeneration::default(),
+    }
+}
+
+fn registration(member: Member) -> Registration {
+    Registration {
+        member,
+        rack: String::new(),
+        weight: 1,
+        lost_data: false,
+        min_version: Version(0),
+    }
+}
+
+fn endpoint((node, shard): Shard) -> Endpoint {
+    Endpoint {
+        node: member(node, 0).node,
+        shard: ShardId(u8::try_from(shard).expect("few shards")),
+    }
+}

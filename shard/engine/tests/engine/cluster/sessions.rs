@@ -1,0 +1,227 @@
+//! One session for each client in a cluster, wherever it connects.
+
+use std::time::Duration;
+
+use wire_message::Qos;
+use wire_mqtt::{Connect, FilterRequest, Packet, ReasonCode, Version};
+
+use super::barriers::subscribe;
+use super::nodes::Nodes;
+use crate::engine_stored::clients::lasting;
+use crate::engine_stored::harness::{Broker, Client};
+use crate::engine_stored::real_clients::retained;
+use crate::engine_stored::wills::device;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Nodes {
+    /// A client connects to a node; whether its session was there.
+    pub(crate) fn connect(&mut self, node: usize, connect: &Connect<'_>) -> (Client, bool) {
+        let client = self.brokers[node].connect(connect);
+        self.settle();
+        let present = (0..250).find_map(|_| {
+            let present = is_present(&mut self.brokers[node], client);
+            if present.is_none() {
+                self.pass(Duration::from_millis(20));
+            }
+            present
+        });
+        (client, present.expect("a CONNECT is answered"))
+    }
+
+    pub(crate) fn connect_clean(&mut self, node: usize, client: &str) -> (Client, bool) {
+        self.connect(node, &Connect::new(Version::V5, client))
+    }
+
+    pub(crate) fn resume(&mut self, node: usize, client: &str) -> (Client, bool) {
+        self.connect(node, &lasting(client))
+    }
+
+    pub(crate) fn subscribe(&mut self, node: usize, client: Client, filter: &str, qos: Qos) {
+        self.brokers[node].send(client, &subscribe(&[FilterRequest::new(filter, qos)]));
+        self.settle();
+        let packets = self.brokers[node].take(client);
+        assert!(
+            packets.iter().any(|it| it.starts_with("Suback")),
+            "{packets:?}"
+        );
+    }
+
+    /// Publishes, and gives whether it was acknowledged.
+    pub(crate) fn publish(
+        &mut self,
+        node: usize,
+        client: Client,
+        topic: &str,
+        payload: &str,
+    ) -> bool {
+        self.brokers[node].publish(client, topic, payload, Qos::AtLeastOnce);
+        self.settle();
+        let packets = self.brokers[node].take(client);
+        packets.iter().any(|packet| packet.starts_with("Puback"))
+    }
+
+    /// What a client has got, acknowledged as it comes.
+    pub(crate) fn receive(&mut self, node: usize, client: Client) -> Vec<String> {
+        let mut payloads = Vec::new();
+        loop {
+            let mut ids = Vec::new();
+            self.brokers[node].take_publishes(client, |publish| {
+                payloads.push(String::from_utf8_lossy(publish.payload).into_owned());
+                ids.extend(publish.packet_id);
+            });
+            if ids.is_empty() {
+                return payloads;
+            }
+            for packet_id in ids {
+                self.brokers[node].puback(client, packet_id.value());
+            }
+            self.settle();
+        }
+    }
+
+    pub(crate) fn sessions(&self, node: usize) -> u64 {
+        self.brokers[node].gauge(|it| it.sessions)
+    }
+}
+
+pub(crate) fn is_present(broker: &mut Broker, client: Client) -> Option<bool> {
+    let mut present = None;
+    broker.peek(client, |packet| {
+        if let Packet::Connack(connack) = packet {
+            assert_eq!(connack.reason, ReasonCode::Success);
+            present = Some(connack.session_present);
+        }
+    });
+    present
+}
+
+#[test]
+fn a_client_has_one_connection_in_the_cluster() {
+    for shards in [[1, 1], [2, 1], [2, 3]] {
+        let mut nodes = Nodes::new(&shards);
+        for name in ["a", "b", "c", "d"] {
+            let (first, _) = nodes.connect(0, &Connect::new(Version::V5, name));
+            let (second, present) = nodes.connect(1, &Connect::new(Version::V5, name));
+            assert!(!present);
+            let told = nodes.brokers[0].take(first);
+            let last = told.last().expect("it is told to go");
+            assert!(last.contains("SessionTakenOver"), "{told:?}");
+            assert!(nodes.brokers[0].is_closed(first) && !nodes.brokers[1].is_closed(second));
+            assert_eq!((nodes.sessions(0), nodes.sessions(1)), (0, 1));
+            nodes.brokers[1].lose(second);
+            nodes.settle();
+        }
+    }
+}
+
+#[test]
+fn a_session_is_resumed_through_any_node_and_after_a_failover() {
+    let mut nodes = Nodes::new(&[2, 1, 3]);
+    let (name, publisher) = (nodes.led_by(0, "s"), nodes.publisher(2));
+    let (first, _) = nodes.resume(1, &name);
+    nodes.subscribe(1, first, "t", Qos::AtLeastOnce);
+    let (second, is_present) = nodes.resume(2, &name);
+    assert!(is_present && nodes.brokers[1].is_closed(first));
+    nodes.brokers[2].lose(second);
+    assert!(nodes.publish(2, publisher, "t", "queued"));
+    nodes.fail(0);
+    nodes.pass(SECOND);
+    let (third, is_present) = nodes.resume(1, &name);
+    assert!(is_present);
+    assert_eq!(nodes.receive(1, third), ["queued"]);
+    let loaded = nodes
+        .brokers
+        .iter()
+        .map(|node| node.count(|it| it.session_moved_in));
+    assert_eq!(loaded.sum::<u64>(), 1);
+    assert_eq!(nodes.brokers[0].count(|it| it.session_moved_out), 1);
+}
+
+#[test]
+fn clean_start_discards_the_session_on_another_node() {
+    let mut nodes = Nodes::new(&[1, 2]);
+    let name = nodes.led_by(0, "s");
+    nodes.resume(0, &name);
+    assert!(!nodes.connect_clean(1, &name).1);
+    assert!(!nodes.resume(0, &name).1);
+}
+
+#[test]
+fn what_is_published_before_a_node_knows_of_others_reaches_them() {
+    for shards in [[1, 1], [2, 3]] {
+        let mut nodes = Nodes::new(&shards);
+        let (client, _) = nodes.connect_clean(1, "s");
+        nodes.subscribe(1, client, "t/+", Qos::AtLeastOnce);
+        let (publisher, _) = nodes.connect_clean(0, "p");
+        assert!(nodes.publish(0, publisher, "$delayed/1/t/x", "delayed"));
+        nodes.start_again(0);
+        let connect = Connect::new(Version::V5, "q");
+        let early = nodes.brokers[0].connect(&connect);
+        nodes.brokers[0].publish(early, "t/x", "early", Qos::AtLeastOnce);
+        for broker in &mut nodes.brokers {
+            broker.pass(Duration::from_secs(2));
+        }
+        assert!(nodes.brokers[0].take(early).is_empty(), "it waits");
+        nodes.meet();
+        nodes.pass(Duration::from_secs(1));
+        let mut got = nodes.receive(1, client);
+        got.sort();
+        assert_eq!(got, ["delayed", "early"]);
+    }
+}
+
+#[test]
+fn in_a_cluster_any_will_comes_when_its_node_is_back() {
+    let mut nodes = Nodes::new(&[2, 2]);
+    let (watcher, _) = nodes.connect_clean(1, "watcher");
+    nodes.subscribe(1, watcher, "state", Qos::AtLeastOnce);
+    nodes.connect(0, &device(false));
+    let publisher = nodes.publisher(0);
+    nodes.brokers[0].send(publisher, &retained("sync", "x"));
+    nodes.restart(0);
+    nodes.pass(3 * SECOND);
+    assert_eq!(nodes.receive(1, watcher), ["offline"]);
+}
+
+#[test]
+fn a_recovered_will_does_not_replace_what_its_client_retained_elsewhere() {
+    for (is_back, expected) in [(true, "online again"), (false, "offline")] {
+        let mut nodes = Nodes::new(&[2, 2]);
+        let (client, _) = nodes.connect(0, &device(true));
+        nodes.brokers[0].send(client, &retained("state", "online"));
+        nodes.pass(SECOND);
+        nodes.cut(0, 1, true);
+        nodes.pass(SECOND);
+        if is_back {
+            let (client, _) = nodes.connect(1, &device(true));
+            nodes.brokers[1].send(client, &retained("state", "online again"));
+        }
+        nodes.start_again(0);
+        nodes.cut(0, 1, false);
+        nodes.meet();
+        nodes.pass(5 * SECOND);
+        for node in 0..2 {
+            let (late, _) = nodes.connect_clean(node, &format!("late{node}"));
+            nodes.brokers[node].send_subscribe(late, &["state"]);
+            nodes.pass(SECOND);
+            assert_eq!(nodes.brokers[node].take_payloads(late), [expected]);
+        }
+    }
+}
+
+#[test]
+fn a_will_precedes_what_its_client_sends_to_another_node() {
+    let mut nodes = Nodes::new(&[2, 2]);
+    let (watcher, _) = nodes.connect_clean(1, "watcher");
+    nodes.subscribe(1, watcher, "state", Qos::AtLeastOnce);
+    nodes.connect(0, &device(true));
+    let client = nodes.brokers[1].connect(&device(true));
+    nodes.brokers[1].send(client, &retained("state", "online"));
+    nodes.pass(SECOND);
+    assert_eq!(nodes.receive(1, watcher), ["offline", "online"]);
+    let (late, _) = nodes.connect_clean(0, "late");
+    nodes.brokers[0].send_subscribe(late, &["state"]);
+    nodes.pass(SECOND);
+    assert_eq!(nodes.brokers[0].take_payloads(late), ["online"]);
+}
