@@ -142,6 +142,20 @@ def test_a_session_that_is_not_clean_keeps_its_messages(start, device):
     assert second.message() == ("down", b"kept")
 
 
+def test_a_datagram_right_behind_a_change_of_port_arrives(start, device):
+    settings, port = gateway("mqttsn")
+    peer = start(settings | {"node.shards": 2}).client("peer")
+    peer.subscribe("up")
+    device(port).send_connect()
+    # About half of the ports belong to the other shard.
+    for number in range(32):
+        with socket.socket(type=socket.SOCK_DGRAM) as moved:
+            moved.connect((HOST, port))
+            moved.send(b"\x08\x16sensor")
+            moved.send(b"\x08\x0c\x02up\0\0" + bytes([number]))
+            assert peer.message().payload == bytes([number])
+
+
 def test_across_a_cluster(start, device, tmp_path, idle):
     settings, port = gateway("mqttsn")
     nodes = form(on_first_node(start, settings), tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})

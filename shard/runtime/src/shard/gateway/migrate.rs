@@ -47,7 +47,14 @@ impl Shard {
             }
             PeerMessage::Route(sender) => self.set_location(sender, PeerLocation::Forwarded(from)),
             PeerMessage::Rebind(remote, client, datagram) => {
+                let sender = remote.sender;
                 self.try_rebind(remote, client, &datagram);
+                // The origin forwards the address already, which only a peer may keep up.
+                if sender.origin == from
+                    && !self.state.gateways.addresses.contains_key(&sender.key())
+                {
+                    self.send_to_shard(from, PeerMessage::Forget(sender));
+                }
             }
         }
     }
@@ -57,13 +64,13 @@ impl Shard {
     pub(super) fn try_rebind(&mut self, mut incoming: Remote, client: String, datagram: &[u8]) {
         let (home, sender) = (self.engine.home_of_client(&client), incoming.sender);
         if home != self.id {
-            if incoming.dtls.is_some() {
-                self.forward(sender, home);
-            }
+            // The device's next datagram can arrive before the home shard's `Route`.
+            self.forward(sender, home);
             if !self.send_to_shard(
                 home,
                 PeerMessage::Rebind(incoming, client, datagram.to_vec()),
             ) {
+                self.clear_location(sender, PeerLocation::Forwarded(home));
                 self.count_for(sender, Counter::DatagramsDropped);
             }
             return;
