@@ -160,7 +160,7 @@ pub(crate) fn steady(presence: Presence, specs: Vec<FilterSpec>) -> Subscriber {
 }
 
 /// Clients with wills for one broker run.
-fn will_clients(life: usize, rng: &mut Rng) -> Vec<(String, WillClient)> {
+pub(crate) fn will_clients(life: usize, rng: &mut Rng) -> Vec<(String, WillClient)> {
     let plan = [
         ("due", Duration::from_secs(1), Departure::Killed),
         ("at-once", Duration::ZERO, Departure::Killed),

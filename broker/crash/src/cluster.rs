@@ -14,6 +14,8 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
+
 use act::Phase;
 use network::Network;
 use node::{Node, Plan};
@@ -39,13 +41,8 @@ pub struct ClusterSettings {
 struct Cluster {
     nodes: Vec<Node>,
     network: Network,
-    /// Whether SUBACK waits for all nodes.
-    waits: bool,
     /// The binary for the next graceful restart.
     other: PathBuf,
-    /// Whether the versions differ. Earlier versions do not deduplicate across nodes or within
-    /// groups.
-    is_mixed: bool,
 }
 
 /// Forms a cluster, tests a half-open link, and injects every kind of fault once in random order.
@@ -82,12 +79,8 @@ fn play(
     let mut cluster = Cluster::form(settings, folder, &mut rng)?;
     say("  node 0 gives a connection up, and node 1 does not hear of it");
     let prelude = unheard::play(&mut cluster).and_then(|()| {
-        if !cluster.is_mixed {
-            say(
-                "  all nodes change the configuration, while its leader is killed and then cut off",
-            );
-            say(&format!("    {}", configuration::play(&mut cluster)?));
-        }
+        say("  all nodes change the configuration, while its leader is killed and then cut off");
+        say(&format!("    {}", configuration::play(&mut cluster)?));
         Ok(())
     });
     if let Err(error) = prelude {
@@ -95,12 +88,11 @@ fn play(
         return Err(error + "\n" + &nodes.collect::<String>());
     }
     let (mut kinds, mut wrong) = (KINDS.to_vec(), String::new());
-    kinds.retain(|kind| !cluster.is_mixed || *kind != Kind::Scatter);
     for number in 0..kinds.len() {
         let at = rng.draw() % kinds.len() as u64;
         // The upgrade comes first, so that all other faults hit a cluster of two versions.
         let upgrade = kinds.iter().position(|kind| *kind == Kind::Restart);
-        let upgrade = upgrade.filter(|_| cluster.is_mixed);
+        let upgrade = upgrade.filter(|_| settings.other != settings.binary);
         let kind = kinds.remove(upgrade.unwrap_or(usize::try_from(at).unwrap_or(0)));
         let mut act = Phase::new(&mut cluster, number, kind, rng.draw());
         let fault = act.fault();
@@ -128,7 +120,7 @@ fn play(
 }
 
 impl Cluster {
-    /// Starts the nodes, and waits until they know each other.
+    /// Starts the nodes, and waits until the partitions are balanced.
     fn form(settings: &ClusterSettings, folder: &Path, rng: &mut Rng) -> Result<Self, String> {
         let key = folder.join("cluster.key");
         let mut command = Command::new(&settings.binary);
@@ -143,22 +135,19 @@ impl Cluster {
             folder,
             shards: &[(); NODES].map(|()| *rng.pick(&[1, 2])),
             waits: rng.once_in(2),
-            is_mixed: settings.other != settings.binary,
         };
         let network = Network::new(NODES)?;
         let nodes = (0..NODES).map(|number| Node::new(number, &plan));
         let mut cluster = Self {
             nodes: nodes.collect::<Result<_, _>>()?,
             network,
-            waits: plan.waits,
             other: settings.other.clone(),
-            is_mixed: plan.is_mixed,
         };
         for node in &mut cluster.nodes {
             node.start()?;
         }
         let end = Instant::now() + FORM_TIMEOUT;
-        while !cluster.is_fully_connected() || !cluster.nodes.iter().all(Node::is_ready) {
+        while !cluster.is_replicated() || !cluster.nodes.iter().all(Node::is_balanced) {
             if Instant::now() > end || cluster.nodes.iter_mut().any(Node::has_ended) {
                 return Err("the nodes do not form a cluster".to_owned());
             }
@@ -167,9 +156,22 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Whether all nodes are connected with each other.
-    fn is_fully_connected(&self) -> bool {
+    /// Whether all nodes are ready, and any one may fail.
+    fn is_replicated(&self) -> bool {
         let mut nodes = self.nodes.iter();
-        nodes.all(|node| node.linked() == NODES - 1)
+        nodes.all(|node| is_replicated(&node.status(), NODES) && node.is_ready())
     }
+}
+
+/// Whether a node's `status` shows `nodes` live and linked nodes, and all replicas in sync.
+pub(crate) fn is_replicated(status: &Value, nodes: usize) -> bool {
+    let partitions = &status["partitions"];
+    let members = partitions["nodes"].as_array().into_iter().flatten();
+    let others = status["nodes"].as_array().into_iter().flatten();
+    let is_linked = |other: &&Value| {
+        other["state"] == "up" && other["links"] != 0 && other["links_open"] == other["links"]
+    };
+    others.filter(is_linked).count() + 1 == nodes
+        && members.filter(|member| member["live"] == true).count() == nodes
+        && partitions["under_replicated"] == 0
 }

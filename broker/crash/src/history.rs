@@ -75,6 +75,9 @@ pub(crate) enum Event {
     Connecting { client: ClientId, clean: bool },
     /// The application was given a message.
     Delivered(ClientId, Delivery),
+    /// From here on a cluster may change partition leaders, which ends connections and repeats
+    /// unconfirmed QoS 1 messages.
+    Failover,
     /// The broker violated the protocol or refused a valid request.
     Fault(ClientId, String),
     /// Data acknowledged after this time may have been lost in a crash.
@@ -85,11 +88,6 @@ pub(crate) enum Event {
     Looked(ClientId),
     /// A probe of the retained messages has started.
     Looking(ClientId),
-    /// A node exited, so peers retransmit what it had not acknowledged. A graceful stop is recorded
-    /// at both the signal and the exit.
-    NodeEnded(usize),
-    /// A node of a cluster has lost its disk, and the sessions there.
-    NodeWiped(usize),
     /// PUBLISH, or CONNECT with a will, was written, for the first time or again.
     Sent(MessageId),
     /// The broker listens.
@@ -120,12 +118,8 @@ pub(crate) struct History {
     pub(crate) messages: Vec<Message>,
     /// Timestamps are monotonic and relative to the start of the round.
     pub(crate) events: Vec<(Duration, Event)>,
-    /// How long after its SUBACK a subscription may be unknown to other nodes.
-    pub(crate) known_after: Duration,
-    /// Whether a QoS 2 message must reach only one member of a group, unless it is redispatched.
+    /// Whether a QoS 2 message must reach only one member of a group, as in a cluster.
     pub(crate) are_groups_exact: bool,
-    /// Whether a failover may have redispatched shared deliveries that were in transit.
-    pub(crate) has_given_up: bool,
 }
 
 impl History {
@@ -166,8 +160,7 @@ impl History {
             let concerns = match event {
                 Event::Forgotten { .. }
                 | Event::Killed
-                | Event::NodeEnded(_)
-                | Event::NodeWiped(_)
+                | Event::Failover
                 | Event::Started { .. } => true,
                 Event::Sent(id) | Event::Taken(id) | Event::Withdrawn(id) => message == Some(*id),
                 Event::Delivered(id, delivery) => {

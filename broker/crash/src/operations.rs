@@ -1,9 +1,11 @@
 //! A cluster goes through what operators do every week, in a seeded random order.
 //!
 //! The configuration changes before every operation. Afterwards all nodes must have exactly the confirmed rules and be the voters,
-//! and a cluster of three or more must accept a change while one more node is stopped. No operation may need `recover`.
+//! and a cluster of three or more must accept a change while one more node is stopped. No operation may need `evacuate` or
+//! `recover`, or lose a queued message.
 
 mod node;
+mod queues;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -15,7 +17,9 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use self::node::Node;
+use self::queues::Queues;
 use crate::chance::Rng;
+use crate::cluster::is_replicated;
 
 /// Operations in a round.
 const STEPS: usize = 3;
@@ -109,7 +113,9 @@ impl Round<'_> {
             steps.push("a stop right after forming".to_owned());
             self.check_tolerance()?;
         }
+        let mut queues = Queues::new(self.rng.draw());
         for _ in 0..STEPS {
+            queues.fill(self.nodes[0].address)?;
             self.change(0)?;
             let operation = self.choose();
             steps.push(format!("{operation:?} with {} nodes", self.nodes.len()));
@@ -127,6 +133,7 @@ impl Round<'_> {
         }
         self.change(0)?;
         self.check_agreement()?;
+        queues.check(self.nodes[0].address)?;
         self.nodes.iter().try_for_each(Node::check_log)
     }
 
@@ -202,12 +209,23 @@ impl Round<'_> {
         self.join(self.nodes.len() - 1)
     }
 
+    /// Stops or kills a node whose data will be deleted, sometimes after an evacuation.
+    fn take_out(&mut self, node: usize) -> Result<(), String> {
+        self.until_replicated()?;
+        let is_drained = self.rng.once_in(3);
+        if is_drained {
+            evacuate(&self.nodes[node])?;
+        }
+        // After a crash of one of two nodes, the other would wait for `cluster.recover_after`.
+        let may_crash = is_drained || self.nodes.len() > 2;
+        self.nodes[node].stop(!may_crash || self.rng.once_in(2))
+    }
+
     fn scale_down(&mut self) -> Result<(), String> {
         for _ in 0..self.rng.within(1, self.nodes.len() as u64 - 1) {
             let node = self.any();
-            let mut node = self.nodes.remove(node);
-            evacuate(&node)?;
-            node.stop(self.rng.once_in(2))?;
+            self.take_out(node)?;
+            let node = self.nodes.remove(node);
             node.check_log()?;
             until(|| self.nodes[0].cluster(&format!("remove {}", node.name)))?;
         }
@@ -220,11 +238,7 @@ impl Round<'_> {
             self.nodes[node].back_up()?;
             self.change(node + 1)?;
         }
-        // One of two voters is no majority.
-        if self.nodes.len() == 2 {
-            evacuate(&self.nodes[node])?;
-        }
-        self.nodes[node].stop(self.rng.once_in(2))?;
+        self.take_out(node)?;
         if operation == Operation::RestoreOne {
             self.nodes[node].restore()?;
         } else {
@@ -234,7 +248,8 @@ impl Round<'_> {
             self.nodes[node].address = self.next_address();
         }
         self.join(node)?;
-        // The vote passes on without `remove`, which only frees the spool.
+        // The vote and the replicas pass on without `remove`.
+        self.until_replicated()?;
         self.check_agreement()?;
         let other = &self.nodes[(node + 1) % self.nodes.len()];
         until(|| other.cluster(&format!("remove {}", self.nodes[node].name)))
@@ -250,17 +265,16 @@ impl Round<'_> {
             node.restore()?;
         }
         let (first, count) = (self.any(), self.nodes.len());
+        let seeds: Vec<_> = self.nodes.iter().map(|node| node.address).collect();
         for turn in 0..count {
-            self.start(
-                (first + turn) % count,
-                if turn == 0 { "0s" } else { LONG_WAIT },
-            )?;
+            let join_wait = if turn == 0 { "0s" } else { LONG_WAIT };
+            self.nodes[(first + turn) % count].start(&seeds, join_wait)?;
         }
-        Ok(())
+        self.until_replicated()
     }
 
     fn restart_all(&mut self) -> Result<(), String> {
-        let is_drained = self.nodes.len() > 1 && self.rng.once_in(2);
+        let is_drained = self.nodes.len() > 1 && self.rng.once_in(3);
         for node in 0..self.nodes.len() {
             if is_drained {
                 evacuate(&self.nodes[node])?;
@@ -269,19 +283,17 @@ impl Round<'_> {
             if self.nodes.len() > 2 {
                 self.change(node + 1)?;
             }
+            // As in Kubernetes, the next node stops as soon as this one is ready.
             self.start(node, LONG_WAIT)?;
-            self.until_up()?;
         }
         Ok(())
     }
 
-    /// Waits until all nodes see each other, as the guide asks before the next node is stopped.
-    fn until_up(&self) -> Result<(), String> {
+    /// Waits until all replicas are in sync, so that any node may be lost.
+    fn until_replicated(&self) -> Result<(), String> {
         let sees_all = |node: &Node| {
             let status = node.request("GET", "/cluster?format=json", "")?;
-            let others = status["nodes"].as_array().into_iter().flatten();
-            let up = others.filter(|other| other["state"] == "up").count();
-            (up + 1 == self.nodes.len())
+            is_replicated(&status, self.nodes.len())
                 .then_some(())
                 .ok_or_else(|| format!("{} sees {status}", node.name))
         };
@@ -322,11 +334,14 @@ impl Round<'_> {
         if self.nodes.len() < 3 {
             return Ok(());
         }
-        let node = self.any();
-        self.nodes[node].stop(self.rng.once_in(2))?;
+        let (node, is_graceful) = (self.any(), self.rng.once_in(2));
+        if !is_graceful {
+            self.until_replicated()?;
+        }
+        self.nodes[node].stop(is_graceful)?;
         self.change(node + 1)?;
         self.start(node, LONG_WAIT)?;
-        self.until_up()?;
+        self.until_replicated()?;
         self.check_agreement()
     }
 }

@@ -69,7 +69,7 @@ impl ClientSet {
     }
 
     /// Records which wills must be published.
-    fn record_due_wills(&mut self) {
+    pub(crate) fn record_due_wills(&mut self) {
         for (device, role) in &mut self.clients {
             if let Role::WillClient(will_client) = role {
                 will_client.cut_off(device, &mut self.log);

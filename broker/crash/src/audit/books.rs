@@ -72,8 +72,8 @@ pub(super) struct HistoryIndex<'a> {
     pub(super) records: Vec<ClientRecord<'a>>,
     /// Number of broker exits.
     ends: usize,
-    /// Node exits, with the node's number.
-    ended: Vec<(Position, usize)>,
+    /// The first [`Event::Failover`].
+    failover: Option<Position>,
 }
 
 impl<'a> HistoryIndex<'a> {
@@ -83,7 +83,7 @@ impl<'a> HistoryIndex<'a> {
             lifecycles: vec![Lifecycle::default(); history.messages.len()],
             records: vec![ClientRecord::default(); history.clients.len()],
             ends: 0,
-            ended: Vec::new(),
+            failover: None,
         };
         for (at, (_, event)) in history.events.iter().enumerate() {
             index.enter(at, event);
@@ -129,17 +129,9 @@ impl<'a> HistoryIndex<'a> {
         }
     }
 
-    /// Whether the client's node exited between `sent` and `arrived`. Peers then retransmit what it
-    /// had not acknowledged.
-    pub(super) fn may_replay(&self, client: ClientId, sent: Position, arrived: Position) -> bool {
-        let node = self.history.client(client).node;
-        let mut ended = self.ended.iter();
-        ended.any(|(at, ended)| *ended == node && (sent..arrived).contains(at))
-    }
-
-    fn end(&mut self, at: Position, node: usize) {
-        self.ends += 1;
-        self.ended.push((at, node));
+    /// Whether a partition leader may have changed before `at`.
+    pub(super) fn follows_failover(&self, at: Position) -> bool {
+        self.failover.is_some_and(|failover| failover < at)
     }
 
     fn enter(&mut self, at: Position, event: &'a Event) {
@@ -151,15 +143,7 @@ impl<'a> HistoryIndex<'a> {
             Event::Withdrawn(id) => self.change(*id, |lifecycle| lifecycle.withdrawn = Some(at)),
             Event::Forgotten { since } => self.forget(at, *since),
             Event::Killed => self.ends += 1,
-            Event::NodeEnded(node) => self.end(at, *node),
-            Event::NodeWiped(node) => {
-                let clients = self.history.clients.iter().zip(&mut self.records);
-                for (_, record) in clients.filter(|(client, _)| client.node == *node) {
-                    for subscription in &mut record.subscriptions {
-                        subscription.left.get_or_insert(at);
-                    }
-                }
-            }
+            Event::Failover => self.failover = self.failover.or(Some(at)),
             Event::Closed(client) => {
                 let ends = self.history.client(*client).expiry.is_zero();
                 self.record(*client).closed(at, ends);
@@ -185,12 +169,6 @@ impl<'a> HistoryIndex<'a> {
                 self.record(*client).subscriptions.push(subscription);
             }
             Event::Subscribed(client, filter) => {
-                let known_after = self.history.known_after;
-                let at = if known_after.is_zero() {
-                    at
-                } else {
-                    self.later(at, known_after)
-                };
                 let asked = self.record(*client).with(filter).next_back();
                 if let Some(subscription) = asked {
                     subscription.granted.get_or_insert(at);

@@ -124,18 +124,14 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
                 continue;
             }
             match judge(index, record, arrival) {
-                // Sessions deduplicate retransmitted QoS 2 messages; groups do not.
-                Ok((_, _, lifecycle))
-                    if !arrival.delivery.retain
-                        && (arrival.delivery.qos != Qos::ExactlyOnce || counts.is_shared)
-                        && index.may_replay(client, lifecycle.sent[0], arrival.at) => {}
+                Ok(_)
+                    if arrival.delivery.qos != Qos::ExactlyOnce
+                        && index.follows_failover(arrival.at) => {}
                 Ok((id, message, lifecycle)) if !arrival.delivery.retain => {
                     let mut sends = index.sends(message, lifecycle);
                     if counts.is_shared {
-                        // A group gets the message again if a crash or failover leaves its delivery
-                        // in doubt.
-                        sends = sends.max(lifecycle.sent.len())
-                            + usize::from(index.history.has_given_up);
+                        // A standalone broker serves a group again if a crash leaves the delivery in doubt.
+                        sends = sends.max(lifecycle.sent.len());
                     }
                     counts.count(client, arrival, id, sends, found);
                 }
@@ -152,19 +148,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
     }
 }
 
-/// Finds QoS 2 duplicates within a group. A node that exits during a redispatch still holds the
-/// message, so groups in which a member disconnected before a node exit are skipped.
+/// Finds QoS 2 duplicates within a group.
 fn check_groups(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
-    let events = index.history.events.iter().map(|(_, event)| event);
-    let end = events
-        .clone()
-        .position(|event| matches!(event, Event::NodeEnded(_)));
-    let before = events.take(end.unwrap_or(0));
-    let has_left = |client| {
-        before
-            .clone()
-            .any(|it| matches!(it, Event::Closed(who) if *who == client))
-    };
     let mut groups = BTreeMap::<&str, Vec<_>>::new();
     for (client, record) in index.clients() {
         if let Some(shared) = record.subscriptions.iter().find(|one| one.is_shared()) {
@@ -174,7 +159,6 @@ fn check_groups(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
                 .push((client, record));
         }
     }
-    groups.retain(|_, members| !members.iter().any(|(client, _)| has_left(*client)));
     for members in groups.values() {
         let mut came = BTreeSet::new();
         for (client, record) in members {
@@ -278,9 +262,10 @@ fn in_time(
         }
         Kind::Will(delay) => {
             let mut later = events.iter().skip(first);
-            // During shutdown, the broker may close a connection before the client notices.
+            // During a shutdown or failover, the broker may close a connection before the client notices.
             let lost = later.find(|(_, event)| {
-                matches!(event, Event::Killed)
+                index.follows_failover(first)
+                    || matches!(event, Event::Failover | Event::Killed)
                     || matches!(event, Event::Closed(client) if *client == message.publisher)
             });
             let due = lost.map_or(Duration::MAX, |(time, _)| *time + delay);

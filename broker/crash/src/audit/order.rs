@@ -50,11 +50,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
             let wrong = progress.advance(id, arrival.connection, publishing);
             let wrong = wrong.filter(|wrong| {
                 let misordered = matches!(wrong, ViolationKind::Misordered { .. });
-                let sent = index
-                    .lifecycle(id)
-                    .and_then(|lifecycle| lifecycle.sent.first());
-                let may_replay =
-                    sent.is_some_and(|sent| index.may_replay(client, *sent, arrival.at));
+                let may_replay = index.follows_failover(arrival.at);
                 !(misordered && is_new(index, record, id)) && (misordered || !may_replay)
             });
             if let Some(wrong) = wrong {

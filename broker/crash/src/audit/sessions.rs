@@ -65,19 +65,13 @@ pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
                     one.left_before = one.left;
                 });
             }
-            Event::NodeWiped(node) => {
-                let clients = history.clients.iter().zip(&mut known);
-                for (_, one) in clients.filter(|(client, _)| client.node == *node) {
-                    one.confirmed = false;
-                }
-            }
             Event::Forgotten { since } => known.iter_mut().for_each(|one| one.forget(*since)),
             Event::Delivered(..)
             | Event::Fault(..)
             | Event::Killed
             | Event::Looked(_)
             | Event::Looking(_)
-            | Event::NodeEnded(_)
+            | Event::Failover
             | Event::Sent(_)
             | Event::Subscribed(..)
             | Event::Subscribing { .. }

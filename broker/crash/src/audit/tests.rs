@@ -266,7 +266,7 @@ fn a_group_is_served_again_only_if_the_publisher_sent_again() {
 }
 
 #[test]
-fn where_groups_are_exact_two_members_must_not_get_the_same_unless_one_had_left() {
+fn where_groups_are_exact_two_members_must_not_get_the_same() {
     for has_left in [false, true] {
         let mut fixture = Fixture::new();
         fixture.history.are_groups_exact = true;
@@ -281,15 +281,14 @@ fn where_groups_are_exact_two_members_must_not_get_the_same_unless_one_had_left(
             fixture.reconnect(SUBSCRIBER);
         }
         let id = fixture.publish(TWO);
-        fixture.tell(Event::NodeEnded(0));
+        fixture.tell(Event::Failover);
         fixture.deliver(id, TWO);
         fixture.deliver(id, TWO);
         let Some((_, Event::Delivered(client, _))) = fixture.history.events.last_mut() else {
             unreachable!("it was the last to happen")
         };
         *client = PUBLISHER;
-        let twice = (!has_left).then_some(ViolationKind::Twice);
-        assert_eq!(fixture.kinds(), Vec::from_iter(twice));
+        assert_eq!(fixture.kinds(), [ViolationKind::Twice]);
     }
 }
 
@@ -475,26 +474,28 @@ fn filters_match_level_by_level() {
 }
 
 #[test]
-fn what_comes_again_after_a_node_has_ended_is_excused_at_that_node_and_for_qos_1_only() {
+fn a_repeated_delivery_is_allowed_only_after_a_failover_and_for_qos_1() {
     let often = vec![
         ViolationKind::Repeated { times: 1 },
         ViolationKind::TooOften { times: 2 },
     ];
-    for (node, qos, kinds) in [
-        (0, ONE, vec![]),
-        (1, ONE, often),
-        (0, TWO, vec![ViolationKind::Twice]),
+    for (fails, qos, kinds) in [
+        (true, ONE, vec![]),
+        (false, ONE, often),
+        (true, TWO, vec![ViolationKind::Twice]),
     ] {
         let mut fixture = Fixture::subscribed(qos);
         let id = fixture.publish(qos);
-        fixture.tell(Event::NodeEnded(node));
+        if fails {
+            fixture.tell(Event::Failover);
+        }
         fixture.reconnect(SUBSCRIBER);
         fixture.deliver(id, qos);
         if qos == TWO {
             fixture.reconnect(SUBSCRIBER);
         }
         fixture.deliver(id, qos);
-        assert_eq!(fixture.kinds(), kinds, "node {node}, {qos:?}");
+        assert_eq!(fixture.kinds(), kinds, "{fails}, {qos:?}");
     }
 }
 
@@ -504,7 +505,7 @@ fn what_is_published_again_to_a_node_that_has_ended_must_not_come_twice() {
     fixture.history.clients[PUBLISHER.0].node = 1;
     let id = fixture.send(TWO, Kind::Plain);
     fixture.deliver(id, TWO);
-    fixture.tell(Event::NodeEnded(1));
+    fixture.tell(Event::Failover);
     fixture.reconnect(PUBLISHER);
     fixture.tell(Event::Sent(id));
     fixture.tell(Event::Taken(id));

@@ -4,14 +4,14 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::Cluster;
-use super::cast::cast;
+use super::cast::{WILL_STAGE, cast};
 use super::trouble::{Fault, Kind};
-use crate::audit::{Violation, ViolationKind, audit, delays, has_seen_all, missing, tell};
+use crate::audit::{ViolationKind, audit, delays, has_seen_all, missing, tell};
 use crate::chance::Rng;
-use crate::history::{Event, History};
+use crate::history::Event;
 use crate::log::Log;
 use crate::look::RetainedProbe;
-use crate::part::{Mode, Role};
+use crate::part::{Departure, Mode, Progress, Role};
 use crate::stage::{ClientSet, QUIET};
 
 /// Interval between two messages of a publisher.
@@ -22,9 +22,6 @@ const BEHIND_MAX: u64 = 20;
 
 /// Time allowed for clients to connect and subscribe.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Time for a subscription to propagate, if SUBACK does not wait for other nodes.
-const KNOWN_AFTER: Duration = Duration::from_millis(500);
 
 /// Time allowed for in-flight publishes to complete, and for nodes to reconnect.
 const RECOVER_TIMEOUT: Duration = Duration::from_mins(1);
@@ -38,15 +35,9 @@ const LOST_AFTER: Duration = Duration::from_secs(12);
 /// Time for retained messages to converge without anti-entropy, which runs every 30 s.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Maximum delay of CONNACK and acknowledgements from a fault on another node. Failure detection
-/// takes 6 s; the rest allows for a loaded machine.
-pub(super) const STALL_MAX: Duration = Duration::from_secs(9);
-
-/// Maximum delivery latency on unaffected paths.
-const DELIVERED_WITHIN: Duration = Duration::from_secs(2);
-
-/// A port on which no node listens.
-const CLOSED_PORT: u16 = 1;
+/// Maximum delay of CONNACK, acknowledgements and deliveries from a fault on another node: the
+/// failover target.
+pub(super) const STALL_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Phase<'a> {
     cluster: &'a mut Cluster,
@@ -62,16 +53,14 @@ pub(super) struct Phase<'a> {
 impl<'a> Phase<'a> {
     pub(super) fn new(cluster: &'a mut Cluster, number: usize, kind: Kind, seed: u64) -> Self {
         let (mut rng, mut log) = (Rng::new(seed), Log::new(seed));
-        log.history.known_after = if cluster.waits {
-            Duration::ZERO
-        } else {
-            KNOWN_AFTER
-        };
+        let is_balanced = cluster.nodes.iter().all(super::Node::is_balanced);
+        if !is_balanced {
+            log.note(Event::Failover);
+        }
         let (name, nodes) = (format!("act{number}"), cluster.nodes.len());
         let fault = Fault::choose(kind, nodes, &mut rng);
-        log.history.has_given_up = fault.is_noticed();
-        log.history.are_groups_exact = kind != Kind::Restart && !cluster.is_mixed;
-        let clients = cast(&name, nodes, kind != Kind::Wipe, &mut rng, &mut log);
+        log.history.are_groups_exact = true;
+        let clients = cast(&name, nodes, is_balanced, &mut rng, &mut log);
         let stage = ClientSet {
             log,
             clients,
@@ -98,27 +87,23 @@ impl<'a> Phase<'a> {
     pub(super) fn play(&mut self) -> Result<String, String> {
         self.settle()?;
         self.load(Duration::from_millis(500))?;
+        self.inject(self.fault)?;
         if self.fault.kind == Kind::Wipe {
-            // Drain first, because queued messages are lost with the disk.
-            self.finish()?;
-            self.drain()?;
-            self.stage.mode = Mode::Load;
-        }
-        if matches!(self.fault.kind, Kind::Kill | Kind::Scatter) {
-            self.burst()?;
-        }
-        self.begin()?;
-        self.load(self.fault.lasts)?;
-        self.end()?;
-        if self.fault.kind == Kind::Scatter {
             self.recover()?;
-            self.send_clients_to(self.fault.other);
+            let (node, other) = (self.fault.other, self.fault.node);
+            self.inject(Fault {
+                node,
+                other,
+                ..self.fault
+            })?;
         }
-        self.load(Duration::from_secs(1))?;
-        self.finish()?;
+        for (device, role) in &mut self.stage.clients {
+            if matches!(role, Role::WillClient(_)) {
+                device.close(&mut self.stage.log);
+            }
+        }
         self.recover()?;
         self.drain()?;
-        self.send_clients_to(self.fault.node);
         self.look()?;
         self.judge()
     }
@@ -137,25 +122,33 @@ impl<'a> Phase<'a> {
         ended.map_or(Ok(held), |node| Err(format!("node {node} ended by itself")))
     }
 
-    /// Waits until all clients are connected and have their permanent subscriptions.
+    /// Waits until all clients have their permanent subscriptions, and then their wills.
     fn settle(&mut self) -> Result<(), String> {
-        let settled = self.run_until(SETUP_TIMEOUT, |stage| {
-            stage.clients.iter().all(|(device, role)| match role {
-                Role::Subscriber(subscriber) => subscriber.settled,
-                Role::Publisher(_) | Role::WillClient(_) => device.is_connected(),
-            })
-        })?;
-        if !settled {
-            return Err("clients can't connect and subscribe".to_owned());
+        for life in [0, WILL_STAGE] {
+            self.stage.life = life;
+            let settled = self.run_until(SETUP_TIMEOUT, |stage| {
+                stage.clients.iter().all(|(device, role)| match role {
+                    Role::Subscriber(subscriber) => subscriber.settled,
+                    Role::Publisher(_) => device.is_connected(),
+                    Role::WillClient(client) => {
+                        life != WILL_STAGE
+                            || client.progress == Progress::Over
+                            || client.departure == Departure::Killed && device.is_connected()
+                    }
+                })
+            })?;
+            if !settled {
+                return Err("clients can't connect and subscribe".to_owned());
+            }
         }
-        if !self.cluster.waits {
-            self.run_until(KNOWN_AFTER, |_| false)?;
-        }
+        // No client with a will disconnects normally from here on.
+        self.stage.record_due_wills();
         Ok(())
     }
 
     /// Publishes at a fixed rate for `time`.
     fn load(&mut self, time: Duration) -> Result<(), String> {
+        self.stage.mode = Mode::Load;
         let mut next = self.stage.log.now();
         let fed = self.run_until(time, |stage| {
             while next < stage.log.now() {
@@ -173,6 +166,7 @@ impl<'a> Phase<'a> {
 
     /// Publishes a burst, so that the kill hits in-flight messages.
     fn burst(&mut self) -> Result<(), String> {
+        self.stage.mode = Mode::Load;
         for (_, role) in &mut self.stage.clients {
             if let Role::Publisher(publisher) = role {
                 publisher.left = BEHIND_MAX;
@@ -182,50 +176,32 @@ impl<'a> Phase<'a> {
         self.run_until(time, |_| false).map(|_| ())
     }
 
-    fn begin(&mut self) -> Result<(), String> {
-        let node = self.fault.node;
-        match self.fault.kind {
-            Kind::Kill | Kind::Restart => self.stage.log.note(Event::NodeEnded(node)),
-            Kind::Scatter => {
-                self.stage.log.note(Event::NodeEnded(node));
-                self.stage.addresses[node].set_port(CLOSED_PORT);
-            }
-            Kind::Wipe => {
-                self.stage.log.note(Event::NodeEnded(node));
-                self.stage.log.note(Event::NodeWiped(node));
-            }
-            Kind::Cut | Kind::CutOneWay | Kind::Freeze | Kind::Isolate => {}
+    /// Injects a fault under load, heals it, and completes all publishes.
+    fn inject(&mut self, fault: Fault) -> Result<(), String> {
+        self.burst()?;
+        self.stage.log.note(Event::Failover);
+        fault.begin(&mut self.cluster.nodes, &self.cluster.network)?;
+        let redirects = matches!(fault.kind, Kind::Scatter | Kind::Wipe);
+        if redirects {
+            self.stage.addresses[fault.node] = self.cluster.nodes[fault.other].address();
         }
-        let Cluster { nodes, network, .. } = &mut *self.cluster;
-        self.fault.begin(nodes, network)
-    }
-
-    fn end(&mut self) -> Result<(), String> {
+        self.load(fault.lasts)?;
+        if redirects {
+            // The other two nodes must serve all publishers.
+            self.finish()?;
+        }
         let deadline = self.stage.log.now() + SETUP_TIMEOUT;
-        while !self.cluster.nodes[self.fault.node].has_left() {
+        while !self.cluster.nodes[fault.node].has_left() {
             if self.stage.log.now() > deadline {
                 return Err("a node goes on after a signal".to_owned());
             }
             self.load(5 * INTERVAL)?;
         }
-        let Cluster {
-            nodes,
-            network,
-            other,
-            ..
-        } = &mut *self.cluster;
-        self.fault.end(nodes, network, other)?;
-        if self.fault.kind == Kind::Restart {
-            // The node accepted messages until it exited.
-            let node = self.fault.node;
-            self.stage.log.note(Event::NodeEnded(node));
-        }
-        Ok(())
-    }
-
-    /// Redirects the clients of the faulty node to `node`.
-    fn send_clients_to(&mut self, node: usize) {
-        self.stage.addresses[self.fault.node] = self.cluster.nodes[node].address();
+        let cluster = &mut *self.cluster;
+        fault.end(&mut cluster.nodes, &cluster.network, &mut cluster.other)?;
+        self.stage.addresses[fault.node] = cluster.nodes[fault.node].address();
+        self.load(Duration::from_secs(1))?;
+        self.finish()
     }
 
     /// Waits for in-flight publishes to complete.
@@ -238,12 +214,12 @@ impl<'a> Phase<'a> {
         Err(format!("{left} messages are never acknowledged"))
     }
 
-    /// Waits until all nodes are connected again.
+    /// Waits until all replicas are in sync again.
     fn recover(&mut self) -> Result<(), String> {
         let end = self.stage.log.now() + RECOVER_TIMEOUT;
-        while !self.cluster.is_fully_connected() {
+        while !self.cluster.is_replicated() {
             if self.stage.log.now() > end {
-                return Err("nodes do not find each other".to_owned());
+                return Err("the replicas do not catch up".to_owned());
             }
             self.run_until(Duration::from_millis(200), |_| false)?;
         }
@@ -288,11 +264,15 @@ impl<'a> Phase<'a> {
     fn judge(&self) -> Result<String, String> {
         let history = &self.stage.log.history;
         let mut violations = audit(history);
-        violations.retain(|violation| is_promised(history, violation));
+        if self.fault.leaves_a_minority() {
+            // The publisher sends the message again on its next connection.
+            let refusal = ViolationKind::Rule("disconnected: QuotaExceeded".to_owned());
+            violations.retain(|violation| violation.wrong != refusal);
+        }
         let delays = delays(
             history,
             |node| self.fault.is_unaffected(node),
-            |from, to| self.fault.is_reachable(from, to),
+            |from, to| self.fault.is_unaffected(from) && self.fault.is_unaffected(to),
         );
         let events = history.events.iter();
         let count = |of: fn(&Event) -> bool| events.clone().filter(|(_, event)| of(event)).count();
@@ -311,8 +291,11 @@ impl<'a> Phase<'a> {
         if !violations.is_empty() {
             wrong += &tell(history, &violations);
         }
-        if delays.acknowledged.max(delays.connected) > STALL_MAX
-            || delays.delivered > DELIVERED_WITHIN
+        if delays
+            .acknowledged
+            .max(delays.connected)
+            .max(delays.delivered)
+            > STALL_MAX
         {
             // Writing to a String cannot fail.
             let _ = writeln!(wrong, "clients of other nodes were held: {summary}");
@@ -331,13 +314,4 @@ impl<'a> Phase<'a> {
     pub(super) const fn fault(&self) -> Fault {
         self.fault
     }
-}
-
-/// Whether the guarantee also holds in a partition. A session created during one, without
-/// subscriptions, ends with its connection so that an older session applies again.
-fn is_promised(history: &History, violation: &Violation) -> bool {
-    let of = violation.client;
-    let subscribes = |event: &Event| matches!(event, Event::Subscribed(client, _) if *client == of);
-    let mut events = history.events.iter();
-    violation.wrong != ViolationKind::SessionLost || events.any(|(_, event)| subscribes(event))
 }

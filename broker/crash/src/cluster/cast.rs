@@ -2,24 +2,27 @@
 
 use std::rc::Rc;
 
-use crate::cast::{profile, publisher, spec, steady};
+use crate::cast::{profile, publisher, spec, steady, will_clients};
 use crate::chance::Rng;
 use crate::device::{Device, Profile};
 use crate::log::Log;
 use crate::part::Presence::{Always, Away, Flapping};
-use crate::part::Role;
+use crate::part::{Departure, Role};
 use crate::told::qos;
 
 /// Publishers on each node.
 const PUBLISHERS: u64 = 2;
 
+/// The `life` of the client set in which clients with wills connect: after all subscriptions.
+pub(super) const WILL_STAGE: usize = 1;
+
 /// Creates the clients for `nodes` nodes, with `act` as the prefix of ids and topics.
 ///
-/// `shares` adds a shared subscription, which would lose messages with a member's disk.
+/// Unless the cluster `is_balanced`, no client withdraws a will: a partition move can lose its DISCONNECT.
 pub(super) fn cast(
     act: &str,
     nodes: usize,
-    shares: bool,
+    is_balanced: bool,
     rng: &mut Rng,
     log: &mut Log,
 ) -> Vec<(Device, Role)> {
@@ -53,8 +56,8 @@ pub(super) fn cast(
         let plan = [
             ("all", Always, vec!["t/#"]),
             ("exact", Always, vec![&*exact]),
-            ("rest", Always, vec!["r/#", "d/#"]),
-            ("away", Away, vec!["t/+"]),
+            ("rest", Always, vec!["r/#", "d/#", "w/#"]),
+            ("away", Away, vec!["t/+", "d/#", "w/#"]),
             ("flapping", Flapping, vec!["t/#"]),
         ];
         for (place, (name, presence, filters)) in (number..).zip(plan) {
@@ -66,8 +69,14 @@ pub(super) fn cast(
             let profile = profile(&format!("{name}-{node}"), place, rng);
             add(profile, Role::Subscriber(steady(presence, specs)));
         }
-        if !shares {
-            continue;
+        for (name, mut client) in will_clients(WILL_STAGE, rng) {
+            if is_balanced || client.departure == Departure::Killed {
+                client.will.topic = Rc::from(format!("{act}/{}", client.will.topic));
+                add(
+                    profile(&format!("{name}-{node}"), 1, rng),
+                    Role::WillClient(client),
+                );
+            }
         }
         let specs = vec![spec(&format!("$share/group/{act}/t/3"), qos(2), 1)];
         let profile = profile(&format!("sharing-{node}"), number, rng);

@@ -89,7 +89,7 @@ fn disturb(cluster: &mut Cluster, clis: &[Cli]) -> Result<(), String> {
     })?;
     cluster.nodes[killed].start()?;
     until("the cluster is whole", || {
-        cluster.is_fully_connected().then_some(())
+        cluster.is_replicated().then_some(())
     })?;
     let isolated = leader(clis, None)?;
     let directions = || {
@@ -101,7 +101,7 @@ fn disturb(cluster: &mut Cluster, clis: &[Cli]) -> Result<(), String> {
     leader(clis, Some(isolated))?;
     directions().try_for_each(|(from, to)| Network::heal(from, to))?;
     until("the cluster is whole", || {
-        cluster.is_fully_connected().then_some(())
+        cluster.is_replicated().then_some(())
     })
 }
 

@@ -36,8 +36,6 @@ pub(super) struct Plan<'a> {
     pub(super) shards: &'a [u32],
     /// Whether SUBACK waits for all nodes.
     pub(super) waits: bool,
-    /// Whether nodes start as an earlier version.
-    pub(super) is_mixed: bool,
 }
 
 /// The command line of a node.
@@ -68,20 +66,12 @@ impl Node {
             .collect();
         let (own, shards) = (address(number), plan.shards[number]);
         let wait = if plan.waits { "cluster" } else { "node" };
-        // By default, 0.1.0 drops what exceeds 1,000 queued messages. The first node has no cluster to wait for.
-        let more = if plan.is_mixed {
-            "mqtt.max_mqueue_len = infinity\nmqtt.max_mqueue_bytes = infinity\n"
-        } else if number == 0 {
-            "cluster.join_wait = 0s\n"
-        } else {
-            ""
-        };
         let config = format!(
             "listeners.tcp.default.bind = \"{own}:{PORT}\"\n\
              node.name = node{number}\nnode.data_dir = \"{}\"\nnode.shards = {shards}\n\
              cluster.key_file = \"{}\"\ncluster.bind = \"{own}:{GOSSIP_PORT}\"\n\
              cluster.seeds = [{}]\nmqtt.subscribe_wait = {wait}\n\
-             authentication_settings.allow_anonymous = true\n{more}",
+             authentication_settings.allow_anonymous = true\n",
             folder.join("data").display(),
             plan.key.display(),
             seeds.join(", ")
@@ -110,6 +100,10 @@ impl Node {
         let mut command = Network::command(self.number);
         command.arg(&self.binary).arg("run").arg("--config");
         command.arg(self.folder.join("skein.conf"));
+        if self.number == 0 && !self.log_file().exists() {
+            // At its first start, the first node has no cluster to wait for.
+            command.env("SKEIN__CLUSTER__JOIN_WAIT", "0s");
+        }
         let broker = Broker::run(command, &self.log_file(), self.address())?;
         self.broker = Some(broker);
         Ok(())
@@ -164,15 +158,15 @@ impl Node {
         }
     }
 
-    /// Other nodes to which all its shards are connected.
-    pub(super) fn linked(&self) -> usize {
-        let said = self.cli().run(&["cluster", "status", "--json"]);
-        let status = serde_json::from_str::<Value>(&said.unwrap_or_default()).unwrap_or_default();
-        let others = status["nodes"].as_array().map_or(&[][..], Vec::as_slice);
-        let is_linked = |other: &&Value| {
-            other["state"] == "up" && other["links"] != 0 && other["links_open"] == other["links"]
-        };
-        others.iter().filter(is_linked).count()
+    /// Its view of the cluster; null if it does not answer.
+    pub(super) fn status(&self) -> Value {
+        let printed = self.cli().run(&["cluster", "status", "--json"]);
+        serde_json::from_str(&printed.unwrap_or_default()).unwrap_or_default()
+    }
+
+    /// Whether no partition is about to move.
+    pub(super) fn is_balanced(&self) -> bool {
+        self.status()["partitions"]["balanced"] == true
     }
 
     /// Whether it admits clients.

@@ -26,9 +26,9 @@ pub(super) enum Kind {
     Kill,
     /// A graceful restart, into the other version if there is one.
     Restart,
-    /// A process is killed, and started again. Its clients wait for that, and go to another node.
+    /// A process is killed, and started again. Meanwhile its clients use another node.
     Scatter,
-    /// A process is killed, and started again with an empty disk.
+    /// The same with an empty disk. When it has caught up, a second node is lost in that way.
     Wipe,
 }
 
@@ -42,9 +42,6 @@ pub(super) const KINDS: [Kind; 8] = [
     Kind::Scatter,
     Kind::Wipe,
 ];
-
-/// The longest outage that does not trigger failure detection.
-const UNNOTICED_MAX: Duration = Duration::from_secs(3);
 
 /// A fault, its target and its duration.
 #[derive(Clone, Copy, Debug)]
@@ -122,28 +119,18 @@ impl Fault {
         }
     }
 
-    /// Whether the fault may trigger failure detection.
-    pub(super) fn is_noticed(&self) -> bool {
+    /// Whether a node keeps running without a majority.
+    pub(super) const fn leaves_a_minority(&self) -> bool {
         matches!(
             self.kind,
-            Kind::Kill | Kind::Restart | Kind::Scatter | Kind::Wipe
-        ) || self.lasts > UNNOTICED_MAX
+            Kind::Cut | Kind::CutOneWay | Kind::Freeze | Kind::Isolate
+        )
     }
 
-    /// Whether the node's process ran without interruption.
-    pub(super) fn is_unaffected(&self, node: usize) -> bool {
-        match self.kind {
-            Kind::Cut | Kind::CutOneWay | Kind::Isolate => true,
-            Kind::Freeze | Kind::Kill | Kind::Restart | Kind::Scatter | Kind::Wipe => {
-                node != self.node
-            }
-        }
-    }
-
-    /// Whether the path from clients of `from` to clients of `to` was unaffected.
-    pub(super) fn is_reachable(&self, from: usize, to: usize) -> bool {
-        let is_cut = from != to && (self.cuts((from, to)) || self.cuts((to, from)));
-        !is_cut && self.is_unaffected(from) && self.is_unaffected(to)
+    /// Whether the node stays live. Either end of a broken link may be marked as failed.
+    pub(super) const fn is_unaffected(&self, node: usize) -> bool {
+        let hits_both = matches!(self.kind, Kind::Cut | Kind::CutOneWay | Kind::Wipe);
+        node != self.node && !(hits_both && node == self.other)
     }
 }
 
@@ -158,7 +145,7 @@ impl fmt::Display for Fault {
             Kind::Kill => write!(f, "node {node} killed")?,
             Kind::Restart => write!(f, "node {node} stopped")?,
             Kind::Scatter => write!(f, "node {node} killed, its clients sent to node {other},")?,
-            Kind::Wipe => write!(f, "node {node} killed, its disk emptied")?,
+            Kind::Wipe => write!(f, "node {node} and then node {other} lost with their disks")?,
         }
         write!(f, " for {:.1} s", self.lasts.as_secs_f64())
     }

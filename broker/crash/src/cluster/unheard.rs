@@ -27,9 +27,6 @@ const PUBLISHES: [&[u8]; 2] = [
 ];
 const PUBACKS: [&[u8]; 2] = [b"\x40\x02\0\x01", b"\x40\x02\0\x02"];
 
-/// Time for a subscription to reach all nodes.
-const KNOWN_AFTER: Duration = Duration::from_millis(500);
-
 /// Time for a packet to arrive.
 const ARRIVED_AFTER: Duration = Duration::from_millis(100);
 
@@ -45,7 +42,6 @@ const UNHEARD: Duration = Duration::from_millis(2_900);
 pub(super) fn play(cluster: &mut Cluster) -> Result<(), String> {
     let mut subscriber = connect(cluster.nodes[0].address(), SUBSCRIBER)?;
     ask(&mut subscriber, SUBSCRIBE, SUBACK)?;
-    sleep(KNOWN_AFTER);
     let mut publisher = connect(cluster.nodes[1].address(), PUBLISHER)?;
     ask(&mut publisher, PUBLISHES[0], PUBACKS[0])?;
     cluster.nodes[0].signal(Signal::SIGSTOP)?;

@@ -1,0 +1,84 @@
+//! Offline sessions whose queues must survive all operations of a round.
+
+use std::net::Ipv4Addr;
+
+use super::TIMEOUT;
+use crate::audit::{ViolationKind, audit, missing, tell};
+use crate::cast::{profile, publisher, spec, steady};
+use crate::chance::Rng;
+use crate::device::Device;
+use crate::log::Log;
+use crate::part::{Mode, Presence, Role};
+use crate::stage::ClientSet;
+use crate::told::qos;
+
+/// Enough that every node leads some.
+const SESSIONS: u64 = 16;
+
+/// Messages published before each operation.
+const MESSAGES: u64 = 20;
+
+/// The subscribers and their publisher.
+pub(super) struct Queues(ClientSet);
+
+impl Queues {
+    pub(super) fn new(seed: u64) -> Self {
+        let (mut rng, mut log) = (Rng::new(seed), Log::new(seed));
+        let (source, role) = publisher(0, &mut rng);
+        let mut clients = vec![(Device::new(source, &mut log), Role::Publisher(role))];
+        for number in 0..SESSIONS {
+            let device = Device::new(
+                profile(&format!("offline-{number}"), number, &mut rng),
+                &mut log,
+            );
+            let subscriber = steady(Presence::Away, vec![spec("t/#", qos(1), 1)]);
+            clients.push((device, Role::Subscriber(subscriber)));
+        }
+        Self(ClientSet {
+            log,
+            clients,
+            rng,
+            addresses: Vec::new(),
+            mode: Mode::Load,
+            life: 0,
+        })
+    }
+
+    /// Queues more messages through `node`.
+    pub(super) fn fill(&mut self, node: Ipv4Addr) -> Result<(), String> {
+        self.0.addresses = vec![(node, 1883).into()];
+        self.until_idle()?;
+        if let (_, Role::Publisher(publisher)) = &mut self.0.clients[0] {
+            publisher.left = MESSAGES;
+        }
+        self.until_idle()?;
+        self.0.close_all();
+        Ok(())
+    }
+
+    fn until_idle(&mut self) -> Result<(), String> {
+        let is_idle = |(device, role): &(Device, Role)| match role {
+            Role::Publisher(publisher) => publisher.left == 0 && device.unfinished() == 0,
+            Role::Subscriber(subscriber) => subscriber.settled && !device.is_open(),
+            Role::WillClient(_) => true,
+        };
+        let is_done = self.0.until(TIMEOUT, |set| set.clients.iter().all(is_idle));
+        is_done
+            .then_some(())
+            .ok_or_else(|| "persistent clients are not served".to_owned())
+    }
+
+    /// Drains the queues through `node`. A restored archive may repeat messages, so only losses count.
+    pub(super) fn check(mut self, node: Ipv4Addr) -> Result<(), String> {
+        (self.0.addresses, self.0.mode) = (vec![(node, 1883).into()], Mode::Drain);
+        self.0
+            .until(TIMEOUT, |set| missing(&set.log.history).is_empty());
+        let mut violations = audit(&self.0.log.history);
+        violations
+            .retain(|it| matches!(it.wrong, ViolationKind::Lost | ViolationKind::SessionLost));
+        violations
+            .is_empty()
+            .then_some(())
+            .ok_or_else(|| tell(&self.0.log.history, &violations))
+    }
+}
