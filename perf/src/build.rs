@@ -100,7 +100,7 @@ struct LineTarget {
 }
 
 impl Programs {
-    /// Builds programs with [`Profile::for_timings`].
+    /// Builds programs with [`Profile::for_timings`], unless `SKEIN_PERF_PROGRAMS` names a folder that has them.
     ///
     /// # Errors
     ///
@@ -109,6 +109,11 @@ impl Programs {
         programs: impl IntoIterator<Item = Program>,
         interrupt: &Interrupt,
     ) -> Result<Self> {
+        if let Some(folder) = env::var_os("SKEIN_PERF_PROGRAMS") {
+            let folder = std::path::absolute(folder).context("SKEIN_PERF_PROGRAMS")?;
+            let locate = |program: Program| (program, folder.join(program.target.selection().1));
+            return Ok(Self(programs.into_iter().map(locate).collect()));
+        }
         let mut built = Self::default();
         built.add(programs, Profile::for_timings(), interrupt)?;
         Ok(built)

@@ -32,9 +32,7 @@ impl Client {
         filter: &str,
         qos: Qos,
     ) -> Result<()> {
-        let mut connect = Connect::new(Version::V311, name);
-        connect.clean_start = false;
-        let mut client = Self::handshake(address, &connect)?;
+        let mut client = Self::resume(address, name)?;
         client.subscribe(filter, qos)?;
         client.send(&DISCONNECT)?;
         // End of stream confirms that the broker has processed the DISCONNECT.
@@ -52,6 +50,17 @@ impl Client {
         Self::handshake(address, &Connect::new(Version::V311, name))
     }
 
+    /// Connects, with a persistent session that may exist already.
+    ///
+    /// # Errors
+    ///
+    /// If the broker refuses, or does not answer in time.
+    pub(crate) fn resume(address: SocketAddr, name: &str) -> Result<Self> {
+        let mut connect = Connect::new(Version::V311, name);
+        (connect.clean_start, connect.keep_alive_s) = (false, 3600);
+        Self::handshake(address, &connect)
+    }
+
     fn handshake(address: SocketAddr, connect: &Connect<'_>) -> Result<Self> {
         let stream = TcpStream::connect(address).context("connect")?;
         stream.set_nodelay(true).context("connect")?;
@@ -59,7 +68,12 @@ impl Client {
         stream.set_read_timeout(time).context("connect")?;
         let mut client = Self(stream);
         let connect = encoded(&Packet::Connect(*connect))?;
-        client.ask(&connect, &[0x20, 2, 0, 0]).context("connect")?;
+        client.send(&connect)?;
+        let connack = client.receive(4).context("connect")?;
+        ensure!(
+            matches!(connack[..], [0x20, 2, _, 0]),
+            "a refusal: {connack:02x?}"
+        );
         Ok(client)
     }
 

@@ -20,10 +20,8 @@ use crate::build::{BROKER, GENERATOR, Programs};
 use crate::generator::Generator;
 use crate::interrupt::Interrupt;
 
-#[cfg(test)]
-pub(crate) use forwarding::Cost;
-pub(crate) use forwarding::{Bench, Forwarding, Load};
-pub(crate) use nodes::Kind;
+pub(crate) use forwarding::{Bench, Cost, Forwarding, Load, loopback_bytes};
+pub(crate) use nodes::{Kind, Nodes};
 
 use joining::Joining;
 use visibility::Visibility;

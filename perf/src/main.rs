@@ -4,6 +4,7 @@
 //! `perf relay` is a bare byte relay that shows the machine's limit; `perf disk` and
 //! `perf handshakes` compare with the limits of the disk and of signing. `perf beside` measures the
 //! effect of background work, `perf cluster` and `perf shards` the cost of more nodes and shards,
+//! `perf replication` that of replicated sessions,
 //! and `perf scale` projects a large fleet. `perf brokers` lists installed brokers, and
 //! `perf start` runs one for manual use.
 //!
@@ -36,6 +37,7 @@ mod machine;
 mod metrics;
 mod process;
 mod relay;
+mod replication;
 mod rest;
 mod rules;
 mod scale;
@@ -73,6 +75,7 @@ enum Command {
     /// Describes this machine as reports do
     Machine,
     Relay(relay::RelayOptions),
+    Replication(replication::ReplicationOptions),
     Rules(rules::RulesOptions),
     Scale(scale::ScaleOptions),
     /// Counts instructions, ring entries and wakes per message with 1 to 64 shards
@@ -107,6 +110,7 @@ fn run(command: &Command) -> Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Command::Relay(options) => relay::run(options),
+        Command::Replication(options) => replication::run(options),
         Command::Rules(options) => rules::run(options),
         Command::Scale(options) => scale::run(options),
         Command::Shards => shards::run(),

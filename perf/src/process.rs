@@ -227,6 +227,13 @@ impl Running {
         }
     }
 
+    /// Kills its process tree, deletes its data, and returns the time of the kill.
+    pub(crate) fn crash(mut self) -> Instant {
+        self.stop = Signal::SIGKILL;
+        kill_survivors(&family(self.child.id()));
+        Instant::now()
+    }
+
     /// Stops it gracefully, then kills whatever remains of its process tree.
     fn end(&mut self) {
         let members = family(self.child.id());

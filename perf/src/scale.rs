@@ -1,7 +1,7 @@
 //! `perf scale`: how many machines a very large fleet needs, from what was measured on this one.
 //!
 //! What one machine can show is run for real: connections, messages between nodes, the filters of a hundred
-//! million devices, the claims of ten million clients, the gossip of a hundred nodes. `model.rs` puts the figures together.
+//! million devices, the gossip of a hundred nodes. `model.rs` puts the figures together.
 
 mod measured;
 mod model;
@@ -23,7 +23,7 @@ use model::Fleet;
 
 /// Says how many machines a very large fleet needs
 ///
-/// Builds what it measures, and measures what a connection, a message, a filter and a claim take. From that it projects
+/// Builds what it measures, and measures what a connection, a message and a filter take, with clean and with replicated sessions. From that it projects
 /// nodes, memory, processors and bandwidth. The page says of each figure whether it was measured or projected.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ScaleOptions {
@@ -54,6 +54,7 @@ pub(crate) fn run(options: &ScaleOptions) -> Result<ExitCode> {
     let fleet = Fleet {
         devices: options.devices.into(),
         messages_per_s: options.messages.into(),
+        is_replicated: false,
         cores: options.cores.into(),
         memory_bytes: f64::from(options.memory) * f64::from(1 << 30),
     };

@@ -79,10 +79,7 @@ impl Bench<'_> {
 
     /// Returns the cost per message and the number of forwarded messages.
     fn run(&self, pairs: u32, load: Load) -> Result<(Cost, f64)> {
-        let mut nodes = Nodes::new(self.kind, self.interrupt)?;
-        nodes.start()?;
-        nodes.start()?;
-        nodes.await_convergence(0)?;
+        let mut nodes = Nodes::form(self.kind, 2, self.interrupt)?;
         let mut arguments = vec!["p2p".to_owned(), "-V".to_owned(), "4".to_owned()];
         arguments.extend(["--pairs".to_owned(), pairs.to_string()]);
         arguments.extend(["-d".to_owned(), format!("{}s", self.seconds)]);
@@ -129,7 +126,7 @@ impl Forwarding {
 }
 
 /// Bytes sent on the loopback interface.
-fn loopback_bytes() -> Result<f64> {
+pub(crate) fn loopback_bytes() -> Result<f64> {
     let path = "/sys/class/net/lo/statistics/tx_bytes";
     let text = fs::read_to_string(path).with_context(|| format!("read {path}"))?;
     text.trim().parse().with_context(|| format!("read {path}"))

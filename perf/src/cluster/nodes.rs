@@ -6,7 +6,9 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+use shard_uring::available_cores;
 use tempfile::TempDir;
 
 use crate::adapter::{Folder, Found};
@@ -18,6 +20,7 @@ use crate::watched;
 /// One shard each, so that figures do not depend on the number of cores here.
 const CONFIG: &str = "\
 node.data_dir = \"{data}\"
+node.name = \"node{port}\"
 node.shards = 1
 listeners.tcp.default.bind = \"127.0.0.1:{port}\"
 api.bind = \"127.0.0.1:{port2}\"
@@ -30,11 +33,14 @@ mqtt.subscribe_wait = cluster
 /// Time allowed for the nodes to converge.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Time allowed for replicas to catch up and for leaders to move.
+const BALANCE_TIMEOUT: Duration = Duration::from_mins(5);
+
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Timeout for key generation.
-const KEY_TIME: Duration = Duration::from_secs(10);
+/// Timeout of a `skein cluster` command.
+const COMMAND_TIME: Duration = Duration::from_secs(10);
 
 /// The node executable and link options.
 #[derive(Clone, Copy)]
@@ -48,8 +54,8 @@ pub(crate) struct Kind<'a> {
 }
 
 /// Running nodes, stopped on drop.
-pub(super) struct Nodes {
-    pub(super) running: Vec<Running>,
+pub(crate) struct Nodes {
+    pub(crate) running: Vec<Running>,
     program: PathBuf,
     interrupt: Interrupt,
     /// Holds the cluster's key, and perhaps a certificate.
@@ -73,7 +79,7 @@ impl Nodes {
         let folder = TempDir::with_prefix("skein-perf-").context("make a folder")?;
         let mut command = Command::new(program);
         let command = command.args(["cluster", "keygen"]).arg(key_path(&folder));
-        watched::run(command, KEY_TIME, interrupt).context("make a key for the cluster")?;
+        watched::run(command, COMMAND_TIME, interrupt).context("make a key for the cluster")?;
         if has_tls {
             certificate::write(folder.path())?;
         }
@@ -85,6 +91,47 @@ impl Nodes {
             has_tls,
             compresses,
         })
+    }
+
+    /// Starts `count` nodes, and waits until their partitions are balanced.
+    ///
+    /// # Errors
+    ///
+    /// If a node does not start, or that takes too long.
+    pub(crate) fn form(kind: Kind<'_>, count: usize, interrupt: &Interrupt) -> Result<Self> {
+        let mut nodes = Self::new(kind, interrupt)?;
+        (0..count).try_for_each(|_| nodes.start())?;
+        nodes.await_convergence(0)?;
+        nodes.await_balance()?;
+        Ok(nodes)
+    }
+
+    /// Waits until all replicas are in sync and no partition will move.
+    ///
+    /// # Errors
+    ///
+    /// If that takes too long.
+    pub(crate) fn await_balance(&self) -> Result<()> {
+        let deadline = Instant::now() + BALANCE_TIMEOUT;
+        for node in &self.running {
+            let mut command = Command::new(&self.program);
+            command.args(["cluster", "status", "--json", "--config"]);
+            command.arg(node.log_path().with_file_name("data/skein.conf"));
+            loop {
+                let printed = watched::run(&mut command, COMMAND_TIME, &self.interrupt)?;
+                let status: Value = serde_json::from_str(&printed)?;
+                let members = status["partitions"]["nodes"].as_array().map(Vec::len);
+                if status["partitions"]["balanced"] == true && members == Some(self.running.len()) {
+                    break;
+                }
+                ensure!(
+                    Instant::now() < deadline,
+                    "the partitions are not balanced: {status}"
+                );
+                thread::sleep(40 * POLL_INTERVAL);
+            }
+        }
+        Ok(())
     }
 
     /// Starts another node, with the first one as its seed.
@@ -99,10 +146,20 @@ impl Nodes {
             .first()
             .map(|first| first.others[1].to_string());
         let mut config = format!(
-            "{CONFIG}cluster.key_file = \"{}\"\ncluster.seeds = \"{}\"\ncluster.join_wait = 0s\n",
+            "{CONFIG}cluster.key_file = \"{}\"\ncluster.seeds = \"{}\"\n",
             key.display(),
             seed.unwrap_or_default()
         );
+        // By default, all nodes would pin their shard to the same CPU.
+        if let Some(cpu) = available_cores()
+            .iter()
+            .rev()
+            .cycle()
+            .nth(self.running.len())
+        {
+            let line = format!("node.cpus = \"{cpu}\"\n");
+            config += &line;
+        }
         if self.compresses {
             config += "cluster.compress = true\n";
         }

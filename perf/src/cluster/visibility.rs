@@ -32,10 +32,7 @@ pub(super) struct Visibility {
 ///
 /// If a node fails or refuses.
 pub(super) fn measure(kind: Kind<'_>, seconds: u32, interrupt: &Interrupt) -> Result<Visibility> {
-    let mut nodes = Nodes::new(kind, interrupt)?;
-    nodes.start()?;
-    nodes.start()?;
-    nodes.await_convergence(0)?;
+    let nodes = Nodes::form(kind, 2, interrupt)?;
     let client = Client::connect(nodes.running[1].address, "subscriber")?;
     let mut writer = client.share()?;
     let count = (RATE * seconds).min(u32::from(u16::MAX));

@@ -8,11 +8,14 @@ use anyhow::{Context, Result};
 use tempfile::TempDir;
 
 use crate::build::{BROKER, GENERATOR, Program, Programs, Target};
-use crate::cluster::{Bench, Forwarding, Kind, SPARSE};
+use crate::client::Client;
+use crate::cluster::{Bench, Cost, Forwarding, Kind, Nodes, SPARSE};
 use crate::compare::measure_alone;
 use crate::gate::{Connection, ENGINE, connection};
 use crate::generator::Generator;
 use crate::interrupt::Interrupt;
+use crate::replication::sessions::{self, DeviceCost};
+use crate::replication::{NODES, traffic};
 use crate::{shards, watched};
 
 /// The state that a node keeps about its peers.
@@ -44,6 +47,11 @@ pub(super) struct Measured {
     pub(super) quic_connects_per_cpu_s: f64,
     /// An unbatched message.
     pub(super) forwarding: Forwarding,
+    /// A device on three nodes, with a clean and with a replicated session.
+    pub(super) clean: DeviceCost,
+    pub(super) replicated: DeviceCost,
+    /// An unbatched message between replicated sessions on three nodes.
+    pub(super) replicated_message: Cost,
     /// CPU time with two shards relative to one.
     pub(super) two_shards: f64,
     /// Instructions with one shard per core relative to two shards.
@@ -60,10 +68,6 @@ pub(super) struct Cluster {
     pub(super) filter_bytes: f64,
     pub(super) look_up_ns: f64,
     pub(super) change_ns: f64,
-    /// Client ids that one node coordinated.
-    pub(super) claims: f64,
-    pub(super) claim_bytes: f64,
-    pub(super) claim_ns: f64,
     /// Simulated nodes, with 1 % datagram loss.
     pub(super) gossip_nodes: f64,
     pub(super) gossip_bytes_per_s: f64,
@@ -98,8 +102,16 @@ impl Measured {
             raw: raw.path(),
             interrupt,
         };
+        let nodes = || Nodes::form(bench.kind, NODES, interrupt);
+        let clean = sessions::connected(&nodes()?.running, Client::connect, interrupt)?;
+        let replicated = sessions::connected(&nodes()?.running, Client::resume, interrupt)?;
+        let replicated_message =
+            traffic::measure(&bench, &mut nodes()?.running, SPARSE.pairs, "rate = 2")?.cost;
         Ok(Self {
             connection,
+            clean,
+            replicated,
+            replicated_message,
             tls_bytes: alone("idle-ssl")? - idle,
             quic_bytes: alone("idle-quic")? - idle,
             connects_per_cpu_s: alone("connect")?,
@@ -120,9 +132,7 @@ impl Measured {
 
 impl Cluster {
     fn take(program: &Path, filters: u32, interrupt: &Interrupt) -> Result<Self> {
-        eprintln!(
-            "the filters of {filters} devices, the claims of 10,000,000, the gossip of 100 nodes"
-        );
+        eprintln!("the filters of {filters} devices, the gossip of 100 nodes");
         let mut command = Command::new(program);
         let printed = watched::run(command.arg(filters.to_string()), CLUSTER_TIME, interrupt)?;
         Self::read(&printed)
@@ -137,9 +147,6 @@ impl Cluster {
             filter_bytes: of("filter_bytes")?,
             look_up_ns: of("look_up_ns")?,
             change_ns: of("change_ns")?,
-            claims: of("claims")?,
-            claim_bytes: of("claim_bytes")?,
-            claim_ns: of("claim_ns")?,
             gossip_nodes: of("gossip_nodes")?,
             gossip_bytes_per_s: of("gossip_bytes_per_s")?,
             gossip_death_s: of("gossip_death_s")?,

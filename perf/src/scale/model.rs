@@ -1,10 +1,12 @@
 //! Projects a fleet's resource needs from unit costs.
 
 use super::measured::Measured;
-use crate::gate::Connection;
 
 /// Maximum memory utilization in normal operation. The rest is for failover and traffic.
 const MEMORY_SHARE_MAX: f64 = 0.75;
+
+/// The share of a machine's memory at which the broker refuses sessions: 80 % of the default `node.max_memory`.
+const BUDGET_SHARE: f64 = 0.8 * 0.75;
 
 /// Maximum CPU utilization in normal operation.
 const CORES_SHARE_MAX: f64 = 0.6;
@@ -14,6 +16,8 @@ const CORES_SHARE_MAX: f64 = 0.6;
 pub(super) struct Fleet {
     pub(super) devices: f64,
     pub(super) messages_per_s: f64,
+    /// Whether sessions are persistent, and so have three replicas.
+    pub(super) is_replicated: bool,
     /// Of one machine.
     pub(super) cores: f64,
     pub(super) memory_bytes: f64,
@@ -33,6 +37,8 @@ pub(super) struct Plan {
     pub(super) nodes: u32,
     /// Used on each node.
     pub(super) memory_bytes: f64,
+    /// The broker's part of that, without the kernel's.
+    pub(super) process_bytes: f64,
     /// Busy on each node.
     pub(super) cores: f64,
     /// Inter-node traffic per node, in each direction.
@@ -53,10 +59,12 @@ impl Measured {
 impl Fleet {
     /// The plan with the fewest nodes that fits.
     pub(super) fn plan(self, measured: &Measured, transport: Transport) -> Plan {
-        let mut nodes = 1;
+        let mut nodes = if self.is_replicated { 3 } else { 1 };
         loop {
             let plan = self.with_nodes(nodes, measured, transport);
-            let fits = plan.memory_bytes <= self.memory_bytes * MEMORY_SHARE_MAX
+            let degraded = self.with_nodes(nodes.max(2) - 1, measured, transport);
+            let fits = degraded.process_bytes <= self.memory_bytes * BUDGET_SHARE
+                && plan.memory_bytes <= self.memory_bytes * MEMORY_SHARE_MAX
                 && plan.cores <= self.cores * CORES_SHARE_MAX;
             // Remote filters do not shrink with more nodes, so the search needs a bound.
             if fits || f64::from(nodes) >= self.devices {
@@ -70,34 +78,46 @@ impl Fleet {
         let share = 1.0 / f64::from(nodes);
         let remote = 1.0 - share;
         let (clients, messages) = (self.devices * share, self.messages_per_s * share);
-        let Connection {
-            broker_bytes,
-            kernel_bytes,
-        } = measured.connection;
-        let connection = match transport {
-            Transport::Tcp => broker_bytes + kernel_bytes,
-            Transport::Tls => broker_bytes + kernel_bytes + measured.tls_bytes,
+        let sockets = measured.connection.kernel_bytes;
+        let (transport_bytes, kernel_bytes) = match transport {
+            Transport::Tcp => (0.0, sockets),
+            Transport::Tls => (measured.tls_bytes, sockets),
             // Connections share sockets, so they have no kernel state.
-            Transport::Quic => broker_bytes + measured.quic_bytes,
+            Transport::Quic => (measured.quic_bytes, 0.0),
+        };
+        let message = measured.forwarding;
+        let (device, message_us, link_bytes) = if self.is_replicated {
+            // On the three measured nodes, two of three hops leave the node. The whole cost is scaled with that share.
+            let (cost, factor) = (measured.replicated_message, (remote * 1.5).max(1.0));
+            let link_bytes = cost.network_bytes - message.local.network_bytes;
+            (
+                measured.replicated,
+                cost.cpu_us * factor,
+                link_bytes * factor,
+            )
+        } else {
+            let cpu_us = message.local.cpu_us * share + message.remote.cpu_us * remote;
+            (measured.clean, cpu_us, message.link_bytes() * remote)
         };
         let others = self.devices * remote * measured.cluster.filter_bytes;
-        let message = measured.forwarding;
-        let message_us = message.local.cpu_us * (1.0 - remote) + message.remote.cpu_us * remote;
+        let process_bytes = clients * (device.bytes + transport_bytes) + others;
         let cores = messages * message_us * measured.shards_factor() / 1e6;
         let connects_per_cpu_s = match transport {
             Transport::Tcp => measured.connects_per_cpu_s,
             Transport::Tls => measured.tls_connects_per_cpu_s,
             Transport::Quic => measured.quic_connects_per_cpu_s,
         };
+        let handshake_s = 1.0 / connects_per_cpu_s - 1.0 / measured.connects_per_cpu_s;
         // Each filter is announced to every other node.
         let news = self.devices * remote * measured.cluster.change_ns / 1e9;
         let free = (self.cores - cores).max(1.0);
         Plan {
             nodes,
-            memory_bytes: clients * (connection + measured.cluster.claim_bytes) + others,
+            memory_bytes: process_bytes + clients * kernel_bytes,
+            process_bytes,
             cores,
-            link_bytes_per_s: messages * remote * message.link_bytes(),
-            reconnect_s: (clients / connects_per_cpu_s + news) / free,
+            link_bytes_per_s: messages * link_bytes,
+            reconnect_s: (clients * (device.connect_s + handshake_s) + news) / free,
         }
     }
 }
@@ -106,6 +126,8 @@ impl Fleet {
 mod tests {
     use super::*;
     use crate::cluster::{Cost, Forwarding};
+    use crate::gate::Connection;
+    use crate::replication::sessions::DeviceCost;
     use crate::scale::measured::Cluster;
 
     fn measured() -> Measured {
@@ -127,11 +149,19 @@ mod tests {
                 local: cost(20.0, 800.0),
                 remote: cost(40.0, 1_200.0),
             },
+            clean: DeviceCost {
+                bytes: 517.0,
+                connect_s: 20e-6,
+            },
+            replicated: DeviceCost {
+                bytes: 2_000.0,
+                connect_s: 200e-6,
+            },
+            replicated_message: cost(300.0, 3_000.0),
             two_shards: 1.0,
             all_shards: 1.0,
             cluster: Cluster {
                 filter_bytes: 2.0,
-                claim_bytes: 17.0,
                 change_ns: 1_000.0,
                 ..Cluster::default()
             },
@@ -141,6 +171,7 @@ mod tests {
     const FLEET: Fleet = Fleet {
         devices: 100e6,
         messages_per_s: 1e6,
+        is_replicated: false,
         cores: 64.0,
         memory_bytes: 128e9,
     };
@@ -186,7 +217,24 @@ mod tests {
     fn tls_and_quic_need_more_nodes() {
         let nodes = |transport| FLEET.plan(&measured(), transport).nodes;
         assert_eq!(nodes(Transport::Tls), 6);
-        assert_eq!(nodes(Transport::Quic), 17);
+        // 1,552 GB in the processes, within 76.8 GB each after the loss of one node.
+        assert_eq!(nodes(Transport::Quic), 22);
+    }
+
+    #[test]
+    fn replicated_sessions_need_more_processors_and_at_least_three_nodes() {
+        let fleet = Fleet {
+            is_replicated: true,
+            ..FLEET
+        };
+        // 409 cores, of which a node may use 38.4.
+        assert_eq!(fleet.plan(&measured(), Transport::Tcp).nodes, 11);
+        let small = Fleet {
+            devices: 1e3,
+            messages_per_s: 1.0,
+            ..fleet
+        };
+        assert_eq!(small.plan(&measured(), Transport::Tcp).nodes, 3);
     }
 
     #[test]

@@ -30,11 +30,14 @@ pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> Str
         text,
         "\nThe last column is what its makers published of a test with machines of 64 cores and 128 GiB: 100 million \
          connections, and half a million messages in a second.\n\n\
-         A quarter of the memory and two fifths of the processors stay free, for when a node fails and for waves. Not in the \
+         A quarter of the memory and two fifths of the processors stay free, for when a node fails and for waves. With one \
+         node down, the brokers stay below 80 % of the default `node.max_memory`, where they would refuse sessions. The memory \
+         of a replicated session includes the stores' write buffers, which stop growing in a large fleet. Not in the \
          projection: queues of clients that are away, the network cards' interrupts, and what a wave of messages at the same \
          moment takes beyond the average.\n"
     );
     figures(&mut text, measured);
+    session_figures(&mut text, measured);
     shard_figures(&mut text, measured);
     cluster_figures(&mut text, &measured.cluster);
     let lines = machine.lines();
@@ -52,13 +55,22 @@ pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> Str
 
 fn plans(text: &mut String, fleet: Fleet, measured: &Measured) {
     let transports = [Transport::Tcp, Transport::Tls, Transport::Quic];
-    let plans = transports.map(|transport| fleet.plan(measured, transport));
-    text.push_str("| projected | TCP | TLS 1.3 | QUIC | EMQX 5.0 without TLS, published |\n");
-    text.push_str("| --- | ---: | ---: | ---: | ---: |\n");
+    let plans = [false, true].map(|is_replicated| {
+        let fleet = Fleet {
+            is_replicated,
+            ..fleet
+        };
+        transports.map(|transport| fleet.plan(measured, transport))
+    });
+    text.push_str("| projected | clean sessions: TCP | TLS 1.3 | QUIC ");
+    text.push_str(
+        "| replicated sessions: TCP | TLS 1.3 | QUIC | EMQX 5.0 without TLS, published |\n",
+    );
+    text.push_str("| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n");
     // What the makers of EMQX published of their test: "Reaching 100M MQTT connections with EMQX 5.0", May 2022.
     let mut row = |name: &str, value: &dyn Fn(&Plan) -> String, emqx: &str| {
-        let [tcp, tls, quic] = plans.each_ref().map(value);
-        _ = writeln!(text, "| {name} | {tcp} | {tls} | {quic} | {emqx} |");
+        let cells: Vec<_> = plans.iter().flatten().map(value).collect();
+        _ = writeln!(text, "| {name} | {} | {emqx} |", cells.join(" | "));
     };
     row(
         "nodes",
@@ -67,6 +79,8 @@ fn plans(text: &mut String, fleet: Fleet, measured: &Measured) {
     );
     let memory = |plan: &Plan| Unit::Bytes.format(plan.memory_bytes);
     row("memory used on a node", &memory, "113 GiB");
+    let process = |plan: &Plan| Unit::Bytes.format(plan.process_bytes);
+    row("of that, by the broker", &process, "");
     let processors = |plan: &Plan| Unit::Share.format(plan.cores / fleet.cores);
     row("processors used on a node", &processors, "97 % in waves");
     let links = |plan: &Plan| Unit::BytesPerSecond.format(plan.link_bytes_per_s);
@@ -134,6 +148,35 @@ fn figures(text: &mut String, measured: &Measured) {
     );
 }
 
+fn session_figures(text: &mut String, measured: &Measured) {
+    let mut row = |name: &str, unit: Unit, value: f64| {
+        _ = writeln!(text, "| {name} | {} |", unit.format(value));
+    };
+    let (time, message) = (Unit::Microseconds, measured.replicated_message);
+    for (kind, device) in [
+        ("clean", measured.clean),
+        ("replicated", measured.replicated),
+    ] {
+        let name = format!("a connected device with a {kind} session: memory of three nodes");
+        row(&name, Unit::Bytes, device.bytes);
+        row(
+            "the same: processor time to connect and subscribe",
+            time,
+            device.connect_s * 1e6,
+        );
+    }
+    row(
+        "a message between replicated sessions: processor time of three nodes",
+        time,
+        message.cpu_us,
+    );
+    row(
+        "the same: bytes on the network, with the clients'",
+        Unit::Bytes,
+        message.network_bytes,
+    );
+}
+
 fn shard_figures(text: &mut String, measured: &Measured) {
     let rows = [
         (
@@ -169,12 +212,6 @@ fn cluster_figures(text: &mut String, cluster: &Cluster) {
         cluster.look_up_ns,
     );
     row("the same: one more filter", time, cluster.change_ns);
-    let name = format!(
-        "a client id that a node decides about, with {} of them",
-        count(cluster.claims)
-    );
-    row(&name, bytes, cluster.claim_bytes);
-    row("the same: deciding", time, cluster.claim_ns);
     let nodes = count(cluster.gossip_nodes);
     let name = format!("gossip of {nodes} nodes, simulated, 1 % of datagrams lost: each sends");
     row(&name, Unit::BytesPerSecond, cluster.gossip_bytes_per_s);

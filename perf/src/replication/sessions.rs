@@ -1,0 +1,179 @@
+//! Many sessions with one subscription each: their memory, and the time to resume them after a kill.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use loadgen_report::units::{Unit, float};
+use wire_message::{Qos, TopicRef};
+use wire_mqtt::{Packet, PacketId, Publish};
+
+use crate::client::{Client, encoded};
+use crate::interrupt::Interrupt;
+use crate::process::Running;
+use crate::rest::resident_bytes;
+
+/// Clients that connect to Skein at the same time.
+pub(super) const CONCURRENCY: usize = 256;
+
+/// Sessions that are resumed after the kill.
+const SAMPLE: u32 = 64;
+
+/// The numbers of connected clients between which the slope is taken.
+const CONNECTED: Range<u32> = 2_000..18_000;
+
+/// Time for the nodes to return freed memory. That of a cluster never stops changing.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
+
+/// How long a client retries, and its pause between attempts.
+const RETRY_TIME: Duration = Duration::from_mins(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+const PAYLOAD: &[u8] = b"queued";
+
+/// What a connected TCP client with one subscription costs all nodes together.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DeviceCost {
+    pub(crate) bytes: f64,
+    /// CPU time of its CONNECT and SUBSCRIBE.
+    pub(crate) connect_s: f64,
+}
+
+/// Measures clients that `connect` creates.
+///
+/// # Errors
+///
+/// If a node fails or keeps refusing.
+pub(crate) fn connected(
+    nodes: &[Running],
+    connect: fn(SocketAddr, &str) -> Result<Client>,
+    interrupt: &Interrupt,
+) -> Result<DeviceCost> {
+    let hold = |numbers| {
+        for_each(nodes, numbers, CONCURRENCY, interrupt, |address, name| {
+            let mut client = connect(address, name)?;
+            client.subscribe(&topic(name), Qos::AtLeastOnce)?;
+            Ok(client)
+        })
+    };
+    let _few = hold(0..CONNECTED.start)?;
+    let (bytes, seconds) = (memory(nodes), cpu_seconds(nodes)?);
+    let _many = hold(CONNECTED)?;
+    let count = f64::from(CONNECTED.end - CONNECTED.start);
+    let connect_s = (cpu_seconds(nodes)? - seconds) / count;
+    Ok(DeviceCost {
+        bytes: (memory(nodes) - bytes) / count,
+        connect_s,
+    })
+}
+
+/// Creates offline sessions. Returns the memory of all nodes, and the part that was added.
+pub(super) fn store(
+    nodes: &[Running],
+    count: u32,
+    concurrency: usize,
+    interrupt: &Interrupt,
+) -> Result<(f64, f64)> {
+    let (before, began) = (memory(nodes), Instant::now());
+    for_each(nodes, 0..count, concurrency, interrupt, |address, name| {
+        Client::create_offline_session(address, name, &topic(name), Qos::AtLeastOnce)
+    })?;
+    let (time, after) = (began.elapsed(), memory(nodes));
+    let [from, to] = [before, after].map(|bytes| Unit::Bytes.format(bytes));
+    eprintln!("{count} sessions in {time:.0?}; memory grew from {from} to {to}");
+    Ok((after, after - before))
+}
+
+/// Kills the first node, which founded the cluster. Returns the seconds until each of a sample of
+/// the `count` sessions has its CONNACK and a message that was queued before.
+pub(super) fn fail_over(
+    nodes: &mut Vec<Running>,
+    count: u32,
+    interrupt: &Interrupt,
+) -> Result<f64> {
+    let sample = 0..count.min(SAMPLE);
+    for_each(nodes, sample.clone(), 1, interrupt, |address, name| {
+        Client::connect(address, &format!("to-{name}"))?.ask(&publish(name)?, &[0x40, 2, 0, 1])
+    })?;
+    let killed = nodes.remove(0).crash();
+    for_each(nodes, sample, CONCURRENCY, interrupt, |address, name| {
+        let packet = Client::resume(address, name)?.receive(publish(name)?.len())?;
+        ensure!(packet.ends_with(PAYLOAD), "{name} gets {packet:02x?}");
+        Ok(())
+    })?;
+    let seconds = killed.elapsed().as_secs_f64();
+    eprintln!("sessions resumed {seconds:.1} s after the kill");
+    Ok(seconds)
+}
+
+/// Calls `attempt` with a node and a client ID for each number, and retries as a device does.
+fn for_each<T: Send>(
+    nodes: &[Running],
+    numbers: Range<u32>,
+    threads: usize,
+    interrupt: &Interrupt,
+    attempt: impl Fn(SocketAddr, &str) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
+    let retry = |number: u32| -> Result<T> {
+        let address = nodes[usize::try_from(number)? % nodes.len()].address;
+        let (name, deadline) = (format!("device-{number:07}"), Instant::now() + RETRY_TIME);
+        loop {
+            interrupt.check()?;
+            match attempt(address, &name) {
+                Err(_) if Instant::now() < deadline => thread::sleep(RETRY_PAUSE),
+                result => return result,
+            }
+        }
+    };
+    thread::scope(|scope| {
+        let spawn = |first| {
+            let share = numbers.clone().skip(first).step_by(threads).map(&retry);
+            scope.spawn(move || share.collect::<Result<Vec<T>>>())
+        };
+        let workers: Vec<_> = (0..threads).map(spawn).collect();
+        let mut results = Vec::new();
+        for worker in workers {
+            results.extend(
+                worker
+                    .join()
+                    .map_err(|_| anyhow!("a client has panicked"))??,
+            );
+        }
+        Ok(results)
+    })
+}
+
+fn topic(name: &str) -> String {
+    format!("fleet/{name}/commands")
+}
+
+fn publish(name: &str) -> Result<Vec<u8>> {
+    let topic = topic(name);
+    encoded(&Packet::Publish(Publish {
+        qos: Qos::AtLeastOnce,
+        packet_id: PacketId::new(1),
+        ..Publish::new(TopicRef::new(&topic)?, PAYLOAD)
+    }))
+}
+
+fn memory(nodes: &[Running]) -> f64 {
+    thread::sleep(SETTLE_TIME);
+    let pids = nodes.iter().flat_map(Running::pids);
+    // Short-lived child processes may have exited.
+    float(pids.filter_map(|pid| resident_bytes(pid).ok()).sum())
+}
+
+fn cpu_seconds(nodes: &[Running]) -> Result<f64> {
+    let mut ticks = 0.0;
+    for pid in nodes.iter().flat_map(Running::pids) {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        let (_, fields) = stat.rsplit_once(')').context("read the CPU time")?;
+        // User and system time, in hundredths of a second.
+        for field in fields.split_whitespace().skip(11).take(2) {
+            ticks += field.parse::<f64>()?;
+        }
+    }
+    Ok(ticks / 100.0)
+}
