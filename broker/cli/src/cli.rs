@@ -211,7 +211,7 @@ pub enum ClusterCommand {
     },
     /// Move the sessions that exceed this node's share to other nodes
     Rebalance(EvacuationArguments),
-    /// Restore a majority for the configuration after core nodes are lost for good. Run it on one remaining core node
+    /// Restore a majority after core nodes are lost for good. Run it on one remaining core node
     Recover {
         /// Which broker.
         #[command(flatten)]
@@ -225,7 +225,7 @@ pub enum ClusterCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Show the nodes of the cluster; exit code 2 if the query fails
+    /// Show the nodes and partitions of the cluster; exit code 2 if the query fails
     Status {
         /// The broker's configuration file, used to find its API; default: /etc/skein/skein.conf if it exists
         #[arg(long, value_name = "FILE")]

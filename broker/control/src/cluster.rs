@@ -7,6 +7,7 @@
 //! their state in [`Nodes`].
 
 mod acceptor;
+mod departure;
 mod dial;
 mod evacuation;
 mod gossip;
@@ -17,6 +18,7 @@ mod local_node;
 mod mailbox;
 mod nodes;
 mod partitions;
+mod readiness;
 mod replica;
 mod replication;
 mod rpc;
@@ -27,6 +29,7 @@ mod upgrade;
 mod view;
 
 use core::net::SocketAddr;
+use core::sync::atomic::Ordering;
 use core::time::Duration;
 use std::io;
 use std::path::PathBuf;
@@ -40,9 +43,8 @@ use cluster_link::membership::{Keyring, Profile, ProfileTooLong, Settings};
 use hyper::{Request, Response};
 use shard_runtime::{ClusterPort, ClusterPorts, ReplicatedMode, StoreHandle};
 use tokio::net::{TcpListener, UdpSocket};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
-use tracing::info;
 
 use self::evacuation::Evacuations;
 use self::gossip::{Gossip, GossipCommand};
@@ -52,6 +54,7 @@ use self::partitions::Partitions;
 use self::rpc::Rpc;
 use self::seeds::{SeedResolver, SeedSources};
 use self::tls::Tls;
+use self::view::SummaryCache;
 use crate::clock::wall_time;
 use crate::shards::LiveAccess;
 
@@ -63,7 +66,9 @@ pub use self::rpc::FromNode;
 pub use self::seeds::{Discovery, read_seeds};
 pub use self::tls::{ClusterTls, TlsFailure};
 pub use self::upgrade::find_older_node;
-pub use self::view::{ClusterView, ConfigGroup, MemberState, MemberView};
+pub use self::view::{
+    ClusterView, ConfigGroup, MemberState, MemberView, NodePartitions, PartitionsView,
+};
 
 /// Capacity of the gossip task's command queue. Full: the sender waits, or drops the command.
 const COMMANDS_MAX: usize = 16;
@@ -148,6 +153,7 @@ pub struct Cluster {
     sources: watch::Sender<SeedSources>,
     evacuations: Arc<Evacuations>,
     rpc: Arc<Rpc>,
+    summary: SummaryCache,
     pub(crate) consensus: Consensus,
 }
 
@@ -230,6 +236,7 @@ impl Cluster {
             sources,
             evacuations,
             rpc,
+            summary: SummaryCache::default(),
             consensus,
         })
     }
@@ -260,6 +267,10 @@ impl Cluster {
         let view = self.nodes.view();
         ClusterView {
             evacuation: self.evacuations.view(),
+            partitions: self
+                .nodes
+                .map()
+                .map(|map| self.summary.view(map, self.nodes.reachable(), &view)),
             configuration: replica::describe(&self.consensus, &view),
             ..view
         }
@@ -271,9 +282,6 @@ impl Cluster {
     ///
     /// [`EvacuationError`]; no client is moved.
     pub fn evacuate(&self, order: EvacuationOrder) -> Result<(), EvacuationError> {
-        if self.nodes.own.replication.is_some() {
-            return Err(EvacuationError::Replicated);
-        }
         let voter = order.is_whole.then(|| self.consensus.clone());
         self.evacuations.begin(order, voter)
     }
@@ -284,10 +292,10 @@ impl Cluster {
         self.evacuations.end()
     }
 
-    /// Whether an evacuation or rebalance is active.
+    /// Whether this node can serve persistent clients, and is not being evacuated or rebalanced.
     #[must_use]
-    pub fn is_evacuating(&self) -> bool {
-        self.evacuations.view().is_some()
+    pub fn is_ready(&self) -> bool {
+        self.nodes.is_ready.load(Ordering::Relaxed) && self.evacuations.view().is_none()
     }
 
     /// Replaces the discovery settings. Known members are kept.
@@ -309,33 +317,6 @@ impl Cluster {
         self.nodes.set_tls(tls);
     }
 
-    /// Announces this node's shutdown, so that the others need not detect it as a failure.
-    pub async fn leave(&self) {
-        self.send_command(GossipCommand::Leave).await;
-    }
-
-    /// Leaves the cluster and runs standalone until the next restart.
-    ///
-    /// # Errors
-    ///
-    /// [`DepartureError::Left`] and [`DepartureError::Replicated`].
-    pub async fn detach(&self) -> Result<(), DepartureError> {
-        if self.nodes.has_left() {
-            return Err(DepartureError::Left);
-        }
-        if self.nodes.own.replication.is_some() {
-            return Err(DepartureError::Replicated);
-        }
-        info!(
-            code = "node_left",
-            "This node has left the cluster and runs standalone"
-        );
-        // Without a majority, the others remove this node when they can.
-        _ = self.consensus.retire().await;
-        self.send_command(GossipCommand::Detach).await;
-        Ok(())
-    }
-
     /// Removes the down nodes with this name or ID from the whole cluster.
     ///
     /// # Errors
@@ -343,14 +324,6 @@ impl Cluster {
     /// [`DepartureError`]; the membership is unchanged.
     pub fn remove(&self, name: &str) -> Result<(), DepartureError> {
         self.nodes.remove(name, wall_time())
-    }
-
-    async fn send_command(&self, command: impl FnOnce(oneshot::Sender<()>) -> GossipCommand) {
-        let (reply, done) = oneshot::channel();
-        if self.commands.send(command(reply)).await.is_ok() {
-            // Fails only if the gossip task has already ended.
-            _ = done.await;
-        }
     }
 }
 

@@ -48,7 +48,8 @@ pub use clock::wall_time;
 pub use cluster::{
     Cluster, ClusterError, ClusterStart, ClusterTls, ClusterView, ConfigGroup, DepartureError,
     Discovery, EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, FromNode,
-    JoinError, Joined, MemberState, MemberView, TlsFailure, find_older_node, read_seeds,
+    JoinError, Joined, MemberState, MemberView, NodePartitions, PartitionsView, TlsFailure,
+    find_older_node, read_seeds,
 };
 pub use cluster_link::NodeId;
 pub use control::{Control, ControlSettings, StartError};

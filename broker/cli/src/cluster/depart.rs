@@ -23,7 +23,7 @@ pub(super) fn remove(
     let path = format!("/api/v5/cluster/{}/force_leave", encoded(node));
     broker.ask("DELETE", &path, "")?;
     Ok(format!(
-        "{node} is removed, and its spooled messages are dropped\n"
+        "{node} is removed, and its replicas are rebuilt where other nodes can take them\n"
     ))
 }
 

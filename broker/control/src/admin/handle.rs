@@ -220,10 +220,15 @@ impl BrokerHandle {
     ///
     /// # Errors
     ///
-    /// [`DepartureError::Standalone`] and [`DepartureError::Left`].
+    /// [`DepartureError`]; the node stays a member.
     pub async fn detach_from_cluster(&self) -> Result<(), DepartureError> {
-        let cluster = self.0.cluster.get().ok_or(DepartureError::Standalone)?;
-        cluster.detach().await
+        let shared = Arc::clone(&self.0);
+        // A request that is cancelled must not leave the node half departed.
+        let task = tokio::spawn(async move {
+            let cluster = shared.cluster.get().ok_or(DepartureError::Standalone)?;
+            cluster.detach().await
+        });
+        task.await.unwrap_or(Err(DepartureError::Left))
     }
 
     /// Joins the cluster of the node at `address`, given as `host:port`.

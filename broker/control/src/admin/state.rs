@@ -138,10 +138,10 @@ impl Shared {
         self.ready.load(Ordering::Relaxed)
     }
 
-    /// Whether load balancers should send clients here. False during an evacuation and after a store failure.
+    /// Whether load balancers should send clients here.
     pub(crate) fn takes_clients(&self) -> bool {
         self.is_ready()
-            && !self.cluster.get().is_some_and(Cluster::is_evacuating)
+            && self.cluster.get().is_none_or(Cluster::is_ready)
             && !self.has_store_failed()
     }
 

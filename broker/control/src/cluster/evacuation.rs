@@ -17,7 +17,7 @@ use super::nodes::Nodes;
 use crate::sync::locked;
 
 /// How often progress is checked.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum length of a server reference.
 const REFERENCE_BYTES_MAX: usize = 1024;
@@ -54,15 +54,12 @@ pub enum EvacuationError {
     /// An evacuation or rebalance is already active.
     #[error("an evacuation or rebalance is already in progress; stop it first")]
     InProgress,
-    /// Sessions are replicated, and partitions cannot be moved.
-    #[error("evacuation and rebalancing are not supported with replicated sessions")]
-    Replicated,
 }
 
 /// The phase of an evacuation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvacuationState {
-    /// All sessions have moved, and no messages for other nodes remain.
+    /// The node has no clients, and the cluster needs neither its replicas nor its vote.
     Done,
     /// Clients are being redirected.
     Leaving,
@@ -89,7 +86,7 @@ pub struct EvacuationView {
     pub is_whole: bool,
     /// The current phase.
     pub state: EvacuationState,
-    /// Sessions and delayed messages still to be moved, if known.
+    /// Connections and partitions still to be moved, if known.
     pub left: Option<u64>,
     /// The time since it started.
     pub since: Duration,
@@ -186,7 +183,7 @@ impl Evacuations {
         Some(EvacuationView {
             is_whole: current.order.is_whole,
             state: current.state,
-            left: self.nodes.departing(),
+            left: self.left(&current.order),
             since: current.since.elapsed(),
         })
     }
@@ -196,13 +193,18 @@ impl Evacuations {
         self.start_moving(number);
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let is_leaving = self
-                .view()
-                .is_some_and(|it| it.state == EvacuationState::Leaving);
-            if let Some(voter) = voter.as_ref().filter(|_| is_leaving) {
+            if let Some(voter) = &voter
+                && self
+                    .view()
+                    .is_some_and(|it| it.state == EvacuationState::Leaving)
+            {
                 voter.until_complete().await;
             }
-            if self.poll_progress(number) {
+            let own = self.nodes.own.node.to_string();
+            let votes = voter
+                .as_ref()
+                .is_some_and(|it| it.overview().voters.contains(&own));
+            if self.poll_progress(number, votes) {
                 return;
             }
         }
@@ -217,8 +219,9 @@ impl Evacuations {
         };
         current.state = EvacuationState::Leaving;
         let order = &current.order;
+        self.nodes.set_session_rate(order.rate);
         if order.is_whole {
-            // With weight 0, other nodes coordinate all client IDs and take the sessions.
+            // With weight 0, the balancer moves the partitions away, and the node resigns as a voter.
             self.announce_weight(0);
         }
         let reference = order.server_reference.as_ref();
@@ -237,15 +240,15 @@ impl Evacuations {
     }
 
     /// Updates the state from the shards' progress. Returns true when polling can stop.
-    fn poll_progress(&self, number: u64) -> bool {
+    fn poll_progress(&self, number: u64, votes: bool) -> bool {
         let mut guard = locked(&self.current);
         let current = guard.1.as_mut();
         let Some(current) = current.filter(|current| current.number == number) else {
             return true;
         };
-        let is_empty = self.nodes.departing() == Some(0);
+        let is_empty = self.left(&current.order) == Some(0);
         if current.order.is_whole {
-            let is_done = is_empty && self.nodes.kept_bytes() + self.nodes.disk_bytes() == 0;
+            let is_done = is_empty && !votes && self.nodes.kept_bytes() == 0;
             if is_done && current.state != EvacuationState::Done {
                 info!(
                     code = "evacuation_done",
@@ -270,7 +273,26 @@ impl Evacuations {
         is_empty
     }
 
+    /// The connections and partitions that have yet to move.
+    fn left(&self, order: &EvacuationOrder) -> Option<u64> {
+        let (connections, map, own) = (
+            self.nodes.departing()?,
+            self.nodes.map()?,
+            self.nodes.own.node,
+        );
+        let partitions = if order.is_whole {
+            map.dependent_partitions(own)
+        } else {
+            let moving = map.partitions().filter(|(_, it)| {
+                it.replicas.len() > map.replication_factor() && it.replicas.contains(&own)
+            });
+            moving.count() + usize::from(map.has_moves(|id| id == own))
+        };
+        Some(connections + partitions as u64)
+    }
+
     fn stop_moving(&self, order: &EvacuationOrder) {
+        self.nodes.set_session_rate(0);
         self.nodes.order_all(|| ClusterCommand::CancelEvacuation);
         if order.is_whole {
             self.announce_weight(self.weight.load(Ordering::Relaxed));

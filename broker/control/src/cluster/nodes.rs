@@ -2,6 +2,7 @@
 
 mod absent;
 mod channels;
+mod heartbeat;
 pub(super) mod known_peers;
 mod numbers;
 mod security;
@@ -32,6 +33,7 @@ use crate::sync::locked;
 pub use self::absent::DepartureError;
 pub(super) use self::absent::Removal;
 use self::channels::Channels;
+pub(super) use self::heartbeat::Departure;
 use self::known_peers::KnownPeer;
 
 /// All nodes, this one included.
@@ -50,6 +52,10 @@ pub(super) struct Nodes {
     known_peers: watch::Sender<Vec<KnownPeer>>,
     /// Whether the seeds are resolved, and name no other node.
     pub(super) is_only_seed: AtomicBool,
+    /// Whether this node can serve persistent clients.
+    pub(super) is_ready: AtomicBool,
+    /// Ends the pause between two heartbeats.
+    pub(super) report_now: Notify,
     table: Mutex<Table>,
 }
 
@@ -62,6 +68,8 @@ struct Table {
     nodes: Vec<Node>,
     /// The partition map that the shards were given last.
     map: Option<Arc<PartitionMap>>,
+    departure: Option<Departure>,
+    session_rate: u32,
 }
 
 /// Another node.
@@ -73,6 +81,7 @@ struct Node {
     name: Box<str>,
     state: MemberState,
     since: Instant,
+    discovered: Instant,
     /// The address to dial; `None` while the node should not be dialled.
     address: watch::Sender<Option<SocketAddr>>,
     /// Signals that connections without TLS may now be upgraded.
@@ -108,11 +117,15 @@ impl Nodes {
             detached: watch::Sender::default(),
             known_peers: watch::Sender::default(),
             is_only_seed: AtomicBool::new(false),
+            is_ready: AtomicBool::new(false),
+            report_now: Notify::new(),
             table: Mutex::new(Table {
                 weight,
                 numbers: BTreeMap::new(),
                 nodes: Vec::new(),
                 map: None,
+                departure: None,
+                session_rate: 0,
             }),
         }
     }
@@ -230,6 +243,7 @@ impl Nodes {
             // Until gossip reports it as up, or it is forgotten.
             state: MemberState::Down,
             since: Instant::now(),
+            discovered: Instant::now(),
             address,
             tls_upgrade,
             links,
@@ -308,14 +322,18 @@ impl Nodes {
         self.table().weight == 0
     }
 
-    /// Whether any other node is up and accepts clients.
+    /// Whether any other core node is up and accepts clients.
     pub(super) fn has_evacuation_target(&self) -> bool {
         let table = self.table();
         let mut nodes = table.nodes.iter();
-        nodes.any(|node| node.state == MemberState::Up && node.weight > 0)
+        let is_core = |id| {
+            let registration = table.map.as_ref().and_then(|map| map.live_node(id));
+            registration.is_none_or(|it| it.weight > 0)
+        };
+        nodes.any(|node| node.state == MemberState::Up && node.weight > 0 && is_core(node.id))
     }
 
-    /// Sessions and delayed messages still to be moved off this node; `None` until all shards have started.
+    /// Connections still to be moved off this node; `None` until all shards have started.
     pub(super) fn departing(&self) -> Option<u64> {
         let metrics = self.metrics.iter();
         metrics.map(|metrics| metrics.departing()).sum()
@@ -327,7 +345,7 @@ impl Nodes {
         metrics.map(|metrics| metrics.kept_bytes()).sum()
     }
 
-    /// Bytes spooled on disk for unreachable nodes.
+    /// Bytes of the replication log.
     pub(super) fn disk_bytes(&self) -> u64 {
         let metrics = self.metrics.iter();
         metrics.map(|metrics| metrics.on_disk_bytes()).sum()
@@ -340,7 +358,7 @@ impl Nodes {
             return;
         };
         let node = &mut table.nodes[usize::from(peer.0)];
-        warn!(code = "node_down", node = %id, name = %node.name, "A node is down; its QoS 1 and 2 messages are spooled for a limited time");
+        warn!(code = "node_down", node = %id, name = %node.name, "A node is down");
         (node.state, node.since) = (MemberState::Down, Instant::now());
         self.order_all(|| ClusterCommand::Down(peer));
         self.publish_members(&table);

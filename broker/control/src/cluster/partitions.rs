@@ -10,12 +10,12 @@ use std::sync::mpsc::Receiver;
 use broker_consensus::{Consensus, Report};
 use shard_replication::{Command, Heartbeat};
 use shard_runtime::StoreHandle;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use self::follower::MapFollower;
 use super::imports::Imports;
 use super::nodes::Nodes;
-use super::{ClusterError, ClusterStart};
+use super::{ClusterError, ClusterStart, readiness};
 use crate::JoinGate;
 
 /// The pause between two reports to the controller.
@@ -58,6 +58,7 @@ impl Partitions {
     /// Spawns the tasks, which end with the runtime.
     pub(super) fn start(self, nodes: &Arc<Nodes>, consensus: &Consensus, gate: JoinGate) {
         tokio::spawn(Arc::clone(&self.follower).run(Arc::clone(nodes), consensus.clone()));
+        tokio::spawn(readiness::run(Arc::clone(nodes), self.failover_timeout));
         tokio::spawn(self.report(Arc::clone(nodes), consensus.clone(), gate));
     }
 
@@ -68,7 +69,7 @@ impl Partitions {
             let current = consensus
                 .applied()
                 .and_then(|it| it.state.partitions.clone());
-            let removals = nodes.forgotten_in_map().into_iter().map(Command::Remove);
+            let removals = nodes.removals_for_map();
             let mut proposals: Vec<_> = self.proposals.try_iter().chain(removals).collect();
             let mut importing = self.imports.former_members();
             if self.imports.is_pending() || follows.is_some() && current.is_none() {
@@ -83,20 +84,20 @@ impl Partitions {
                 follows,
                 may_create: !gate.is_closed() && self.may_create(&nodes),
                 importing: importing.iter().map(ToString::to_string).collect(),
-                heartbeat: Heartbeat {
+                heartbeat: nodes.complete(Heartbeat {
                     registration,
                     store_failed: self.store.refuses_writes(),
                     stopping: false,
                     release_rate: 0,
                     unreachable: nodes.unreachable_for(self.failover_timeout),
-                },
+                }),
                 proposals,
             };
             let is_member = !nodes.has_left() || consensus.overview().voters == [own.to_string()];
             if is_member && current.is_none_or(|it| self.follower.check(&it.map).is_ok()) {
                 consensus.report(report);
             }
-            sleep(HEARTBEAT_INTERVAL).await;
+            _ = timeout(HEARTBEAT_INTERVAL, nodes.report_now.notified()).await;
         }
     }
 

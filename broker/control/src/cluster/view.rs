@@ -1,5 +1,7 @@
 //! A node's view of the cluster, and its rendering as text and JSON.
 
+mod partitions;
+
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -7,6 +9,9 @@ use cluster_link::NodeId;
 use serde_json::json;
 
 use super::evacuation::EvacuationView;
+
+pub(super) use self::partitions::SummaryCache;
+pub use self::partitions::{NodePartitions, PartitionsView};
 
 /// The cluster as one node sees it.
 #[derive(Clone, Debug)]
@@ -29,7 +34,7 @@ pub struct ClusterView {
     pub frames_dropped: u64,
     /// Bytes sent to peers and not yet acknowledged.
     pub kept_bytes: u64,
-    /// Bytes spooled on disk for unreachable nodes.
+    /// Bytes of the replication log.
     pub disk_bytes: u64,
     /// Whether this node has left the cluster.
     pub has_left: bool,
@@ -39,6 +44,8 @@ pub struct ClusterView {
     pub evacuation: Option<EvacuationView>,
     /// The nodes that share the configuration.
     pub configuration: ConfigGroup,
+    /// `None` until this node has a partition map.
+    pub partitions: Option<PartitionsView>,
 }
 
 /// The nodes that share the configuration, by name.
@@ -77,7 +84,7 @@ pub struct MemberView {
     pub takes_clients: bool,
     /// Its share of clients, relative to other nodes.
     pub weight: u16,
-    /// Whether it is unreachable and another node runs under its name, as after the loss of its disk.
+    /// Whether it is unreachable and has a successor: a node with its name or address, or a core node that has joined since.
     pub is_replaced: bool,
 }
 
@@ -94,7 +101,7 @@ impl MemberView {
 pub enum MemberState {
     /// It has left or failed, and is expected back.
     Down,
-    /// It is forgotten: no messages are spooled for it.
+    /// It is no longer expected back.
     Gone,
     /// It is alive.
     Up,
@@ -150,6 +157,10 @@ impl ClusterView {
             }
             text += &line(&member.name, member.state.name(), &address, &links);
         }
+        match &self.partitions {
+            Some(partitions) => text += &partitions.text(),
+            None => text += "partitions: waiting for the partition map\n",
+        }
         if self.has_left {
             text += "this node has left the cluster; it rejoins when it is restarted\n";
         }
@@ -195,6 +206,7 @@ impl ClusterView {
             "kept_bytes": self.kept_bytes,
             "disk_bytes": self.disk_bytes,
             "has_left": self.has_left,
+            "partitions": self.partitions,
             "configuration": self.configuration,
             "evacuation": self.evacuation.map(EvacuationView::json),
         });
@@ -217,7 +229,7 @@ impl EvacuationView {
         let (process, state) = (self.process(), self.state.name());
         let left = self
             .left
-            .map(|left| format!(", {left} sessions and delayed messages to go"));
+            .map(|left| format!(", {left} connections and partitions to go"));
         let (left, since) = (left.unwrap_or_default(), self.since.as_secs());
         format!("{process} of this node: {state} for {since} s{left}\n")
     }

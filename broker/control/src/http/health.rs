@@ -25,10 +25,14 @@ async fn live(broker: BrokerHandle) -> (StatusCode, &'static str) {
     }
 }
 
+/// Missing copies do not fail the check, or the loss of one node would take all out of the load balancer.
 async fn ready(broker: BrokerHandle) -> (StatusCode, &'static str) {
-    if broker.is_ready() {
-        (StatusCode::OK, "ready\n")
-    } else {
+    let partitions = broker.cluster().and_then(|it| it.partitions);
+    if !broker.is_ready() {
         (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
+    } else if partitions.is_some_and(|it| it.under_replicated > 0) {
+        (StatusCode::OK, "ready, under-replicated\n")
+    } else {
+        (StatusCode::OK, "ready\n")
     }
 }

@@ -26,6 +26,10 @@ impl ClusterSessions {
         self.epochs.get(&key.index()).copied().unwrap_or(0)
     }
 
+    pub(crate) fn claim_count(&self) -> usize {
+        self.epochs.len()
+    }
+
     pub(crate) fn set_epoch(&mut self, key: SessionKey, epoch: u64) {
         self.epochs.insert(key.index(), epoch);
     }

@@ -156,7 +156,7 @@ impl Engine {
     #[must_use]
     pub fn gauges(&self) -> Gauges {
         Gauges {
-            connections: self.clients.connections.len() as u64,
+            connections: self.accepted_connections(),
             live_connections: self.clients.live,
             congested_connections: self.congested(),
             sessions: self.clients.sessions.len() as u64,

@@ -8,6 +8,7 @@ use shard_engine::Placed;
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct ClusterMetrics {
+    hosted_sessions: AtomicU64,
     frames_sent: AtomicU64,
     frames_received: AtomicU64,
     dropped: AtomicU64,
@@ -18,6 +19,16 @@ pub struct ClusterMetrics {
 }
 
 impl ClusterMetrics {
+    /// The sessions of the partitions that the shard leads.
+    #[must_use]
+    pub fn hosted_sessions(&self) -> u64 {
+        self.hosted_sessions.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_hosted_sessions(&self, count: usize) {
+        self.hosted_sessions.store(count as u64, Ordering::Relaxed);
+    }
+
     /// Frames sent to other nodes. A frame holds one message, or a batch of fast-path messages from one client.
     #[must_use]
     pub fn frames_sent(&self) -> u64 {
@@ -36,7 +47,7 @@ impl ClusterMetrics {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// Bytes spooled to disk for unreachable nodes.
+    /// Bytes of the replication logs.
     #[must_use]
     pub fn on_disk_bytes(&self) -> u64 {
         self.on_disk_bytes.load(Ordering::Relaxed)
@@ -48,7 +59,7 @@ impl ClusterMetrics {
         self.kept_bytes.load(Ordering::Relaxed)
     }
 
-    /// Sessions and delayed messages left to evacuate, or `None` if this shard is not evacuating.
+    /// Connections left to evacuate, or `None` if this shard is not evacuating.
     #[must_use]
     pub fn departing(&self) -> Option<u64> {
         self.departing.load(Ordering::Relaxed).checked_sub(1)

@@ -34,12 +34,11 @@ impl Shard {
             outbound.flush(&mut self.driver);
             unacknowledged += outbound.link.bytes();
         }
-        cluster.mailbox.metrics.set_unacknowledged(unacknowledged);
-
-        cluster
-            .mailbox
-            .metrics
-            .set_departing(self.engine.evacuation_remaining());
+        let metrics = &cluster.mailbox.metrics;
+        metrics.set_unacknowledged(unacknowledged);
+        metrics.set_on_disk(self.engine.log_bytes());
+        metrics.set_hosted_sessions(self.engine.hosted_session_count());
+        metrics.set_departing(self.engine.evacuation_remaining());
         for inbound in &mut cluster.inbound_links {
             inbound.send_acks(&self.engine, &mut self.driver);
         }

@@ -52,7 +52,7 @@ pub(crate) struct EvacuationStatus {
     process: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<Progress>,
-    /// Sessions and delayed messages still to be moved, if known
+    /// Connections and partitions still to be moved, if known
     #[serde(skip_serializing_if = "Option::is_none")]
     left: Option<u64>,
     /// Seconds since it started
@@ -101,9 +101,7 @@ impl From<Option<EvacuationView>> for EvacuationStatus {
 impl From<EvacuationError> for Problem {
     fn from(error: EvacuationError) -> Self {
         let code = match error {
-            EvacuationError::Standalone
-            | EvacuationError::Reference
-            | EvacuationError::Replicated => ErrorCode::BadRequest,
+            EvacuationError::Standalone | EvacuationError::Reference => ErrorCode::BadRequest,
             EvacuationError::NoTarget => ErrorCode::ServiceUnavailable,
             EvacuationError::InProgress => ErrorCode::AlreadyExists,
         };
@@ -152,7 +150,7 @@ pub(crate) async fn evacuate(
     start(&broker, &name, request, true)
 }
 
-/// Stop an evacuation. Sessions that have already moved stay on their new nodes
+/// Stop an evacuation. Partitions return to the node gradually
 #[utoipa::path(post, path = "/load_rebalance/{node}/evacuation/stop", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, description = "Stopped; \
  the node accepts clients again")))]
 pub(crate) async fn end_evacuation(

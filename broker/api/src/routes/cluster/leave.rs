@@ -11,7 +11,7 @@ impl From<DepartureError> for Problem {
             DepartureError::Standalone
             | DepartureError::Left
             | DepartureError::Own
-            | DepartureError::Replicated
+            | DepartureError::LastCopy
             | DepartureError::Up => ErrorCode::BadRequest,
             DepartureError::Unknown => ErrorCode::NotFound,
         };
@@ -28,7 +28,7 @@ pub(crate) async fn leave_cluster(broker: BrokerHandle) -> Result<StatusCode, Pr
 
 /// Remove a dead node from the cluster, by name or ID
 ///
-/// Its spooled messages are dropped. If it comes back, it joins as a new member.
+/// Its replicas are rebuilt elsewhere, and data that only it had is lost. If it comes back, it joins as a new member.
 #[utoipa::path(delete, path = "/cluster/{node}/force_leave", tag = "Nodes", params(("node" = String, Path,)), responses((status = 204, description = "Removed \
  on this node; the others follow shortly")))]
 pub(crate) async fn remove_node(

@@ -181,13 +181,17 @@ pub(crate) struct ClusterSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     configuration: Option<broker_control::ConfigGroup>,
+    /// The partitions' `count`, `replicas`, `leaderless`, `under_replicated`, `catching_up` and `balanced`, and for each of the `nodes` its `leaders`, `replicas` and `in_sync`; missing without a partition map
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    partitions: Option<broker_control::PartitionsView>,
 }
 
 /// Another node of the cluster
 #[derive(Serialize, ToSchema)]
 struct Member {
     name: Box<str>,
-    /// `up`; `down`: its messages are spooled; `gone`: nothing is spooled for it
+    /// `up`; `down`: expected back; `gone`: forgotten
     state: &'static str,
     /// Seconds in this state
     since: u64,
@@ -235,6 +239,7 @@ pub(crate) async fn show_cluster(broker: BrokerHandle) -> Json<ClusterSummary> {
         nodes: core::iter::once(own.clone()).chain(running).collect(),
         members: members.map(Member::from).collect(),
         configuration: view.as_ref().map(|view| view.configuration.clone()),
+        partitions: view.as_ref().and_then(|view| view.partitions.clone()),
         own,
     })
 }

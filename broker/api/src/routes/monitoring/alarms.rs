@@ -71,6 +71,7 @@ enum AlarmCode {
     MessagesDropped,
     NodeDown,
     Other,
+    PartitionsUnderReplicated,
     Plugin,
     QueueFull,
     RingFull,

@@ -13,9 +13,10 @@ use store_model::UnixMillis;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+use super::heartbeat::{absent, incarnation};
 use super::{MemberState, Node, Nodes};
 
-/// How long a node may be down before its interest and its spooled messages are dropped.
+/// How long a node may be down before its interest is dropped and its replicas are rebuilt elsewhere.
 const ABSENCE_MAX: Duration = Duration::from_mins(10);
 
 /// Maximum number of remembered removals. Full: the oldest is dropped, and nodes that missed it wait for [`ABSENCE_MAX`].
@@ -33,9 +34,9 @@ pub enum DepartureError {
     /// The name is this node's own.
     #[error("a node can't remove itself; use `skein cluster leave`")]
     Own,
-    /// Sessions are replicated, so the node cannot run standalone.
-    #[error("a node with replicated sessions can't run standalone; stop it, then remove it")]
-    Replicated,
+    /// The other nodes would lose a partition.
+    #[error("this node has the only in-sync copy of a partition; evacuate it first")]
+    LastCopy,
     /// The node is unknown or already removed.
     #[error("no cluster member has that name or ID")]
     Unknown,
@@ -67,9 +68,9 @@ impl Nodes {
                 continue;
             }
             if self.is_removed(node) {
-                info!(code = "node_given_up", node = %node.id, name = %node.name, "A node was removed; its spooled messages are dropped");
+                info!(code = "node_given_up", node = %node.id, name = %node.name, "A node was removed");
             } else if node.since.elapsed() >= ABSENCE_MAX {
-                warn!(code = "node_forgotten", node = %node.id, name = %node.name, "A node has been down for too long; its spooled messages are dropped");
+                warn!(code = "node_forgotten", node = %node.id, name = %node.name, "A node has been down for too long, and is forgotten");
             } else {
                 continue;
             }
@@ -87,15 +88,9 @@ impl Nodes {
         self.forget_absent();
     }
 
-    /// The forgotten nodes that the partition map still lists as failed.
-    pub(in crate::cluster) fn forgotten_in_map(&self) -> Vec<NodeId> {
-        let table = self.table();
-        let is_gone = |id: &NodeId| {
-            let mut nodes = table.nodes.iter();
-            nodes.any(|node| node.id == *id && node.state == MemberState::Gone)
-        };
-        let failed = table.map.iter().flat_map(|map| map.failed_nodes());
-        failed.filter(is_gone).collect()
+    /// The partition map that the shards were given last.
+    pub(in crate::cluster) fn map(&self) -> Option<Arc<PartitionMap>> {
+        self.table().map.clone()
     }
 
     /// Removes the down nodes with this name or ID. Several match if successive machines used the same name.
@@ -118,6 +113,15 @@ impl Nodes {
                 let (node, run, at) = (node.id.0, node.run, now.0);
                 down.push(Removed { node, run, at });
             }
+        }
+        // The map can wait for a node that this process has never met.
+        if let (Some(id), Some(map)) = (NodeId::parse(name), self.map())
+            && id != self.own.node
+            && !is_up
+            && absent(&map).any(|it| it == id)
+        {
+            let (node, run, at) = (id.0, incarnation(&map, id), now.0);
+            down.push(Removed { node, run, at });
         }
         if down.is_empty() {
             let is_own = *self.own.name == *name || self.own.node.to_string() == name;
@@ -173,9 +177,13 @@ impl Nodes {
     }
 
     fn is_removed(&self, node: &Node) -> bool {
+        self.has_removal(node.id, node.run)
+    }
+
+    pub(super) fn has_removal(&self, id: NodeId, run: u64) -> bool {
         let removals = self.removals.borrow();
         let mut removals = removals.iter().filter(|it| !it.is_cancelled);
-        removals.any(|it| it.removed.node == node.id.0 && it.removed.run >= node.run)
+        removals.any(|it| it.removed.node == id.0 && it.removed.run >= run)
     }
 
     /// Whether a node is removed and forgotten.

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tracing::debug;
 use wire_message::ShardId;
 
-use super::{Nodes, Table};
+use super::{Node, Nodes, Table};
 use crate::cluster::dial::{HANDSHAKE_TIMEOUT, NodeAddress};
 use crate::cluster::handshake::{self, PeerConnection, Purpose};
 
@@ -29,7 +29,7 @@ pub(super) struct Channels {
     /// By local and remote shard, each with whether it uses TLS.
     handles: BTreeMap<(ShardId, ShardId), (ChannelHandle, bool)>,
     /// Since when a channel or a link has been missing.
-    broken_since: Option<Instant>,
+    pub(super) broken_since: Option<Instant>,
 }
 
 impl Channels {
@@ -89,16 +89,27 @@ impl Nodes {
     pub(in crate::cluster) fn unreachable_for(&self, duration: Duration) -> BTreeSet<NodeId> {
         let (mut table, mut unreachable) = (self.table(), BTreeSet::new());
         for node in &mut table.nodes {
-            let has_links = node.links.iter().all(|link| link.open.is_some());
-            let has_channels = self.shards().all(|it| node.channels.missing(it).is_none());
+            let is_connected = self.is_connected(node);
             let since = &mut node.channels.broken_since;
-            if has_links && has_channels {
+            if is_connected {
                 *since = None;
             } else if since.get_or_insert_with(Instant::now).elapsed() >= duration {
                 unreachable.insert(node.id);
             }
         }
         unreachable
+    }
+
+    /// This node, and those with which all links and channels are open.
+    pub(in crate::cluster) fn reachable(&self) -> BTreeSet<NodeId> {
+        let table = self.table();
+        let others = table.nodes.iter().filter(|node| self.is_connected(node));
+        others.map(|node| node.id).chain([self.own.node]).collect()
+    }
+
+    fn is_connected(&self, node: &Node) -> bool {
+        node.links.iter().all(|link| link.open.is_some())
+            && self.shards().all(|it| node.channels.missing(it).is_none())
     }
 
     /// Starts the tasks that dial a new node, if this node has the lower ID.

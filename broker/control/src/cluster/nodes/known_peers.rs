@@ -1,4 +1,4 @@
-//! The persisted list of peers, which lets a restarted node keep spooling for those that are down.
+//! The persisted list of peers, by which a restarted node finds its cluster and knows who is missing.
 
 use core::net::SocketAddr;
 use std::fs;
@@ -121,8 +121,7 @@ pub(in crate::cluster) fn read(file: &Path) -> Vec<KnownPeer> {
         Err(error) => Err(error),
     };
     read.unwrap_or_else(|error| {
-        warn!(code = "nodes_not_recalled", file = %file.display(), %error, "Could not read the list of known peers; messages are not \
-         spooled for those that are down");
+        warn!(code = "nodes_not_recalled", file = %file.display(), %error, "Could not read the list of known peers");
         Vec::new()
     })
 }
@@ -153,8 +152,7 @@ pub(in crate::cluster) async fn persist(file: PathBuf, nodes: Arc<Nodes>) {
         match done.map_err(io::Error::other).flatten() {
             Ok(()) => written = text,
             Err(error) => {
-                warn!(code = "nodes_not_written", %error, "Could not save the list of known peers; after a restart, messages are not \
-                 spooled for those that are down");
+                warn!(code = "nodes_not_written", %error, "Could not save the list of known peers");
             }
         }
     }

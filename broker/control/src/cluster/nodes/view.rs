@@ -49,22 +49,34 @@ impl Nodes {
             has_left: self.has_left(),
             tls_failures: self.own.tls.failures(),
             evacuation: None,
+            partitions: None,
             configuration: ConfigGroup::default(),
         }
     }
 
-    /// See [`MemberView::is_replaced`]. Gossip takes seconds to notice a death, so lost links count too. Its spool stays, in case
-    /// the disk comes back.
-    fn is_replaced(&self, node: &Node, table: &Table) -> bool {
+    /// See [`MemberView::is_replaced`]. Gossip takes seconds to notice a death, so lost links count too.
+    pub(super) fn is_replaced(&self, node: &Node, table: &Table) -> bool {
         let is_up = node.state == MemberState::Up;
-        if *node.name == *UNNAMED || is_up && node.links.iter().any(|link| link.open.is_some()) {
+        if is_up && node.links.iter().any(|link| link.open.is_some()) {
             return false;
         }
-        let is_successor = |other: &Node| {
-            other.name == node.name
-                && other.state == MemberState::Up
-                && (!is_up || other.since > node.since)
+        let has_name = |name: &str| name != UNNAMED && *node.name == *name;
+        let live = |id| table.map.as_ref().and_then(|map| map.live_node(id));
+        let is_new_core = |other: &Node| {
+            let is_later = node
+                .channels
+                .broken_since
+                .is_some_and(|it| other.discovered > it);
+            let address = *node.address.borrow();
+            live(node.id).is_none()
+                && live(other.id).is_some_and(|it| it.weight > 0)
+                && (is_later || address == *other.address.borrow())
         };
-        self.own.name == node.name || table.nodes.iter().any(is_successor)
+        let is_successor = |other: &Node| {
+            other.state == MemberState::Up
+                && (!is_up || other.since > node.since)
+                && (has_name(&other.name) || is_new_core(other))
+        };
+        has_name(&self.own.name) || table.nodes.iter().any(is_successor)
     }
 }

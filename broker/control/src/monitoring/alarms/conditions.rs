@@ -325,7 +325,7 @@ fn overload(observation: &Observation<'_>) -> Condition {
     Condition::new("shard_overloaded", state, message).with("refused", refused)
 }
 
-/// One condition for each backend and each other node.
+/// One condition for each backend and each other node, and one for missing replicas.
 fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
     let backends = observation.now.backends.iter().map(|(name, metrics)| {
         let message = format!("{name} is not responding: clients that depend on it can't connect");
@@ -341,7 +341,15 @@ fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
         let name = format!("node_down/{}", member.name);
         Condition::new(name, State::of(member.state == MemberState::Down), message)
     });
-    backends.chain(nodes).collect()
+    let partitions = observation.cluster.and_then(|it| it.partitions.as_ref());
+    let copies = partitions.map(|it| {
+        let count = it.under_replicated as u64;
+        let message = format!("{count} of {} partitions lack an in-sync copy", it.count);
+        let condition =
+            Condition::new("partitions_under_replicated", State::of(count > 0), message);
+        condition.with("partitions", count).sustained()
+    });
+    backends.chain(nodes).chain(copies).collect()
 }
 
 fn expiring(

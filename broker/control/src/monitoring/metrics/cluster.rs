@@ -34,12 +34,12 @@ pub fn of_cluster(view: &ClusterView, latencies: &Latencies) -> Vec<Family> {
         ),
         (
             "skein_cluster_disk_bytes",
-            "Bytes spooled on disk for unreachable nodes",
+            "Bytes of the replication log on this node",
             view.disk_bytes,
         ),
         (
             "skein_cluster_departing",
-            "Sessions and delayed messages still to be moved off this node, plus nodes whose messages it still relays",
+            "Connections and partitions still to be moved off this node",
             view.evacuation.and_then(|it| it.left).unwrap_or(0),
         ),
     ];
@@ -77,5 +77,52 @@ pub fn of_cluster(view: &ClusterView, latencies: &Latencies) -> Vec<Family> {
     let help = "Time for a shard to converge after a membership change";
     let name = "skein_cluster_settling_seconds";
     histogram(name, help, &latencies.settled, &mut all);
+    partitions(view, &mut all);
     all.0
+}
+
+fn partitions(view: &ClusterView, all: &mut Families) {
+    let Some(partitions) = &view.partitions else {
+        return;
+    };
+    let id = view.id.to_string();
+    let own = partitions.nodes.iter().find(|it| it.id == id);
+    let (leaders, replicas, in_sync) =
+        own.map_or((0, 0, 0), |it| (it.leaders, it.replicas, it.in_sync));
+    let gauges = [
+        (
+            "skein_cluster_partitions",
+            "Partitions of the cluster",
+            partitions.count,
+        ),
+        (
+            "skein_cluster_partitions_leaderless",
+            "Partitions without a reachable leader",
+            partitions.leaderless,
+        ),
+        (
+            "skein_cluster_partitions_under_replicated",
+            "Partitions that lack an in-sync copy",
+            partitions.under_replicated,
+        ),
+        (
+            "skein_cluster_partitions_led",
+            "Partitions that this node leads",
+            leaders,
+        ),
+        ("skein_cluster_replicas", "Replicas on this node", replicas),
+        (
+            "skein_cluster_replicas_in_sync",
+            "Replicas on this node that are in sync",
+            in_sync,
+        ),
+        (
+            "skein_cluster_balanced",
+            "1 if all replicas are in sync and no partition is left to move",
+            partitions.balanced.into(),
+        ),
+    ];
+    for (name, help, value) in gauges {
+        all.single(name, Kind::Gauge, help, value as u64);
+    }
 }

@@ -40,6 +40,10 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
   config_not_applied: [t("Configuration not applied"), args.reason],
   config_not_shared: [t("Configuration not shared"), t("This node has settings that the cluster does not have.")],
   node_down: [t("Node unreachable"), t("Check the node and the network to it.")],
+  partitions_under_replicated: [
+    t("Partitions under-replicated"),
+    t("Partitions that lack an in-sync copy: {partitions}.", args),
+  ],
   certificate_expires: [
     t("Certificate expiring"),
     Number(args.hours_left) > 0

@@ -180,7 +180,7 @@ impl Engine {
     }
 
     /// The number of connections whose sockets are on this shard.
-    fn accepted_connections(&self) -> u64 {
+    pub(crate) fn accepted_connections(&self) -> u64 {
         self.clients
             .connections
             .len()

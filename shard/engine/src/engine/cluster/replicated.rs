@@ -72,6 +72,8 @@ pub(crate) struct Replicated {
     /// Since when this shard has no channels to a majority of the live nodes.
     isolated_since: Option<Instant>,
     retry_at: Instant,
+    /// The size of the logs at the last retry.
+    log_bytes: u64,
 }
 
 impl Replicated {
@@ -129,6 +131,7 @@ impl Engine {
             unplaced: Vec::new(),
             isolated_since: None,
             retry_at: Instant::ZERO,
+            log_bytes: 0,
         }));
         self.clients.store.waiters_mut().add_node(CONFIRMED);
         self.router.interest_mut().announce_marks();
@@ -263,6 +266,7 @@ impl Engine {
         if now >= state.retry_at {
             state.retry_at = now + RETRY_INTERVAL;
             state.channels.ping();
+            state.log_bytes = state.store.log_bytes();
             state.readiness.retry();
             state.copy_requests.retry();
             self.check_isolation(now, out);

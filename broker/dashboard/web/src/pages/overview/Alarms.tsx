@@ -26,6 +26,7 @@ export function alarmPage({ code, args }: Schemas["Alarm"]) {
     connector: "/connectors",
     exhook: "/plugins",
     node_down: "/nodes",
+    partitions_under_replicated: "/nodes",
     plugin: "/plugins",
     source: "/sources",
   };

@@ -7,6 +7,7 @@ import { bytes, count, duration } from "../../ui/format";
 import { Banner, Card, Health, Mono, Page, Tags } from "../../ui/layout";
 import { perform } from "../../ui/overlays";
 import { QueryTable, Table } from "../../ui/Table";
+import { Partitions, type PartitionSummary } from "./Partitions";
 
 export function NodeTable() {
   const self = useGet("/cluster").data?.self;
@@ -82,6 +83,7 @@ export function Nodes() {
       <Card flush>
         <NodeTable />
       </Card>
+      {cluster?.partitions && <Partitions summary={cluster.partitions as unknown as PartitionSummary} />}
       {members.length > 0 && (
         <Card flush title={t("Cluster links")}>
           <Table
@@ -95,7 +97,7 @@ export function Nodes() {
                 (row) => (
                   <Health
                     status={row.state === "up" ? "running" : "unreachable"}
-                    reason={row.state === "gone" ? t("Its messages are no longer spooled.") : undefined}
+                    reason={row.state === "gone" ? t("It is no longer expected back.") : undefined}
                   />
                 ),
               ],

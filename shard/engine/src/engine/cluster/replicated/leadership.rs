@@ -72,6 +72,24 @@ impl Engine {
         self.cluster.replication().store.discard_partitions()
     }
 
+    /// The number of sessions that run here because this shard leads their partitions.
+    #[must_use]
+    pub fn hosted_session_count(&self) -> usize {
+        self.clients
+            .sessions
+            .len()
+            .saturating_sub(self.clients.cluster.claim_count())
+    }
+
+    /// The size of this shard's replication logs.
+    #[must_use]
+    pub fn log_bytes(&self) -> u64 {
+        self.cluster
+            .replicated
+            .as_ref()
+            .map_or(0, |it| it.log_bytes)
+    }
+
     /// Passes an event of the local store to the replicas.
     #[inline(never)]
     pub(crate) fn handle_replica_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
@@ -175,7 +193,13 @@ impl Engine {
 
     fn disconnect_hosted(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         if let Some(connection) = self.clients.connection_of(key) {
-            self.disconnect(connection, ReasonCode::UseAnotherServer, now, out);
+            let terms = self
+                .clients
+                .cluster
+                .evacuation()
+                .filter(|_| !self.is_tunneled(connection));
+            let reason = terms.map_or(ReasonCode::UseAnotherServer, |terms| terms.reason);
+            self.disconnect(connection, reason, now, out);
         }
     }
 

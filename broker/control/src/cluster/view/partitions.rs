@@ -1,0 +1,188 @@
+//! A summary of the partition map.
+
+use core::fmt::Write as _;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+use cluster_link::NodeId;
+use serde::Serialize;
+use shard_replication::{Partition, PartitionMap, Registration};
+
+use super::{ClusterView, MemberState};
+use crate::sync::locked;
+
+/// The partitions as one node sees them. A replica on a node that it can't reach does not count as in sync.
+#[derive(Clone, Debug, Serialize)]
+pub struct PartitionsView {
+    /// The version of the map.
+    pub version: u64,
+    /// The number of partitions.
+    pub count: usize,
+    /// The replication factor.
+    pub replicas: usize,
+    /// Partitions without a reachable leader.
+    pub leaderless: usize,
+    /// Partitions that lack an in-sync copy.
+    pub under_replicated: usize,
+    /// Replicas on live nodes that are not in sync yet.
+    pub catching_up: usize,
+    /// Whether all nodes are live, all replicas are in sync, and nothing is left to move or import.
+    pub balanced: bool,
+    /// The IDs of the nodes for whose import the partitions stay closed.
+    pub importing: Vec<String>,
+    /// The nodes of the map, by name.
+    pub nodes: Vec<NodePartitions>,
+}
+
+/// One node's share of the partitions.
+#[derive(Clone, Debug, Serialize)]
+pub struct NodePartitions {
+    /// Its ID.
+    pub id: String,
+    /// Its name, or else its ID.
+    pub name: String,
+    /// Whether it is reachable, and not marked as failed.
+    pub live: bool,
+    /// Its rack.
+    pub rack: String,
+    /// Its weight: zero for a replicant, and during an evacuation.
+    pub weight: u16,
+    /// The partitions that it leads.
+    pub leaders: usize,
+    /// The partitions that it has a replica of.
+    pub replicas: usize,
+    /// Its replicas that are in sync.
+    pub in_sync: usize,
+}
+
+/// Keeps the last summary, since most API requests ask for the cluster's view.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct SummaryCache(Mutex<Option<Summary>>);
+
+#[derive(Debug)]
+struct Summary {
+    map: Arc<PartitionMap>,
+    live: BTreeSet<NodeId>,
+    view: PartitionsView,
+}
+
+impl SummaryCache {
+    pub(in crate::cluster) fn view(
+        &self,
+        map: Arc<PartitionMap>,
+        reachable: BTreeSet<NodeId>,
+        cluster: &ClusterView,
+    ) -> PartitionsView {
+        let mut live = reachable;
+        live.retain(|id| map.live_node(*id).is_some());
+        let mut up = cluster
+            .members
+            .iter()
+            .filter(|it| it.state == MemberState::Up && !it.is_replaced);
+        let is_complete = live.contains(&cluster.id) && up.all(|it| live.contains(&it.id));
+        let mut cached = locked(&self.0);
+        cached.take_if(|it| !Arc::ptr_eq(&it.map, &map) || it.live != live);
+        let summary = cached.get_or_insert_with(|| Summary {
+            view: PartitionsView::new(&map, &live),
+            map,
+            live,
+        });
+        let mut view = summary.view.clone();
+        view.balanced &= is_complete;
+        let names = cluster.members.iter().map(|it| (it.id, &it.name));
+        for (id, name) in names.chain([(cluster.id, &cluster.name)]) {
+            let id = id.to_string();
+            if let Some(node) = view
+                .nodes
+                .iter_mut()
+                .find(|it| it.id == id && !name.is_empty())
+            {
+                node.name = name.to_string();
+            }
+        }
+        view.nodes.sort_by(|one, other| one.name.cmp(&other.name));
+        view
+    }
+}
+
+impl PartitionsView {
+    fn new(map: &PartitionMap, live: &BTreeSet<NodeId>) -> Self {
+        let count = |holds: &dyn Fn(&Partition) -> bool| {
+            map.partitions().filter(|(_, it)| holds(it)).count()
+        };
+        let share = |node: &Registration| {
+            let id = node.member.node;
+            let live = live.contains(&id);
+            NodePartitions {
+                id: id.to_string(),
+                name: id.to_string(),
+                live,
+                rack: node.rack.clone(),
+                weight: node.weight,
+                leaders: count(&|it| live && it.leader.is_some_and(|it| it.member.node == id)),
+                replicas: count(&|it| it.replicas.contains(&id)),
+                in_sync: count(&|it| live && it.isr.contains(&id)),
+            }
+        };
+        let nodes: Vec<_> = map.registrations().map(share).collect();
+        let (total, replicas) = (map.partitions().count(), map.replication_factor());
+        let leaderless = total - nodes.iter().map(|it| it.leaders).sum::<usize>();
+        let importing: Vec<_> = map.importing().map(|id| id.to_string()).collect();
+        Self {
+            version: map.version().0,
+            count: total,
+            replicas,
+            leaderless,
+            under_replicated: count(&|it| {
+                it.isr.intersection(live).count() < replicas.min(it.replicas.len())
+            }),
+            catching_up: nodes
+                .iter()
+                .filter(|it| it.live)
+                .map(|it| it.replicas - it.in_sync)
+                .sum(),
+            balanced: leaderless == 0
+                && importing.is_empty()
+                && nodes.iter().all(|it| it.live && it.in_sync == it.replicas)
+                && !map.has_moves(|_| true),
+            importing,
+            nodes,
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        let mut text = format!(
+            "partitions: {}, {} leaderless, {} under-replicated, {}\n",
+            self.count,
+            self.leaderless,
+            self.under_replicated,
+            if self.balanced {
+                "balanced"
+            } else {
+                "not balanced"
+            }
+        );
+        for node in &self.nodes {
+            let NodePartitions {
+                name,
+                leaders,
+                in_sync,
+                replicas,
+                ..
+            } = node;
+            let state = match (node.live, in_sync < replicas) {
+                (false, _) => ", failed",
+                (true, true) => ", catching up",
+                (true, false) => "",
+            };
+            _ = writeln!(
+                text,
+                "  {name:<22} leads {leaders}, {in_sync} of {replicas} replicas in sync{state}"
+            );
+        }
+        for id in &self.importing {
+            _ = writeln!(text, "  closed until node {id} has imported its sessions");
+        }
+        text
+    }
+}
