@@ -12,6 +12,8 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   # Longer than `shutdown.grace_period`.
   stop_grace_period: 60s
+  # A node is healthy when it has a majority and its replicas are in sync, so no service may depend on another.
+  healthcheck: { test: [CMD, /usr/bin/skein, status], interval: 5s, timeout: 5s, start_period: 15m }
 
 x-environment: &environment
   SKEIN__CLUSTER__KEY_FILE: /run/skein-cluster/cluster.key

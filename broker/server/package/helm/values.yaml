@@ -33,8 +33,12 @@ service:
   ports:
     - { name: mqtt, port: 1883, protocol: TCP }
 
-# What a pod does before it stops.
+# The pod field that gives `node.rack`. If pods are labelled with their zone: metadata.labels['topology.kubernetes.io/zone']
+rackField: spec.nodeName
+
+# Disconnects a pod's clients gradually before it stops. Sessions and messages are safe without it.
 evacuation:
+  enabled: false
   # Seconds for load balancers to stop sending clients.
   wait: 10
   # Sessions per second.
@@ -55,4 +59,5 @@ extraVolumeMounts: []
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
+# Empty: pods prefer different zones and machines.
 affinity: {}

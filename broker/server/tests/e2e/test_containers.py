@@ -11,7 +11,7 @@ import yaml
 
 from broker import Broker, binary, free_port, until
 from confine import confine
-from test_cluster import kept
+from replicated import PEER_WARNINGS, collect, connected, start_all, store_session, wait_until_settled
 from test_installed import serves
 from transports import ROOT
 
@@ -56,7 +56,7 @@ def node(tmp_path):
             "SKEIN__LISTENERS__TCP__DEFAULT__BIND": broker.settings["listeners.tcp.default.bind"],
             "SKEIN__API__BIND": broker.settings["api.bind"],
         }
-        broker.expect_log("io_uring_unavailable|node_down")
+        broker.expect_log(f"io_uring_unavailable|{PEER_WARNINGS}")
         made.append(confine(broker, "--docker"))
         return broker
 
@@ -67,12 +67,6 @@ def node(tmp_path):
     finally:
         for broker in made:
             broker.kill()
-
-
-def connected(broker):
-    """Other nodes to which every shard has a connection."""
-    others = json.loads(broker.get("/cluster?format=json"))["nodes"]
-    return sum(other["state"] == "up" and other["links_open"] == other["links"] for other in others)
 
 
 def add_alice(broker):
@@ -95,8 +89,11 @@ def probe(broker, container, name):
 
 def test_the_chart_is_valid_and_unprivileged(tmp_path):
     tool("helm", "helm", tmp_path, "lint", "--strict", PACKAGE / "helm")
-    objects = render(tmp_path, "--set", "evacuation.timeout=2000000,extraEnv[0].name=A,extraEnv[0].value=b")
+    values = "evacuation.enabled=true,evacuation.timeout=2000000,extraEnv[0].name=A,extraEnv[0].value=b"
+    objects = render(tmp_path, "--set", values)
     stateful = objects["StatefulSet", "skein"]["spec"]
+    assert stateful["podManagementPolicy"] == "Parallel"
+    assert objects["PodDisruptionBudget", "skein"]["spec"]["maxUnavailable"] == 1
     discovery = objects["Service", stateful["serviceName"]]["spec"]
     assert discovery["clusterIP"] == "None" and discovery["publishNotReadyAddresses"]
     assert discovery["selector"].items() <= stateful["template"]["metadata"]["labels"].items()
@@ -113,31 +110,23 @@ def test_the_chart_is_valid_and_unprivileged(tmp_path):
     assert sorted(volumes) == sorted(each["name"] for each in container["volumeMounts"])
 
 
-def test_a_rolling_update_with_the_chart_keeps_sessions(tmp_path, node):
-    objects = render(tmp_path, "--set", "evacuation.wait=0")
+@pytest.mark.parametrize("count, evacuates", [(3, False), (2, True)])
+def test_a_rolling_update_with_the_chart_keeps_sessions(tmp_path, node, count, evacuates):
+    objects = render(tmp_path, "--set", "evacuation.wait=0" + ",evacuation.enabled=true" * evacuates)
     (container,) = objects["StatefulSet", "skein"]["spec"]["template"]["spec"]["containers"]
     config = objects["ConfigMap", "skein"]["data"]["skein.conf"]
     port = free_port()
 
     def variables(number, address):
-        fields = {"metadata.name": f"skein-{number}", "status.podIP": address}
+        fields = {"metadata.name": f"skein-{number}", "status.podIP": address, "spec.nodeName": f"machine-{number}"}
         references = [each for each in container["env"] if "valueFrom" in each]
         return {each["name"]: fields[each["valueFrom"]["fieldRef"]["fieldPath"]] for each in references} | {
             "SKEIN__CLUSTER__BIND": f"{address}:{port}",
-            "SKEIN__CLUSTER__SEEDS": json.dumps([f"127.0.0.{last}:{port}" for last in (1, 2, 11)]),
+            "SKEIN__CLUSTER__SEEDS": json.dumps([f"127.0.0.{last}:{port}" for last in (1, 2, 3, 11, 12)]),
         }
 
-    pods = [node(config, variables(number, f"127.0.0.{number + 1}")).start() for number in range(2)]
-    until(lambda: all(connected(pod) == 1 for pod in pods), "the nodes are connected")
-    add_alice(pods[0])
-    until(lambda: has_alice(pods[1]), "the user is replicated")
-    absent = pods[0].client("absent", **kept(), **ALICE)
-    absent.subscribe(("a", 1))
-    absent.disconnect()
-    pods[0].client("publisher", **ALICE).publish("a", "waits", 1)
-    hook = container["lifecycle"]["preStop"]["exec"]["command"][1:]
-    for number, pod in enumerate(pods):
-        assert [probe(pod, container, name) for name in ("startupProbe", "readinessProbe")] == [200, 200]
+    def run_hook(pod):
+        hook = container["lifecycle"]["preStop"]["exec"]["command"][1:]
         arguments = [word.replace("/etc/skein/skein.conf", str(pod.config_file())) for word in hook]
         # Kubernetes may call a hook more than once.
         for _ in range(2):
@@ -145,13 +134,25 @@ def test_a_rolling_update_with_the_chart_keeps_sessions(tmp_path, node):
             assert ran.returncode == 0, ran.stderr
         assert pod.counter("sessions.count") == 0
         assert [probe(pod, container, name) for name in ("livenessProbe", "readinessProbe")] == [200, 503]
+
+    pods = [node(config, variables(number, f"127.0.0.{number + 1}")) for number in range(count)]
+    start_all(pods)
+    wait_until_settled(pods)
+    add_alice(pods[0])
+    until(lambda: all(map(has_alice, pods)), "the user is replicated")
+    names = [store_session(pods[0], f"absent-{number}", ("a", 1), **ALICE) for number in range(6)]
+    assert ("lifecycle" in container) == evacuates
+    for number, pod in enumerate(pods):
+        assert [probe(pod, container, name) for name in ("startupProbe", "readinessProbe")] == [200, 200]
+        if evacuates:
+            run_hook(pod)
         pod.stop()
-        # A pod returns with its volume and another address.
+        assert pods[number - 1].client("publisher", **ALICE).publish("a", str(number), 1).code == 0
+        # A pod returns with its volume and another address. The next one stops as soon as it is ready.
         pod.environment |= variables(number, f"127.0.0.{number + 11}")
         pod.start()
-        until(lambda: all(connected(each) == 1 for each in pods), "the node has joined again", 40)
-    back = pods[1].client("absent", **kept(), **ALICE)
-    assert back.payloads(1) == [b"waits"]
+    for name in names:
+        assert collect(pods[-1], name, count, **ALICE) == [str(number) for number in range(count)]
 
 
 def test_waiting_for_an_evacuation_ends_at_the_timeout(node):
@@ -189,9 +190,10 @@ def test_the_nodes_of_the_compose_file_form_a_cluster(tmp_path, node):
         variables = {name: resolved(value) for name, value in service["environment"].items()}
         folder = os.path.dirname(variables["SKEIN__CLUSTER__KEY_FILE"])
         assert {folder, "/var/lib/skein"} == {volume["target"] for volume in service["volumes"]}
-        nodes.append(node((PACKAGE / "container.conf").read_text(), variables).start())
-    until(lambda: all(connected(each) == 2 for each in nodes), "the nodes are connected")
+        nodes.append(node((PACKAGE / "container.conf").read_text(), variables))
+    start_all(nodes)
+    wait_until_settled(nodes)
     add_alice(nodes[0])
-    until(lambda: has_alice(nodes[2]), "the user is replicated")
+    until(lambda: all(map(has_alice, nodes)), "the user is replicated")
     serves(nodes[2], **ALICE)
     nodes[2].dial().connect("stranger", code=0x87)

@@ -1,4 +1,4 @@
-# An evacuation needs the other nodes to be up.
+# A partition needs two of its three replicas.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,4 @@
-# Discovery: the name resolves to every pod, also to those that start or are being evacuated.
+# Discovery: the name resolves to every pod, ready or not: pods become ready only after they have found each other.
 apiVersion: v1
 kind: Service
 metadata:

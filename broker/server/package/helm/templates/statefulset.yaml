@@ -6,8 +6,11 @@ metadata:
 spec:
   serviceName: {{ include "skein.name" . }}-nodes
   replicas: {{ .Values.replicaCount | int }}
-  # A restarted node is ready before it has found the others. It must have joined before the next one is evacuated.
-  minReadySeconds: 40
+  # No pod is ready without a majority, so they must start together.
+  podManagementPolicy: Parallel
+  # Updates still replace one pod at a time. A restarted pod is ready when its replicas are in sync.
+  updateStrategy: { type: RollingUpdate }
+  minReadySeconds: 10
   selector:
     matchLabels: {{- include "skein.selector" . | nindent 6 }}
   template:
@@ -21,8 +24,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # The evacuation, and then `shutdown.grace_period`.
-      terminationGracePeriodSeconds: {{ add .Values.evacuation.timeout 60 }}
+      # Any evacuation, and then `shutdown.grace_period`.
+      terminationGracePeriodSeconds: {{ if .Values.evacuation.enabled }}{{ add .Values.evacuation.timeout 60 }}{{ else }}60{{ end }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -33,7 +36,20 @@ spec:
       imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
       tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      {{- if .Values.affinity }}
       affinity: {{- toYaml .Values.affinity | nindent 8 }}
+      {{- else }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ . }}
+                labelSelector:
+                  matchLabels: {{- include "skein.selector" $ | nindent 20 }}
+            {{- end }}
+      {{- end }}
       containers:
         - name: skein
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -42,6 +58,8 @@ spec:
           env:
             - name: SKEIN__NODE__NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: SKEIN__NODE__RACK
+              valueFrom: { fieldRef: { fieldPath: {{ .Values.rackField | default "spec.nodeName" | quote }} } }
             - name: SKEIN__CLUSTER__ADVERTISE
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             # The broker creates this folder for its own user only, whatever mode the volume has.
@@ -70,7 +88,7 @@ spec:
             httpGet: { path: /health/ready, port: api }
             periodSeconds: 2
             timeoutSeconds: 2
-          # The sessions of a stopped node can't move.
+          {{- if .Values.evacuation.enabled }}
           lifecycle:
             preStop:
               exec:
@@ -83,6 +101,7 @@ spec:
                   - --rate={{ .Values.evacuation.rate | int }}
                   - --until-done
                   - --timeout={{ .Values.evacuation.timeout | int }}
+          {{- end }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
