@@ -96,7 +96,7 @@ fn compare_traffic(options: &ReplicationOptions, bench: &Bench<'_>) -> Result<()
         traffic::measure(bench, nodes, PAIRS, "window = 32").map(|it| 1e6 / it.cost.cpu_us)
     };
     let latency = |nodes: &mut [Running]| {
-        traffic::measure(bench, nodes, PAIRS, "rate = 4").map(|it| it.puback_p99_ns)
+        traffic::measure(bench, nodes, PAIRS, "rate = 200").map(|it| it.puback_p99_ns)
     };
     let cluster = || Nodes::form(bench.kind, NODES, bench.interrupt);
     let (adapter, found) = (

@@ -15,7 +15,7 @@ pub(crate) enum ClientEvent {
     Abandoned(PacketId),
     Connected(bool),
     Delivered(Delivery),
-    /// The broker is stopping or not ready, which is not a violation.
+    /// The broker is stopping, not ready or no longer the leader, which is not a violation.
     Ended,
     /// PUBACK, PUBCOMP, or a PUBREC with an error.
     Finished(PacketId, ReasonCode),
@@ -99,6 +99,7 @@ fn ended(how: &str, reason: ReasonCode) -> ClientEvent {
         ReasonCode::ServerShuttingDown,
         ReasonCode::ServerUnavailable,
         ReasonCode::ServerBusy,
+        ReasonCode::UseAnotherServer,
     ];
     if passing.contains(&reason) {
         return ClientEvent::Ended;

@@ -17,7 +17,7 @@ pub(crate) struct Traffic {
     pub(crate) puback_p99_ns: f64,
 }
 
-/// Runs `pairs` publishers with a subscriber each. `pace` is a publisher's `rate` or `window`, as in a scenario file.
+/// Runs `pairs` publishers with a subscriber each. `pace` is their `rate` or `window`, as in a scenario file.
 ///
 /// # Errors
 ///

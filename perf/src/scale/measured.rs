@@ -106,7 +106,7 @@ impl Measured {
         let clean = sessions::connected(&nodes()?.running, Client::connect, interrupt)?;
         let replicated = sessions::connected(&nodes()?.running, Client::resume, interrupt)?;
         let replicated_message =
-            traffic::measure(&bench, &mut nodes()?.running, SPARSE.pairs, "rate = 2")?.cost;
+            traffic::measure(&bench, &mut nodes()?.running, SPARSE.pairs, "rate = 4000")?.cost;
         Ok(Self {
             connection,
             clean,

@@ -3,6 +3,7 @@
 import itertools
 import json
 import urllib.error
+from contextlib import suppress
 from urllib.parse import quote
 
 import wire
@@ -40,6 +41,8 @@ def form(start, tmp_path, idle, more=None, text="", shards=SHARDS):
         nodes.append(start(settings, text=text(index) if callable(text) else text, ready=False))
         nodes[-1].expect_log(PEER_WARNINGS)
     wait_until_settled(nodes)
+    # If the first node loses its data, it must not found a second cluster.
+    nodes[0].settings["cluster.join_wait"] = nodes[-1].settings["cluster.join_wait"]
     return nodes
 
 
@@ -112,6 +115,26 @@ def try_connect(node, client_id, **arguments):
 def connect(node, client_id, **arguments):
     """Like `try_connect`, but retries as a device does."""
     return until(lambda: try_connect(node, client_id, **arguments), f"{client_id} is accepted", 40, 0.1)
+
+
+def collect(node, client_id, count, **arguments):
+    """The first `count` different payloads of an existing session. Reconnects if its partition moves."""
+    payloads = {}
+    while len(payloads) < count:
+        with connect(node, client_id, **arguments) as client, suppress(Closed, ConnectionError):
+            assert client.resumed, f"{client_id} has lost its session"
+            while len(payloads) < count and (packet := client.recv(30)).kind == wire.PUBLISH:
+                payloads.setdefault(packet.payload.decode())
+                client.acknowledge(packet)
+    return list(payloads)
+
+
+def store_session(node, client_id, *filters, **arguments):
+    """Leaves an offline session with these subscriptions, and returns its client ID."""
+    client = connect(node, client_id, **arguments)
+    assert max(client.subscribe(*filters).codes) < 0x80
+    client.disconnect()
+    return client_id
 
 
 def discard(client):

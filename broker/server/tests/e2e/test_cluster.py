@@ -9,7 +9,7 @@ import pytest
 
 from broker import free_port, until
 from raw import Closed, Timeout
-from replicated import connected, form
+from replicated import client_led_by, collect, connect, connected, form, store_session, wait_until_replicated
 from test_api import api
 import wire
 
@@ -126,30 +126,20 @@ def test_a_group_spans_nodes(nodes):
 
 
 def test_a_node_that_dies_and_comes_back(nodes):
-    """Others go on at once; what was acknowledged meanwhile is delivered when the node is back."""
+    """Publishes are acknowledged during and after the failover, and the restarted node serves them."""
     one, other, victim = nodes
-    publisher, near, far = other.client("p"), one.client("near"), victim.client("s", **kept())
-    for client in (near, far):
-        client.subscribe(("kept/#", 1))
-    for client in (near, far):
-        reach(publisher, client, "kept/x")
+    publisher, near = other.client("p"), one.client("near")
+    near.subscribe(("kept/#", 1))
+    reach(publisher, near, "kept/x")
+    far = store_session(victim, client_led_by(nodes, victim), ("kept/#", 1))
     victim.kill()
     early, late = [[f"{when} {number}" for number in range(200)] for when in ("early", "late")]
     publisher.publish_many([("kept/x", payload) for payload in early], 1)
     until(lambda: connected(one) == NODES - 2, "the death is noticed", 30)
     publisher.publish_many([("kept/x", payload) for payload in late], 1)
     victim.start()
-    far = victim.client("s", **kept())
-    assert far.connack.session_present
-    for client in (near, far):
-        got = []
-        while len(got) < len(early + late):
-            payload = client.message().payload.decode()
-            # What the node had not said to be done with when it died comes again.
-            if "probe" not in payload and payload not in got:
-                got.append(payload)
-        assert got == early + late
-    until(lambda: connected(one) == NODES - 1, "the node is back", 30)
+    assert collect(victim, far, 400) == early + late
+    assert [payload.decode() for payload in near.payloads(400)] == early + late
     reach(victim.client("q"), near, "kept/back")
 
 
@@ -171,29 +161,26 @@ def publish_until_the_end(client, topic):
             elif packet.kind == wire.PUBCOMP:
                 known.remove(packet.packet_id)
             else:
-                assert packet.kind == wire.DISCONNECT and packet.code == 0x8B, packet
+                assert packet.kind == wire.DISCONNECT and packet.code in (0x8B, 0x9C), packet
     except (Closed, ConnectionError):
         return number, unknown, known
 
 
 def test_a_node_that_stops_leaves_no_message_half_done(start, tmp_path, idle):
-    """What its clients have no answer for has reached nobody, and comes once when they send it again."""
-    # The subscriber reads when all is over.
-    near, _, leaving = form(start, tmp_path, idle)
+    """Its client completes each QoS 2 publish on another node, and each arrives once."""
+    near, _, leaving = nodes = form(start, tmp_path, idle)
     subscriber = near.client("s")
     subscriber.subscribe(("once/#", 2))
-    reach(leaving.client("p", **kept()), subscriber, "once/x", 2)
-    for _ in range(3):
-        publisher = leaving.client("p", **kept())
+    # Its session runs on the stopping node, and then on each of the others.
+    for name in [client_led_by(nodes, node) for node in reversed(nodes)]:
+        for node in nodes:
+            reach(node.client(), subscriber, "once/x")
+        publisher = connect(leaving, name)
         stop = threading.Timer(0.3, leaving.process.send_signal, [signal.SIGTERM])
         stop.start()
         published, unknown, known = publish_until_the_end(publisher, "once/x")
         assert leaving.process.wait(20) == 0
-        leaving.start()
-        until(lambda: connected(near) == NODES - 1 and connected(leaving) == NODES - 1, "the node is back", 30)
-        got = drain(subscriber)
-        reach(leaving.client("q"), subscriber, "once/x")
-        publisher = leaving.client("p", **kept())
+        publisher = connect(near, name)
         assert publisher.connack.session_present
         for packet_id in known:
             publisher.send(wire.ack(wire.PUBREL, packet_id))
@@ -204,8 +191,10 @@ def test_a_node_that_stops_leaves_no_message_half_done(start, tmp_path, idle):
             publisher.send(wire.ack(wire.PUBREL, packet_id))
             publisher.expect(wire.PUBCOMP)
         publisher.disconnect()
-        got += drain(subscriber)
-        assert sorted(got, key=int) == [str(number + 1) for number in range(published)]
+        assert subscriber.payloads(published) == [b"%d" % (number + 1) for number in range(published)]
+        assert drain(subscriber) == []
+        leaving.start()
+        wait_until_replicated(nodes)
 
 
 def test_a_node_that_stood_still(nodes):
@@ -249,14 +238,14 @@ def test_one_connection_for_a_client(nodes):
     until(lambda: sum(sessions(broker) for broker in nodes) == 0, "no session is left")
 
 
-def test_a_session_follows_its_client(nodes):
-    """Subscriptions and all that waits come along, in order, whatever node the client comes to."""
+def test_a_session_resumes_through_every_node(nodes):
+    """With its subscriptions, and its queue in order."""
     publisher = nodes[0].client("p")
     client = nodes[0].client("s", **kept())
     client.subscribe(("follow/+", 1), ("$share/g/group/+", 1))
     reach(publisher, client, "follow/x")
     for round in range(6):
-        client.close()
+        client.disconnect()
         waiting = [f"{round} {number}" for number in range(300)]
         publisher.publish_many([("follow/x", payload) for payload in waiting], 1)
         client = nodes[(round + 1) % NODES].client("s", **kept())
@@ -266,7 +255,6 @@ def test_a_session_follows_its_client(nodes):
         publisher.publish("group/x", f"group {round}", 1)
         assert client.message().payload == f"group {round}".encode()
     assert sum(sessions(broker) for broker in nodes) == 2, "the publisher's and one more"
-    assert sum(broker.counter("session.moved_in") for broker in nodes) >= 5
 
 
 def test_a_clean_start_elsewhere(nodes):
@@ -276,12 +264,12 @@ def test_a_clean_start_elsewhere(nodes):
     client = nodes[1].client("s", clean=True, props={"session_expiry": 300})
     assert not client.connack.session_present
     client.close()
-    assert sessions(nodes[0]) == 0
+    assert sum(map(sessions, nodes)) == 1
     assert nodes[2].client("s", **kept()).connack.session_present
 
 
 def test_a_client_that_wanders_under_load(nodes):
-    """What is acknowledged while a session moves arrives."""
+    """What is acknowledged while a client changes nodes arrives."""
     publishers = [broker.client(f"p{number}") for number, broker in enumerate(nodes)]
     client, got = nodes[0].client("s", **kept()), []
     client.subscribe(("load/#", 1))
@@ -300,59 +288,18 @@ def test_a_client_that_wanders_under_load(nodes):
     assert set(sent) <= set(got), sorted(set(sent) - set(got))[:10]
 
 
-def test_a_session_on_a_node_that_is_gone(nodes):
-    """A client waits for a while, begins anew, and gets what waited for it when the node is back."""
-    one, other, victim = nodes
-    publisher, client = other.client("p"), victim.client("s", **kept())
-    client.subscribe(("gone/#", 1))
-    reach(publisher, client, "gone/x")
-    client.close()
-    publisher.publish_many([("gone/x", f"{number}") for number in range(100)], 1)
+@pytest.mark.parametrize("role", ["leader", "proxy"])
+def test_a_node_dies_while_a_client_connects(nodes, role):
+    """The session resumes with its whole queue, without that node."""
+    leader, proxy, other = nodes
+    name = store_session(leader, client_led_by(nodes, leader), ("way/#", 1))
+    waiting = [str(number) for number in range(900)]
+    other.client("p").publish_many([("way/x", payload) for payload in waiting], 1)
+    proxy.dial().send(wire.connect(wire.V5, name, **kept()))
+    victim = leader if role == "leader" else proxy
     victim.kill()
-    client = one.dial()
-    client.connect("s", **kept())
-    assert not client.connack.session_present
-    client.subscribe(("new", 1))
-    victim.start()
-    got = set()
-
-    def has_all():
-        got.update(drain(client, 0.2))
-        return {f"{number}" for number in range(100)} <= got
-
-    until(has_all, "what waited comes late", 60)
-    until(lambda: sessions(victim) == 0, "the older session is gone", 30)
-
-
-def test_a_node_that_dies_with_a_session_on_its_way(nodes):
-    """Either node may die while a session moves: what waited is still there."""
-    one, other, victim = nodes
-    publisher = other.client("p")
-    client = one.client("s", **kept())
-    client.subscribe(("way/#", 1))
-    reach(publisher, client, "way/x")
-    client.close()
-    waiting = {f"{number}" for number in range(900)}
-    publisher.publish_many([("way/x", payload) for payload in sorted(waiting)], 1)
-    hurried = victim.dial()
-    hurried.send(wire.connect(hurried.version, "s", **kept()))
-    victim.kill()
-    got = set()
-    client = other.dial()
-    client.connect("s", **kept())
-    victim.start()
-
-    def has_come():
-        nonlocal client
-        try:
-            got.update(drain(client, 0.2))
-        except AssertionError as disconnected:
-            # Nobody knew where its session was, and it has made nothing of a new one: it is to come back to the older one.
-            assert f"codes=[{0x8E}]" in str(disconnected), disconnected
-            client = other.client("s", **kept())
-        return waiting <= got
-
-    until(has_come, "all of it comes", 60)
+    victim.process = None
+    assert collect(other, name, len(waiting)) == waiting
 
 
 def all_have(nodes, count):
@@ -434,7 +381,7 @@ def test_a_node_gives_its_clients_away(nodes):
         reach(publisher, absent, f"absent/{number}")
         absent.close()
         publisher.publish(f"absent/{number}", "waits", 1)
-    present = leaving.client("present", **kept())
+    present = leaving.client(client_led_by(nodes, leaving), **kept())
     old = leaving.client("old", wire.V311)
     said = leaving.cli("cluster", "evacuate", "--wait", "0", "--rate", "1000", "--to", "elsewhere:1883", "--config", config)
     assert said.returncode == 0, said.stderr
@@ -446,18 +393,21 @@ def test_a_node_gives_its_clients_away(nodes):
     leaving.dial().connect("late", code=0x9C)
     leaving.terminate()
     for number in range(20):
-        back = staying.client(f"absent{number}", **kept())
+        back = connect(staying, f"absent{number}")
         while back.message().payload != b"waits":
             pass
 
 
-def test_a_node_without_others_serves(start, tmp_path, idle):
+def test_a_node_that_reaches_no_seed_serves_only_clean_sessions(start, tmp_path, idle):
     key = tmp_path / "cluster.key"
     assert idle.cli("cluster", "keygen", str(key)).returncode == 0
     assert idle.cli("cluster", "keygen", str(key)).returncode == 2, "a key is never overwritten"
     port = free_port()
     settings = {"cluster.key_file": str(key), "cluster.bind": f"127.0.0.1:{port}", "cluster.seeds": f"127.0.0.9:{port}"}
-    broker = start(settings | {"cluster.join_wait": "200ms"})
+    broker = start(settings | {"cluster.join_wait": "200ms", "cluster.session_wait": "200ms"}, ready=False)
+    until(lambda: "broker_ready" in broker.log(), "the wait for the cluster is over")
+    assert not broker.ready()
+    broker.dial().connect("stored", code=0x88, **kept())
     client = broker.client("c")
     client.subscribe(("a/+", 1))
     client.publish("a/b", "x")

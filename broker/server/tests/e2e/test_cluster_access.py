@@ -7,6 +7,7 @@ import pytest
 
 import wire
 from broker import until
+from replicated import start_all
 from test_api import api, run
 from test_cluster import NODES, connected, form
 from test_managed import ADMINISTRATIVE_ACTION, BAD_USER_NAME_OR_PASSWORD, BANNED, USERS, add
@@ -60,8 +61,7 @@ def restart(nodes):
     """All of them end before the first one begins."""
     for broker in nodes:
         assert broker.terminate() == 0
-    for broker in nodes:
-        broker.start()
+    start_all(nodes)
 
 
 def test_a_user_of_one_node_is_one_of_all(nodes):
@@ -167,8 +167,7 @@ def test_the_last_change_holds_whoever_made_it(nodes):
     run(one, "bans", "delete", "user", "redone")
     run(one, "rules", "add", "allow all subscribe early")
     one.kill()
-    for broker in others:
-        broker.start()
+    start_all(others)
     ban(others[0], "trudy", "late")
     ban(others[0], "mallory", "early")
     run(others[1], "bans", "delete", "user", "undone")
@@ -178,11 +177,10 @@ def test_the_last_change_holds_whoever_made_it(nodes):
     agree(others, part | {"ban mallory early"})
     for broker in others:
         broker.kill()
-    one.start()
+    one.start(ready=False)
     assert "ban trudy early" in known(one), "it has not heard of the others yet"
     ban(one, "mallory", "late")
-    for broker in others:
-        broker.start()
+    start_all(others)
     agree(nodes, part | {"ban mallory late"})
 
 

@@ -5,8 +5,9 @@ import json
 import pytest
 
 from broker import free_port, until
+from replicated import client_led_by, collect, store_session
 from test_api import run
-from test_cluster import NODES, connected, form, kept, reach, status
+from test_cluster import connected, form, status
 from test_cluster_members import refused
 
 pytestmark = pytest.mark.skein
@@ -37,41 +38,20 @@ def states(broker):
     return {node["name"]: node["state"] for node in status(broker)["nodes"]}
 
 
-def test_a_node_that_starts_again_waits_for_one_that_is_away(start, tmp_path, idle):
-    one, other, away = form(start, tmp_path, idle)
-    publisher, far = other.client("p"), away.client("far", **kept())
-    far.subscribe(("away/#", 1))
-    reach(publisher, far, "away/x")
-
-    def is_down():
-        """For both: who starts believes what the other one tells it."""
-        return all(states(broker)["n2"] == "down" for broker in (one, other))
-
+def test_a_restarted_node_remembers_one_that_is_down(start, tmp_path, idle):
+    one, other, away = nodes = form(start, tmp_path, idle)
+    name = store_session(away, client_led_by(nodes, away), ("away/#", 1))
     away.kill()
-    until(is_down, "the death is noticed", 30)
-    publisher.publish("away/x", "kept", 1)
-    until(lambda: status(other)["disk_bytes"] > 0, "the message waits")
+    # On both, since a starting node believes what the other one tells it.
+    until(lambda: all(states(broker)["n2"] == "down" for broker in (one, other)), "the death is noticed", 30)
+    assert other.client("p").publish("away/x", "kept", 1).code == 0
     assert other.terminate() == 0
     other.start()
     assert states(other)["n2"] == "down"
-    until(lambda: connected(other) == NODES - 2 and connected(one) == NODES - 2, "the others meet", 30)
-    assert status(other)["disk_bytes"] > 0
-    # It does not know any more what is wanted there. The same publisher, since only its messages have an order.
-    other.client("p").publish("away/x", "new", 1)
-    away.start()
-    back = away.client("far", **kept())
-    assert back.connack.session_present
-    while back.message(30).payload != b"kept":
-        pass
-    assert back.message(30).payload == b"new"
-    until(lambda: status(other)["disk_bytes"] == 0, "nothing waits any more", 30)
-    away.kill()
-    until(is_down, "the next death is noticed", 30)
-    assert other.terminate() == 0
-    other.start()
+    assert other.client("p").publish("away/x", "new", 1).code == 0
     run(other, "cluster", "remove", "n2")
     assert "n2" not in states(other), "it need not have been there since the start"
-    away.start()
+    assert collect(away.start(), name, 2) == ["kept", "new"]
 
 
 def test_a_node_joins_another_one_that_it_is_told_of(lonely, tmp_path, idle):

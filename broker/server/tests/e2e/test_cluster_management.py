@@ -12,7 +12,7 @@ import pytest
 import wire
 from bridges import call, ok, republish, rule
 from broker import HOST, free_port, until
-from replicated import join
+from replicated import collect, join
 from test_api import run
 from test_cluster import form, kept, reach
 
@@ -216,12 +216,12 @@ def test_a_node_that_is_away_is_named_and_catches_up_as_new_ones_do(nodes, start
     assert change(late[1], "warning")[0] == 200 and value(nodes[0]) == "warning"
 
 
-def test_without_a_majority_only_changes_stop_until_recovery(nodes):
+def test_without_a_majority_changes_stop_until_recovery(nodes):
     assert change(nodes[0], "warning")[0] == 200
     for node in nodes:
         node.kill()
         node.process = None
-    survivor = nodes[0].start()
+    survivor = nodes[0].start(ready=False)
     assert value(survivor) == "warning"
     status, answer = change(survivor, "error")
     assert status == 503 and "majority" in answer["message"]
@@ -262,7 +262,7 @@ def test_a_standalone_broker_becomes_a_cluster_with_its_data(broker, start, tmp_
     other = join(start, broker.start(), "n1", {"cluster.bind": f"localhost:{free_port()}"})
     settle(broker, other)
     until(lambda: call(other, "GET", "/rules/r")[0] == 200, "the rule is shared")
-    assert other.client("s", **kept()).message().payload == b"queued"
+    assert collect(other, "s", 1) == ["queued"]
     until(lambda: call(other, "GET", "/mqtt/retainer/message/t")[0] == 200, "the retained message is shared")
 
 

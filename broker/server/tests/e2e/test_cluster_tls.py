@@ -72,7 +72,7 @@ def test_nodes_with_certificates_are_one_broker(start, tmp_path, idle):
     large = "x" * 300_000
     publisher.publish("a/b", large, 1)
     assert far.message().payload == large.encode()
-    # A session moves, and what operators say gets around.
+    # A session resumes elsewhere, and what operators say gets around.
     mover = nodes[1].client("mover", **kept())
     mover.subscribe(("b/#", 1))
     mover.close()

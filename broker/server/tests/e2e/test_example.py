@@ -102,7 +102,8 @@ def test_all_examples_together(idle):
     idle.expect_log("Tokens for any audience are accepted")
     # Nor do the servers exist that know clients.
     idle.expect_log("A backend does not answer")
-    found = run(idle, here(idle, "\n".join(examples(idle))))
+    # Nor do the other nodes.
+    found = run(idle, here(idle, "\n".join([*examples(idle), "cluster.join_wait = 0s"])))
     assert set(transports.KINDS) <= set(found.values()) and {"tcp:local", "ssl:certified", "ssl:keys"} <= set(found)
 
 

@@ -8,8 +8,8 @@ import pytest
 
 from bridges import call, ok
 from broker import until
+from replicated import client_led_by, form
 from test_api import api
-from test_cluster import form
 from test_cluster_management import stream
 
 pytestmark = pytest.mark.skein
@@ -120,22 +120,23 @@ def test_inspection_spans_the_cluster_and_admits_a_dead_node(start, tmp_path, id
     first = nodes[0]
     for node in nodes:
         node.expect_log("alarm_begun")
-    for number, count in enumerate((1, 8, 3)):
-        fill_queue(nodes[number], f"c{number}", count)
+    _, c1, c2 = names = [client_led_by(nodes, node) for node in nodes]
+    for name, count in zip(names, (1, 8, 3), strict=True):
+        fill_queue(first, name, count)
 
     def longest():
         rows = ok(first, "GET", "/clients?sort=mqueue_len&limit=2")["data"]
         return [(row["clientid"], row["mqueue_len"]) for row in rows]
 
-    until(lambda: longest() == [("c1", 5), ("c2", 3)], "the longest queues come first")
+    until(lambda: longest() == [(c1, 5), (c2, 3)], "the longest queues come first")
     assert call(first, "GET", "/clients?sort=mqueue_len&page=2")[0] == 400
-    assert len(ok(first, "GET", "/clients/c2/mqueue_messages")["data"]) == 3
+    assert len(ok(first, "GET", f"/clients/{c2}/mqueue_messages")["data"]) == 3
 
     def drops():
         return next(row for row in ok(first, "GET", "/drops")["data"] if row["reason"] == "queue_full")
 
     until(lambda: drops()["count"] == 3, "the drops are counted")
-    assert {(row["node"], row["clientid"]) for row in drops()["examples"]} == {("n1", "c1")}
+    assert {(row["node"], row["clientid"]) for row in drops()["examples"]} == {("n1", c1)}
 
     with stream(first, "/watch/topics?topic=%23&duration=20") as lines:
         lines.readline()
@@ -147,10 +148,11 @@ def test_inspection_spans_the_cluster_and_admits_a_dead_node(start, tmp_path, id
     def state(client):
         return ok(first, "GET", f"/clients/{client}/why")["state"][0]["code"]
 
-    assert (state("c2"), state("nobody")) == ("offline", "no_session")
+    assert (state(c2), state("nobody")) == ("offline", "no_session")
     nodes[2].kill()
     nodes[2].process = None
-    assert (state("c2"), state("c1")) == ("session_unknown", "offline")
+    assert (state("nobody"), state(c1)) == ("session_unknown", "offline")
+    until(lambda: state(c2) == "offline", "the session has a new leader", 30, 0.2)
 
     def alarms():
         return [(row["code"], row["args"]) for row in ok(first, "GET", "/alarms?node=n0")["data"]]

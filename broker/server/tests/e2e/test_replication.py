@@ -1,7 +1,6 @@
-"""Replicated sessions on three real processes: failover, restarts, minorities, and refusals to start."""
+"""Replicated sessions on three real processes: failover, restarts and minorities."""
 
 import itertools
-import re
 import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -10,10 +9,20 @@ from contextlib import suppress
 import pytest
 
 import wire
-from bridges import call, ok
+from bridges import ok
 from broker import until
 from raw import Closed, Timeout
-from replicated import PERSISTENT, SERVER_UNAVAILABLE, client_led_by, connect, form, leader, try_connect
+from replicated import (
+    PERSISTENT,
+    SERVER_UNAVAILABLE,
+    client_led_by,
+    connect,
+    form,
+    leader,
+    start_all,
+    try_connect,
+    wait_until_replicated,
+)
 from test_cluster_management import group, settle
 
 pytestmark = pytest.mark.skein
@@ -33,24 +42,6 @@ def crash(node):
     node.terminate(signal.SIGKILL)
     node.process = None
     node.check_log()
-
-
-def wait_until_in_sync(node):
-    def is_in_sync():
-        return re.findall(r"live_nodes=(\d+) under_replicated=(\d+)", node.log())[-1] == ("3", "0")
-
-    until(is_in_sync, "three replicas of each partition are in sync", 40, 0.1)
-
-
-def refusal(node):
-    """What a node prints when it refuses to start."""
-    node.check_log()
-    node.log_path.write_text("")
-    node.spawn()
-    assert node.process.wait(20) != 0
-    node.process, printed = None, node.log()
-    node.log_path.write_text("")
-    return printed
 
 
 class Load:
@@ -185,7 +176,6 @@ def test_sessions_survive_the_loss_of_a_node_with_its_data(nodes):
     controller = group(nodes[0])["leader"]
     victim = next(node for node in nodes if node.settings["node.name"] == controller)
     survivors = [node for node in nodes if node is not victim]
-    former_id = (victim.folder / "data/node").read_text().split()[0]
     members = [client_led_by(nodes, node, "member") for node in (victim, survivors[0])]
     for name in members:
         client = connect(victim, name)
@@ -204,9 +194,7 @@ def test_sessions_survive_the_loss_of_a_node_with_its_data(nodes):
         victim.start()
         load.advance()
 
-        removal = f"/cluster/{former_id}/force_leave"
-        until(lambda: call(survivors[0], "DELETE", removal)[0] == 200, "the lost node is removed", 30, 0.2)
-        wait_until_in_sync(victim)
+        wait_until_replicated(nodes)
         settle(*nodes)
         crash(survivors[0])
         load.advance()
@@ -229,14 +217,14 @@ def test_sessions_survive_a_pause_of_one_node_and_a_crash_of_all(nodes):
             nodes[1].process.send_signal(signal.SIGCONT)
         load.targets = [nodes[1]]
         load.advance()
-        wait_until_in_sync(nodes[0])
+        wait_until_replicated(nodes)
 
         for node in nodes:
             crash(node)
         load.targets = nodes
         for node, shards in zip(nodes, (2, 3, 1), strict=True):
             node.settings["node.shards"] = shards
-            node.start()
+        start_all(nodes)
         load.advance()
         load.audit()
 
@@ -285,6 +273,3 @@ def test_a_client_id_has_one_connection_in_the_cluster(nodes):
     assert leader(nodes[::-1], name) is nodes[0]
     ok(nodes[1], "DELETE", f"/clients/{name}")
     stored.expect(wire.DISCONNECT)
-    for path in ("/load_rebalance/n0/evacuation/start", "/load_rebalance/n0/start", "/cluster/leave"):
-        status, answer = call(nodes[0], "POST", path, {})
-        assert status == 400 and "replicated sessions" in answer["message"], answer

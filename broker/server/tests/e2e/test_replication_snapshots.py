@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from replicated import client_led_by, connect, form, leader, wait_until_serving
+from replicated import client_led_by, connect, form, leader, wait_until_replicated, wait_until_serving
 from test_cluster_management import settle
-from test_replication import crash, wait_until_in_sync
+from test_replication import crash
 
 pytestmark = pytest.mark.skein
 
@@ -14,7 +14,6 @@ pytestmark = pytest.mark.skein
 def test_a_node_that_caught_up_from_snapshots_serves_every_message(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"cluster.max_kept_bytes": "1MB"})
     survivor, victim, stopped = nodes
-    wait_until_in_sync(survivor)
     settle(*nodes)
     names = [client_led_by(nodes, node, f"offline-{number}") for node in nodes for number in range(3)]
     for name in names:
@@ -36,7 +35,7 @@ def test_a_node_that_caught_up_from_snapshots_serves_every_message(start, tmp_pa
     wait_until_serving([survivor, victim])
     publish(60)
     stopped.start()
-    wait_until_in_sync(survivor)
+    wait_until_replicated(nodes)
     settle(*nodes)
     crash(victim)
     wait_until_serving([survivor, stopped])

@@ -191,7 +191,7 @@ def test_scram_and_reauthentication_keep_the_tenant(isolated, tmp_path):
 def test_in_a_cluster(isolated, tmp_path, idle):
     nodes = form(isolated, tmp_path, idle)
     publisher = nodes[0].client("p", **of("acme"))
-    # Several names, so that sessions move between different shards of the nodes.
+    # Several names, so that sessions run on different shards of the nodes.
     for name in "abcdefgh":
         victim = nodes[1].client(name, **of("acme"), **kept())
         victim.subscribe((name, 1))

@@ -161,7 +161,6 @@ impl Driver {
             | RingMessage::StoredBarrierPassed(_)
             | RingMessage::GroupBacklog(..)
             | RingMessage::InterestRemove(_)
-            | RingMessage::Spooled(_)
             | RingMessage::Rpc(_)
             | RingMessage::NodeBack(_)
             | RingMessage::NodeInterest(_)
