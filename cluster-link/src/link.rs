@@ -33,14 +33,14 @@ use self::limits::{VERSION_MAX, VERSION_MIN};
 use crate::NodeId;
 
 pub use self::content::Content;
-pub use self::delivery::{DeliveryTag, Status};
+pub use self::delivery::{DeliveryTag, Purpose, Status, Target};
 pub use self::frame::FRAME_ROOM;
 pub use self::freight::{Freight, MessageFreight, PacketsFreight};
 pub use self::greeting::Greeting;
 pub use self::introduction::Introduction;
 pub use self::letter::{
-    Count, Counted, Differing, Fence, Fenced, Letter, Lookup, Matches, Missing, Replica, Replicas,
-    Sums,
+    Backlog, Count, Counted, DelayedFull, Differing, Fence, Fenced, Letter, Lookup, Matches,
+    Missing, Picked, PickedMember, Replica, Replicas, Sums,
 };
 pub use self::limits::RECORD_BYTES;
 pub use self::receiver::Receiver;

@@ -3,6 +3,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{LinkError, words};
+use crate::Peer;
 
 /// Identifies a message that the publisher's shard keeps until its destinations confirm the commit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,10 +14,42 @@ pub struct DeliveryTag {
     pub last_epoch: u64,
     /// The sequence number that the publisher's shard assigned.
     pub sequence: u64,
-    /// The ID of the outbox or shard that has numbered a QoS 2 message.
+    /// The ID of the outbox or shard that has numbered a QoS 2 or addressed message.
     pub producer: u64,
     /// The message's number there, the same in all transmissions. Zero if duplicates are allowed.
     pub number: u64,
+    /// Where the message goes on the receiving node.
+    pub target: Target,
+}
+
+/// The recipient of a tagged message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Target {
+    /// The matching subscriptions.
+    #[default]
+    Subscribers,
+    /// The same, but each pick of a shared subscription is answered with [`Picked`](super::Picked).
+    Offer {
+        /// The message's position in the sender's queue.
+        position: u64,
+        /// The sender's node. It is not encoded: the receiver sets it.
+        node: Option<Peer>,
+        /// The sender's shard.
+        shard: u8,
+    },
+    /// A partition, whatever the topic.
+    Partition(u16, Purpose),
+}
+
+/// What a partition does with a message that is addressed to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Publish it at this Unix time, in milliseconds.
+    Delay(u64),
+    /// Pass it to the members of shared subscriptions that its payload names first.
+    Group,
+    /// Add it to an action's buffer.
+    Buffer(u64),
 }
 
 /// A shard's progress in adopting a partition map.
@@ -34,13 +67,17 @@ pub struct Status {
     pub reply: u64,
 }
 
+/// Set in the first word of a tag if a target follows.
+const HAS_TARGET: u64 = 1 << 63;
+
 impl DeliveryTag {
     const BYTES: usize = 40;
 
     pub(super) fn write(self, out: &mut Vec<u8>) {
+        let target = self.target.encode();
         words::write(
             [
-                self.first_epoch,
+                self.first_epoch | target.map_or(0, |_| HAS_TARGET),
                 self.last_epoch,
                 self.sequence,
                 self.producer,
@@ -48,19 +85,61 @@ impl DeliveryTag {
             ],
             out,
         );
+        if let Some(target) = target {
+            words::write(target, out);
+        }
     }
 
     /// Decodes the tag at the start of `bytes`, and returns it with the remaining bytes.
     pub(super) fn read(bytes: &[u8]) -> Result<(Self, &[u8]), LinkError> {
-        let [first_epoch, last_epoch, sequence, producer, number] =
+        let [first, last_epoch, sequence, producer, number] =
             words::read(bytes).ok_or(LinkError::Malformed)?;
+        let (mut rest, mut target) = (&bytes[Self::BYTES..], Target::Subscribers);
+        if first & HAS_TARGET != 0 {
+            target = words::read(rest)
+                .and_then(Target::decode)
+                .ok_or(LinkError::Malformed)?;
+            rest = &rest[Target::BYTES..];
+        }
         let tag = Self {
-            first_epoch,
+            first_epoch: first & !HAS_TARGET,
             last_epoch,
             sequence,
             producer,
             number,
+            target,
         };
-        Ok((tag, &bytes[Self::BYTES..]))
+        Ok((tag, rest))
+    }
+}
+
+impl Target {
+    const BYTES: usize = 24;
+
+    fn encode(self) -> Option<[u64; 3]> {
+        Some(match self {
+            Self::Subscribers => return None,
+            Self::Offer {
+                position, shard, ..
+            } => [0, shard.into(), position],
+            Self::Partition(id, Purpose::Delay(due)) => [1, id.into(), due],
+            Self::Partition(id, Purpose::Group) => [2, id.into(), 0],
+            Self::Partition(id, Purpose::Buffer(buffer)) => [3, id.into(), buffer],
+        })
+    }
+
+    fn decode([kind, id, argument]: [u64; 3]) -> Option<Self> {
+        let id = u16::try_from(id).ok()?;
+        Some(match kind {
+            0 => Self::Offer {
+                position: argument,
+                node: None,
+                shard: id.try_into().ok()?,
+            },
+            1 => Self::Partition(id, Purpose::Delay(argument)),
+            2 => Self::Partition(id, Purpose::Group),
+            3 => Self::Partition(id, Purpose::Buffer(argument)),
+            _ => return None,
+        })
     }
 }

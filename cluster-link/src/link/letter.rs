@@ -3,6 +3,7 @@
 //! The gaps among the kinds were used up to link version 2, and can occur in stored frames. Do not reuse them.
 
 mod evacuation;
+mod messages;
 mod replicas;
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -12,6 +13,7 @@ use super::frame;
 use super::{LinkError, Status};
 
 pub use self::evacuation::{Count, Counted};
+pub use self::messages::{Backlog, DelayedFull, Picked, PickedMember};
 pub use self::replicas::{Differing, Lookup, Matches, Missing, Replica, Replicas, Sums};
 
 macro_rules! letters {
@@ -72,6 +74,12 @@ letters! {
     Matches = 19,
     /// The sender's progress in adopting a partition map.
     Status = 23,
+    /// The member of a shared subscription that was picked for a QoS 2 message.
+    Picked = 24,
+    /// Pulls the messages that wait for offline members of a shared subscription.
+    Backlog = 25,
+    /// Partitions that take no more delayed messages.
+    DelayedFull = 26,
 }
 
 /// A flush barrier, answered immediately. The reply proves that earlier frames in both directions have arrived.

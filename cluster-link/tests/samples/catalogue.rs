@@ -5,11 +5,12 @@ use std::borrow::Cow;
 use cluster_link::NodeId;
 use cluster_link::interest::{Delta, Inquiry, Pattern, Repair, Wish};
 use cluster_link::link::{
-    Change, Changes, Claim, Clearance, Content, Count, Counted, Delay, Delayed, Delays,
-    DeliveryTag, Differing, Feeds, Fence, Fenced, Fetch, Found, Freight, Greeting, Introduction,
-    Leavers, Letter, Lookup, Matches, MessageFreight, Missing, Offer, Older, PacketsFreight, Part,
-    Piece, Places, RegisterWord, Release, Removed, Replica, Replicas, Report, Search, Sought,
-    Status, Sums, Ticket, Unaware, Verdict, Witness, Witnesses,
+    Backlog, Change, Changes, Claim, Clearance, Content, Count, Counted, Delay, Delayed,
+    DelayedFull, Delays, DeliveryTag, Differing, Feeds, Fence, Fenced, Fetch, Found, Freight,
+    Greeting, Introduction, Leavers, Letter, Lookup, Matches, MessageFreight, Missing, Offer,
+    Older, PacketsFreight, Part, Picked, PickedMember, Piece, Places, Purpose, RegisterWord,
+    Release, Removed, Replica, Replicas, Report, Search, Sought, Status, Sums, Target, Ticket,
+    Unaware, Verdict, Witness, Witnesses,
 };
 use wire_message::ShardId;
 
@@ -84,7 +85,55 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
     }));
     all.extend(words().map(|(name, word)| (name, Sample::Word(word))));
     all.extend(replication().map(|(name, freight)| (name, Sample::Freight(freight))));
+    all.extend(addressing().map(|(name, freight)| (name, Sample::Freight(freight))));
     all
+}
+
+fn addressing() -> [(&'static str, Freight<'static>); 5] {
+    let tagged = |target| {
+        Freight::Message(MessageFreight {
+            tag: Some(DeliveryTag {
+                target,
+                ..DeliveryTag::default()
+            }),
+            ..message()
+        })
+    };
+    let letter = |letter| Freight::Letter(ShardId(3), Cow::Owned(letter));
+    let offer = Target::Offer {
+        position: 1,
+        node: None,
+        shard: 2,
+    };
+    let delay = Target::Partition(1, Purpose::Delay(2));
+    let picked = Picked {
+        position: 1,
+        number: 2,
+        group: 3,
+        is_done: false,
+        member: Some(PickedMember {
+            partition: 4,
+            session: 5,
+            is_online: true,
+        }),
+    };
+    let backlog = Backlog {
+        is_request: true,
+        group: 1,
+        shard: 2,
+        member: 3,
+        after: Some((4, 5, 6)),
+    };
+    let full = DelayedFull {
+        partitions: vec![1, 2],
+    };
+    [
+        ("message-offered", tagged(offer)),
+        ("message-addressed", tagged(delay)),
+        ("letter-picked", letter(Letter::Picked(picked))),
+        ("letter-backlog", letter(Letter::Backlog(backlog))),
+        ("letter-delayed-full", letter(Letter::DelayedFull(full))),
+    ]
 }
 
 fn replication() -> [(&'static str, Freight<'static>); 5] {
@@ -94,6 +143,7 @@ fn replication() -> [(&'static str, Freight<'static>); 5] {
         sequence: 3,
         producer: 4,
         number: 5,
+        target: Target::Subscribers,
     };
     let status = Status {
         epoch: 1,

@@ -188,6 +188,11 @@ impl Index {
         self.groups_by_hash.get(&hash).copied()
     }
 
+    /// All shared subscriptions.
+    pub fn group_ids(&self) -> impl Iterator<Item = GroupId> {
+        self.groups_by_hash.values().copied()
+    }
+
     /// The options of the subscription `id` of `session`.
     #[must_use]
     pub fn subscription(&self, id: SubscriptionId, session: SessionIndex) -> Option<Subscription> {

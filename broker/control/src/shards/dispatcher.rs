@@ -29,6 +29,9 @@ pub(crate) use reports::Reports;
 /// A shard that does not reply within this time counts as unresponsive.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a query waits whose reply follows a durable write. It outlasts a failover.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Capacity of the dispatcher's request queue. Full: the caller waits.
 const REQUESTS_MAX: usize = 64;
 
@@ -85,8 +88,14 @@ impl DispatcherHandle {
         shard: ShardId,
         query: AdminQuery,
     ) -> Option<AdminReply> {
+        let is_write = matches!(query, AdminQuery::Publish(_) | AdminQuery::Cancel(_));
+        let timeout = if is_write {
+            WRITE_TIMEOUT
+        } else {
+            REPLY_TIMEOUT
+        };
         let response = self.call(|reply| Request::Query(shard, query, reply));
-        tokio::time::timeout(REPLY_TIMEOUT, response).await.ok()?
+        tokio::time::timeout(timeout, response).await.ok()?
     }
 
     /// Installs a policy and an access chain, and waits until each shard has the policy or has timed out.

@@ -48,6 +48,11 @@ impl DeliveryFilter {
         self.tag = Some(tag);
     }
 
+    /// Whether a partition gets the current message, which is addressed to it.
+    pub(crate) fn admits_partition(&mut self, partition: PartitionId) -> bool {
+        self.enter(Some(partition.0))
+    }
+
     /// Whether a session gets the current message.
     #[inline]
     pub(crate) fn admits(&mut self, session: Number) -> bool {

@@ -50,6 +50,7 @@ use crate::settings::ShardInfo;
 pub(crate) use self::barrier::AfterBarrier;
 pub use self::link::{Origin, OutboundLink, Placed};
 pub use self::members::{MemberInfo, MemberSet};
+pub(crate) use self::replicated::OutboxRecord;
 pub(crate) use self::replicated::PROXY_OPEN_GRACE;
 
 /// The cluster state of a shard.
@@ -120,7 +121,7 @@ impl Engine {
     }
 
     /// Nodes that are up and reachable from this shard.
-    fn reached_nodes(&self) -> PeerSet {
+    pub(super) fn reached_nodes(&self) -> PeerSet {
         let away = self.cluster.away;
         self.cluster.members.up().without(away)
     }

@@ -2,6 +2,7 @@
 
 mod ack;
 mod allowed;
+mod api;
 mod backpressure;
 mod delayed;
 mod delivery_ack;
@@ -9,6 +10,7 @@ mod dispatch;
 mod fan_out;
 mod group_backlog;
 mod internal;
+mod job;
 mod lookahead;
 mod redispatch;
 mod retain_or_delay;
@@ -31,7 +33,7 @@ use crate::persistence::Watermarks;
 use crate::settings::RewriteAction;
 
 pub(crate) use self::backpressure::Shedding;
-pub(crate) use self::delayed::{Delayed, Place};
+pub(crate) use self::delayed::{DelayError, Delayed};
 pub(crate) use self::group_backlog::GroupBacklog;
 pub(crate) use self::internal::InternalPublishes;
 pub(crate) use self::route::{LocalScope, Routed, Scope};

@@ -4,7 +4,7 @@ use shard_table::{Key, Slab};
 use store_model::Operation;
 
 use super::waiters::Watermarks;
-use crate::interface::ControlRequestId;
+use crate::interface::{AdminReply, ControlRequestId};
 
 /// Marks keys of deferred operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +19,6 @@ pub(super) type Deferred = Slab<(Watermarks, Continuation), OfDeferred>;
 /// The work to do once the watermarks are durable.
 #[derive(Debug)]
 pub(crate) enum Continuation {
-    Answer(ControlRequestId),
+    Answer(ControlRequestId, Box<AdminReply>),
     Write(Vec<Operation>),
 }

@@ -36,6 +36,8 @@ pub(crate) struct Journal {
     /// Unsubmitted batches. The last one accepts operations while `is_open`.
     batches: VecDeque<Batch>,
     is_open: bool,
+    /// The number of atomic sections that have begun and not ended.
+    atomic_depth: u8,
     /// Whether the last batch is to be synced at once.
     is_last_urgent: bool,
     /// The last batch that was begun.
@@ -65,6 +67,7 @@ impl Journal {
             state: StoreState::Healthy,
             batches: VecDeque::new(),
             is_open: false,
+            atomic_depth: 0,
             is_last_urgent: false,
             last: 0,
             submitted: 0,
@@ -148,7 +151,7 @@ impl Journal {
             return Sequence(self.last);
         }
         let full = |batch: &Batch| batch.operations.len() >= BATCH_OPERATIONS_MAX;
-        if !self.is_open || self.batches.back().is_some_and(full) {
+        if !self.is_open || self.batches.back().is_some_and(full) && self.atomic_depth == 0 {
             self.open();
         }
         let size = size_bytes(&operation);
@@ -169,9 +172,20 @@ impl Journal {
                 .batches
                 .back()
                 .is_some_and(|batch| batch.operations.len() > room)
+            && self.atomic_depth == 0
         {
             self.open();
         }
+    }
+
+    /// Keeps any number of operations in one batch, until [`Self::end_atomic`]. Only a replicated store takes such a batch.
+    pub(crate) fn begin_atomic(&mut self) {
+        self.begin();
+        self.atomic_depth += 1;
+    }
+
+    pub(crate) const fn end_atomic(&mut self) {
+        self.atomic_depth -= 1;
     }
 
     fn open(&mut self) {

@@ -41,9 +41,14 @@ impl<T> Disk<T> {
     /// Queues an atomic write, and returns its batch.
     pub(super) fn write(
         &mut self,
-        operations: impl ExactSizeIterator<Item = Operation>,
+        mut operations: impl ExactSizeIterator<Item = Operation>,
         urgent: bool,
     ) -> u64 {
+        // An atomic section of the journal can make a batch larger than the local store takes.
+        while operations.len() > BATCH_OPERATIONS_MAX {
+            let part: Vec<_> = operations.by_ref().take(BATCH_OPERATIONS_MAX).collect();
+            self.write(part.into_iter(), false);
+        }
         match self.unsubmitted.back_mut() {
             Some(open) if open.operations.len() + operations.len() <= BATCH_OPERATIONS_MAX => {
                 open.operations.extend(operations);

@@ -175,7 +175,12 @@ async fn publish_all(
             Some(AdminReply::BufferFull(accepted, name)) => {
                 (accepted, format!("the buffer of `{name}`"))
             }
-            Some(_) | None => return Err(Problem::shard_timeout()),
+            Some(_) | None => {
+                let message = format!(
+                    "only {before} of {count} messages were stored in time; others may still be delivered"
+                );
+                return Err(Problem::unavailable(message));
+            }
         };
         if accepted < batch_size {
             let accepted = before + accepted;

@@ -13,15 +13,13 @@ mod subscribe;
 mod subscriptions;
 mod topics;
 
-use wire_message::{Expiry, Instant, MessageRef, PublisherId};
+use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use crate::access::NEVER_AUTHORIZED;
 use crate::engine::Engine;
 use crate::engine::subscribe::Requested;
-use crate::interface::{
-    AdminQuery, AdminReply, ControlRequestId, ListPage, Outputs, PageRequest, PublishRequest,
-};
+use crate::interface::{AdminQuery, AdminReply, ControlRequestId, ListPage, Outputs, PageRequest};
 use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
 
 /// A page of a list that is being collected.
@@ -79,7 +77,7 @@ impl Engine {
     ) -> Option<AdminReply> {
         Some(match inquiry {
             AdminQuery::Access(request) => AdminReply::Access(self.list_access(&request)),
-            AdminQuery::Cancel(id) => AdminReply::Done(self.cancel_delayed(id)),
+            AdminQuery::Cancel(id) => return self.cancel_delayed(question, id, out),
             AdminQuery::Clients(wanted) => AdminReply::Clients(self.list_clients(&wanted)),
             AdminQuery::Delayed(behind) => AdminReply::Delayed(self.list_delayed(behind)),
             AdminQuery::Drops => self.clients.recent_drops(self.info.clock),
@@ -103,7 +101,9 @@ impl Engine {
             }
             AdminQuery::SlowRecords => AdminReply::SlowRecords(self.list_kept_slow(now)),
             AdminQuery::Messages(wanted) => AdminReply::Messages(self.list_messages(&wanted)),
-            AdminQuery::Publish(postings) => self.post(&postings, now),
+            AdminQuery::Publish(postings) => {
+                return self.publish_requests(question, &postings, now);
+            }
             AdminQuery::ReadStore(read) => return self.start_admin_read(question, read),
             AdminQuery::Retained(query) => AdminReply::Retained(self.list_retained(query, now)),
             AdminQuery::Slow(wanted) => AdminReply::Slow(self.list_slow(&wanted, now)),
@@ -154,30 +154,5 @@ impl Engine {
             self.end_session(key, now, out);
         }
         true
-    }
-
-    fn post(&mut self, postings: &[PublishRequest], now: Instant) -> AdminReply {
-        let cap = self.clients.settings.mqtt.message_expiry_max_s;
-        for (taken, request) in postings.iter().enumerate() {
-            if !self.internal.has_room() {
-                return AdminReply::Published(taken);
-            }
-            let message = MessageRef {
-                topic: request.topic.as_ref(),
-                payload: &request.payload,
-                properties: &request.properties,
-                qos: request.qos,
-                retain: request.retain,
-                expiry: Expiry::after(request.expiry_s.into_iter().chain(cap).min(), now),
-                received_at: self.clients.rules.stamp(now),
-                publisher: PublisherId::BROKER,
-            };
-            if let Some(buffer) = self.refusing_buffer(&message, None, now) {
-                self.clients.counters.messages_dropped += 1;
-                return AdminReply::BufferFull(taken, (*buffer).into());
-            }
-            self.publish_own(message.to_message().into());
-        }
-        AdminReply::Published(postings.len())
     }
 }

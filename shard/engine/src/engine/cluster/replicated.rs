@@ -5,19 +5,25 @@
 //! | [`ReplicatedStore`] | replicas and commits | `leadership` |
 //! | `readiness` | when all stored filters are known | `interest` |
 //! | `outbox` | QoS 2 messages, wills and redispatched messages | `forwarding`, `groups` |
-//! | `producer` | unconfirmed messages | `routing` |
+//! | `producer`, `picks`, `confirmations` | unconfirmed messages | `routing`, `addressed` |
+//! | [`DelayedPartitions`] | loading and limits of delayed messages | `delayed` |
 //! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims` |
 //! | [`CopyRequests`], [`CopyAnswers`] | second copies of retained messages | `retained` |
 //! | `proxy` | connections to sessions on other nodes | `placement` |
 
+mod addressed;
+mod assignment;
 mod claimant;
 mod claims;
+mod confirmations;
+mod delayed;
 mod forwarding;
 mod groups;
 mod interest;
 mod leadership;
 mod limits;
 mod outbox;
+mod picks;
 mod placement;
 mod producer;
 mod proxy;
@@ -35,9 +41,11 @@ use shard_replication::{
 use wire_message::Instant;
 
 use self::claimant::Claimant;
+use self::confirmations::Confirmations;
+use self::delayed::DelayedPartitions;
 use self::interest::Withdrawals;
 use self::outbox::Outbox;
-use self::producer::{CONFIRMED, Confirmations, Producer};
+use self::producer::{CONFIRMED, Producer};
 use self::readiness::Readiness;
 use self::retained::{CopyAnswers, CopyRequests};
 use super::Cluster;
@@ -46,6 +54,7 @@ use crate::interface::Outputs;
 use crate::key::ConnectionKey;
 use crate::persistence::Watermarks;
 
+pub(crate) use self::forwarding::OutboxRecord;
 pub(crate) use self::limits::PROXY_OPEN_GRACE;
 
 /// How often heartbeats are sent and unanswered requests repeated.
@@ -60,6 +69,7 @@ pub(crate) struct Replicated {
     readiness: Readiness,
     withdrawals: Withdrawals,
     outbox: Outbox,
+    delayed: DelayedPartitions,
     producer: Producer,
     confirmations: Confirmations,
     copy_requests: CopyRequests,
@@ -105,7 +115,7 @@ impl Engine {
     ///
     /// Without a store or a cluster, or with more shards than partitions or 128.
     pub fn enable_replication(&mut self, settings: ReplicationSettings) {
-        let info = &self.info;
+        let (info, node) = (&self.info, settings.member.node);
         assert!(
             info.store.is_some() && info.epochs.is_in_cluster(),
             "replication needs a store and a cluster"
@@ -121,7 +131,8 @@ impl Engine {
             channels: Channels::default(),
             withdrawals: Withdrawals::default(),
             outbox: Outbox::default(),
-            producer: Producer::default(),
+            delayed: DelayedPartitions::default(),
+            producer: Producer::new(node, info.shard),
             confirmations: Confirmations::default(),
             copy_requests: CopyRequests::default(),
             copy_answers: CopyAnswers::default(),
@@ -235,6 +246,7 @@ impl Engine {
     #[inline(never)]
     pub(crate) fn end_replicated_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.poll_replicas(now, out);
+        self.schedule_loaded_delayed(now);
         self.run_proxy(now, out);
         self.advance_readiness(now, out);
         self.retransmit(now, out);
@@ -272,6 +284,7 @@ impl Engine {
             self.check_isolation(now, out);
             self.resume_unplaced(out);
             self.retry_claims(now, out);
+            self.announce_delayed_limit(now, out);
         }
         self.report_claims(out);
     }

@@ -70,7 +70,7 @@ impl Engine {
 
     /// Sends an RPC, behind everything that went the same way before. It may be lost if the node is out of reach.
     /// One to this shard itself is handled before the call returns.
-    pub(super) fn send_rpc(&mut self, to: Address, rpc: Letter, now: Instant, out: &mut Outputs) {
+    pub(crate) fn send_rpc(&mut self, to: Address, rpc: Letter, now: Instant, out: &mut Outputs) {
         if to == self.own_address() {
             self.handle_rpc(to, rpc, now, out);
         } else {
@@ -108,6 +108,9 @@ impl Engine {
         out: &mut Outputs,
     ) {
         match rpc {
+            Letter::Backlog(cursor) => self.handle_backlog(from, cursor, now),
+            Letter::DelayedFull(full) => self.handle_delayed_full(&full, now),
+            Letter::Picked(picked) => self.handle_picked(picked),
             Letter::Count(count) => self.handle_count(from, &count, now, out),
             Letter::Counted(counted) => self.handle_counted(from, &counted),
             Letter::Differing(body) => {

@@ -7,10 +7,13 @@ use std::sync::Arc;
 use store_model::DelayedKey;
 use wire_message::{Expiry, Instant, Message, MessageRef, TopicRef};
 
-use super::rules::Job;
+use super::job::Job;
 use crate::clients::TimerId;
 use crate::engine::Engine;
+use crate::interface::Outputs;
+use crate::key::SessionKey;
 use crate::limits::{DELAY_S_MAX, DELAYED_UNDER_WAY_BYTES_MAX, TIMERS_PER_TURN_MAX};
+use crate::persistence::Watermarks;
 use crate::rules::Origin;
 
 /// Why a delayed message is rejected.
@@ -22,6 +25,8 @@ pub(crate) enum DelayError {
     TooLong,
     /// The topic is not `$delayed/<seconds>/<topic>`.
     Topic,
+    /// Its partition cannot be reached now.
+    Unavailable,
 }
 
 /// When a message is due, and its number among all of this shard.
@@ -43,6 +48,8 @@ struct Waiting {
 pub(crate) struct Delayed {
     messages: BTreeMap<Place, Waiting>,
     next: u64,
+    /// The place of the message that was added last.
+    last: Option<Place>,
     /// The messages before this place were due, and are in `held`.
     unseen: Place,
     /// Those messages in their order, by the full buffer that they wait for. Some may have been cancelled.
@@ -61,9 +68,15 @@ impl Delayed {
     }
 
     fn insert(&mut self, due: Instant, waiting: Waiting) {
-        self.messages
-            .insert((due.max(self.unseen.0), self.next), waiting);
+        let place = *self.last.insert((due.max(self.unseen.0), self.next));
+        self.messages.insert(place, waiting);
         self.next += 1;
+    }
+
+    /// Forgets the messages whose records another node has taken over.
+    pub(crate) fn unload(&mut self, is_lost: impl Fn(DelayedKey) -> bool) {
+        self.messages
+            .retain(|_, it| !it.record.is_some_and(&is_lost));
     }
 
     /// Messages that are due at `from` or later, in their order.
@@ -114,30 +127,27 @@ impl Engine {
         self.clients.settings.delayed.enabled && topic.as_str().starts_with("$delayed/")
     }
 
-    /// Schedules a message with a `$delayed` topic. Returns false for any other.
+    /// Schedules a message with a `$delayed` topic. Returns what must be durable.
     ///
-    /// Its expiry counts from the due time. It has an `origin` if a rule published it.
+    /// Its expiry counts from the due time. It has a `session` if a client published it, and an `origin` if a rule did.
     pub(super) fn delay(
         &mut self,
         message: &MessageRef<'_>,
-        origin: Option<&Origin>,
+        (session, origin): (Option<SessionKey>, Option<&Origin>),
         now: Instant,
-    ) -> Result<bool, DelayError> {
-        let settings = &self.clients.settings.delayed;
+        out: &mut Outputs,
+    ) -> Result<Watermarks, DelayError> {
         let rest = message.topic.as_str().strip_prefix("$delayed/");
-        let Some(rest) = rest.filter(|_| settings.enabled) else {
-            return Ok(false);
-        };
-        let (delay, topic) = rest.split_once('/').ok_or(DelayError::Topic)?;
+        let (delay, topic) = rest
+            .and_then(|it| it.split_once('/'))
+            .ok_or(DelayError::Topic)?;
         let delay_s: u64 = delay.parse().map_err(|_| DelayError::Topic)?;
         let topic = TopicRef::new(topic).map_err(|_| DelayError::Topic)?;
         if topic.as_str().starts_with("$SYS/") {
             return Err(DelayError::Topic);
         }
         let delay_s = self.relative_delay_s(delay_s, now)?;
-        if self.delayed.len() >= settings.messages_max as usize {
-            return Err(DelayError::Full);
-        }
+
         let due = now + Duration::from_secs(delay_s);
         let life = message.expiry.instant().map(|end| end.since(now));
         let expiry = life.map_or(Expiry::NEVER, |life| Expiry::at(due + life));
@@ -148,20 +158,30 @@ impl Engine {
         }
         .to_message();
         let message = Arc::new(message);
-        let record = self.clients.write_delayed(due, &message);
-        let origin = origin.map(|origin| {
-            let detached = origin.clone().map(|(rule, it)| (rule, it.detached()));
-            Box::new(detached)
-        });
-        let waiting = Waiting {
-            message,
-            record,
-            origin,
+        let before = self.delayed.last;
+        let waits = if self.cluster.is_replicated() {
+            self.delay_replicated(session, self.info.clock.at(due), message, now, out)?
+        } else if self.is_delayed_full() {
+            return Err(DelayError::Full);
+        } else {
+            let record = self.clients.write_delayed(due, &message);
+            self.keep_delayed(due, message, record);
+            record.map_or(Watermarks::NONE, |_| self.clients.waits_written())
         };
-        self.delayed.insert(due, waiting);
-        self.arm_delayed(due);
+        // The origin is lost if the message went to another shard.
+        if let Some(origin) = origin
+            && let Some(place) = self.delayed.last.filter(|it| Some(*it) != before)
+            && let Some(waiting) = self.delayed.messages.get_mut(&place)
+        {
+            let detached = origin.clone().map(|(rule, it)| (rule, it.detached()));
+            waiting.origin = Some(Box::new(detached));
+        }
         self.clients.counters.messages_delayed += 1;
-        Ok(true)
+        Ok(waits)
+    }
+
+    pub(crate) fn is_delayed_full(&self) -> bool {
+        self.delayed.len() >= self.clients.settings.delayed.messages_max as usize
     }
 
     /// Schedules a message for `due`.
@@ -285,6 +305,9 @@ impl Engine {
             return obstacle;
         }
         let key = match waiting.record {
+            Some(record) if record.number.partition().is_some() => {
+                self.delayed_to_outbox(record, &waiting.message)
+            }
             Some(record) => self.publish_stored(waiting.message, record),
             None => self.internal.push(waiting.message, Vec::new()),
         };

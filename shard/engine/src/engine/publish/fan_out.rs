@@ -1,7 +1,7 @@
 //! Fan-out from matching filters to sessions, for plain and shared subscriptions.
 
 use shard_session::Overflow;
-use shard_topics::{FilterId, Subscriber, Subscription};
+use shard_topics::{FilterId, GroupId, Member, Subscriber, Subscription};
 use wire_message::{Instant, MessageRef, Qos};
 use wire_mqtt::{ReasonCode, Version};
 
@@ -36,7 +36,7 @@ impl Copy {
 
 impl Engine {
     /// Delivers to the plain subscriptions of this shard's sessions; false if there are none.
-    pub(super) fn deliver_plain(
+    pub(crate) fn deliver_plain(
         &mut self,
         envelope: &mut Envelope<'_>,
         matches: &[FilterId],
@@ -151,7 +151,7 @@ impl Engine {
     ///
     /// If this shard was picked for its online members and has none left, the message is
     /// redispatched. Returns the XOR of the hashes of the groups served.
-    pub(super) fn deliver_to_groups(
+    pub(crate) fn deliver_to_groups(
         &mut self,
         envelope: &mut Envelope<'_>,
         picks: &[GroupPick],
@@ -164,51 +164,81 @@ impl Engine {
         }
         self.budget.charge(picks.len());
         for pick in picks {
-            let group = self.router.index().group_by_hash(pick.hash);
-            let connected = group.is_some_and(|id| self.router.index().group(id).online() > 0);
-            let Some(id) = group.filter(|_| connected || !pick.online) else {
-                // The local members have left. The filter's owner knows the current ones.
-                let message = envelope.owned().clone();
-                if self.redispatch_stored(message, pick.hash) {
+            if let Some(member) = self.pick_member(envelope.message(), *pick) {
+                if self.deliver_to_member(envelope, pick.hash, member, now, out) {
                     served ^= pick.hash;
                 }
-                continue;
-            };
-            let name = self.router.index().group(id).name();
-            let strategy = self.clients.settings.shared.strategy_of(name);
-            let choice = self.pick(envelope.message(), strategy);
-            let clients = &self.clients;
-            let group = self.router.index_mut().group_mut(id);
-            let member = group.pick(&choice, |session| {
-                let session = clients.sessions.get(clients.session_key(session));
-                session.map_or(0, |session| saturate(session.outbound.len()))
-            });
-            let Some(member) = member else { continue };
-            let subscriber = Subscriber {
-                session: member.session,
-                subscription: Subscription {
-                    no_local: false,
-                    ..member.subscription
-                },
-            };
-            let Some((session, options)) =
-                self.clients.options_for(&subscriber, envelope.message())
-            else {
-                continue;
-            };
-            let ids = member.subscription.identifier.map(Into::into);
-            let options = DeliveryOptions {
-                ids: ids.as_slice(),
-                group: Some(id.to_bits()),
-                group_hash: pick.hash,
-                ..options
-            };
-            served ^= pick.hash;
-            if self.clients.deliver(session, &options, envelope, now, out) == Delivered::Refused {
-                self.refused.push(session);
+            } else if self.redispatch_stored(envelope.owned().clone(), pick.hash) {
+                // The local members have left. The filter's owner knows the current ones.
+                served ^= pick.hash;
             }
         }
         served
+    }
+
+    /// Picks one of this shard's members, unless those that it was picked for have left.
+    #[expect(
+        clippy::inline_always,
+        reason = "it is part of the loop over the picks"
+    )]
+    #[inline(always)]
+    pub(crate) fn pick_member(
+        &mut self,
+        message: &MessageRef<'_>,
+        pick: GroupPick,
+    ) -> Option<(GroupId, Member)> {
+        let id = self.router.index().group_by_hash(pick.hash)?;
+        let group = self.router.index().group(id);
+        if group.online() == 0 && pick.online {
+            return None;
+        }
+        let strategy = self.clients.settings.shared.strategy_of(group.name());
+        let choice = self.pick(message, strategy);
+        let clients = &self.clients;
+        let group = self.router.index_mut().group_mut(id);
+        let member = group.pick(&choice, |session| {
+            let session = clients.sessions.get(clients.session_key(session));
+            session.map_or(0, |session| saturate(session.outbound.len()))
+        })?;
+        Some((id, member))
+    }
+
+    /// Delivers to a member of a shared subscription, and returns whether its session exists.
+    #[expect(
+        clippy::inline_always,
+        reason = "it is part of the loop over the picks"
+    )]
+    #[inline(always)]
+    pub(crate) fn deliver_to_member(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        group_hash: u64,
+        (id, member): (GroupId, Member),
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let subscriber = Subscriber {
+            session: member.session,
+            subscription: Subscription {
+                no_local: false,
+                ..member.subscription
+            },
+        };
+        let Some((session, options)) = self.clients.options_for(&subscriber, envelope.message())
+        else {
+            return false;
+        };
+        let ids = member.subscription.identifier.map(Into::into);
+        let options = DeliveryOptions {
+            ids: ids.as_slice(),
+            group: Some(id.to_bits()),
+            group_hash,
+            ..options
+        };
+        if self.clients.deliver(session, &options, envelope, now, out) == Delivered::Refused {
+            self.refused.push(session);
+        }
+        true
     }
 
     pub(crate) fn is_expired(&mut self, message: &MessageRef<'_>, now: Instant) -> bool {

@@ -3,19 +3,25 @@
 //! The member's shard pulls them: it asks each shard of the node in turn to redispatch one page,
 //! and asks for the next only while a connected member's queue is empty. Messages that were sent
 //! to the absent member and are unacknowledged stay with it.
+//!
+//! Other nodes walk their own shards, and return the cursor after each page.
 
 use core::ops::Bound;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use cluster_link::link::{Backlog, Letter};
 use shard_topics::{GroupId, SessionIndex};
+use store_model::{EntryKey, Number};
 use wire_message::{Instant, ShardId};
 
 use crate::clients::TimerId;
 use crate::engine::Engine;
 use crate::engine::shutdown::Stopping;
 use crate::engine::storage::BacklogRead;
-use crate::interface::{BacklogPage, BacklogQuery, Outputs, RequestId, RingMessage, RingReply};
+use crate::interface::{
+    Address, BacklogPage, BacklogQuery, Outputs, RequestId, RingMessage, RingReply,
+};
 use crate::key::SessionKey;
 use crate::limits::GROUP_BACKLOG_PAGE_MAX;
 use crate::routing::Request;
@@ -32,17 +38,51 @@ const STEPS_MAX: usize = 64;
 /// The walk over all shards for one group.
 #[derive(Clone, Copy, Debug)]
 struct Pull {
+    role: Role,
     not_before: Instant,
     shard: ShardId,
     query: BacklogQuery,
 }
 
-/// Pulls in progress: at most one per local group, and one request at a time.
+/// Where the connected member and the queues of a pull are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    /// Both are on this node.
+    #[default]
+    Local,
+    /// The queues are on another node.
+    From(Address),
+    /// The member is on another node, and has room for a page.
+    For(Address),
+}
+
+impl Pull {
+    const fn key(&self) -> (u64, Role) {
+        (self.query.group, self.role)
+    }
+
+    fn letter(&self, is_request: bool) -> Letter {
+        let BacklogQuery {
+            group,
+            member,
+            after,
+        } = self.query;
+        Letter::Backlog(Backlog {
+            is_request,
+            group,
+            shard: self.shard.0,
+            member,
+            after: after.map(|it| (it.session.0, it.priority, it.number.0)),
+        })
+    }
+}
+
+/// Pulls in progress: at most one per group and role, and one request at a time.
 #[derive(Debug, Default)]
 pub(crate) struct GroupBacklog {
-    pulls: BTreeMap<u64, Pull>,
+    pulls: BTreeMap<(u64, Role), Pull>,
     /// The group that had its turn last.
-    last: u64,
+    last: (u64, Role),
     /// The pull whose answer is awaited.
     asking: Option<Pull>,
     is_armed: bool,
@@ -60,37 +100,90 @@ impl GroupBacklog {
         self.last = *group;
         Some(*pull)
     }
-
-    /// Advances the pull that was asking, unless a member has restarted it meanwhile.
-    fn advance(&mut self, page: BacklogPage, shards: usize) {
-        let Some(mut pull) = self.asking.take() else {
-            return;
-        };
-        if let Some(query) = page.next {
-            pull.query = query;
-        } else if pull.shard.index() + 1 < shards {
-            pull.shard = ShardId(pull.shard.0 + 1);
-            pull.query = BacklogQuery::first(pull.query.group);
-        } else {
-            return;
-        }
-        self.pulls.entry(pull.query.group).or_insert(pull);
-    }
 }
 
 impl Engine {
     /// A member of the group has connected or subscribed.
     pub(crate) fn pull_group_backlog(&mut self, group: GroupId) {
-        let group = self.router.index().group(group).hash();
-        let pull = Pull {
-            not_before: self.clients.now + START_DELAY,
-            shard: ShardId(0),
-            query: BacklogQuery::first(group),
+        let query = BacklogQuery::first(self.router.index().group(group).hash());
+        let (not_before, shard) = (self.clients.now + START_DELAY, ShardId(0));
+        let nodes = self.reached_nodes().iter().map(Some);
+        let remote = nodes.map(|node| Role::From(Address { node, shard }));
+        for role in remote.chain([Role::Local]) {
+            let pull = Pull {
+                role,
+                not_before,
+                shard,
+                query,
+            };
+            // Further members restart the walk without delaying it.
+            let known = self.group_backlog.pulls.entry(pull.key()).or_insert(pull);
+            (known.shard, known.query) = (shard, query);
+        }
+        self.arm_group_backlog(not_before);
+    }
+
+    /// Pulls for all groups, because a change of leaders has disconnected members.
+    pub(crate) fn pull_all_backlogs(&mut self) {
+        let index = self.router.index();
+        let online = index.group_ids().filter(|id| index.group(*id).online() > 0);
+        for group in online.collect::<Vec<_>>() {
+            self.pull_group_backlog(group);
+        }
+    }
+
+    /// Continues a pull for, or from, another node.
+    pub(crate) fn handle_backlog(&mut self, from: Address, cursor: Backlog, now: Instant) {
+        let (role, shard) = if cursor.is_request {
+            // The cursor may come from an incarnation with more shards.
+            let shard = Some(ShardId(cursor.shard)).filter(|it| !self.is_node(*it));
+            (Role::For(from), shard.unwrap_or_default())
+        } else {
+            (Role::From(from), ShardId(cursor.shard))
         };
-        // Further members restart the walk without delaying it.
-        let known = self.group_backlog.pulls.entry(group).or_insert(pull);
-        (known.shard, known.query) = (pull.shard, pull.query);
-        self.arm_group_backlog(pull.not_before);
+        let after = cursor.after.map(|(session, priority, number)| EntryKey {
+            session: Number(session),
+            priority,
+            number: Number(number),
+        });
+        let query = BacklogQuery {
+            group: cursor.group,
+            member: cursor.member,
+            after,
+        };
+        let pull = Pull {
+            role,
+            not_before: now,
+            shard,
+            query,
+        };
+        let known = self.group_backlog.pulls.entry(pull.key()).or_insert(pull);
+        if (shard, query) == (ShardId(0), BacklogQuery::first(query.group)) {
+            (known.shard, known.query) = (shard, query);
+        }
+        self.arm_group_backlog(now + PAUSE);
+    }
+
+    /// Advances the pull that was asking, unless a member has restarted it meanwhile.
+    fn advance_pull(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
+        let Some(mut pull) = self.group_backlog.asking.take() else {
+            return;
+        };
+        if let Some(query) = page.next {
+            pull.query = query;
+        } else if pull.shard.index() + 1 < self.info.shards {
+            pull.shard = ShardId(pull.shard.0 + 1);
+            pull.query = BacklogQuery::first(pull.query.group);
+        } else {
+            return;
+        }
+        if page.pause
+            && let Role::For(member) = pull.role
+        {
+            self.send_rpc(member, pull.letter(false), now, out);
+        } else {
+            self.group_backlog.pulls.entry(pull.key()).or_insert(pull);
+        }
     }
 
     pub(crate) fn group_backlog_timer(&mut self, now: Instant, out: &mut Outputs) {
@@ -100,7 +193,7 @@ impl Engine {
 
     /// The page that was asked for is redispatched.
     pub(crate) fn backlog_page_done(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
-        self.group_backlog.advance(page, self.info.shards);
+        self.advance_pull(page, now, out);
         if page.pause {
             self.arm_group_backlog(now + PAUSE);
         } else {
@@ -123,12 +216,19 @@ impl Engine {
             let Some(pull) = self.group_backlog.next() else {
                 return;
             };
-            let has_room = self.member_has_room(pull.query.group);
+            let has_room = match pull.role {
+                Role::For(_) => Some(true),
+                Role::Local | Role::From(_) => self.member_has_room(pull.query.group),
+            };
             if has_room == Some(false) || now < pull.not_before {
                 continue;
             }
-            self.group_backlog.pulls.remove(&pull.query.group);
+            self.group_backlog.pulls.remove(&pull.key());
             if has_room.is_none() {
+                continue;
+            }
+            if let Role::From(node) = pull.role {
+                self.send_rpc(node, pull.letter(true), now, out);
                 continue;
             }
             self.group_backlog.asking = Some(pull);
@@ -141,7 +241,7 @@ impl Engine {
             let Some(page) = self.redispatch_page(pull.shard, None, pull.query) else {
                 return;
             };
-            self.group_backlog.advance(page, self.info.shards);
+            self.advance_pull(page, now, out);
             if page.pause {
                 break;
             }

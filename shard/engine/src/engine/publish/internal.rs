@@ -9,12 +9,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use shard_table::Slab;
-use store_model::{DelayedKey, Number, Operation};
+use store_model::{DelayedKey, Operation};
 use wire_message::Message;
 
+use super::api::ApiRequests;
+use super::job::Job;
 use super::route::Scope;
-use super::rules::Job;
 use crate::clients::Redispatch;
+use crate::engine::cluster::OutboxRecord;
 use crate::engine::connect::PendingWills;
 use crate::engine::storage::InternalDedup;
 use crate::interface::Retaining;
@@ -46,7 +48,7 @@ struct InternalPublish {
     /// Present if a rule republishes it.
     job: Option<Box<Job>>,
     /// Present if it comes from an outbox.
-    outbox_record: Option<Number>,
+    outbox_record: Option<OutboxRecord>,
 }
 
 /// Publishes of the engine itself.
@@ -59,6 +61,7 @@ pub(crate) struct InternalPublishes {
     blocked: Vec<Ready>,
     /// The wills among the items.
     pub(crate) wills: PendingWills,
+    pub(super) api: ApiRequests,
 }
 
 /// Work that can continue.
@@ -79,6 +82,7 @@ impl InternalPublishes {
             ready: VecDeque::new(),
             blocked: Vec::new(),
             wills: PendingWills::default(),
+            api: ApiRequests::default(),
         }
     }
 
@@ -139,14 +143,13 @@ impl InternalPublishes {
     pub(crate) fn insert_record(
         &mut self,
         message: Arc<Message>,
-        key: DelayedKey,
+        record: OutboxRecord,
         scope: Scope,
-        is_will: bool,
     ) -> InternalKey {
-        let DelayedKey { due, number } = key;
+        let DelayedKey { due, number } = record.key;
         self.items.insert(InternalPublish {
-            stored: !is_will || !message.retain(),
-            outbox_record: Some(number),
+            stored: !record.is_new() || !message.retain(),
+            outbox_record: Some(record),
             ..InternalPublish::new(message, scope, vec![Operation::DropDelayed { due, number }])
         })
     }

@@ -33,11 +33,13 @@ impl Engine {
             Excess::TooLarge.count(&mut self.clients.counters);
             return Some(self.refuse_unretained(key, publish, NotRetained::TooLarge, now, out));
         }
-        let before = self.clients.store.journal().operations();
         self.clients.store.journal_mut().begin();
-        match self.delay(message, None, now) {
-            Ok(false) => return None,
-            Ok(true) => {}
+        if !self.is_delayed_topic(message.topic) {
+            return None;
+        }
+        let waits = match self.delay(message, (Some(session), None), now, out) {
+            Ok(waits) => waits,
+            Err(DelayError::Unavailable) => return Some(self.park_for_store(key, now)),
             Err(DelayError::Full) => {
                 let limit = limit::DELAYED_MESSAGES;
                 return Some(self.refuse_over_limit(key, publish, limit, now, out));
@@ -50,13 +52,9 @@ impl Engine {
                 clients.deny_topic(session, publish, message.topic, reason, out);
                 return Some(self.refuse_publish(key, publish, reason, out));
             }
-        }
-        let dedup_tag = self.dedup_tag_for(session, publish, now);
-        if let Some(dedup_tag) = &dedup_tag {
+        };
+        if let Some(dedup_tag) = &self.dedup_tag_for(session, publish, now) {
             self.write_dedup_record(dedup_tag, 0);
-        }
-        let waits = self.clients.waits_since(before);
-        if let Some(dedup_tag) = &dedup_tag {
             self.note_exchange(session, dedup_tag, &waits);
         }
         self.acknowledge(key, publish, ReasonCode::Success, waits, out);

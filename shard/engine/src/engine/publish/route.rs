@@ -210,18 +210,14 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
+        if envelope.tag.is_some() {
+            return self.deliver_tagged(envelope, matches, (plain, stored), picked, now, out);
+        }
         let dedup_tag = envelope.taking.take();
         if let Some(dedup_tag) = &dedup_tag {
             self.clients.begin_skipping(&dedup_tag.witnesses);
         }
-        if plain && let Some(tag) = envelope.tag {
-            self.clients.store.journal_mut().begin();
-            self.clients.cluster.filter_mut().begin(tag);
-            self.deliver_plain(envelope, matches, stored, now, out);
-            if let Some(operation) = self.clients.cluster.filter_mut().end() {
-                self.clients.store.push(operation);
-            }
-        } else if plain {
+        if plain {
             self.deliver_plain(envelope, matches, stored, now, out);
         }
         // Groups that have the message already were not picked.

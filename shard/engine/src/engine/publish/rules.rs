@@ -11,6 +11,7 @@ use store_model::Operation;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos};
 use wire_mqtt::{PacketId, Publish, ReasonCode};
 
+use super::job::{Job, Requester};
 use super::route::{Routed, Scope};
 use crate::clients::{Clients, EventClient, Wait, describe, is_within_limits, limit};
 use crate::engine::Engine;
@@ -30,56 +31,6 @@ pub(crate) struct Ack {
     pub(super) qos: Qos,
     pub(super) packet_id: Option<PacketId>,
     pub(super) reason: ReasonCode,
-}
-
-/// The messages that follow from one input.
-#[derive(Debug)]
-pub(crate) struct Job {
-    effects: RuleEffects,
-    /// What must be durable for all that has been done so far.
-    waits: Watermarks,
-    /// The origin of the message that is queued as an internal publish.
-    current: Origin,
-    requester: Requester,
-}
-
-/// Who waits for a job.
-#[derive(Debug)]
-enum Requester {
-    Client(ConnectionKey, Ack),
-    Control(ControlRequestId),
-    Events,
-    /// A will or a delayed message, whose record these operations remove.
-    Internal(Vec<Operation>),
-}
-
-impl Job {
-    fn new(effects: RuleEffects, waits: Watermarks, requester: Requester) -> Self {
-        Self {
-            effects,
-            waits,
-            current: None,
-            requester,
-        }
-    }
-
-    /// The job of a delayed message that a rule published.
-    pub(super) fn delayed(origin: Origin) -> Self {
-        let requester = Requester::Internal(Vec::new());
-        Self {
-            current: origin,
-            ..Self::new(RuleEffects::default(), Watermarks::NONE, requester)
-        }
-    }
-
-    /// Whether a reply depends on its writes.
-    pub(crate) fn is_urgent(&self) -> bool {
-        match self.requester {
-            Requester::Client(_, ack) => ack.qos != Qos::AtMostOnce,
-            Requester::Control(_) => true,
-            Requester::Events | Requester::Internal(_) => false,
-        }
-    }
 }
 
 impl Clients {
@@ -206,11 +157,11 @@ impl Engine {
         &mut self,
         (message, author): (&MessageRef<'_>, Option<Arc<Publisher>>),
         (any, waits): (bool, Watermarks),
-        (job, after): (Option<Box<Job>>, Vec<Operation>),
+        (mut job, after): (Option<Box<Job>>, Vec<Operation>),
         now: Instant,
         out: &mut Outputs,
     ) {
-        let job = if let Some(mut job) = job {
+        let job = if let Some(mut job) = job.take_if(|it| !it.is_at_input) {
             job.waits.join(&waits);
             if let Requester::Internal(operations) = &mut job.requester {
                 operations.extend(after);
@@ -219,7 +170,8 @@ impl Engine {
             self.tap_republished(message, origin, any, &mut job.effects);
             *job
         } else {
-            let mut job = Job::new(RuleEffects::default(), waits, Requester::Internal(after));
+            let requester = job.map_or(Requester::Internal(after), |it| it.requester);
+            let mut job = Job::new(RuleEffects::default(), waits, requester);
             let is_system = message.topic.as_str().starts_with("$SYS/");
             let author = author.or_else(|| self.clients.publisher_of(message.publisher));
             let client = client_of(message, author.as_deref());
@@ -320,7 +272,7 @@ impl Engine {
                 break;
             };
             let mut envelope = Envelope::shared(&message, now);
-            if self.delay_or_drop((envelope.message(), &origin), &mut job.waits, now) {
+            if self.delay_or_drop((envelope.message(), &origin), &mut job.waits, now, out) {
                 continue;
             }
             envelope.is_urgent = job.is_urgent();
@@ -346,12 +298,14 @@ impl Engine {
         (message, origin): (&MessageRef<'_>, &Origin),
         waits: &mut Watermarks,
         now: Instant,
+        out: &mut Outputs,
     ) -> bool {
-        let before = self.clients.store.journal().operations();
         let is_valid = is_within_limits(message.topic.as_str(), &self.clients.settings.mqtt);
-        match is_valid.then(|| self.delay(message, Some(origin), now)) {
-            Some(Ok(false)) => return false,
-            Some(Ok(true)) => waits.join(&self.clients.waits_since(before)),
+        if is_valid && !self.is_delayed_topic(message.topic) {
+            return false;
+        }
+        match is_valid.then(|| self.delay(message, (None, Some(origin)), now, out)) {
+            Some(Ok(stored)) => waits.join(&stored),
             Some(Err(_)) | None => self.clients.counters.messages_dropped += 1,
         }
         true
@@ -359,6 +313,7 @@ impl Engine {
 
     fn finish_job(&mut self, job: Job, out: &mut Outputs) {
         match job.requester {
+            Requester::Api(id) => self.finish_api_message(id, &job.waits, out),
             Requester::Client(key, ack) => {
                 self.send_acknowledgement(key, ack, job.waits, out);
                 self.resume(key, Wait::Rules, out);

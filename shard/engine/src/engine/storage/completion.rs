@@ -91,10 +91,21 @@ impl Engine {
         waits: Watermarks,
         out: &mut Outputs,
     ) {
+        self.reply_when_durable(question, AdminReply::Done(true), waits, out);
+    }
+
+    /// The same with any reply.
+    pub(crate) fn reply_when_durable(
+        &mut self,
+        question: ControlRequestId,
+        reply: AdminReply,
+        waits: Watermarks,
+        out: &mut Outputs,
+    ) {
         if waits.shards().any(|shard| shard == self.info.shard) {
             self.clients.store.journal_mut().request_sync();
         }
-        let then = Continuation::Answer(question);
+        let then = Continuation::Answer(question, Box::new(reply));
         let key = self.clients.store.defer(waits, then);
         self.write_deferred(key, out);
     }
@@ -102,12 +113,8 @@ impl Engine {
     /// Runs a deferred continuation if all its watermarks are durable.
     pub(super) fn write_deferred(&mut self, key: DeferredKey, out: &mut Outputs) {
         match self.clients.store.poll_deferred(key) {
-            Some(Continuation::Answer(question)) => {
-                let finding = AdminReply::Done(true);
-                out.control(ControlOutput::Reply {
-                    id: question,
-                    reply: finding,
-                });
+            Some(Continuation::Answer(id, reply)) => {
+                out.control(ControlOutput::Reply { id, reply: *reply });
             }
             Some(Continuation::Write(operations)) => self.write_all(operations),
             None => {}

@@ -92,9 +92,7 @@ impl Engine {
     /// What the PUBREC of a repeated message waits for.
     pub(crate) fn duplicate_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
         let mut waits = self.exchange_watermarks(key, id);
-        if let Some(state) = &self.cluster.replicated
-            && self.clients.stored(key).is_none()
-        {
+        if let Some(state) = &self.cluster.replicated {
             waits.join(&state.unconfirmed());
         }
         waits

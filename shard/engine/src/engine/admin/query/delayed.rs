@@ -6,7 +6,7 @@ use store_model::{DelayedKey, Operation};
 use wire_message::{Instant, Message};
 
 use crate::engine::Engine;
-use crate::interface::{DelayedId, DelayedView};
+use crate::interface::{AdminReply, ControlRequestId, DelayedId, DelayedView, Outputs};
 use crate::limits::ADMIN_ROWS_MAX;
 
 impl Engine {
@@ -25,16 +25,24 @@ impl Engine {
         later.take(ADMIN_ROWS_MAX).map(view).collect()
     }
 
-    /// Cancels a delayed message. Returns false if it is not pending.
-    pub(super) fn cancel_delayed(&mut self, id: DelayedId) -> bool {
+    /// Cancels a delayed message. For a replicated one, the reply follows the commit.
+    pub(super) fn cancel_delayed(
+        &mut self,
+        question: ControlRequestId,
+        id: DelayedId,
+        out: &mut Outputs,
+    ) -> Option<AdminReply> {
         let place = (id.due, id.number);
-        if self.delayed.get(place).is_none() {
-            return false;
-        }
+        let is_pending = self.delayed.get(place).is_some();
         if let Some(DelayedKey { due, number }) = self.delayed.take(place) {
-            let operation = Operation::DropDelayed { due, number };
-            self.clients.store.push(operation);
+            self.clients
+                .store
+                .push(Operation::DropDelayed { due, number });
+            if number.partition().is_some() {
+                self.answer_when_durable(question, self.clients.waits_written(), out);
+                return None;
+            }
         }
-        true
+        Some(AdminReply::Done(is_pending))
     }
 }

@@ -1,6 +1,6 @@
 //! Delivery of frames from other nodes to the sessions of this one.
 
-use cluster_link::link::{DeliveryTag, Freight, LinkError};
+use cluster_link::link::{DeliveryTag, Freight, LinkError, Target};
 use shard_topics::Pending;
 use wire_message::{Instant, Qos};
 
@@ -202,6 +202,13 @@ impl Engine {
                 };
                 let mut envelope = Envelope::shared(message, now);
                 envelope.tag = *tag;
+                match envelope.tag.as_mut().map(|it| &mut it.target) {
+                    Some(Target::Partition(..)) => {
+                        return self.receive_addressed(key, &mut envelope, now, out);
+                    }
+                    Some(Target::Offer { node, .. }) => *node = Some(key.peer),
+                    Some(Target::Subscribers) | None => {}
+                }
                 self.send_local(&mut inbound, &mut envelope, scope, now, out)
             }
             DecodedPayload::Nothing => true,

@@ -10,6 +10,9 @@ use store_model::{
 use wire_message::{Message, MessageRef, Qos};
 use wire_mqtt::PacketId;
 
+use super::Replicated;
+use super::assignment::split_header;
+use super::producer::outbox_id;
 use crate::engine::Engine;
 use crate::engine::publish::Scope;
 use crate::interface::Retaining;
@@ -20,8 +23,44 @@ use crate::routing::Envelope;
 /// The due time that marks a client's message, which has been retained and has passed the rules already.
 const PUBLISH_DUE: UnixMillis = UnixMillis(0);
 
-/// The due time that marks a will. Any later one is the hash of the group that a message is redispatched to.
+/// The due time that marks a will.
 const WILL_DUE: UnixMillis = UnixMillis(1);
+
+/// The due time that marks a message for one shared subscription, which its header names.
+pub(super) const GROUP_DUE: UnixMillis = UnixMillis(2);
+
+/// The due time that marks a delayed message whose time has come.
+const DELAYED_DUE: UnixMillis = UnixMillis(3);
+
+/// From this due time on, a record is a delayed message that still waits.
+pub(super) const FIRST_DUE: UnixMillis = UnixMillis(4);
+
+/// The record that an internal publish forwards.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OutboxRecord {
+    pub(crate) key: DelayedKey,
+    /// The partition of the group member that it is assigned to.
+    pub(crate) target: Option<u16>,
+}
+
+impl OutboxRecord {
+    /// Whether its message has yet to be retained and to pass the rules.
+    pub(crate) fn is_new(&self) -> bool {
+        self.key.due == WILL_DUE || self.key.due == DELAYED_DUE
+    }
+}
+
+impl Replicated {
+    /// The producer ID and number of an outbox record.
+    pub(super) fn identity_of(&self, record: Number) -> (u64, u64) {
+        let id = partition_of(record);
+        let history = self
+            .store
+            .map()
+            .and_then(|map| Some(map.partition(id)?.history));
+        (outbox_id(id.0, history.unwrap_or_default()), record.0)
+    }
+}
 
 impl Engine {
     /// Whether a client's message must wait for the outbox.
@@ -90,6 +129,16 @@ impl Engine {
         ))
     }
 
+    /// Moves a due delayed message to the end of its partition's outbox.
+    pub(crate) fn delayed_to_outbox(
+        &mut self,
+        DelayedKey { due, number }: DelayedKey,
+        message: &Arc<Message>,
+    ) -> InternalKey {
+        let removal = Operation::DropDelayed { due, number };
+        self.write_outbox(partition_of(number).0, DELAYED_DUE, message, Some(removal))
+    }
+
     /// Writes a record, atomically with another operation.
     pub(super) fn write_outbox(
         &mut self,
@@ -115,34 +164,50 @@ impl Engine {
 
     pub(super) fn load_outbox(&mut self, records: &[StoredDelayed]) {
         for record in records {
-            self.queue_record(record.key, &record.message, 0);
+            if record.key.due < FIRST_DUE {
+                self.queue_record(record.key, &record.message, 0);
+            } else {
+                self.cluster
+                    .replication()
+                    .delayed
+                    .load(partition_of(record.key.number), record.clone());
+            }
         }
     }
 
     pub(super) fn unload_outbox(&mut self, lost: &BTreeSet<PartitionId>) {
+        self.unload_delayed(lost);
         for item in self.cluster.replication().outbox.unload(lost) {
             self.internal.cancel(item);
         }
     }
 
     fn queue_record(&mut self, key: DelayedKey, message: &Arc<Message>, batch: u64) -> InternalKey {
-        let scope = if key.due.0 > WILL_DUE.0 {
-            Scope::Group(key.due.0)
-        } else {
-            Scope::All
-        };
-        let item =
-            self.internal
-                .insert_record(Arc::clone(message), key, scope, key.due == WILL_DUE);
+        let (mut scope, mut target, mut sent) = (Scope::All, None, Arc::clone(message));
+        if key.due == GROUP_DUE {
+            // A malformed header leaves a message for no group.
+            scope = Scope::Group(0);
+            if let Some((assignments, original)) = split_header(message)
+                && let [one] = assignments[..]
+            {
+                (scope, target) = (Scope::Group(one.group), one.member.map(|it| it.partition));
+                if target.is_none() {
+                    sent = original;
+                }
+            }
+        }
+        let item = self
+            .internal
+            .insert_record(sent, OutboxRecord { key, target }, scope);
         if key.due == WILL_DUE {
             // Not as a recovered will, which anything supersedes that its client has retained since this node started.
             self.internal.mark_will(item, Retaining::Internal);
         }
-        let partition = key.number.partition().expect("an outbox has a partition");
+
         self.cluster
             .replication()
             .outbox
-            .push(item, PartitionId(partition), message, batch);
+            .push(item, partition_of(key.number), message, batch);
         self.advance_outbox();
         item
     }
@@ -159,4 +224,8 @@ impl Engine {
             self.clients.update_fast_path();
         }
     }
+}
+
+fn partition_of(record: Number) -> PartitionId {
+    PartitionId(record.partition().expect("an outbox has a partition"))
 }

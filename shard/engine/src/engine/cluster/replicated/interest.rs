@@ -99,6 +99,9 @@ impl Engine {
 
     /// Stamps an interest update for another node. Returns whether the entry must be kept even if the link is full.
     pub(crate) fn stamp_entry(&mut self, entry: &mut RingMessage) -> bool {
+        if let RingMessage::Rpc(rpc) = entry {
+            return matches!(rpc.letter, Letter::Picked(_));
+        }
         let RingMessage::NodeInterest(update) = entry else {
             return matches!(entry, RingMessage::Publish(publish) if publish.tag().is_some_and(|it| it.sequence > 0));
         };
@@ -186,6 +189,7 @@ impl Engine {
             state.producer.set_view(view);
             state.claimant.restart_report();
             self.resume_unplaced(out);
+            self.pull_all_backlogs();
         }
         for (shard, id) in passed {
             if shard == self.info.shard {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use cluster_link::Peer;
-use cluster_link::link::{Content, DeliveryTag};
-use shard_replication::Stamp;
-use shard_topics::{Lookup, Route, TopicKey};
-use wire_message::{Instant, Qos, Seed, ShardId, ShardSet, TopicRef};
+use cluster_link::link::{Content, DeliveryTag, Target};
+use shard_replication::{PartitionId, Stamp};
+use shard_topics::{FilterId, Lookup, Route, TopicKey};
+use wire_message::{Instant, Qos, ShardId, ShardSet, TopicRef};
 
 use super::limits::RETRANSMISSIONS_PER_TURN_MAX;
 use super::producer::CONFIRMED;
@@ -14,7 +14,7 @@ use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::cluster::rpc::Outbox;
 use crate::engine::publish::{Routed, Scope};
-use crate::interface::{GroupPick, Outputs};
+use crate::interface::{Address, GroupPick, Outputs};
 use crate::key::InboundLinkKey;
 use crate::persistence::Watermarks;
 use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
@@ -81,23 +81,90 @@ impl Engine {
         }
         targets.storing = state.producer.view().live(targets.storing);
         let identity = match envelope.outbox_record {
-            Some(record) => (record.partition().map_or(0, u64::from), record.0),
-            None if envelope.message().qos == Qos::ExactlyOnce => {
-                // The highest bit sets shards apart from partitions.
-                let shard = Seed(self.info.shard.0.into()).hash(&state.settings.member.node.0);
-                (shard | 1 << 63, state.producer.take_number())
-            }
+            Some(record) => state.identity_of(record),
+            None if envelope.message().qos == Qos::ExactlyOnce => state.producer.take_number(),
             None => (0, 0),
         };
-        let tag = state.producer.tag(0, identity);
+        let tag = state.producer.tag(0, identity, !picks.is_empty());
         envelope.taking = None;
         let waits = self.transmit(envelope, &targets, tag, now, out);
         let (message, is_plain) = (Arc::clone(envelope.owned()), !targets.plain.is_empty());
         let producer = &mut self.cluster.replication().producer;
         Routed::Sent(
             is_plain || !picks.is_empty(),
-            producer.push(message, (is_plain, picks, scope), tag, waits),
+            producer.push(message, (is_plain, picks, scope), tag, &waits),
         )
+    }
+
+    /// Transmits to one shard or node, which must commit. Returns `None` if its ring is full.
+    pub(super) fn transmit_to(
+        &mut self,
+        to: ShardId,
+        envelope: &mut Envelope<'_>,
+        tag: DeliveryTag,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Watermarks> {
+        let targets = Targets::new(ShardSet::EMPTY, ShardSet::one(to), &[]);
+        envelope.is_urgent = true;
+        self.full_ring(&targets.all)
+            .is_none()
+            .then(|| self.transmit(envelope, &targets, tag, now, out))
+    }
+
+    /// Delivers a transmission on this shard. Each partition gets its writes and the producer's number in one entry.
+    #[inline(never)]
+    pub(crate) fn deliver_tagged(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        matches: &[FilterId],
+        (plain, stored): (bool, bool),
+        picks: &[GroupPick],
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let tag = envelope.tag.unwrap_or_default();
+        self.clients.store.journal_mut().begin_atomic();
+        self.clients.cluster.filter_mut().begin(tag);
+        if let Target::Partition(id, purpose) = tag.target {
+            let partition = PartitionId(id);
+            let is_new = self.cluster.replication().store.is_loaded(partition)
+                && self
+                    .clients
+                    .cluster
+                    .filter_mut()
+                    .admits_partition(partition);
+            self.write_sequences();
+            if is_new {
+                self.apply_addressed(partition, purpose, envelope.owned(), now, out);
+            }
+        } else {
+            if plain {
+                self.deliver_plain(envelope, matches, stored, now, out);
+            }
+            self.write_sequences();
+        }
+        self.clients.store.journal_mut().end_atomic();
+        if let Target::Offer {
+            position,
+            node,
+            shard,
+        } = tag.target
+        {
+            let from = Address {
+                node,
+                shard: ShardId(shard),
+            };
+            self.answer_offer(envelope, picks, (from, position, tag.number), now, out);
+        } else {
+            self.deliver_to_groups(envelope, picks, now, out);
+        }
+    }
+
+    fn write_sequences(&mut self) {
+        if let Some(operation) = self.clients.cluster.filter_mut().end() {
+            self.clients.store.push(operation);
+        }
     }
 
     fn full_ring(&self, targets: &ShardSet) -> Option<ShardId> {
@@ -161,6 +228,12 @@ impl Engine {
             else {
                 return;
             };
+            if let Some(tag) = self.cluster.replication().producer.addressed_tag() {
+                if self.transmit_addressed(&message, tag, now, out) {
+                    continue;
+                }
+                return;
+            }
             let Some(route) = self.retransmission_route(message.topic(), out) else {
                 continue;
             };
@@ -179,7 +252,7 @@ impl Engine {
             }
             let waits = self.transmit(&mut envelope, &targets, tag, now, out);
             let producer = &mut self.cluster.replication().producer;
-            producer.mark_retransmitted(&picks, &waits);
+            producer.mark_sent(&picks, &waits);
         }
     }
 
@@ -226,10 +299,16 @@ impl Engine {
     /// Reports this turn's commits to other nodes, and acknowledges the messages that are committed everywhere.
     pub(super) fn confirm_commits(&mut self, now: Instant, out: &mut Outputs) {
         let (state, store) = (self.cluster.replication(), &self.clients.store);
+        let was_idle = state.producer.unsent() == 0;
         let confirmed =
             state
                 .producer
                 .advance(state.settings.generation.stamp(), store, self.info.shards);
+        if was_idle {
+            // Confirmed messages may have left assignments to send.
+            self.retransmit(now, out);
+        }
+        let (state, store) = (self.cluster.replication(), &self.clients.store);
         let has_reopened =
             state.readiness.stage() == Stage::Routing && state.producer.take_reopened();
         for (link, tag) in state.confirmations.take_committed(store) {

@@ -9,8 +9,10 @@ use wire_message::{Instant, Message, MessageRef};
 use super::Ready;
 use crate::clients::describe;
 use crate::engine::Engine;
+use crate::engine::cluster::OutboxRecord;
+use crate::engine::publish::job::Job;
 use crate::engine::publish::route::{Routed, Scope};
-use crate::engine::publish::rules::{Job, client_of};
+use crate::engine::publish::rules::client_of;
 use crate::interface::{Outputs, SampledDrop};
 use crate::key::InternalKey;
 use crate::limits::PUMP_MESSAGES_MAX;
@@ -83,6 +85,9 @@ impl Engine {
         if !item.stored && !self.retain_item(key, now, out) {
             return;
         }
+        if let Some(record) = record.filter(|it| it.target.is_some()) {
+            return self.run_assigned(key, record, message, now, out);
+        }
         if scope != Scope::All && route.is_none() && !self.info.epochs.is_alone() {
             // The cached route led to members that have left. A lone shard needs no query.
             let topic = message.topic().to_owned();
@@ -94,7 +99,7 @@ impl Engine {
             return;
         }
         let mut envelope = Envelope::shared(&message, now);
-        (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record);
+        (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record.map(|it| it.key.number));
         let once = self.internal.once(key).cloned();
         envelope.taking = once.as_ref().map(|once| Box::new(once.taking(self, now)));
         // The removal of the old copy must be in the same batch as the new one.
@@ -108,7 +113,7 @@ impl Engine {
                     };
                     waits.join(&item.waits);
                     // Rules have seen a client's message when it entered the outbox.
-                    let is_new = record.is_none() || item.will.is_some();
+                    let is_new = record.is_none_or(|it| it.is_new());
                     if !is_new && !any {
                         self.raise_dropped(envelope.message(), now);
                     }
@@ -133,6 +138,24 @@ impl Engine {
                 let topic = message.topic().to_owned();
                 self.query_route(&topic, RouteWaiter::Internal(key), false, out);
             }
+        }
+    }
+
+    /// Sends an outbox record to the partition of its group member.
+    #[cold]
+    fn run_assigned(
+        &mut self,
+        key: InternalKey,
+        record: OutboxRecord,
+        message: Arc<Message>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if !self.admits_addressed() {
+            self.internal.blocked.push(Ready::Item(key));
+        } else if let Some(item) = self.internal.finish(key) {
+            let waits = self.send_assigned(record, message, now, out);
+            self.write_after(waits, item.after);
         }
     }
 

@@ -47,35 +47,10 @@ impl Engine {
         };
         let routed = route.map_or(Routed::Unknown, |mut route| {
             self.add_missing_groups(near.groups, &mut route);
-            let mut routed = self.send_on_route(envelope, &route, &matches, Scope::All, now, out);
-            if let Routed::Sent(_, waits) = &mut routed {
-                let before = self.clients.store.journal().operations();
-                self.redispatch_to_other_nodes(
-                    envelope,
-                    near.groups.iter().copied(),
-                    &route.groups,
-                );
-                waits.join(&self.clients.waits_since(before));
-            }
-            routed
+            self.send_on_route(envelope, &route, &matches, Scope::All, now, out)
         });
         self.router.return_matches(matches);
         routed
-    }
-
-    /// Redispatches the message for groups that have no member left on this node.
-    fn redispatch_to_other_nodes(
-        &mut self,
-        envelope: &mut Envelope<'_>,
-        wanted: impl Iterator<Item = u64>,
-        found: &[GroupRoute],
-    ) {
-        for group in wanted {
-            if !found.iter().any(|found| found.hash == group) {
-                let message = envelope.owned().clone();
-                self.redispatch_stored(message, group);
-            }
-        }
     }
 }
 

@@ -1,0 +1,51 @@
+//! RPCs about shared subscriptions and delayed messages.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+/// The answer to one pick of an offered QoS 2 message.
+#[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Picked {
+    /// Copied from the offer.
+    pub position: u64,
+    /// The message's number, which tells the incarnations of a node apart.
+    pub number: u64,
+    /// The hash of the shared subscription.
+    pub group: u64,
+    /// Whether nothing is left to do: an unreplicated member has the message, or it has expired.
+    pub is_done: bool,
+    /// The replicated member that is to get it, if there is one.
+    pub member: Option<PickedMember>,
+}
+
+/// A replicated member of a shared subscription.
+#[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PickedMember {
+    /// Its partition.
+    pub partition: u16,
+    /// The index of its session on the leader's shard.
+    pub session: u32,
+    /// Whether its client was connected.
+    pub is_online: bool,
+}
+
+/// A cursor in the queues of a group's offline members on one node.
+#[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backlog {
+    /// Whether the receiver is to redispatch a page. The reply holds the next cursor, and the last page has none.
+    pub is_request: bool,
+    /// The hash of the shared subscription.
+    pub group: u64,
+    /// The member's shard.
+    pub shard: u8,
+    /// The index of the member's session.
+    pub member: u32,
+    /// The session, priority and number of the last queue entry that was read.
+    pub after: Option<(u64, u8, u64)>,
+}
+
+/// The sender is at its limit of delayed messages.
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct DelayedFull {
+    /// The partitions that it leads.
+    pub partitions: Vec<u16>,
+}

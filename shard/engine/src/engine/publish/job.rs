@@ -1,0 +1,73 @@
+//! The messages that follow from one input, and who waits for them.
+
+use store_model::Operation;
+use wire_message::Qos;
+
+use super::rules::Ack;
+use crate::interface::ControlRequestId;
+use crate::key::ConnectionKey;
+use crate::persistence::Watermarks;
+use crate::rules::{Origin, RuleEffects};
+
+/// The messages that follow from one input.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(super) effects: RuleEffects,
+    /// What must be durable for all that has been done so far.
+    pub(super) waits: Watermarks,
+    /// The origin of the message that is queued as an internal publish.
+    pub(super) current: Origin,
+    /// Whether that message is the input itself.
+    pub(super) is_at_input: bool,
+    pub(super) requester: Requester,
+}
+
+/// Who waits for a job.
+#[derive(Debug)]
+pub(super) enum Requester {
+    /// A request of the REST API.
+    Api(ControlRequestId),
+    Client(ConnectionKey, Ack),
+    Control(ControlRequestId),
+    Events,
+    /// A will or a delayed message, whose record these operations remove.
+    Internal(Vec<Operation>),
+}
+
+impl Job {
+    pub(super) fn new(effects: RuleEffects, waits: Watermarks, requester: Requester) -> Self {
+        Self {
+            effects,
+            waits,
+            current: None,
+            is_at_input: false,
+            requester,
+        }
+    }
+
+    /// The job of a delayed message that a rule published.
+    pub(super) fn delayed(origin: Origin) -> Self {
+        let requester = Requester::Internal(Vec::new());
+        Self {
+            current: origin,
+            ..Self::new(RuleEffects::default(), Watermarks::NONE, requester)
+        }
+    }
+
+    /// The job of a message from the REST API.
+    pub(super) fn api(id: ControlRequestId) -> Self {
+        Self {
+            is_at_input: true,
+            ..Self::new(RuleEffects::default(), Watermarks::NONE, Requester::Api(id))
+        }
+    }
+
+    /// Whether a reply depends on its writes.
+    pub(crate) fn is_urgent(&self) -> bool {
+        match self.requester {
+            Requester::Client(_, ack) => ack.qos != Qos::AtMostOnce,
+            Requester::Api(_) | Requester::Control(_) => true,
+            Requester::Events | Requester::Internal(_) => false,
+        }
+    }
+}
