@@ -170,7 +170,7 @@ pub(crate) struct ClickHouseAction {
 #[derive(Debug)]
 pub(crate) struct Row {
     line: String,
-    /// The position and the time of its entry. Positions alone repeat in a new buffer.
+    /// The sequence number and the time of its entry. The numbers alone repeat in a new buffer.
     origin: (u64, u64),
 }
 
@@ -210,7 +210,7 @@ impl Action for ClickHouseAction {
     fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<Row, String> {
         Ok(Row {
             line: self.row.render(output)? + "\n",
-            origin: (entry.position, entry.created_ms),
+            origin: (entry.sequence, entry.created_ms),
         })
     }
 

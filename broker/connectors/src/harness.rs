@@ -22,6 +22,7 @@ pub(crate) fn action<A: Action>(settings: &Value, parameters: &Value) -> Result<
 pub(crate) fn render<A: Action>(action: &A, fields: &Value) -> Result<A::Item, String> {
     let entry = Entry {
         position: 1,
+        sequence: 1,
         key: 0,
         created_ms: 1_704_067_200_000,
         rule: "test".into(),

@@ -6,12 +6,15 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use shard_rules::Republish;
+use tokio::sync::watch;
 
 /// One output of a rule in the buffer of an action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Its position in the buffer. Positions increase, and may have gaps.
     pub position: u64,
+    /// Its number in the store. Unlike the position, this stays the same when another node sends it again.
+    pub sequence: u64,
     /// The hash of the client ID. Entries with the same key are sent in order.
     pub key: u64,
     /// When it was appended, in Unix milliseconds.
@@ -53,6 +56,16 @@ pub trait Buffer: Send + Sync {
 
     /// Its size and totals.
     fn depth(&self) -> Depth;
+
+    /// Changes when entries that have been read pass to another node. `None` if that never happens.
+    fn revocations(&self) -> Option<watch::Receiver<()>> {
+        None
+    }
+
+    /// Whether an entry that has been read and not released has passed to another node.
+    fn is_revoked(&self, _position: u64) -> bool {
+        false
+    }
 }
 
 /// An entry that has failed for good.

@@ -222,10 +222,10 @@ impl Action for InfluxDbAction {
     }
 
     fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<String, String> {
-        // Points of a series with the same time replace each other, so the position fills the
+        // Points of a series with the same time replace each other, so the sequence number fills the
         // digits below a millisecond.
         let time_ns = i128::from(entry.created_ms) * 1_000_000;
-        let time_ns = time_ns + i128::from(entry.position % 1_000_000);
+        let time_ns = time_ns + i128::from(entry.sequence % 1_000_000);
         self.lines.render(output, time_ns)
     }
 

@@ -1,5 +1,8 @@
 //! The reading end of action buffers: in the store, or in memory on a node without one.
 
+mod merge;
+mod partitioned;
+
 use core::ops::ControlFlow;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,10 +14,12 @@ use broker_control::BrokerHandle;
 use bytes::Bytes;
 use shard_engine::BufferLevel;
 use shard_runtime::StoreHandle;
-use store_model::{Append, BufferEntry, BufferKey, Number, Release};
+use store_model::{Append, BufferEntry, BufferKey, Number, RecordError, Release};
 use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
+use wire_message::ShardId;
 
+use self::partitioned::Partitioned;
 use crate::lock;
 
 /// How long finished entries are collected before the store removes them together.
@@ -40,6 +45,8 @@ struct Backing {
     /// Changes when any buffer has new entries.
     appended: watch::Sender<()>,
     released: Notify,
+    /// The number of shards, if this is a cluster node, whose buffers are stored in partitions.
+    shards: OnceLock<usize>,
 }
 
 /// One buffer.
@@ -51,6 +58,8 @@ pub(crate) struct Queue {
     /// Set when `level` includes the entries of earlier runs.
     counted: OnceCell<()>,
     state: Mutex<State>,
+    /// Takes the place of `state` on a cluster node.
+    partitioned: Arc<Partitioned>,
 }
 
 #[derive(Debug, Default)]
@@ -69,8 +78,11 @@ struct State {
 }
 
 impl Buffers {
-    /// Has the buffers be those of `store`.
-    pub(crate) fn attach(&self, store: StoreHandle) {
+    /// Has the buffers be those of `store`. A cluster node passes its number of shards.
+    pub(crate) fn attach(&self, store: StoreHandle, shards: Option<usize>) {
+        if let Some(shards) = shards {
+            _ = self.backing.shards.set(shards);
+        }
         let appended = self.backing.appended.clone();
         let first = store.on_append(Box::new(move || appended.send_replace(())));
         _ = self.backing.store.set((store, first));
@@ -87,6 +99,7 @@ impl Buffers {
             backing: Arc::clone(&self.backing),
             counted: OnceCell::new(),
             state: Mutex::default(),
+            partitioned: Arc::default(),
         });
         queues.insert(Arc::clone(&queue.name), Arc::clone(&queue));
         queue
@@ -127,19 +140,39 @@ impl Buffers {
     /// Has the store remove the entries that are finished by now.
     pub(crate) async fn flush(&self, broker: &BrokerHandle) {
         let queues: Vec<_> = lock(&self.queues).values().cloned().collect();
+        let shards = self.backing.shards.get().copied().unwrap_or(1);
+        let mut by_shard = vec![Vec::new(); shards];
         for queue in queues {
-            let finished = core::mem::take(&mut lock(&queue.state).finished);
-            for positions in finished.chunks(RELEASED_MAX) {
-                let (action, positions) = (Arc::clone(&queue.name), positions.into());
-                broker.release_entries(Release { action, positions }).await;
+            let mut finished = lock(&queue.partitioned.merge).take_finished();
+            finished.push((Number(0), core::mem::take(&mut lock(&queue.state).finished)));
+            for (term, positions) in finished {
+                let shard = usize::from(term.partition().unwrap_or(0)) % shards;
+                for positions in positions.chunks(RELEASED_MAX) {
+                    let (action, positions) = (Arc::clone(&queue.name), positions.into());
+                    by_shard[shard].push((term, Release { action, positions }));
+                }
+            }
+        }
+        for (shard, releases) in (0..=u8::MAX).zip(by_shard) {
+            if !releases.is_empty() {
+                broker.release_entries(ShardId(shard), releases).await;
             }
         }
     }
 }
 
+/// A damaged entry gets no output, so it fails in its action, and is counted and released like any other.
+fn or_empty<'a>(action: &str, entry: Result<BufferEntry<'a>, RecordError>) -> BufferEntry<'a> {
+    entry.unwrap_or_else(|error| {
+        warn!(code = "buffer_entry_damaged", action, %error, "An entry of an action's buffer is damaged");
+        BufferEntry { order_key: 0, created: store_model::UnixMillis(0), rule: "", output: &[] }
+    })
+}
+
 fn to_entry(position: u64, entry: &BufferEntry<'_>) -> Entry {
     Entry {
         position,
+        sequence: position,
         key: entry.order_key,
         created_ms: entry.created.0,
         rule: entry.rule.into(),
@@ -174,7 +207,11 @@ impl Queue {
                 Ok((entries, bytes))
             })
             .await?;
-            self.level.add(entries, bytes);
+            if self.is_partitioned() {
+                self.add(Number(0), entries, bytes);
+            } else {
+                self.level.add(entries, bytes);
+            }
             Ok(())
         };
         self.counted.get_or_try_init(count).await.copied()
@@ -182,7 +219,7 @@ impl Queue {
 
     /// Discards all entries, because their action or rule is deleted.
     pub(crate) async fn purge(&self) {
-        while self.count().await.is_ok() && self.level.entries() > 0 {
+        while self.count().await.is_ok() && self.depth().entries > 0 {
             let read =
                 tokio::time::timeout(PURGE_PATIENCE, self.read(0, RELEASED_MAX, 16 << 20)).await;
             let Some(last) = read
@@ -203,6 +240,9 @@ impl Queue {
         max_entries: usize,
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String> {
+        if self.is_partitioned() {
+            return self.read_merged(from, max_entries, max_bytes).await;
+        }
         let from = from.max(lock(&self.state).released_below);
         self.read_now(from, max_entries, max_bytes).await
     }
@@ -235,14 +275,16 @@ impl Queue {
         };
         let name = Arc::clone(&self.name);
         blocking(move || {
-            store.walk_buffer(BufferKey { action: &name, position: Number(from) }, &mut |position, entry| {
-                // An entry without an output fails in its action, and is counted and released like any other.
-                let entry = entry.unwrap_or_else(|error| {
-                    warn!(code = "buffer_entry_damaged", action = &*name, %error, "An entry of an action's buffer is damaged");
-                    BufferEntry { order_key: 0, created: store_model::UnixMillis(0), rule: "", output: &[] }
-                });
-                take(&mut entries, to_entry(position.0, &entry))
-            })?;
+            store.walk_buffer(
+                BufferKey {
+                    action: &name,
+                    position: Number(from),
+                },
+                &mut |position, entry| {
+                    let entry = or_empty(&name, entry);
+                    take(&mut entries, to_entry(position.0, &entry))
+                },
+            )?;
             Ok(entries)
         })
         .await
@@ -258,6 +300,9 @@ impl Buffer for Queue {
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String> {
         self.count().await?;
+        if self.is_partitioned() {
+            return self.await_merged(from, max_entries, max_bytes).await;
+        }
         let mut appended = self.backing.appended.subscribe();
         loop {
             let (from, may_have_more) = {
@@ -293,6 +338,10 @@ impl Buffer for Queue {
     }
 
     fn release(&self, below: u64) {
+        if self.is_partitioned() {
+            self.update(|merge| merge.release(below));
+            return self.backing.released.notify_one();
+        }
         let state = &mut *lock(&self.state);
         state.released_below = state.released_below.max(below.min(state.read_below));
         let count = state
@@ -309,10 +358,23 @@ impl Buffer for Queue {
         self.backing.released.notify_one();
     }
 
+    fn revocations(&self) -> Option<watch::Receiver<()>> {
+        Some(self.partitioned.revoked.subscribe())
+    }
+
+    fn is_revoked(&self, position: u64) -> bool {
+        self.is_partitioned() && !lock(&self.partitioned.merge).contains(position)
+    }
+
     fn depth(&self) -> Depth {
+        let (entries, bytes) = if self.is_partitioned() {
+            lock(&self.partitioned.merge).size()
+        } else {
+            (self.level.entries(), self.level.bytes())
+        };
         Depth {
-            entries: self.level.entries(),
-            bytes: self.level.bytes(),
+            entries,
+            bytes,
             appended: self.level.appended(),
             dropped: self.level.dropped(),
         }

@@ -148,6 +148,7 @@ impl Compiler {
             formats: Some(Arc::new(registry.clone().with_jq(Arc::clone(&self.jq)))),
             listeners: listeners.collect(),
             hooks: Vec::new(),
+            levels: BTreeMap::new(),
         }
     }
 

@@ -76,7 +76,7 @@ impl DeadLetters {
     /// The number of messages.
     #[must_use]
     pub fn count(&self) -> u64 {
-        self.queue.level.entries()
+        self.queue.depth().entries
     }
 
     /// Whether the action takes messages, which a replay needs.
@@ -166,7 +166,7 @@ impl DeadLetters {
             });
         }
         self.shared.submit("", effects).await?;
-        if self.queue.level.bytes() > self.policy.max_dead_letter_bytes {
+        if self.queue.depth().bytes > self.policy.max_dead_letter_bytes {
             self.trim().await;
         }
         Ok(())
@@ -194,7 +194,7 @@ impl DeadLetters {
         loop {
             let _turn = self.shared.removals.turn.lock().await;
             let entries = self.oldest(count).await?;
-            let (mut bytes, mut below) = (self.queue.level.bytes(), None);
+            let (mut bytes, mut below) = (self.queue.depth().bytes, None);
             for entry in &entries {
                 if !is_due(entry, removed, bytes) {
                     break;
@@ -222,7 +222,7 @@ impl DeadLetters {
         let dropped = lock(&self.shared.removals.dropped)
             .get(&self.action)
             .copied();
-        let is_full = self.queue.level.bytes() >= self.policy.max_dead_letter_bytes / 10 * 8;
+        let is_full = self.queue.depth().bytes >= self.policy.max_dead_letter_bytes / 10 * 8;
         let problem =
             dropped.map(|count| format!("dropped messages at its size or age limit: {count}"));
         let problem = problem.or_else(|| is_full.then(|| "is nearly full".to_owned()))?;

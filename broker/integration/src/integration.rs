@@ -43,6 +43,8 @@ pub(crate) struct Shared {
     /// The tasks of deferred rules by the name of their buffer. Locked while shards are told, so that the last set holds.
     deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
     editing: tokio::sync::Mutex<()>,
+    /// Held while the catalog is replaced, so that a purge never meets a new buffer of the same name.
+    pub(crate) applying: tokio::sync::Mutex<()>,
     /// Held while a schema is compiled ahead of its change, so that there is one such process at a time.
     precompiling: Arc<tokio::sync::Mutex<()>>,
 }
@@ -94,6 +96,7 @@ impl Integration {
                 broker: OnceLock::new(),
                 deferred: tokio::sync::Mutex::default(),
                 editing: tokio::sync::Mutex::default(),
+                applying: tokio::sync::Mutex::default(),
                 precompiling: Arc::default(),
             }
         })))
@@ -109,7 +112,8 @@ impl Integration {
     pub async fn start(&self, broker: BrokerHandle) {
         let shared = &self.0;
         if let Some(store) = broker.store() {
-            shared.buffers.attach(store);
+            let shards = broker.cluster().map(|_| shared.compiler.shards);
+            shared.buffers.attach(store, shards);
         }
         reports::start(shared, &broker);
         let catalogs = shared.catalog.subscribe();
@@ -183,7 +187,9 @@ impl Integration {
         }
         catalog.log_warnings(&former);
         let catalog = Arc::new(catalog);
+        let applying = shared.applying.lock().await;
         shared.catalog.send_replace(Arc::clone(&catalog));
+        drop(applying);
         shared.run(&catalog).await;
         self.plugins().apply(&catalog.extensions).await;
         shared.distribute().await;
@@ -204,6 +210,12 @@ impl Integration {
                 task.abort();
             }
             shared.buffers.queue(&buffer).purge().await;
+            if shared.buffers.is_partitioned() {
+                tokio::spawn(crate::leadership::purge_late_entries(
+                    Arc::clone(shared),
+                    buffer,
+                ));
+            }
         }
     }
 
@@ -267,7 +279,7 @@ impl Shared {
     }
 
     /// Starts the workers of these rules. One stays when its rule no longer calls jq, to finish the inputs that wait.
-    async fn serve(self: &Arc<Self>, rules: Vec<Arc<str>>) {
+    pub(crate) async fn serve(self: &Arc<Self>, rules: Vec<Arc<str>>) {
         let mut tasks = self.deferred.lock().await;
         for id in rules {
             tasks.entry(deferred_buffer(&id)).or_insert_with(|| {

@@ -19,6 +19,7 @@ mod dead_letters;
 mod definition;
 mod host;
 mod integration;
+mod leadership;
 pub mod limits;
 mod metrics;
 mod reports;

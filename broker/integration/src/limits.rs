@@ -31,3 +31,9 @@ pub const DRY_RUN_SAMPLES_MAX: usize = 2000;
 
 /// Differences that a dry run returns. Full: more are only counted.
 pub const DIFFERENCES_MAX: usize = 20;
+
+/// Entries of one partition that are indexed ahead of a buffer's reader. Full: the others are indexed when these are taken.
+pub const READ_AHEAD_MAX: usize = 256;
+
+/// Their bytes, above which no further one is read. Full: the same.
+pub const READ_AHEAD_BYTES_MAX: u64 = 256 << 10;

@@ -4,8 +4,9 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use broker_control::{Alarm, BrokerHandle};
-use shard_engine::RuleReport;
+use shard_engine::{BufferEvent, RuleReport};
 use tokio::sync::broadcast::{self, error::RecvError};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -18,10 +19,13 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn start(shared: &Arc<Shared>, broker: &BrokerHandle) {
     if let Some(mut reports) = broker.take_rule_reports() {
+        // It grows only while a new leader counts its entries.
+        let (changes, events) = mpsc::unbounded_channel();
+        tokio::spawn(crate::leadership::follow(Arc::clone(shared), events));
         let shared = Arc::clone(shared);
         tokio::spawn(async move {
             while let Some(report) = reports.recv().await {
-                handle(&shared, report);
+                handle(&shared, report, &changes);
             }
         });
     }
@@ -35,9 +39,10 @@ pub(crate) fn start(shared: &Arc<Shared>, broker: &BrokerHandle) {
     tokio::spawn(sample(Arc::clone(shared)));
 }
 
-fn handle(shared: &Shared, report: RuleReport) {
+fn handle(shared: &Shared, report: RuleReport, changes: &mpsc::UnboundedSender<BufferEvent>) {
     match report {
         RuleReport::Append(append) => shared.buffers.push(&append),
+        RuleReport::Buffers(event) => _ = changes.send(event),
         RuleReport::Console { rule, output } => {
             let output = String::from_utf8_lossy(&output);
             info!(code = "rule_output", rule = &*rule, %output, "Output of a rule's console action");

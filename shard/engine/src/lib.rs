@@ -51,8 +51,8 @@ pub use interface::{
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies, Traffic};
 pub use rules::{
-    BufferLevel, BufferTarget, Lineage, RuleAction, RuleCount, RuleCounters, RuleEffects,
-    RuleEntry, RuleMode, RuleOptions, RuleReport, RuleRunner, RuleSet,
+    BufferEvent, BufferLevel, BufferTarget, Lineage, RuleAction, RuleCount, RuleCounters,
+    RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleReport, RuleRunner, RuleSet,
 };
 pub use settings::{
     AutoSubscription, DelayedSettings, Durability, EventSettings, ListenerId, ListenerSettings,

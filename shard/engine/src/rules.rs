@@ -8,14 +8,16 @@
 mod counters;
 mod effects;
 mod lineage;
+mod order_key;
 mod publishers;
 mod runner;
 mod set;
 
 pub use self::counters::{BufferLevel, RuleCount, RuleCounters};
+pub use self::effects::{BufferEvent, RuleEffects, RuleReport};
 pub(crate) use self::effects::{FROM_MESSAGE_EVENT, Origin, Republication};
-pub use self::effects::{RuleEffects, RuleReport};
 pub use self::lineage::Lineage;
+pub(crate) use self::order_key::partition_of_key;
 pub(crate) use self::publishers::Publisher;
 pub use self::runner::RuleRunner;
 pub use self::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};

@@ -73,14 +73,22 @@ impl Producer {
     /// Runs until it is aborted. `turn` is free again when all lanes have stopped too.
     pub(super) async fn run(self: Arc<Self>, turn: OwnedMutexGuard<()>) {
         let turn = Arc::new(turn);
+        let send = async {
+            loop {
+                self.run_lanes(&turn).await;
+            }
+        };
+        tokio::join!(send, self.check_health());
+    }
+
+    /// Sends entries until some pass to another node. The lanes then drop all that they hold, to be read again.
+    async fn run_lanes(self: &Arc<Self>, turn: &Arc<OwnedMutexGuard<()>>) {
+        let revoked = self.window.revoked();
         let mut tasks = JoinSet::new();
         let lanes = (0..self.plan.batching.inflight).map(|index| {
             // The window bounds these queues.
             let (sender, queue) = mpsc::unbounded_channel();
-            let (lane, turn) = (
-                Lane::new(Arc::clone(&self), index, queue),
-                Arc::clone(&turn),
-            );
+            let (lane, turn) = (Lane::new(Arc::clone(self), index, queue), Arc::clone(turn));
             tasks.spawn(async move {
                 let _turn = turn;
                 lane.run().await;
@@ -88,7 +96,12 @@ impl Producer {
             sender
         });
         let lanes: Vec<_> = lanes.collect();
-        tokio::join!(self.distribute(&lanes), self.check_health());
+        tokio::select! {
+            () = self.distribute(&lanes) => {}
+            () = revoked => {}
+        }
+        tasks.shutdown().await;
+        lock(&self.problems).retrying.clear();
     }
 
     /// The action's own status, given that its connector is connected.

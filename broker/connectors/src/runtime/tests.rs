@@ -172,6 +172,7 @@ impl Bench {
                 *appended += 1;
                 queue.push_back(Entry {
                     position: *appended,
+                    sequence: *appended,
                     key,
                     created_ms: now_ms(),
                     rule: "r".into(),

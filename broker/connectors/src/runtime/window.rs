@@ -60,6 +60,9 @@ impl Window {
     pub(super) fn reader(&self, entries_max: usize, bytes_max: usize) -> Reader<'_> {
         let mut state = lock(&self.state);
         state.bytes = 0;
+        state.entries.retain(|it| !self.buffer.is_revoked(it.0));
+        state.finished = state.entries.iter().filter(|it| it.1).count() as u64;
+        self.release_finished(&mut state);
         Reader {
             window: self,
             next: state.released,
@@ -78,6 +81,24 @@ impl Window {
                 state.bytes = state.bytes.saturating_sub(entry.output.len());
             }
         }
+        self.release_finished(&mut state);
+        self.freed.notify_one();
+    }
+
+    /// Completes when entries pass to another node after this call. The reader must then be replaced.
+    pub(super) fn revoked(&self) -> impl Future<Output = ()> + use<> {
+        let revocations = self.buffer.revocations();
+        async move {
+            if let Some(mut revocations) = revocations
+                && revocations.changed().await.is_ok()
+            {
+                return;
+            }
+            core::future::pending::<()>().await;
+        }
+    }
+
+    fn release_finished(&self, state: &mut State) {
         let before = state.released;
         while let Some(&(position, true)) = state.entries.front() {
             state.entries.pop_front();
@@ -87,7 +108,6 @@ impl Window {
         if state.released != before {
             self.buffer.release(state.released);
         }
-        self.freed.notify_one();
     }
 
     /// An entry behind a full window, further back each time, and at most one per `interval`.

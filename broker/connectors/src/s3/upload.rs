@@ -173,7 +173,7 @@ impl Action for S3Action {
             return Ok(Upload::Record {
                 parts: it.container.render(output)?,
                 created_ms: entry.created_ms,
-                position: entry.position,
+                position: entry.sequence,
             });
         }
         let (bucket, key) = (it.bucket.text(output)?, it.key.text(output)?);

@@ -13,7 +13,7 @@ use shard_engine::{
     Access, AdminQuery, AdminReply, ControlInput, ControlOutput, ControlRequestId, MemoryPressure,
     RuleEffects, RuleReport, RuleSet, TraceTarget,
 };
-use store_model::Release;
+use store_model::{Number, Release};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use wire_message::{Message, ShardId, TopicFilter};
@@ -42,7 +42,7 @@ enum Request {
     Query(ShardId, AdminQuery, oneshot::Sender<AdminReply>),
     MemoryPressure(MemoryPressure),
     Publish(Arc<Message>),
-    Release(Box<Release>),
+    Release(ShardId, Vec<(Number, Release)>),
     Rules(Arc<RuleSet>),
     Report(oneshot::Sender<Arc<Reports>>),
     Trace(TraceTarget, oneshot::Sender<Option<TraceEvents>>),
@@ -114,9 +114,9 @@ impl DispatcherHandle {
         response.await.is_some()
     }
 
-    pub(crate) async fn release(&self, release: Release) {
+    pub(crate) async fn release(&self, shard: ShardId, releases: Vec<(Number, Release)>) {
         // Without a dispatcher the process is ending, and the entries are sent again after the next start.
-        self.send(Request::Release(Box::new(release))).await;
+        self.send(Request::Release(shard, releases)).await;
     }
 
     pub(crate) fn take_rule_reports(&self) -> Option<mpsc::UnboundedReceiver<RuleReport>> {
@@ -231,8 +231,8 @@ impl Dispatcher {
                         let id = self.register_query(caller);
                         self.send(shard, ControlInput::RuleEffects(id, effects)).await;
                     }
-                    Some(Request::Release(release)) => {
-                        self.send(ShardId(0), ControlInput::Release(release)).await;
+                    Some(Request::Release(shard, releases)) => {
+                        self.send(shard, ControlInput::Release(releases)).await;
                     }
                     Some(Request::Rules(set)) => {
                         self.broadcast(|| ControlInput::Rules(Arc::clone(&set))).await;

@@ -71,6 +71,7 @@ mod tests {
     fn entry(created_ms: u64, output: &'static [u8]) -> Entry {
         Entry {
             position: 7,
+            sequence: 7,
             key: 0,
             created_ms,
             rule: "r".into(),

@@ -60,9 +60,18 @@ impl Shared {
         });
         let rules = enabled().map(|rule| self.entry(catalog, rule, is_for_shards));
         let entries = births.chain(rules).chain(self.trials.samplers()).collect();
+        let actions = catalog.plan.actions().map(|(name, _)| name.to_owned());
+        let deferred = enabled().filter(|it| it.rule.needs_worker());
+        let levels = actions
+            .chain(deferred.map(|it| deferred_buffer(&it.id)))
+            .map(|name| {
+                let queue = self.buffers.queue(&name);
+                (Arc::clone(&queue.name), Arc::clone(&queue.level))
+            });
         Arc::new(RuleSet::new(
             entries,
             RuleOptions {
+                levels: levels.collect(),
                 utc_offset_s: utc_offset_s(),
                 hooks: self.compiler.plugins.hooks(),
                 ..catalog.options.clone()

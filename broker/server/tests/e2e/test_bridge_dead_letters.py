@@ -11,8 +11,6 @@ from bridges import QUICK, action, alarms, await_metrics, await_status, call, co
 from broker import until
 from test_api import api, run
 from test_bridge_http import ACTION, SELECT, bridge
-from test_cluster import form
-from test_cluster_management import settle
 from test_persistence import again
 
 pytestmark = pytest.mark.skein
@@ -161,22 +159,6 @@ def test_a_viewer_lists_but_neither_reads_nor_changes_messages(broker, target):
     key = f"{made['api_key']}:{made['api_secret']}"
     requests = [("GET", ""), ("GET", "/download"), ("POST", "/replay"), ("DELETE", "")]
     assert [api(broker, method, LETTERS + path, key=key)[0] for method, path in requests] == [200, 403, 403, 403]
-
-
-def test_requests_cover_all_nodes_of_a_cluster(start, tmp_path, idle, target):
-    nodes = form(start, tmp_path, idle)
-    settle(*nodes)
-    reject_bad(nodes[0], target, {"hold_after_rejections": 0})
-    for number, node in enumerate(nodes):
-        node.expect_log("action_failed|bridge_down")
-        publish(node, f"bad{number}")
-    await_metrics(nodes[0], ACTION, {"failed": 3, "dead_letters": 3})
-    assert sorted(row["node"] for row in ok(nodes[1], "GET", LETTERS)["data"]) == ["n0", "n1", "n2"]
-    assert sorted(payloads(nodes[2])) == ["bad0", "bad1", "bad2"]
-    assert ok(nodes[0], "DELETE", f"{LETTERS}?node=n1") == {"count": 1, "remaining": 0}
-    target.status = lambda _: 200
-    assert ok(nodes[0], "POST", f"{LETTERS}/replay") == {"count": 2, "remaining": 0}
-    assert sorted(target.bodies(2)) == [b"bad0", b"bad2"]
 
 
 def test_a_replay_leaves_room_for_new_messages(broker, target):

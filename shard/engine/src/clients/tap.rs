@@ -41,7 +41,7 @@ pub(crate) struct Tap {
 #[derive(Debug)]
 pub(crate) struct TapState {
     pub(crate) set: Arc<RuleSet>,
-    runner: RuleRunner,
+    pub(crate) runner: RuleRunner,
     hook_context: HookContext,
     /// The rules that select the current topic.
     selected: Vec<u32>,
@@ -142,7 +142,7 @@ impl Tap {
             .any(|entry| entry.buffers().next().is_some())
     }
 
-    fn selected(&self) -> impl Iterator<Item = &RuleEntry> {
+    pub(crate) fn selected(&self) -> impl Iterator<Item = &RuleEntry> {
         let TapState { set, selected, .. } = &*self.state;
         selected.iter().map(|number| &set.entries[*number as usize])
     }

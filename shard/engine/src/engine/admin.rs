@@ -7,7 +7,6 @@ mod trace_points;
 
 use std::sync::Arc;
 
-use store_model::Operation;
 use wire_message::{Instant, Message, MessageRef};
 use wire_mqtt::ReasonCode;
 
@@ -78,9 +77,7 @@ impl Engine {
                 };
                 self.publish_own(Arc::new(message.to_message()));
             }
-            ControlInput::Release(release) => {
-                _ = self.clients.store.push(Operation::Release(release));
-            }
+            ControlInput::Release(releases) => self.release_entries(releases),
             ControlInput::RuleEffects(id, effects) => {
                 self.apply_effects(id, effects, now, out);
             }

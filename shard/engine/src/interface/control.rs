@@ -10,7 +10,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use shard_rules::{PendingVerdict, Verdict};
-use store_model::Release;
+use store_model::{Number, Release};
 use wire_message::{ClientId, Message};
 use wire_mqtt::{ReasonCode, Version};
 
@@ -91,8 +91,9 @@ pub enum ControlInput {
     Publish(Arc<Message>),
     /// Apply what rules have produced on another thread. Answered with [`ControlOutput::Reply`] when it is durable.
     RuleEffects(ControlRequestId, RuleEffects),
-    /// Remove finished entries from an action's buffer.
-    Release(Box<Release>),
+    /// Remove finished entries from action buffers. Those of a partition come with their [term](crate::BufferEvent),
+    /// and stay if that has ended.
+    Release(Vec<(Number, Release)>),
     /// Replace the rule set.
     Rules(Arc<RuleSet>),
     /// Replace the trace targets. Matching packets are reported with [`ControlOutput::Traced`].

@@ -61,12 +61,18 @@ impl RuleCounters {
 /// How full an action's buffer is. Shards add entries, and the action's consumer removes them.
 ///
 /// The amounts are signed because entries of an earlier run can be removed before they have been counted.
+///
+/// In a cluster, the bytes are those of the fullest node, and the consumer counts the entries itself.
 #[derive(Debug, Default)]
 pub struct BufferLevel {
     entries: AtomicI64,
     bytes: AtomicI64,
     appended: AtomicU64,
     dropped: AtomicU64,
+    /// In a cluster, the bytes that this node drains.
+    own: AtomicU64,
+    /// The most that another node drains.
+    remote: AtomicU64,
 }
 
 impl BufferLevel {
@@ -92,6 +98,27 @@ impl BufferLevel {
     pub fn remove(&self, entries: u64, bytes: u64) {
         self.entries.fetch_sub(entries.cast_signed(), Relaxed);
         self.bytes.fetch_sub(bytes.cast_signed(), Relaxed);
+    }
+
+    /// Sets the bytes that this node of a cluster drains.
+    pub fn set_own(&self, bytes: u64) {
+        self.own.store(bytes, Relaxed);
+        self.refresh();
+    }
+
+    pub(crate) fn own(&self) -> u64 {
+        self.own.load(Relaxed)
+    }
+
+    pub(crate) fn set_remote(&self, bytes: u64) {
+        self.remote.store(bytes, Relaxed);
+        self.refresh();
+    }
+
+    /// Forgets the entries that were appended here, since their leaders count them.
+    pub(crate) fn refresh(&self) {
+        let fullest = self.own().max(self.remote.load(Relaxed));
+        self.bytes.store(fullest.cast_signed(), Relaxed);
     }
 
     /// Counts an entry that found no room.

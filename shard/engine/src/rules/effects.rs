@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use shard_rules::{HookMessage, Notification, Republished};
-use store_model::Append;
+use store_model::{Append, Number};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId};
 
 use super::lineage::Lineage;
@@ -22,6 +22,8 @@ pub(crate) const FROM_MESSAGE_EVENT: PublisherId = PublisherId(4);
 pub enum RuleReport {
     /// An entry for an action's buffer, on a node without a store.
     Append(Append),
+    /// A change of the action buffers that a cluster node drains.
+    Buffers(BufferEvent),
     /// The output of a console action, as JSON.
     Console {
         /// The rule's ID.
@@ -49,6 +51,20 @@ pub enum RuleReport {
         /// For [`shard_rules::Event::Recorded`].
         event: Box<[u8]>,
     },
+}
+
+/// A change of the action buffers in the partitions that a shard leads.
+///
+/// A *term* identifies one period of leadership. It is a number in the partition: above the positions of all earlier
+/// entries, and below those of later ones.
+#[derive(Debug)]
+pub enum BufferEvent {
+    /// A term has begun, and the store has the earlier entries.
+    Leading(Number),
+    /// The buffer, term and [cost](crate::BufferLevel::cost) of new entries. They appear in the store shortly after.
+    Committed(Vec<(Arc<str>, Number, u64)>),
+    /// A term has ended.
+    Deposed(Number),
 }
 
 /// A message that a rule publishes.

@@ -8,13 +8,14 @@ use shard_rules::{
     Environment, Evaluation, Event, EventKind, Hook, HookContext, Output, Republish, Scratch,
 };
 use store_model::{Append, UnixMillis};
-use wire_message::{Instant, Seed};
+use wire_message::Instant;
 
 use super::counters::RuleCount;
 use super::effects::{
     FROM_MESSAGE_EVENT, REPUBLISHED, Republication, RuleEffects, RuleReport, to_message,
 };
 use super::lineage::Lineage;
+use super::order_key::order_key;
 use super::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};
 use crate::limits::{
     RULE_DEPTH_MAX, RULE_ERRORS_PER_SECOND_MAX, RULE_INPUT_SHOWN_BYTES_MAX, RULE_JOB_BYTES_MAX,
@@ -40,6 +41,10 @@ struct State {
     now: Instant,
     last_stamp: Instant,
     is_store_behind: bool,
+    /// The number of partitions on a shard of a cluster node, and otherwise zero.
+    partitions: u16,
+    /// Whether too much awaits the confirmation of partition leaders.
+    are_leaders_behind: bool,
     /// The second that `errors` and `report_bytes` count.
     second: i64,
     errors: u32,
@@ -93,6 +98,11 @@ impl RuleRunner {
     pub(crate) const fn set_shard_state(&mut self, now: Instant, is_store_behind: bool) {
         self.state.now = now;
         self.state.is_store_behind = is_store_behind;
+    }
+
+    /// Sets what only a shard of a cluster node knows.
+    pub(crate) const fn set_cluster_state(&mut self, partitions: u16, are_leaders_behind: bool) {
+        (self.state.partitions, self.state.are_leaders_behind) = (partitions, are_leaders_behind);
     }
 
     /// A time close to `now` that no other message of this thread has. It makes the column `id` unique.
@@ -307,14 +317,14 @@ impl Run<'_> {
             buffer.level.count_dropped();
             return Err(Failure::Discarded("the action's buffer is full"));
         }
-        if self.state.is_store_behind && !is_acknowledged {
+        if (self.state.is_store_behind || self.state.are_leaders_behind) && !is_acknowledged {
             buffer.level.count_dropped();
             return Err(Failure::Discarded("the store can't keep up"));
         }
         buffer.level.append(output.len());
         self.effects.appends.push(Append {
             action: Arc::clone(&buffer.name),
-            order_key: Seed(0).hash(self.order_by.as_bytes()),
+            order_key: order_key(self.order_by, self.state.partitions),
             created: UnixMillis((self.state.now_ns / 1_000_000).cast_unsigned()),
             rule: Arc::clone(&self.entry.id),
             output,

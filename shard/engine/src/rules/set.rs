@@ -147,6 +147,8 @@ pub struct RuleOptions {
     pub listeners: BTreeMap<Box<str>, SocketAddr>,
     /// The running plugins and ExHook servers, in the order in which they are called.
     pub hooks: Vec<Arc<dyn Hook>>,
+    /// The buffers whose levels the nodes of a cluster exchange, by name.
+    pub levels: BTreeMap<Arc<str>, Arc<BufferLevel>>,
 }
 
 impl RuleOptions {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_engine::{RuleEffects, RuleReport, RuleSet};
 use shard_runtime::StoreHandle;
-use store_model::Release;
+use store_model::{Number, Release};
 use tokio::sync::{broadcast, mpsc};
 use wire_message::ShardId;
 
@@ -24,9 +24,9 @@ impl BrokerHandle {
         self.0.dispatcher.apply_effects(shard, effects).await
     }
 
-    /// Removes entries from an action's buffer in the store.
-    pub async fn release_entries(&self, release: Release) {
-        self.0.dispatcher.release(release).await;
+    /// Has a shard remove entries from action buffers: see [`shard_engine::ControlInput::Release`].
+    pub async fn release_entries(&self, shard: ShardId, releases: Vec<(Number, Release)>) {
+        self.0.dispatcher.release(shard, releases).await;
     }
 
     /// The receiver of all rule reports since startup. Only the first caller gets it.

@@ -9,10 +9,12 @@
 //! | [`DelayedPartitions`] | loading and limits of delayed messages | `delayed` |
 //! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims` |
 //! | [`CopyRequests`], [`CopyAnswers`] | second copies of retained messages | `retained` |
+//! | `buffers::Terms`, `buffers::Levels` | action buffers | `buffers` |
 //! | `proxy` | connections to sessions on other nodes | `placement` |
 
 mod addressed;
 mod assignment;
+mod buffers;
 mod claimant;
 mod claims;
 mod confirmations;
@@ -74,6 +76,8 @@ pub(crate) struct Replicated {
     confirmations: Confirmations,
     copy_requests: CopyRequests,
     copy_answers: CopyAnswers,
+    buffer_terms: buffers::Terms,
+    buffer_levels: buffers::Levels,
     claims: ClaimTable,
     claimant: Claimant,
     proxy: proxy::Proxy,
@@ -136,6 +140,8 @@ impl Engine {
             confirmations: Confirmations::default(),
             copy_requests: CopyRequests::default(),
             copy_answers: CopyAnswers::default(),
+            buffer_terms: buffers::Terms::default(),
+            buffer_levels: buffers::Levels::default(),
             claims: ClaimTable::default(),
             claimant: Claimant::default(),
             proxy: proxy::Proxy::default(),
@@ -146,6 +152,7 @@ impl Engine {
         }));
         self.clients.store.waiters_mut().add_node(CONFIRMED);
         self.router.interest_mut().announce_marks();
+        self.update_rule_runner();
         self.update_fallback();
     }
 
@@ -175,6 +182,7 @@ impl Engine {
         let state = self.cluster.replication();
         if state.channels.close(to) {
             state.claims.forget(to);
+            state.buffer_levels.forget(to);
             state.copy_answers.forget(to);
             self.proxy_channel_closed(to, now, out);
             self.settle(now, out);
@@ -211,7 +219,8 @@ impl Engine {
             let state = self.cluster.replication();
             match state.channels.next_frame(from)? {
                 None => return Ok(()),
-                Some((Service::Ping | Service::Stream | Service::Buffers, _)) => {}
+                Some((Service::Ping | Service::Stream, _)) => {}
+                Some((Service::Buffers, frame)) => state.buffer_levels.receive(from, &frame)?,
                 Some((Service::Log, frame)) => {
                     state
                         .store
@@ -257,6 +266,7 @@ impl Engine {
             self.resume_store_waiters(out);
         }
         self.withdraw_committed(out);
+        self.report_entries(out);
         self.request_copies(now);
         let first = out.actions.len();
         self.commit_turn(out);
@@ -285,6 +295,7 @@ impl Engine {
             self.resume_unplaced(out);
             self.retry_claims(now, out);
             self.announce_delayed_limit(now, out);
+            self.exchange_levels();
         }
         self.report_claims(out);
     }

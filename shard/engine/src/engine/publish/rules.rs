@@ -79,18 +79,22 @@ impl Engine {
         if !rules.select(message.topic) {
             return None;
         }
-        let is_acknowledged = publish.qos != Qos::AtMostOnce;
-        if is_acknowledged && journal.is_congested() && rules.selects_buffer()
-            || !self.internal.has_room()
-        {
+        if !self.internal.has_room() {
             return Some(self.park_for_store(key, now));
         }
-        let is_refused = is_acknowledged && rules.may_refuse() && {
+        if publish.qos == Qos::AtMostOnce {
+            return None;
+        }
+        let is_congested = journal.is_congested() && rules.selects_buffer();
+        let is_refused = !is_congested && rules.may_refuse() && {
             let view = EventClient::new(session, connection);
             let input = (&view.client(), message);
             let buffer = rules.refusing_buffer(input, Lineage::root(true), (journal, now));
             buffer.is_some()
         };
+        if is_congested || self.cluster.is_replicated() && self.waits_for_leaders() {
+            return Some(self.park_for_store(key, now));
+        }
         is_refused.then(|| self.refuse_over_limit(key, publish, limit::ACTION_BUFFER, now, out))
     }
 
@@ -101,6 +105,9 @@ impl Engine {
         origin: Option<&Origin>,
         now: Instant,
     ) -> Option<Arc<str>> {
+        if let Some(buffer) = self.backlogged_buffer(message) {
+            return Some(buffer);
+        }
         let clients = &mut self.clients;
         let rules = &mut clients.rules;
         if !(rules.is_active() && rules.select(message.topic) && rules.may_refuse()) {
@@ -242,6 +249,10 @@ impl Engine {
     }
 
     fn flush_events(&mut self, out: &mut Outputs) {
+        if self.cluster.is_replicated() {
+            let appends = core::mem::take(&mut self.clients.rules.state.pending.appends);
+            self.send_entries(appends, out);
+        }
         let mut pending = core::mem::take(&mut self.clients.rules.state.pending);
         self.clients.flush(&mut pending, out);
         self.clients.rules.state.pending = pending;
@@ -265,6 +276,10 @@ impl Engine {
     fn advance_job(&mut self, mut job: Job, now: Instant, out: &mut Outputs) -> bool {
         for routed in 0.. {
             if !job.effects.appends.is_empty() || !job.effects.reports.is_empty() {
+                if self.cluster.is_replicated() {
+                    let appends = core::mem::take(&mut job.effects.appends);
+                    job.waits.join(&self.send_entries(appends, out));
+                }
                 job.waits.join(&self.clients.flush(&mut job.effects, out));
             }
             let Some(Republication { message, origin }) = job.effects.republications.pop_front()

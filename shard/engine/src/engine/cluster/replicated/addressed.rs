@@ -122,7 +122,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         match purpose {
-            Purpose::Buffer(_) => {}
+            Purpose::Buffer(order_key) => self.receive_entry(partition, order_key, message),
             Purpose::Delay(due) => {
                 self.accept_delayed(partition, UnixMillis(due), Arc::clone(message), now, out)
             }

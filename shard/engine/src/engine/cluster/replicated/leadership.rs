@@ -56,6 +56,7 @@ impl Engine {
             self.unload_sessions(&lost, now, out);
             // After the sessions, whose redispatches this cancels too.
             self.unload_outbox(&lost);
+            self.cluster.replication().buffer_terms.end(&lost, out);
             self.withdraw_lost(&lost, out);
             self.clients.cluster.filter_mut().unload(&lost);
         }
@@ -112,6 +113,11 @@ impl Engine {
                     journal.numbers_mut().raise(first);
                 }
                 StoreEvent::Sequences(partition, numbers) => {
+                    let number = self.clients.store.journal_mut().take_number();
+                    self.cluster
+                        .replication()
+                        .buffer_terms
+                        .begin(partition, number, out);
                     self.clients.cluster.filter_mut().load(partition.0, numbers);
                 }
                 StoreEvent::Outbox(records) => self.load_outbox(&records),

@@ -1,0 +1,222 @@
+//! Merges the parts of a buffer in many partitions into one sequence, the oldest entry first.
+//!
+//! A part is named by its [term](shard_engine::BufferEvent). Term 0 has the entries outside any partition.
+
+use core::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+
+use store_model::Number;
+
+/// An index of the entries that have been read or come next. Of the others, it holds only counts.
+#[derive(Debug, Default)]
+pub(super) struct Merge {
+    parts: BTreeMap<Number, Part>,
+    /// The merged entries that are not released, with their positions in the sequence.
+    open: VecDeque<(u64, Location)>,
+    last_position: u64,
+    entries: u64,
+    bytes: u64,
+}
+
+/// Where an entry is stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Location {
+    pub(super) term: Number,
+    pub(super) number: Number,
+    pub(super) cost: u64,
+}
+
+#[derive(Debug, Default)]
+struct Part {
+    entries: u64,
+    bytes: u64,
+    /// The number of entries that are not indexed.
+    unread: u64,
+    /// Where they begin.
+    cursor: Number,
+    /// The indexed entries that are not merged, with their creation times.
+    ahead: VecDeque<(u64, Location)>,
+    /// Released entries that the store still has.
+    finished: Vec<Number>,
+}
+
+impl Merge {
+    /// The unreleased entries, and their bytes.
+    pub(super) const fn size(&self) -> (u64, u64) {
+        (self.entries, self.bytes)
+    }
+
+    /// Counts entries at the end of a part.
+    pub(super) fn add(&mut self, term: Number, entries: u64, bytes: u64) {
+        let part = self.parts.entry(term).or_insert_with(|| Part {
+            cursor: term
+                .partition()
+                .map_or(Number(0), |it| Number(0).in_partition(it)),
+            ..Part::default()
+        });
+        part.unread += entries;
+        part.entries += entries;
+        part.bytes += bytes;
+        self.entries += entries;
+        self.bytes += bytes;
+    }
+
+    /// Forgets a part, and returns whether a reader may hold entries of it.
+    pub(super) fn remove(&mut self, term: Number) -> bool {
+        let before = self.open.len();
+        if let Some(part) = self.parts.remove(&term) {
+            self.entries -= part.entries;
+            self.bytes -= part.bytes;
+            self.open.retain(|(_, it)| it.term != term);
+        }
+        self.open.len() < before
+    }
+
+    /// The parts whose next entry is not indexed: each one's term, cursor and unread entries.
+    pub(super) fn unindexed(&self) -> Vec<(Number, Number, u64)> {
+        let parts = self
+            .parts
+            .iter()
+            .filter(|(_, it)| it.ahead.is_empty() && it.unread > 0);
+        parts
+            .map(|(term, it)| (*term, it.cursor, it.unread))
+            .collect()
+    }
+
+    /// Indexes the next unread entry of its part.
+    pub(super) fn index(&mut self, created_ms: u64, location: Location) {
+        if let Some(part) = self.parts.get_mut(&location.term) {
+            part.unread -= 1;
+            part.cursor = Number(location.number.0 + 1);
+            part.ahead.push_back((created_ms, location));
+        }
+    }
+
+    /// Merges up to `count` entries, until a part needs indexing. Returns whether there was any.
+    pub(super) fn advance(&mut self, count: usize) -> bool {
+        let head = |part: &Part| {
+            part.ahead
+                .front()
+                .map(|(created, it)| Reverse((*created, it.term)))
+        };
+        let mut heads: BinaryHeap<_> = self.parts.values().filter_map(head).collect();
+        let before = self.open.len();
+        while self.open.len() - before < count
+            && let Some(Reverse((_, term))) = heads.pop()
+            && let Some(part) = self.parts.get_mut(&term)
+            && let Some((_, location)) = part.ahead.pop_front()
+        {
+            self.last_position += 1;
+            self.open.push_back((self.last_position, location));
+            if part.ahead.is_empty() && part.unread > 0 {
+                break;
+            }
+            heads.extend(head(part));
+        }
+        self.open.len() > before
+    }
+
+    /// The merged entries from a position on.
+    pub(super) fn merged(&self, from: u64) -> impl ExactSizeIterator<Item = (u64, Location)> {
+        self.open
+            .range(self.open.partition_point(|it| it.0 < from)..)
+            .copied()
+    }
+
+    /// Whether there is an entry from a position on, merged or not.
+    pub(super) fn has_entries(&self, from: u64) -> bool {
+        self.entries > self.open.len() as u64 || self.merged(from).len() > 0
+    }
+
+    pub(super) fn contains(&self, position: u64) -> bool {
+        self.open.binary_search_by_key(&position, |it| it.0).is_ok()
+    }
+
+    /// Releases the merged entries before a position.
+    pub(super) fn release(&mut self, below: u64) {
+        while let Some((_, location)) = self.open.pop_front_if(|it| it.0 < below) {
+            let part = self
+                .parts
+                .get_mut(&location.term)
+                .expect("entries are removed with their part");
+            // Damage can change the size of an entry after it was counted.
+            let cost = if part.entries == 1 {
+                part.bytes
+            } else {
+                location.cost.min(part.bytes)
+            };
+            part.finished.push(location.number);
+            part.entries -= 1;
+            part.bytes -= cost;
+            self.entries -= 1;
+            self.bytes -= cost;
+        }
+    }
+
+    /// Takes the numbers of the released entries, by term.
+    pub(super) fn take_finished(&mut self) -> Vec<(Number, Vec<Number>)> {
+        let parts = self
+            .parts
+            .iter_mut()
+            .filter(|(_, it)| !it.finished.is_empty());
+        parts
+            .map(|(term, it)| (*term, core::mem::take(&mut it.finished)))
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ONE: Number = Number(100).in_partition(1);
+    const TWO: Number = Number(100).in_partition(2);
+
+    fn index(merge: &mut Merge, term: Number, times: &[u64]) {
+        for &time in times {
+            merge.index(
+                time,
+                Location {
+                    term,
+                    number: Number(time),
+                    cost: 10,
+                },
+            );
+        }
+    }
+
+    fn times(merge: &Merge) -> Vec<u64> {
+        merge.merged(0).map(|(_, it)| it.number.0).collect()
+    }
+
+    #[test]
+    fn the_oldest_entry_comes_first_but_never_overtakes_one_of_its_partition() {
+        let mut merge = Merge::default();
+        merge.add(ONE, 3, 30);
+        merge.add(TWO, 3, 30);
+        index(&mut merge, ONE, &[1, 4]);
+        index(&mut merge, TWO, &[3, 2, 9]);
+        assert!(merge.advance(10));
+        assert_eq!(times(&merge), [1, 3, 2, 4]);
+        assert_eq!(merge.unindexed(), [(ONE, Number(5), 1)]);
+        index(&mut merge, ONE, &[5]);
+        assert!(merge.advance(10));
+        assert_eq!(times(&merge), [1, 3, 2, 4, 5, 9]);
+        assert!(merge.unindexed().is_empty() && !merge.has_entries(7));
+    }
+
+    #[test]
+    fn the_entries_of_a_lost_partition_are_neither_counted_nor_deleted() {
+        let mut merge = Merge::default();
+        merge.add(ONE, 5, 50);
+        merge.add(TWO, 2, 20);
+        index(&mut merge, ONE, &[1, 3]);
+        index(&mut merge, TWO, &[2, 4]);
+        merge.advance(10);
+        assert!(merge.remove(ONE));
+        assert!(!merge.contains(1) && merge.contains(2));
+        merge.release(4);
+        assert_eq!(merge.take_finished(), [(TWO, vec![Number(2)])]);
+        assert_eq!(merge.size(), (1, 10));
+    }
+}

@@ -1,0 +1,69 @@
+//! Keeps the buffers of a cluster node in line with the partitions that it leads.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use shard_engine::BufferEvent;
+use store_model::Number;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::sleep;
+use tracing::warn;
+
+use crate::dead_letters::buffer_name;
+use crate::integration::{Shared, deferred_buffer};
+
+/// The pause before a partition is read again, or a deleted buffer is purged again.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// How often a deleted buffer is purged again, which outlasts a failover.
+const LATE_PURGES: usize = 30;
+
+/// Applies the events of the shards, in their order.
+pub(crate) async fn follow(shared: Arc<Shared>, mut events: UnboundedReceiver<BufferEvent>) {
+    while let Some(event) = events.recv().await {
+        match event {
+            BufferEvent::Leading(term) => begin_term(&shared, term).await,
+            BufferEvent::Committed(entries) => shared.buffers.add_committed(&entries),
+            BufferEvent::Deposed(term) => shared.buffers.end_term(term),
+        }
+    }
+}
+
+async fn begin_term(shared: &Arc<Shared>, term: Number) {
+    let names = loop {
+        match shared.buffers.begin_term(term).await {
+            Ok(names) => break names,
+            Err(error) => {
+                warn!(code = "buffer_unreadable", %error, "The action buffers of a partition cannot be read")
+            }
+        }
+        sleep(RETRY).await;
+    };
+    // A rule may have inputs from when it called jq.
+    let catalog = shared.catalog();
+    let ids = catalog.rules.values().map(|rule| Arc::clone(&rule.id));
+    let waiting: Vec<_> = ids
+        .filter(|id| names.contains(&deferred_buffer(id)))
+        .collect();
+    if !waiting.is_empty() {
+        shared.serve(waiting).await;
+    }
+}
+
+/// Discards what reaches a deleted buffer late: from nodes that still had its rule, or with a partition.
+pub(crate) async fn purge_late_entries(shared: Arc<Shared>, name: String) {
+    for _ in 0..LATE_PURGES {
+        sleep(RETRY).await;
+        let _applying = shared.applying.lock().await;
+        let catalog = shared.catalog();
+        if catalog
+            .plan
+            .actions()
+            .any(|(action, _)| action == name || buffer_name(action) == name)
+            || catalog.rules.keys().any(|id| deferred_buffer(id) == name)
+        {
+            return;
+        }
+        shared.buffers.queue(&name).purge().await;
+    }
+}

@@ -1,0 +1,166 @@
+//! Action buffers in a cluster: sending entries to the leaders of their partitions, and storing and removing them there.
+//!
+//! An entry travels as the payload `created 8 | action | 0 1 | rule | 0 1 | output`.
+
+mod levels;
+mod terms;
+
+use std::sync::Arc;
+
+use cluster_link::link::Purpose;
+use shard_replication::PartitionId;
+use store_model::{Append, Number, Operation, Release, UnixMillis};
+use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
+
+pub(super) use self::levels::Levels;
+pub(super) use self::terms::Terms;
+use crate::engine::Engine;
+use crate::interface::Outputs;
+use crate::persistence::Watermarks;
+use crate::rules::partition_of_key;
+
+impl Engine {
+    /// Whether a client's message must be parked, because the outputs of the selected rules could not be sent on.
+    pub(crate) fn waits_for_leaders(&mut self) -> bool {
+        // A republished message may reach a buffer too.
+        (self.clients.rules.selects_buffer() || !self.has_room_for_addressed())
+            && !self.admits_addressed()
+    }
+
+    /// A buffer that a message of the API or a delayed one may write to, while too much awaits the leaders.
+    pub(crate) fn backlogged_buffer(&mut self, message: &MessageRef<'_>) -> Option<Arc<str>> {
+        let is_behind = self.cluster.is_replicated() && !self.has_room_for_addressed();
+        let rules = &mut self.clients.rules;
+        if !is_behind || message.qos == Qos::AtMostOnce || !rules.select(message.topic) {
+            return None;
+        }
+        rules
+            .selected()
+            .find_map(|it| Some(Arc::clone(&it.buffers().next()?.name)))
+    }
+
+    /// Sends entries to their partitions, and returns what stands for their commits.
+    #[inline(never)]
+    pub(crate) fn send_entries(&mut self, appends: Vec<Append>, out: &mut Outputs) -> Watermarks {
+        let (mut waits, now) = (Watermarks::NONE, self.clients.now);
+        for append in appends {
+            if let Some(level) = self
+                .clients
+                .rules
+                .state
+                .set
+                .options
+                .levels
+                .get(&append.action)
+            {
+                level.refresh();
+            }
+            let partition = partition_of_key(
+                append.order_key,
+                self.cluster.replication().settings.partitions,
+            );
+            let (purpose, message) = (Purpose::Buffer(append.order_key), encode(&append, now));
+            waits.join(&self.send_to_partition(partition, purpose, message, now, out));
+        }
+        self.update_rule_runner();
+        waits
+    }
+
+    /// Stores an entry that was sent to a loaded partition.
+    pub(super) fn receive_entry(
+        &mut self,
+        partition: PartitionId,
+        order_key: u64,
+        message: &Message,
+    ) {
+        match decode(order_key, message.payload()) {
+            Some(append) => self.store_entry(partition, append),
+            None => self.clients.counters.messages_dropped += 1,
+        }
+    }
+
+    /// Appends an entry to its buffer in a loaded partition.
+    pub(super) fn store_entry(&mut self, partition: PartitionId, append: Append) {
+        let journal = self.clients.store.journal_mut();
+        self.cluster
+            .replication()
+            .buffer_terms
+            .append(partition, append, journal);
+    }
+
+    /// Removes finished entries, unless a later term may have counted them again.
+    pub(crate) fn release_entries(&mut self, releases: Vec<(Number, Release)>) {
+        for (term, release) in releases {
+            let state = self.cluster.replicated.as_ref();
+            if state.is_none_or(|it| it.buffer_terms.is_current(term)) {
+                self.clients
+                    .store
+                    .push(Operation::Release(Box::new(release)));
+            }
+        }
+    }
+
+    pub(super) fn report_entries(&mut self, out: &mut Outputs) {
+        let committed = self.clients.store.journal().durable_through();
+        self.cluster
+            .replication()
+            .buffer_terms
+            .report_committed(committed, out);
+        self.update_rule_runner();
+    }
+
+    pub(super) fn update_rule_runner(&mut self) {
+        let is_behind = !self.has_room_for_addressed();
+        let partitions = self.cluster.replication().settings.partitions;
+        self.clients
+            .rules
+            .state
+            .runner
+            .set_cluster_state(partitions, is_behind);
+    }
+
+    pub(super) fn exchange_levels(&mut self) {
+        let (state, rules) = (self.cluster.replication(), &self.clients.rules.state.set);
+        if self.info.shard == ShardId(0)
+            && let Some(map) = state.store.map()
+        {
+            state
+                .buffer_levels
+                .exchange(&rules.options.levels, map, &mut state.channels);
+        }
+    }
+}
+
+fn encode(append: &Append, now: Instant) -> Arc<Message> {
+    let parts = [
+        &append.created.0.to_be_bytes()[..],
+        append.action.as_bytes(),
+        &[0],
+        append.rule.as_bytes(),
+        &[0],
+        &append.output,
+    ];
+    let message = MessageRef {
+        topic: TopicRef::new("$buffer").expect("the topic is valid"),
+        payload: &parts.concat(),
+        properties: &[],
+        qos: Qos::AtLeastOnce,
+        retain: false,
+        expiry: Expiry::NEVER,
+        received_at: now,
+        publisher: PublisherId::BROKER,
+    };
+    Arc::new(message.to_message())
+}
+
+fn decode(order_key: u64, payload: &[u8]) -> Option<Append> {
+    let (created, rest) = payload.split_first_chunk()?;
+    let mut parts = rest.splitn(3, |byte| *byte == 0);
+    Some(Append {
+        action: str::from_utf8(parts.next()?).ok()?.into(),
+        order_key,
+        created: UnixMillis(u64::from_be_bytes(*created)),
+        rule: str::from_utf8(parts.next()?).ok()?.into(),
+        output: parts.next()?.into(),
+    })
+}
