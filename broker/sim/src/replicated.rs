@@ -13,6 +13,7 @@
 //! | `wills` | A due will reaches each stored subscription that was in force before its connection ended. |
 //! | `shared` | An acknowledged message reaches one of the two stored members of a shared subscription. |
 //! | `retained` | A retained message, or a later value, is on two disks when it is acknowledged, and on all in the end. |
+//! | `buffered` | In runs with a rule: its output for an acknowledged message is on two disks, reaches the target in order, and is counted once. |
 //! | `session` | A session is present unless it was discarded or can have expired. |
 //! | `copies` | At PUBACK or PUBREC the message is in the synced log or snapshot of two disks. |
 //! | `replicas` | Applied entries never differ or change, and in-sync replicas are never wiped and become equal. |
@@ -22,6 +23,7 @@
 //! | `once` | A clean session gets no duplicate of a message that was sent once. |
 //! | `exactly_once` | No session gets a QoS 2 message or a will twice. |
 
+mod action;
 mod backlog;
 mod client;
 mod consensus;

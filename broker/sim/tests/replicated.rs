@@ -44,6 +44,7 @@ fn part(part: u64) {
             ("group obligations", run.stats.group_obligations),
             ("retained", run.stats.retained),
             ("snapshots", run.stats.snapshots),
+            ("inherited outputs", run.stats.inherited_outputs),
             ("partial snapshots", run.stats.partial_snapshots),
         ] {
             *totals.entry(name).or_default() += value;

@@ -54,6 +54,8 @@ pub struct ReplicatedStats {
     pub retained: u64,
     /// Snapshots installed.
     pub snapshots: u64,
+    /// Buffer entries that a new leader found.
+    pub inherited_outputs: u64,
     /// Snapshots of which a disk held only a part for some time.
     pub partial_snapshots: u64,
 }
@@ -70,6 +72,8 @@ pub(super) struct Context {
     pub(super) log_bytes_max: u64,
     /// Whether one partition is larger than a snapshot chunk.
     pub(super) has_backlog: bool,
+    /// Whether a rule buffers all messages, which rules out the fast paths.
+    pub(super) has_rule: bool,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
     pub(super) gossip_timeout: Duration,
 }
@@ -98,6 +102,7 @@ impl Context {
             },
             log_bytes_max: partition_bytes * u64::from(PARTITIONS),
             has_backlog: variant == 0,
+            has_rule: seed % 5 < 2,
             gossip_timeout,
         }
     }

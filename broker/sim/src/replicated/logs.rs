@@ -10,6 +10,7 @@ use store_model::{
     Answer, Family, LogEntry, Number, Operation, Read, Reader, UnixMillis, WallClock, check,
 };
 
+use super::action::outputs_in;
 use super::context::{PARTITIONS, label};
 use crate::violation::{Checked, Violation, ensure};
 
@@ -66,6 +67,14 @@ impl Logs {
         let disks = self.0[usize::from(partition.0)].disks.values();
         disks
             .filter(|log| log.entries.iter().rev().any(holds))
+            .count()
+    }
+
+    /// The number of disks that have synced a rule's output for a message.
+    pub(super) fn output_copies(&self, message: usize) -> usize {
+        let holds = |entry: &LogEntry| outputs_in(&entry.data).any(|it| it == message);
+        let logs = self.0.iter().flat_map(|it| it.disks.values());
+        logs.filter(|log| log.entries.iter().rev().any(holds))
             .count()
     }
 
@@ -279,5 +288,6 @@ pub(super) fn replicated_state(image: &Image, partition: PartitionId) -> Vec<(&[
     .filter(|(key, _)| image.prefixed(Family::Sessions, &key[..8]).next().is_some())
     .chain(of(Family::Outbox))
     .chain(of(Family::Producers))
+    .chain(of(Family::PartitionBuffers))
     .collect()
 }

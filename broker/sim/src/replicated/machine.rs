@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use cluster_link::Peer;
 use shard_engine::{
-    ConnectionKey, Engine, Handover, Input, ListenerId, Next, Outputs, RingMessage, RingReply,
-    Settings, ShardInfo,
+    BufferEvent, ConnectionKey, Engine, Handover, Input, ListenerId, Next, Outputs, RingMessage,
+    RingReply, Settings, ShardInfo,
 };
 use shard_replication::ReplicationSettings;
 use shard_topics::Epochs;
@@ -32,6 +32,7 @@ pub(crate) struct LineId(pub(crate) usize);
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) engines: Vec<Engine>,
+    pub(crate) buffer_events: Vec<BufferEvent>,
     store: MemoryStore,
     /// Decides how far the store advances per tick.
     rng: Rng,
@@ -119,6 +120,7 @@ impl Machine {
             keys: BTreeMap::new(),
             lines: BTreeMap::new(),
             posted: Vec::new(),
+            buffer_events: Vec::new(),
             taken: Vec::new(),
             has_input: vec![true; shards],
             unsynced: Vec::new(),

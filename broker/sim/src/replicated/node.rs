@@ -16,6 +16,7 @@ use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, ShardId};
 
 use self::gossip::KnownPeer;
+use super::action::{self, Action};
 use super::consensus::Consensus;
 use super::context::{CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label};
 use super::network::{Arrival, Network, Process, Socket};
@@ -49,6 +50,7 @@ pub(super) struct Shard {
 pub(super) struct Node {
     pub(super) process: Process,
     pub(super) machine: Machine,
+    pub(super) action: Action,
     pub(super) shards: Vec<Shard>,
     pub(super) paused_until: Instant,
     pub(super) disk_stalled_until: Instant,
@@ -67,6 +69,9 @@ impl Node {
             "n{name} starts incarnation {run} with {shards} shards"
         ));
         let mut settings = Settings::default();
+        if context.has_rule {
+            settings.rules = action::rules();
+        }
         if context.rng.chance(300) {
             settings.mqtt.queue.spill_bytes = 200;
         }
@@ -97,6 +102,7 @@ impl Node {
             peers: Vec::new(),
             map: None,
             map_due: None,
+            action: Action::default(),
         };
         node.recall(&persisted.peers, context.now);
         if let Some(map) = persisted.map

@@ -1,5 +1,6 @@
 //! What the cluster owes its subscribers, derived from what the clients have seen.
 
+mod buffered;
 mod group;
 mod order;
 mod retained;
@@ -105,6 +106,8 @@ pub(super) struct Oracle {
     pub(super) live_versions: BTreeMap<NodeId, Version>,
     group: Group,
     messages: Vec<Message>,
+    /// Per message: the position of its first arrival at the action's target.
+    at_target: BTreeMap<usize, usize>,
     subscriptions: Vec<Subscription>,
     /// Per client and message: the position of the first delivery.
     deliveries: BTreeMap<(usize, usize), usize>,
@@ -179,6 +182,7 @@ impl Oracle {
     pub(super) fn acknowledged(&mut self, message: usize, context: &mut Context) -> Checked {
         self.messages[message].is_acknowledged = true;
         self.check_group_copies(message, context)?;
+        self.check_output_copies(message, context)?;
         self.retained.acknowledge(message, context)?;
         let kind = self.messages[message].kind;
         if let Kind::Qos2(Some(outbox)) = kind {

@@ -254,6 +254,7 @@ impl World {
                 }
             }
             node.run_shards(consensus, network, context);
+            node.action.step(&mut node.machine, oracle, context);
         }
         Ok(())
     }
@@ -304,6 +305,12 @@ impl World {
 
     fn check_replicas(&self) -> Checked {
         self.check_recovered()?;
+        if self.context.has_rule {
+            self.oracle.check_target()?;
+        }
+        for node in self.nodes.iter().flatten() {
+            node.action.check_drained(&node.machine)?;
+        }
         for (id, partition) in self.consensus.map().partitions() {
             let nodes = partition
                 .isr

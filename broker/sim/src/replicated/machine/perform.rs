@@ -1,7 +1,7 @@
 //! Execution of engine outputs.
 
 use cluster_link::Peer;
-use shard_engine::{Input, Output};
+use shard_engine::{ControlOutput, Input, Output, RuleReport};
 use wire_message::{Instant, ShardId};
 
 use super::{Item, Machine};
@@ -62,8 +62,12 @@ impl Machine {
                     (state.place, state.is_closed) = (None, true);
                 }
             }
-            // This simulation makes no control plane requests.
-            Output::Control(_) | Output::Resume { .. } => {}
+            Output::Control(output) => {
+                if let ControlOutput::Rule(RuleReport::Buffers(event)) = *output {
+                    self.buffer_events.push(event);
+                }
+            }
+            Output::Resume { .. } => {}
             Output::Durable { to, through } => {
                 self.rings.push_back((shard, to, Item::Durable(through)));
             }
