@@ -1,11 +1,13 @@
 """A new node waits for the cluster's settings, and the guide's procedures for a cluster work as written."""
 
+import json
 import os
 import re
 import shutil
 import socket
 import subprocess
 import urllib.error
+from functools import partial
 
 import pytest
 
@@ -13,14 +15,15 @@ import transports
 import wire
 from bridges import call, ok, rule
 from broker import HOST, binary, free_port, until
+from replicated import client_led_by, connect, form, join, start_all, status, wait_until_replicated
 from test_api import run
-from test_cluster import form
 from test_cluster_management import change, group, settle
+from test_replication import crash
 
 pytestmark = pytest.mark.skein
 GUIDE = transports.ROOT / "broker/docs/guide"
 ACL = {"type": "file", "rules": "deny all publish secret\nallow all"}
-NOT_AUTHORIZED, SERVER_UNAVAILABLE, BANNED = 0x87, 0x88, 0x8A
+NOT_AUTHORIZED, SERVER_UNAVAILABLE, BANNED, ADMINISTRATIVE_ACTION = 0x87, 0x88, 0x8A, 0x98
 
 
 @pytest.fixture
@@ -66,6 +69,28 @@ def rules(node):
     return [each["id"] for each in ok(node, "GET", "/rules")["data"]]
 
 
+def fill(node):
+    """Leaves sessions in many partitions, each with one queued message."""
+    names = [f"stored-{number}" for number in range(12)]
+    for name in names:
+        client = connect(node, name)
+        client.subscribe(("queued", 1))
+        client.disconnect()
+    assert node.client("filler").publish("queued", "kept", 1).code == 0
+    return names
+
+
+def check(node, names):
+    for name in names:
+        client = connect(node, name)
+        assert client.resumed and client.message().payload == b"kept"
+
+
+def share(node):
+    view = status(node)
+    return next(each for each in view["partitions"]["nodes"] if each["id"] == view["id"])
+
+
 def test_an_empty_node_admits_nobody_until_it_has_the_access_settings(nodes):
     *others, empty = nodes
     ok(others[0], "POST", "/authorization/sources", ACL)
@@ -86,8 +111,7 @@ def test_an_empty_node_admits_nobody_until_it_has_the_access_settings(nodes):
         with socket.create_connection(stomp, timeout=20) as device:
             device.sendall(b"CONNECT\naccept-version:1.2\nhost:h\n\n\0")
             assert device.recv(100).startswith(b"ERROR")
-    for node in others:
-        node.start()
+    start_all(others)
     until(empty.ready, "it has joined", 40)
     assert empty.client("device").publish("secret", "x", 1).code == NOT_AUTHORIZED
     empty.dial(wire.V5).connect("mallory", code=BANNED)
@@ -108,8 +132,10 @@ def test_a_new_node_that_cannot_apply_the_configuration_stays_closed(nodes):
 
 def test_a_node_is_replaced_as_the_guide_says(nodes):
     rule(nodes[0], 'SELECT * FROM "t"')
+    names = fill(nodes[0])
     wipe(nodes[2])
     nodes[2].start()
+    assert share(nodes[2])["in_sync"] == 256
     assert rules(nodes[2]) == ["r"]
     settle(*nodes)
     assert call(nodes[0], "GET", "/stats?node=n2")[0] == 200
@@ -118,14 +144,17 @@ def test_a_node_is_replaced_as_the_guide_says(nodes):
     follow("cluster.md", "Replace a node", nodes[0], {"north-2": "n2"})
     assert "replaced" not in run(nodes[0], "cluster", "status")
     nodes[1].stop()
+    check(nodes[2], names)
     assert change(nodes[0], "warning")[0] == 200
 
 
 def test_a_cluster_scales_down_as_the_guide_says(nodes):
+    names = fill(nodes[2])
     for leaving in nodes[:2]:
         words = {"north-3": leaving.settings["node.name"], "--wait 30": "--wait 0"}
         follow("cluster.md", "Scale down", nodes[2], words, {"stop": leaving.stop})
     assert group(nodes[2])["voters"] == ["n2"]
+    check(nodes[2], names)
     assert change(nodes[2], "warning")[0] == 200
 
 
@@ -143,10 +172,108 @@ def test_a_cluster_is_restored_as_the_guide_says_with_its_newest_archive(nodes):
     for node in nodes:
         wipe(node)
     for node in nodes:
-        follow("backup.md", "Restore a cluster", node, {"/var/lib/skein": "data"}, {"start": node.start})
+        follow("backup.md", "Restore a cluster", node, {"/var/lib/skein": "data"}, {"start": partial(node.start, ready=False)})
     settle(*nodes)
     until(lambda: [rules(node) for node in nodes] == [["added"]] * 3, "the newest archive has won")
     assert len(ok(nodes[0], "GET", "/config/history")) == 3
     ok(nodes[0], "DELETE", "/rules/added")
     assert [rules(node) for node in nodes] == [[]] * 3
     assert "config_not_shared" not in "".join(node.log() for node in nodes)
+
+
+def test_a_rolling_restart_needs_no_failover_timeout(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, {"cluster.failover_timeout": "10m"})
+    names = fill(nodes[0])
+    for index, node in enumerate(nodes):
+        node.stop()
+        assert all(connect(nodes[index - 1], name).resumed for name in names)
+        assert nodes[index - 1].get("/health/ready") == "ready, under-replicated\n"
+        node.start()
+        assert share(node)["in_sync"] == 256
+    # With this timeout, only a rebalance moves partitions that have sessions.
+    assert share(nodes[2])["leaders"] < 85
+    for node in nodes:
+        for client in node.clients:
+            client.close()
+    for node in (*nodes[:2], nodes[0]):
+        run(node, "cluster", "rebalance", "--wait", "0", "--until-done")
+    assert share(nodes[2])["leaders"] > 75
+    check(nodes[2], names)
+
+
+def test_proxied_clients_are_listed_and_counted_once_and_can_be_kicked(nodes):
+    name = client_led_by(nodes, nodes[1])
+    client = connect(nodes[0], name)
+    assert [(each["clientid"], each["node"]) for each in ok(nodes[2], "GET", "/clients")["data"]] == [(name, "n1")]
+
+    def counts():
+        pages = [json.loads(node.get("/status?format=json")) for node in nodes]
+        return [(page["connections"], page["live_connections"], page["sessions"]) for page in pages]
+
+    until(lambda: counts() == [(1, 0, 0), (0, 1, 1), (0, 0, 0)], "the socket and the session count once")
+    ok(nodes[2], "DELETE", f"/clients/{name}")
+    client.expect_disconnect(ADMINISTRATIVE_ACTION)
+    assert not connect(nodes[0], name).resumed
+
+    metrics = [node.metrics() for node in nodes]
+    assert sorted(each["skein_cluster_partitions_led"] for each in metrics) == [85, 85, 86]
+    assert all(each["skein_cluster_replicas_in_sync"] == 256 and each["skein_cluster_disk_bytes"] for each in metrics)
+    assert ok(nodes[0], "GET", "/cluster")["partitions"]["balanced"]
+    assert "partitions: 256, 0 leaderless, 0 under-replicated, balanced" in run(nodes[0], "cluster", "status")
+
+
+def test_a_node_that_leaves_hands_over_its_sessions(start, tmp_path, idle):
+    leaving, other = form(start, tmp_path, idle, {"cluster.recover_after": "infinity"}, shards=(1, 1))
+    names = fill(leaving)
+    run(leaving, "cluster", "leave")
+    check(other, names)
+    assert not connect(leaving, names[0]).resumed
+    until(leaving.ready, "it serves standalone")
+
+
+@pytest.mark.slow
+def test_the_only_copies_must_be_evacuated_before_leaving(start, tmp_path, idle):
+    leaving, other = form(start, tmp_path, idle, {"cluster.replicas": 1}, shards=(1, 1))
+    names = fill(leaving)
+    code, problem = call(leaving, "POST", "/cluster/leave")
+    assert code == 400 and "evacuate it first" in problem["message"]
+    run(leaving, "cluster", "evacuate", "--wait", "0", "--until-done")
+    run(leaving, "cluster", "leave")
+    check(other, names)
+
+
+@pytest.mark.slow
+def test_an_evacuation_moves_replicas_and_can_be_cancelled(start, tmp_path, idle):
+    drained, *others = nodes = form(start, tmp_path, idle, shards=(1, 1, 1, 1))
+    assert [share(node)["replicas"] for node in nodes] == [192] * 4
+    names = fill(drained)
+    run(drained, "cluster", "evacuate", "--wait", "0", "--until-done")
+    assert share(drained)["replicas"] == 0 and "n0" not in group(drained)["voters"]
+    assert status(drained)["partitions"]["under_replicated"] == 0
+    run(drained, "cluster", "evacuate", "--stop")
+    until(lambda: share(drained)["leaders"] and "n0" in group(others[0])["voters"], "it leads and votes again", 60, 0.2)
+    check(drained, names)
+
+
+@pytest.mark.slow
+def test_a_node_under_a_new_name_replaces_a_dead_one_and_only_a_minority_is_not_ready(start, nodes):
+    def is_alarmed():
+        assert nodes[1].ready() and nodes[2].ready(), "a failover does not fail the health check"
+        return any(each["code"] == "partitions_under_replicated" for each in ok(nodes[1], "GET", "/alarms")["data"])
+
+    for node in nodes:
+        node.expect_log("partitions_under_replicated|node_down")
+    names = fill(nodes[0])
+    crash(nodes[0])
+    until(is_alarmed, "the alarm tells of missing copies", 90, 0.2)
+    new = join(start, nodes[1], "new")
+    new.expect_log("partitions_under_replicated|node_down")
+    wait_until_replicated([*nodes[1:], new])
+    until(lambda: group(new)["voters"] == ["n1", "n2", "new"], "it has the vote")
+    crash(nodes[1])
+    check(new, names)
+    crash(nodes[2])
+    until(lambda: probe(new, "/health/ready") == 503, "a minority is not ready", 30, 0.2)
+    assert probe(new, "/health/live") == 200
+    nodes[2].start()
+    until(new.ready, "the majority is back", 30)

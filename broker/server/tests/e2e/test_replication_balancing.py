@@ -2,8 +2,8 @@
 
 import pytest
 
-from broker import HOST, free_port, until
-from replicated import connect, form, leader
+from broker import until
+from replicated import connect, form, join, leader
 from test_replication import Load, crash
 
 pytestmark = pytest.mark.skein
@@ -29,9 +29,7 @@ def test_a_restarted_and_a_new_node_get_partitions_under_load(start, tmp_path, i
         restarted.start()
         until(lambda: led_by(restarted) >= 8, "the restarted node leads again", 60, 1)
 
-        settings = {key: first.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
-        nodes.append(start(settings | {"node.name": "n3", "cluster.bind": f"{HOST}:{free_port()}"}))
-        nodes[3].expect_log("A node is down")
+        nodes.append(join(start, first, "n3"))
         load.targets = nodes
         until(lambda: led_by(nodes[3]) >= 8, "the new node leads partitions", 90, 1)
         load.advance()
