@@ -10,9 +10,8 @@ mod fleet;
 use std::hint::black_box;
 
 use allocation_counter::measure;
-use cluster_link::Peer;
-use cluster_link::arbiter::Claims;
 use cluster_link::interest::{Pattern, Wish};
+use cluster_link::{ClaimMap, Peer};
 
 use fleet::{PEERS, SEED, learn, meet, nothing, tell};
 
@@ -60,9 +59,9 @@ fn wildcard(count: u64) {
 }
 
 fn claim(count: u64) {
-    let mut claims = Claims::default();
+    let mut claims = ClaimMap::default();
     for client in 0..count {
-        claims.claim(SEED.hash(&client.to_le_bytes()), Peer(3), 1_800_000_000_000);
+        claims.insert(SEED.hash(&client.to_le_bytes()), 3, 1_800_000_000_000);
     }
     std::mem::forget(black_box(claims));
 }

@@ -1,7 +1,7 @@
 //! Per-node costs in a very large cluster, printed as `name value` lines for `perf scale`.
 //!
-//! `cargo bench -p cluster-link --bench scale -- [FILTERS] [CLAIMS]`: the total of exact filters on 20 peers
-//! (100,000,000), and the client IDs that this node coordinates (10,000,000).
+//! `cargo bench -p cluster-link --bench scale -- [FILTERS]`: the total of exact filters on 20 peers
+//! (100,000,000).
 #![expect(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -18,7 +18,6 @@ mod world;
 use std::hint::black_box;
 use std::time::{Duration, Instant as Clock};
 
-use cluster_link::arbiter::Claims;
 use cluster_link::interest::{Wanted, Wish};
 use cluster_link::membership::Event;
 use cluster_link::{Peer, PeerSet};
@@ -41,9 +40,7 @@ const REST: Duration = Duration::from_mins(10);
 fn main() {
     let mut numbers = std::env::args().filter_map(|text| text.parse::<u64>().ok());
     let filters = numbers.next().unwrap_or(100_000_000);
-    let claims = numbers.next().unwrap_or(10_000_000);
     interest(filters);
-    arbiter(claims);
     gossip();
 }
 
@@ -93,21 +90,6 @@ fn interest(filters: u64) {
         }
     };
     say("change_ns", nanoseconds(TIMES, change));
-}
-
-fn arbiter(count: u64) {
-    let mut claims = Claims::default();
-    let claim = || {
-        for client in 0..count {
-            claims.claim(SEED.hash(&client.to_le_bytes()), Peer(3), 1_800_000_000_000);
-        }
-    };
-    let mut time = 0.0;
-    let bytes = bytes_left(|| time = nanoseconds(count, claim));
-    say("claims", count as f64);
-    say("claim_ns", time);
-    say("claim_bytes", bytes / count as f64);
-    black_box(claims);
 }
 
 /// Measures gossip in virtual time with 1% datagram loss.

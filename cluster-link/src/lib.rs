@@ -5,6 +5,7 @@
 //!
 //! Start with [`membership::Membership`].
 
+mod claim_map;
 mod hex;
 pub mod interest;
 mod key_file;
@@ -13,6 +14,7 @@ pub mod membership;
 mod node_id;
 mod peer;
 
+pub use claim_map::ClaimMap;
 pub use key_file::{KeyFile, KeyFileError};
 pub use node_id::NodeId;
 pub use peer::{PEERS_MAX, Peer, PeerSet};

@@ -1,8 +1,7 @@
 //! What a filter of another node, and a claim, cost in memory.
 
-use cluster_link::arbiter::Claims;
 use cluster_link::interest::{Announcer, Pattern, RemoteInterest, Scope, Wanted, Wish};
-use cluster_link::{Peer, PeerSet};
+use cluster_link::{ClaimMap, Peer};
 use wire_message::{Seed, ShardId, TopicRef};
 
 const PEERS: u8 = 20;
@@ -139,19 +138,14 @@ fn a_filter_with_wildcards_takes_64_bytes() {
 #[test]
 fn a_claim_takes_24_bytes() {
     for count in [100_000_u64, 130_000, 180_000] {
-        let (bytes, mut claims) = each(count, || {
-            let mut claims = Claims::default();
+        let (bytes, _) = each(count, || {
+            let mut claims = ClaimMap::default();
             for client in 0..count {
-                claims.claim(
-                    Seed(1).hash(&client.to_le_bytes()),
-                    Peer(3),
-                    1_800_000_000_000,
-                );
+                claims.insert(Seed(1).hash(&client.to_le_bytes()), 3, 1_800_000_000_000);
             }
             claims
         });
         println!("claim: {bytes:.1} bytes");
         assert!(bytes <= 24.0, "{bytes}");
-        claims.change(PeerSet::EMPTY);
     }
 }

@@ -70,6 +70,17 @@ fn version_3_is_compatible_in_both_directions() {
     }
 }
 
+#[test]
+fn frames_in_the_spools_of_released_versions_are_still_decoded() {
+    let samples = samples();
+    let read = |name: &str| Freight::read(&samples[name]).expect("valid");
+    for name in ["message-ticket", "message-witnesses", "message-leavers"] {
+        assert_eq!(read(name), read("message"), "{name}");
+    }
+    assert_eq!(read("packets-ticket"), read("packets"));
+    assert_eq!((read("search"), read("witnesses")), (None, None));
+}
+
 /// The kind bytes that this version recognizes.
 fn kinds(is_known: impl Fn(u8) -> bool) -> impl Iterator<Item = u8> {
     (0..=u8::MAX).filter(move |kind| is_known(*kind))
@@ -92,7 +103,8 @@ fn all_kinds_have_a_sample() {
         Sample::Freight(_) => Some(sample.write()),
         Sample::Greeting(_) | Sample::Introduction(_) | Sample::Word(_) => None,
     });
-    let freights = freights.collect::<Vec<_>>();
+    let mut freights = freights.collect::<Vec<_>>();
+    freights.extend(samples().remove("message-leavers"));
     for beginning in beginnings {
         let has_one = freights.iter().any(|bytes| bytes.starts_with(&beginning));
         assert!(has_one, "no sample begins with {beginning:?}");

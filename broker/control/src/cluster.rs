@@ -104,12 +104,10 @@ pub struct ClusterStart {
     pub tls: Option<ClusterTls>,
     /// 16 random bytes.
     pub salt: [u8; 16],
-    /// How long a client waits for its session on a node that does not answer.
-    pub session_wait: Duration,
     /// The default Server Reference for evacuated clients, if any.
     pub server_reference: Option<Box<str>>,
-    /// `None` unless sessions are replicated.
-    pub replication: Option<ReplicatedMode>,
+    /// The settings of session replication.
+    pub replication: ReplicatedMode,
     /// The file that names the partition map to which the stored partitions belong.
     pub map_id: PathBuf,
     /// Its rack or availability zone.
@@ -349,7 +347,6 @@ fn local_node(start: &mut ClusterStart, address: SocketAddr) -> LocalNode {
         node: start.node,
         run: start.run,
         address,
-        session_wait: start.session_wait,
         keys: start.keys.clone(),
         tls: Tls::new(start.tls.take()),
         replication: start.replication,

@@ -34,7 +34,7 @@ pub(crate) struct Membership {
     certificates: Option<SharedTls>,
     /// Whether it waits for the cluster's settings.
     is_joining: bool,
-    replication: Option<ReplicatedMode>,
+    replication: ReplicatedMode,
 }
 
 /// Which node, and which start of it.
@@ -53,7 +53,7 @@ pub(crate) async fn prepare(
     config: &Config,
     certificates: Option<SharedTls>,
 ) -> anyhow::Result<Option<Membership>> {
-    let replication = Some(replication(config));
+    let replication = replication(config);
     let Some(keys) = keys(config)? else {
         discard(config, CLUSTER_STATE);
         return Ok(None);
@@ -207,7 +207,6 @@ impl Membership {
             keys: self.keys.keys,
             tls: tls(config, self.certificates),
             salt: random_bytes()?,
-            session_wait: config.cluster.session_wait.0,
             server_reference: Some(config.cluster.server_reference.as_str())
                 .filter(|reference| !reference.is_empty())
                 .map(Into::into),

@@ -114,71 +114,8 @@ mod tests {
     }
 
     #[test]
-    fn evacuation_rpcs_round_trip() {
-        let delay = Delay {
-            delay_ms: 1,
-            topic: "t".into(),
-            properties: vec![2],
-            payload: vec![3],
-            publisher: 4,
-            qos: 2,
-            retain: true,
-            life_ms: None,
-        };
-        let letters = [
-            Letter::Offer(Offer {
-                client: "c".into(),
-                epoch: 5,
-            }),
-            Letter::Delays(Delays {
-                number: 8,
-                delays: vec![delay],
-            }),
-        ];
-        for letter in letters {
-            let mut bytes = Vec::new();
-            letter.write(&mut bytes);
-            assert_eq!(Letter::read(&bytes), Ok(Some(letter)));
-        }
-    }
-
-    #[test]
     fn rpcs_round_trip_and_corrupt_ones_are_rejected() {
-        let tail = Part::Tail {
-            from: 3,
-            after: Some((1, 2)),
-        };
         let letters = [
-            Letter::Claim(Claim {
-                client: 1,
-                above: 2,
-                confirms: 0,
-            }),
-            Letter::Verdict(Verdict {
-                client: 1,
-                epoch: 2,
-                holders: vec![[3; 16]],
-            }),
-            Letter::Report(Report {
-                held: vec![(1, 2)],
-                voters: Some(3),
-            }),
-            Letter::Fetch(Fetch {
-                client: "c".into(),
-                epoch: 4,
-                is_late: true,
-                part: tail,
-            }),
-            Letter::Piece(Piece {
-                client: 1,
-                epoch: 4,
-                is_late: false,
-                part: tail,
-                found: Found::Records {
-                    records: vec![(vec![1], vec![2, 3])],
-                    after: None,
-                },
-            }),
             Letter::Fence(Fence { number: 7 }),
             Letter::Sums(Sums {
                 number: 1,

@@ -5,12 +5,10 @@ use std::borrow::Cow;
 use cluster_link::NodeId;
 use cluster_link::interest::{Delta, Inquiry, Pattern, Repair, Wish};
 use cluster_link::link::{
-    Backlog, Change, Changes, Claim, Clearance, Content, Count, Counted, Delay, Delayed,
-    DelayedFull, Delays, DeliveryTag, Differing, Feeds, Fence, Fenced, Fetch, Found, Freight,
-    Greeting, Introduction, Leavers, Letter, Lookup, Matches, MessageFreight, Missing, Offer,
-    Older, PacketsFreight, Part, Picked, PickedMember, Piece, Places, Purpose, RegisterWord,
-    Release, Removed, Replica, Replicas, Report, Search, Sought, Status, Sums, Target, Ticket,
-    Unaware, Verdict, Witness, Witnesses,
+    Backlog, Change, Changes, Clearance, Content, Count, Counted, DelayedFull, DeliveryTag,
+    Differing, Feeds, Fence, Fenced, Freight, Greeting, Introduction, Letter, Lookup, Matches,
+    MessageFreight, Missing, PacketsFreight, Picked, PickedMember, Places, Purpose, RegisterWord,
+    Removed, Replica, Replicas, Status, Sums, Target,
 };
 use wire_message::ShardId;
 
@@ -75,10 +73,10 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
             }),
         ),
     ];
-    let freights = messages().into_iter().chain(passing_on()).chain(interest());
+    let freights = messages().into_iter().chain(interest());
     all.extend(freights.map(|(name, freight)| (name, Sample::Freight(freight))));
-    let letters = claims().into_iter().chain(sessions());
-    let letters = letters.chain(retained()).chain(evacuation());
+    let letters = retained().into_iter();
+    let letters = letters.chain(barriers_and_counts());
     all.extend(letters.map(|(name, letter)| {
         let letter = Freight::Letter(ShardId(3), Cow::Owned(letter));
         (name, Sample::Freight(letter))
@@ -180,9 +178,6 @@ fn message() -> MessageFreight<'static> {
         plain: false,
         groups: vec![0x1122, 0x3344],
         received_at: Some(1_700_000_000_000),
-        ticket: None,
-        witnesses: Vec::new(),
-        leavers: None,
         tag: None,
         is_patient: false,
     }
@@ -194,30 +189,8 @@ fn packets() -> PacketsFreight<'static> {
         is_v5: true,
         bytes: b"packets",
         received_at: Some(1_700_000_000_000),
-        ticket: None,
         is_patient: false,
     }
-}
-
-fn passing_on() -> [(&'static str, Freight<'static>); 2] {
-    let unaware = Letter::Unaware(Unaware {
-        nodes: vec![[7; 16]],
-    });
-    let leavers = Some(Leavers {
-        node: 0x4142_4344_4546_4748,
-        from: 1_700_000_000_002,
-        until: 1_700_000_000_003,
-    });
-    [
-        ("unaware", Freight::Letter(ShardId(3), Cow::Owned(unaware))),
-        (
-            "message-leavers",
-            Freight::Message(MessageFreight {
-                leavers,
-                ..message()
-            }),
-        ),
-    ]
 }
 
 fn messages() -> Vec<(&'static str, Freight<'static>)> {
@@ -229,44 +202,7 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
         ..message.clone()
     };
     let packets = packets();
-    let ticket = Some(Ticket {
-        digest: 0x1112_1314_1516_1718,
-        number: 0x2122,
-        since: 0x2021,
-    });
-    let ticketed = MessageFreight {
-        ticket,
-        ..message.clone()
-    };
-    let witness = Witness {
-        node: 0x3132_3334_3536_3738,
-        at: 1_700_000_000_001,
-        groups: 0x1122,
-        shard: 2,
-        shards: 3,
-    };
-    let repeated = MessageFreight {
-        witnesses: vec![witness],
-        ..ticketed.clone()
-    };
-    let (number, found) = (1, vec![(0, witness)]);
-    let sought = vec![Sought {
-        digest: 0x1112_1314_1516_1718,
-        since: 0x2021,
-    }];
-    let letter = |letter| Freight::Letter(ShardId(3), Cow::Owned(letter));
     vec![
-        ("search", letter(Letter::Search(Search { number, sought }))),
-        (
-            "witnesses",
-            letter(Letter::Witnesses(Witnesses { number, found })),
-        ),
-        ("message-witnesses", Freight::Message(repeated)),
-        ("message-ticket", Freight::Message(ticketed)),
-        (
-            "packets-ticket",
-            Freight::Packets(PacketsFreight { ticket, ..packets }),
-        ),
         (
             "message-patient",
             Freight::Message(MessageFreight {
@@ -318,84 +254,6 @@ fn interest() -> [(&'static str, Freight<'static>); 3] {
         ),
     ];
     contents.map(|(name, content)| (name, Freight::Interest(ShardId(3), content)))
-}
-
-fn claims() -> Vec<(&'static str, Letter)> {
-    let claim = Claim {
-        client: 1,
-        above: 2,
-        confirms: 3,
-    };
-    let verdict = Verdict {
-        client: 1,
-        epoch: 2,
-        holders: vec![[3; 16], [4; 16]],
-    };
-    let report = Report {
-        held: vec![(1, 2), (3, 4)],
-        voters: Some(5),
-    };
-    let older = Older {
-        client: 1,
-        node: [2; 16],
-    };
-    vec![
-        ("claim", Letter::Claim(claim)),
-        ("verdict", Letter::Verdict(verdict)),
-        (
-            "release",
-            Letter::Release(Release {
-                client: 1,
-                epoch: 2,
-            }),
-        ),
-        ("report", Letter::Report(report)),
-        ("older", Letter::Older(older)),
-        ("fence", Letter::Fence(Fence { number: 1 })),
-        ("fenced", Letter::Fenced(Fenced { number: 1 })),
-    ]
-}
-
-/// Covers every session part and every fetch result.
-fn sessions() -> Vec<(&'static str, Letter)> {
-    let after = Some((5, 6));
-    let fetch = |part| {
-        Letter::Fetch(Fetch {
-            client: "meter-7".into(),
-            epoch: 4,
-            is_late: true,
-            part,
-        })
-    };
-    let piece = |found| {
-        Letter::Piece(Piece {
-            client: 1,
-            epoch: 4,
-            is_late: false,
-            part: Part::Queue { after },
-            found,
-        })
-    };
-    let records = vec![(vec![1], vec![2, 3]), (vec![4, 5], vec![])];
-    vec![
-        ("fetch-done", fetch(Part::Done)),
-        ("fetch-flights", fetch(Part::Flights)),
-        ("fetch-head", fetch(Part::Head { is_clean: true })),
-        ("fetch-queue", fetch(Part::Queue { after })),
-        ("fetch-receipts", fetch(Part::Receipts)),
-        (
-            "fetch-tail",
-            fetch(Part::Tail {
-                from: 3,
-                after: None,
-            }),
-        ),
-        ("piece-busy", piece(Found::Busy)),
-        ("piece-later", piece(Found::Later(9))),
-        ("piece-nothing", piece(Found::Nothing)),
-        ("piece-records", piece(Found::Records { records, after })),
-        ("piece-superseded", piece(Found::Superseded)),
-    ]
 }
 
 fn retained() -> Vec<(&'static str, Letter)> {
@@ -452,39 +310,18 @@ fn retained() -> Vec<(&'static str, Letter)> {
     ]
 }
 
-fn evacuation() -> Vec<(&'static str, Letter)> {
-    let delay = Delay {
-        delay_ms: 1,
-        topic: "site/7".into(),
-        properties: vec![1, 1],
-        payload: b"on".to_vec(),
-        publisher: 4,
-        qos: 2,
-        retain: true,
-        life_ms: Some(5),
-    };
-    let delays = Delays {
-        number: 8,
-        delays: vec![delay],
-    };
-    let offer = Offer {
-        client: "meter-7".into(),
-        epoch: 5,
-    };
-    let counted = Counted {
-        number: 1,
-        sessions: 2,
-    };
-    let delayed = Delayed {
-        number: 8,
-        are_taken: true,
-    };
+fn barriers_and_counts() -> Vec<(&'static str, Letter)> {
     vec![
-        ("offer", Letter::Offer(offer)),
+        ("fence", Letter::Fence(Fence { number: 1 })),
+        ("fenced", Letter::Fenced(Fenced { number: 1 })),
         ("count", Letter::Count(Count { number: 1 })),
-        ("counted", Letter::Counted(counted)),
-        ("delays", Letter::Delays(delays)),
-        ("delayed", Letter::Delayed(delayed)),
+        (
+            "counted",
+            Letter::Counted(Counted {
+                number: 1,
+                sessions: 2,
+            }),
+        ),
     ]
 }
 

@@ -76,3 +76,17 @@ fn a_message_that_is_kept_for_its_client_is_copied_once() {
         assert!(counted.count_total <= most, "{qos:?}: {counted:?}");
     }
 }
+
+#[test]
+fn a_batch_for_another_node_is_delivered_without_allocations_per_message() {
+    let mut lane = Lane::new(LaneSettings {
+        batch: 50,
+        far: true,
+        ..LaneSettings::new(Version::V5, 2)
+    });
+    lane.run(1_000);
+    let before = lane.delivered();
+    let counted = measure(|| lane.run(10_000));
+    assert_eq!(lane.delivered() - before, 10_000);
+    assert!(counted.count_total <= 3 * 10_000 / 50, "{counted:?}");
+}

@@ -1,8 +1,7 @@
 //! Claims of clean sessions to their client IDs, which a partition's leader keeps in memory.
 
-use std::collections::BTreeMap;
-
 use bytes::{Buf, BufMut};
+use cluster_link::ClaimMap;
 use wire_message::ClientId;
 
 use crate::channel::{Endpoint, MalformedFrame};
@@ -73,39 +72,60 @@ impl ClaimMessage {
 /// The shards that hold client IDs: one entry per clean connection in the partitions that this shard leads.
 #[derive(Debug, Default)]
 pub struct ClaimTable {
-    holders: BTreeMap<u64, (Endpoint, u64)>,
+    claims: ClaimMap,
+    /// The shards, by the index that `claims` uses. The slots of closed channels are reused.
+    holders: Vec<Option<Endpoint>>,
 }
 
 impl ClaimTable {
     /// Grants a claim, and returns the one that it replaces.
     pub fn grant(&mut self, to: Endpoint, claim: Claim) -> Option<(Endpoint, Claim)> {
-        let (holder, number) = self.holders.insert(claim.client, (to, claim.number))?;
-        Some((holder, Claim { number, ..claim })).filter(|before| *before != (to, claim))
+        if self.slot(Some(to)).is_none() && self.slot(None).is_none() {
+            self.holders.push(None);
+        }
+        let slot = self.slot(Some(to)).or_else(|| self.slot(None))?;
+        self.holders[usize::from(slot)] = Some(to);
+        let replaced = self.claims.insert(claim.client, slot, claim.number)?;
+        self.resolve(claim.client, replaced)
+            .filter(|before| *before != (to, claim))
     }
 
     /// Records the claim of an open connection. Of two claims, returns the older.
     pub fn report(&mut self, from: Endpoint, claim: Claim) -> Option<(Endpoint, Claim)> {
-        match self.holders.get(&claim.client) {
-            Some((_, number)) if *number > claim.number => Some((from, claim)),
+        match self.claims.get(claim.client) {
+            Some((_, number)) if number > claim.number => Some((from, claim)),
             _ => self.grant(from, claim),
         }
     }
 
     /// Removes a claim, unless another has replaced it.
     pub fn release(&mut self, from: Endpoint, claim: Claim) {
-        if self.holders.get(&claim.client) == Some(&(from, claim.number)) {
-            self.holders.remove(&claim.client);
+        let held = self.claims.get(claim.client);
+        if held.and_then(|it| self.resolve(claim.client, it)) == Some((from, claim)) {
+            self.claims.remove(claim.client);
         }
     }
 
     /// Removes and returns any claim to a client ID.
     pub fn revoke(&mut self, client: u64) -> Option<(Endpoint, Claim)> {
-        let (holder, number) = self.holders.remove(&client)?;
-        Some((holder, Claim { client, number }))
+        let held = self.claims.remove(client)?;
+        self.resolve(client, held)
     }
 
     /// Removes the claims of a shard whose channel has closed. It reports them on the next one.
     pub fn forget(&mut self, holder: Endpoint) {
-        self.holders.retain(|_, (other, _)| *other != holder);
+        if let Some(slot) = self.slot(Some(holder)) {
+            self.claims.remove_holder(slot);
+            self.holders[usize::from(slot)] = None;
+        }
+    }
+
+    fn slot(&self, holder: Option<Endpoint>) -> Option<u16> {
+        let index = self.holders.iter().position(|it| *it == holder)?;
+        u16::try_from(index).ok()
+    }
+
+    fn resolve(&self, client: u64, (slot, number): (u16, u64)) -> Option<(Endpoint, Claim)> {
+        Some((self.holders[usize::from(slot)]?, Claim { client, number }))
     }
 }

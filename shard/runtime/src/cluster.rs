@@ -36,8 +36,8 @@ pub struct ClusterSettings {
     pub seed: Seed,
     /// Whether outbound links use compression.
     pub compresses: bool,
-    /// Replicate sessions instead of migrating them. This requires a store.
-    pub replication: Option<ReplicatedMode>,
+    /// The settings of session replication.
+    pub replication: ReplicatedMode,
 }
 
 /// All links of a shard with other nodes.
@@ -50,8 +50,7 @@ pub(crate) struct Cluster {
     /// Indexed by peer number.
     pub(crate) outbound_links: Vec<Option<Box<OutboundLink>>>,
     pub(crate) inbound_links: Vec<InboundLink>,
-    /// Present if sessions are replicated.
-    pub(crate) replicated: Option<Replicated>,
+    pub(crate) replicated: Replicated,
 }
 
 /// Which link a socket belongs to.
@@ -97,7 +96,7 @@ impl Cluster {
         shard: ShardId,
         shards: u16,
         mailbox: ClusterMailbox,
-        replicated: Option<Replicated>,
+        replicated: Replicated,
     ) -> Self {
         Self {
             settings,
@@ -149,7 +148,7 @@ impl Cluster {
     pub(crate) fn channel(&mut self, link_id: LinkId) -> Option<&mut SecureChannel> {
         match link_id {
             LinkId::Channel(key) => {
-                let mut channels = self.replicated.as_mut()?.channels.iter_mut();
+                let mut channels = self.replicated.channels.iter_mut();
                 Some(&mut channels.find(|it| it.key == key)?.stream)
             }
             LinkId::Inbound(key) => self.inbound(key)?.channel.as_deref_mut(),

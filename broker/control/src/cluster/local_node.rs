@@ -2,7 +2,6 @@
 
 use cluster_link::link::limits::VERSION_MAX;
 use core::net::SocketAddr;
-use core::time::Duration;
 use shard_runtime::ReplicatedMode;
 
 use cluster_link::NodeId;
@@ -19,11 +18,9 @@ pub(super) struct LocalNode {
     pub(super) node: NodeId,
     pub(super) run: u64,
     pub(super) address: SocketAddr,
-    /// How long clients wait for their sessions on nodes that do not answer.
-    pub(super) session_wait: Duration,
     pub(super) keys: Keyring,
     pub(super) tls: Tls,
-    pub(super) replication: Option<ReplicatedMode>,
+    pub(super) replication: ReplicatedMode,
 }
 
 impl LocalNode {

@@ -38,8 +38,8 @@ impl Partitions {
         proposals: Option<Receiver<Command>>,
         store: Option<StoreHandle>,
     ) -> Result<Option<Self>, ClusterError> {
-        let (Some(mode), Some(proposals), Some(store)) = (start.replication, proposals, store)
-        else {
+        let mode = start.replication;
+        let (Some(proposals), Some(store)) = (proposals, store) else {
             return Ok(None);
         };
         let imports = Imports;

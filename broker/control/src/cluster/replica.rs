@@ -34,7 +34,8 @@ pub(super) async fn start(
     initial: State,
 ) -> io::Result<Consensus> {
     let node = rpc.nodes.own.node.to_string();
-    let map = rpc.nodes.own.replication.map(|mode| MapSettings {
+    let mode = rpc.nodes.own.replication;
+    let map = Some(MapSettings {
         partitions: mode.partitions,
         replicas: mode.replicas,
         failover_timeout: mode.failover_timeout,

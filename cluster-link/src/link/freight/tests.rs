@@ -20,9 +20,6 @@ fn payloads_round_trip_and_truncated_ones_are_rejected() {
             plain: false,
             groups: vec![1, 2],
             received_at: None,
-            ticket: None,
-            witnesses: Vec::new(),
-            leavers: None,
             tag: None,
             is_patient: false,
         }),
@@ -31,7 +28,6 @@ fn payloads_round_trip_and_truncated_ones_are_rejected() {
             is_v5: true,
             bytes: b"packets",
             received_at: None,
-            ticket: None,
             is_patient: false,
         }),
     ];
@@ -59,7 +55,6 @@ fn packets_are_framed_in_place() {
         is_v5: true,
         bytes: b"packets",
         received_at: Some(9),
-        ticket: None,
         is_patient: false,
     };
     let mut frame = vec![7; PacketsFreight::ROOM];
@@ -82,7 +77,6 @@ fn packets_are_written_as_earlier_versions_read_them() {
         is_v5: true,
         bytes: b"packets",
         received_at: Some(9),
-        ticket: None,
         is_patient: false,
     };
     Freight::Packets(packets).write(&mut bytes);
@@ -107,9 +101,6 @@ fn the_receive_time_is_an_optional_trailer() {
         plain: true,
         groups: Vec::new(),
         received_at: Some(1_700_000_000_000),
-        ticket: None,
-        witnesses: Vec::new(),
-        leavers: None,
         tag: None,
         is_patient: false,
     };
@@ -130,7 +121,6 @@ fn the_receive_time_is_an_optional_trailer() {
         is_v5: true,
         bytes: b"packets",
         received_at: Some(9),
-        ticket: None,
         is_patient: false,
     };
     let mut bytes = Vec::new();

@@ -3,6 +3,7 @@
 mod crowd;
 mod link;
 mod plugins;
+mod replication;
 mod rules;
 mod traffic;
 
@@ -15,6 +16,7 @@ use shard_engine::{
     Input, ListenerId, Next, Output, Outputs, Permission, Received, Settings, ShardInfo,
 };
 use shard_topics::Epochs;
+use store_memory::MemoryStore;
 use store_model::{Event, Number, UnixMillis, WallClock};
 use wire_message::{ClientId, Instant, Qos, Seed, ShardId, ShardSet};
 use wire_mqtt::{
@@ -99,6 +101,7 @@ pub(crate) struct Lane {
     outs: Vec<Outputs>,
     /// From each node to the other, if they are nodes.
     links: Vec<Link>,
+    stores: Vec<MemoryStore>,
     /// What follows from sending: nothing, for clients are fast.
     nothing: Outputs,
     clients: Vec<Client>,
@@ -167,6 +170,7 @@ impl Lane {
             engines: (0..shards).map(engine).collect(),
             outs: (0..shards).map(|_| Outputs::default()).collect(),
             links: Vec::new(),
+            stores: Vec::new(),
             nothing: Outputs::default(),
             clients: Vec::new(),
             places: vec![Vec::new(); shards],
@@ -207,7 +211,9 @@ impl Lane {
         if !self.settings.far {
             return;
         }
-        for engine in &mut self.engines {
+        for (node, engine) in self.engines.iter_mut().enumerate() {
+            self.stores
+                .push(replication::join(node, engine, &mut self.outs[node]));
             engine.expect_node(OTHER);
         }
         for (from, to) in [(0, 1), (1, 0)] {
@@ -218,6 +224,7 @@ impl Lane {
         self.carry();
         (0..2).for_each(|node| self.perform(node));
         self.end_turns();
+        self.lead_partitions();
     }
 
     /// Has everything arrive that nodes have for each other.
@@ -297,6 +304,9 @@ impl Lane {
             let received = counted_received(&mut self.engines[shard], key, &bytes[start..], out);
             start += received.consumed;
             self.perform(shard);
+            if received.next == Next::Paused {
+                self.replicate();
+            }
             if received.next == Next::Gone {
                 break;
             }
@@ -459,6 +469,11 @@ impl Lane {
                 counted_input(&mut self.engines[to], input, &mut self.outs[to]);
                 self.perform(to);
             }
+            Output::Store(batch) if self.settings.far => {
+                self.stores[shard]
+                    .submit(ShardId(0), batch)
+                    .expect("there is room");
+            }
             Output::Store(batch) => {
                 let through = batch.sequence;
                 let input = Input::Store(Event::Durable { through });
@@ -468,7 +483,7 @@ impl Lane {
                 counted_end(&mut self.engines[shard], &mut self.outs[shard]);
                 self.perform(shard);
             }
-            Output::Ask(..) => unreachable!("no client comes back"),
+            Output::Ask(id, read) => self.stores[shard].ask(ShardId(0), id, read),
         }
     }
 

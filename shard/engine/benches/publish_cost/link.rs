@@ -73,7 +73,7 @@ impl Link {
 /// Takes what an engine has pushed.
 #[inline(never)]
 pub(crate) fn counted_push(engine: &mut Engine, link: &mut Link, entry: RingMessage) {
-    engine.push_to_node(&mut link.outlet, entry, NOW, &mut link.bytes);
+    engine.push_to_node(&mut link.outlet, entry, NOW);
 }
 
 /// Carries what there is to the other node; false if there is nothing.

@@ -57,8 +57,6 @@ pub(crate) use self::replicated::PROXY_OPEN_GRACE;
 #[derive(Debug)]
 pub(crate) struct Cluster {
     members: Members,
-    /// Whether the timer of the tick is set.
-    is_ticking: bool,
     /// Remote shards that were asked for their interest, and have not answered.
     asked: BTreeSet<(Peer, ShardId)>,
     scans: InterestScans,
@@ -78,7 +76,6 @@ impl Cluster {
     pub(crate) fn new(place: &ShardInfo) -> Self {
         Self {
             members: Members::new(place),
-            is_ticking: false,
             asked: BTreeSet::new(),
             scans: InterestScans::default(),
             barriers: Barriers::default(),

@@ -138,11 +138,6 @@ impl Journal {
         &mut self.numbers
     }
 
-    /// Reserves sequence numbers: see [`Numbers::reserve`].
-    pub(crate) const fn reserve(&mut self, count: u64) -> Numbers {
-        self.numbers.reserve(count)
-    }
-
     /// Appends an operation and returns its batch. After [`Self::begin`], up to
     /// [`TRANSACTION_OPERATIONS_MAX`] consecutive operations share a batch.
     pub(crate) fn push(&mut self, operation: Operation) -> Sequence {

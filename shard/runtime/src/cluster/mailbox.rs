@@ -81,7 +81,7 @@ pub struct ClusterPorts {
     pub ports: Vec<ClusterPort>,
     /// Signalled when a shard loses a connection.
     pub notifier: Notifier,
-    /// The changes of the partition map that shards propose, if sessions are replicated.
+    /// The changes of the partition map that shards propose, until their consumer takes them.
     pub proposals: Option<Receiver<Command>>,
 }
 
@@ -98,18 +98,17 @@ pub(crate) struct ClusterMailbox {
 pub(crate) struct ClusterPortsBuilder {
     settings: ClusterSettings,
     ports: ClusterPorts,
-    proposals: Option<SyncSender<Command>>,
+    proposals: SyncSender<Command>,
 }
 
 impl ClusterPortsBuilder {
     pub(crate) fn new(settings: ClusterSettings) -> Result<Self, StartError> {
         let notifier = Notifier::new().map_err(|errno| ProbeError::Refused(errno.into()))?;
-        let queue = settings.replication.map(|_| sync_channel(PROPOSALS_MAX));
-        let (proposals, receiver) = queue.unzip();
+        let (proposals, receiver) = sync_channel(PROPOSALS_MAX);
         let ports = ClusterPorts {
             ports: Vec::new(),
             notifier,
-            proposals: receiver,
+            proposals: Some(receiver),
         };
         Ok(Self {
             settings,
@@ -129,12 +128,11 @@ impl ClusterPortsBuilder {
         let (port, mailbox) = pair(&self.ports.notifier, Arc::clone(sleeping), waker.clone());
         self.ports.ports.push(port);
         let shards = u16::try_from(shards).unwrap_or(u16::MAX);
-        let replicated = self.settings.replication.zip(self.proposals.clone());
-        let replicated = replicated.map(|(mode, proposals)| Replicated {
+        let replicated = Replicated {
             channels: Vec::new(),
-            proposals,
-            failover_timeout: mode.failover_timeout,
-        });
+            proposals: self.proposals.clone(),
+            failover_timeout: self.settings.replication.failover_timeout,
+        };
         Box::new(Cluster::new(
             self.settings,
             shard,

@@ -89,12 +89,12 @@ impl ShardChannel {
     }
 }
 
-/// Switches the new engines of a node to replicated sessions, if the settings say so. Returns whether they do.
+/// Enables replication in the new engines of a cluster node. Returns false for a standalone broker.
 pub(crate) fn enable_replication(
     cluster: Option<&ClusterSettings>,
     engines: &mut [Engine],
 ) -> Result<bool, StartError> {
-    let Some((cluster, mode)) = cluster.and_then(|it| Some((it, it.replication?))) else {
+    let Some((cluster, mode)) = cluster.map(|it| (it, it.replication)) else {
         return Ok(false);
     };
     let most = REPLICATED_SHARDS_MAX.min(mode.partitions.into());

@@ -67,7 +67,7 @@ impl Shard {
 
     /// Sends the engine's channel output, and passes its proposals to the control plane.
     pub(super) fn flush_channels(&mut self) {
-        let Some(replicated) = self.cluster.as_mut().and_then(|it| it.replicated.as_mut()) else {
+        let Some(replicated) = self.cluster.as_mut().map(|it| &mut it.replicated) else {
             return;
         };
         for channel in &mut replicated.channels {
@@ -81,7 +81,7 @@ impl Shard {
 
     /// Whether output, or room for it, has appeared since the channels were flushed.
     pub(super) fn can_flush_channels(&mut self) -> bool {
-        let Some(replicated) = self.cluster.as_ref().and_then(|it| it.replicated.as_ref()) else {
+        let Some(replicated) = self.cluster.as_ref().map(|it| &it.replicated) else {
             return false;
         };
         let mut channels = replicated.channels.iter();
@@ -89,7 +89,7 @@ impl Shard {
     }
 
     fn replicated(&mut self) -> Option<&mut Replicated> {
-        self.cluster.as_mut()?.replicated.as_mut()
+        Some(&mut self.cluster.as_mut()?.replicated)
     }
 
     /// Returns whether the channel is intact.

@@ -59,10 +59,7 @@ impl Nodes {
         let mut table = self.table();
         // A node that may lead partitions must stay: without its interest, messages for them would count as unwanted.
         let map = table.map.clone();
-        let may_lead = |id| {
-            self.own.replication.is_some()
-                && map.as_ref().is_none_or(|map| map.live_node(id).is_some())
-        };
+        let may_lead = |id| map.as_ref().is_none_or(|map| map.live_node(id).is_some());
         for (peer, node) in (0..=u8::MAX).map(Peer).zip(&mut table.nodes) {
             if node.state != MemberState::Down || may_lead(node.id) {
                 continue;

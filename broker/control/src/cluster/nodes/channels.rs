@@ -55,9 +55,9 @@ impl Table {
 }
 
 impl Nodes {
-    /// Whether sessions are replicated, and this node has that shard.
+    /// Whether this node has that shard.
     pub(in crate::cluster) fn takes_channels(&self, shard: ShardId) -> bool {
-        self.own.replication.is_some() && shard.index() < self.shards
+        shard.index() < self.shards
     }
 
     /// Hands a dialled or accepted channel to a shard.
@@ -114,7 +114,7 @@ impl Nodes {
 
     /// Starts the tasks that dial a new node, if this node has the lower ID.
     pub(super) fn dial_channels(self: &Arc<Self>, node: NodeId, address: &NodeAddress) {
-        if self.own.replication.is_some() && self.own.node < node {
+        if self.own.node < node {
             for local in self.shards() {
                 tokio::spawn(dial(Arc::clone(self), node, local, address.clone()));
             }

@@ -26,13 +26,18 @@ pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, Cl
         node: NodeId([1; 16]),
         run: 1,
         address: "127.0.0.1:1".parse().unwrap_or_else(|_| unreachable!()),
-        session_wait: Duration::from_secs(5),
         keys: Keyring {
             sending: ClusterKey::new(&[7; 32]),
             accepted: None,
         },
         tls: Tls::default(),
-        replication: None,
+        replication: shard_runtime::ReplicatedMode {
+            partitions: 8,
+            replicas: 3,
+            failover_timeout: Duration::from_secs(3),
+            session_wait: Duration::from_secs(5),
+            log_bytes_max: 1 << 20,
+        },
     };
     let metrics = (0..SHARDS).map(|_| Arc::default()).collect();
     let nodes = Nodes::new(

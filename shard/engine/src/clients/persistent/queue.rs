@@ -193,13 +193,6 @@ impl Clients {
         self.note_growth(key);
     }
 
-    /// Resets the eviction cursor, because new entries may sort before it.
-    pub(crate) fn reset_trimming(&mut self, key: SessionKey) {
-        if let Some(disk) = self.disk_of(key) {
-            disk.reset_trimming();
-        }
-    }
-
     /// A session's on-disk state, if any.
     pub(crate) fn disk_of(&mut self, key: SessionKey) -> Option<&mut StoredState> {
         self.sessions.get_mut(key)?.disk.as_deref_mut()

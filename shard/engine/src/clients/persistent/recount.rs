@@ -4,7 +4,6 @@ use store_model::Read;
 
 use crate::clients::Clients;
 use crate::clients::session::Session;
-use crate::key::SessionKey;
 use crate::limits::{COUNT_STEPS_MAX, COUNTS_MAX};
 use crate::persistence::ReadKind;
 
@@ -12,16 +11,6 @@ impl Clients {
     /// Whether recovered queues may still be unmeasured, and another read is allowed.
     pub(super) const fn is_counting(&self) -> bool {
         self.store.uncounted().is_some() && self.store.reads().len() < COUNTS_MAX
-    }
-
-    /// Schedules measuring the queue of an offline session imported from another node.
-    pub(crate) fn count_arrived(&mut self, key: SessionKey) {
-        let first = self.store.uncounted().unwrap_or(u32::MAX).min(key.index());
-        if self.store.reads().len() >= COUNTS_MAX {
-            self.store.set_uncounted(Some(first));
-        } else if self.sessions.get(key).is_some_and(is_uncounted) {
-            self.ask(key, ReadKind::Measure, |session| Read::Measure { session });
-        }
     }
 
     /// Advances the scan for unmeasured queues.

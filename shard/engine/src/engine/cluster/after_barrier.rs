@@ -68,7 +68,6 @@ impl Engine {
         let context = BarrierContext::new(members, &self.info.epochs, now);
         let outbox = &mut Outbox::new(members, &mut self.rings);
         let has_begun = barriers.begin(context, self.info.clock.at(now), outbox, out);
-        self.tick_soon(now);
         if has_begun {
             self.end_barrier(now, out);
         }

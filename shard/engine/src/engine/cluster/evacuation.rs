@@ -65,7 +65,6 @@ impl Engine {
             stage: Stage::Resting(now),
             ticked_at: now,
         }));
-        self.tick_soon(now);
     }
 
     /// Cancels [`Self::evacuate`] and admits clients again.

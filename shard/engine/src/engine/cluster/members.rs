@@ -220,11 +220,6 @@ impl Members {
         self.up().iter().all(|peer| self.linked.contains_key(&peer))
     }
 
-    /// Whether each node with which there has been a link is up.
-    pub(super) fn are_linked_up(&self) -> bool {
-        self.linked().without(self.up()).is_empty()
-    }
-
     pub(super) fn set(&self) -> Option<&Arc<MemberSet>> {
         self.set.as_ref()
     }
@@ -236,11 +231,6 @@ impl Members {
 
     pub(super) fn linked(&self) -> PeerSet {
         self.linked.keys().copied().collect()
-    }
-
-    /// Nodes that are linked or may return.
-    pub(super) fn known(&self) -> PeerSet {
-        self.linked().union(self.recalled)
     }
 
     pub(super) fn incarnation(&self, peer: Peer) -> Option<PeerIncarnation> {

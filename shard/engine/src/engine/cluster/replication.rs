@@ -1,5 +1,4 @@
-//! The engine's side of retained replication (`retained.rs`): it lends the [`Replicator`] what that
-//! needs, and schedules the tick.
+//! The engine's side of retained replication (`retained.rs`): it lends the [`Replicator`] its dependencies.
 
 use std::sync::Arc;
 
@@ -39,7 +38,6 @@ impl Engine {
     pub(crate) fn write_replica(&mut self, message: &Arc<Message>, now: Instant) {
         self.replicate(now, |it| it.write(message));
         self.copy_retained(message);
-        self.tick_soon(now);
     }
 
     /// Whether a topic has a replica, be it a tombstone or a message that was refused here.
@@ -63,9 +61,6 @@ impl Engine {
         out: &mut Outputs,
     ) -> bool {
         let availability = self.replicate(now, |it| it.fetch(filter, out));
-        if availability == Availability::Requested {
-            self.tick_soon(now);
-        }
         availability == Availability::Here
     }
 
@@ -77,10 +72,7 @@ impl Engine {
 
     /// Schedules anti-entropy with one node, or with all.
     pub(super) fn compare_replicas(&mut self, with: Option<Peer>) {
-        if self.cluster.replicas.is_some() {
-            self.replicate(self.clients.now, |it| it.schedule_repair(with));
-            self.tick_soon(self.clients.now);
-        }
+        self.replicate(self.clients.now, |it| it.schedule_repair(with));
     }
 
     /// Applies replicas that another shard has pushed, or has sent for a repair.

@@ -175,12 +175,6 @@ impl Replicas {
         })
     }
 
-    /// Whether a push, repair or lookup is pending.
-    pub(super) fn is_busy(&self) -> bool {
-        let is_looking_up = self.read_through.as_ref().is_some_and(ReadThrough::is_busy);
-        !self.unpushed.is_empty() || self.anti_entropy.is_busy() || is_looking_up
-    }
-
     /// Whether a topic has a replica.
     pub(super) fn contains(&self, topic: TopicRef<'_>) -> bool {
         self.entries.contains_key(&self.position_of(topic))

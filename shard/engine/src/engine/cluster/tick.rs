@@ -11,7 +11,7 @@ use crate::clients::TimerId;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 
-/// The interval of the tick while work is in progress.
+/// The interval of the tick.
 const TICK: Duration = Duration::from_millis(20);
 
 impl Engine {
@@ -29,8 +29,10 @@ impl Engine {
                 self.compare_replicas(Some(peer));
             }
         }
+        if !self.cluster.members.is_joined() {
+            self.clients.schedule(now + TICK, TimerId::Cluster);
+        }
         self.cluster.members.update(members, now);
-        self.tick_soon(now);
         let context = BarrierContext::new(&self.cluster.members, &self.info.epochs, now);
         if self.cluster.barriers.skip_absent(context) {
             self.end_barrier(now, out);
@@ -50,18 +52,8 @@ impl Engine {
         }
     }
 
-    /// Schedules [`Self::tick_cluster`], which repeats while work is in progress.
-    pub(super) fn tick_soon(&mut self, now: Instant) {
-        let cluster = &mut self.cluster;
-        if cluster.members.is_joined() && !core::mem::replace(&mut cluster.is_ticking, true) {
-            let wheel = &mut self.clients.wheel;
-            wheel.schedule(now + TICK, TimerId::Cluster.to_bits());
-        }
-    }
-
     /// Advances incremental work and retries unanswered requests.
     pub(crate) fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
-        self.cluster.is_ticking = false;
         self.release_lazy_acks();
         self.tick_replication(now, out);
         self.replicate(now, |it| it.tick(out));
@@ -72,7 +64,7 @@ impl Engine {
             self.unblock_internal();
         }
         self.note_settled(now);
-        self.tick_soon(now);
+        self.clients.schedule(now + TICK, TimerId::Cluster);
     }
 
     /// Whether this node has just started and lacks the interest of live nodes. Client and internal

@@ -27,7 +27,6 @@ pub(crate) const RECORD_DUE: UnixMillis = UnixMillis(0);
 #[derive(Debug, Default)]
 pub(crate) struct PendingWills {
     clients: BTreeMap<PublisherId, PendingWill>,
-    queued: u64,
 }
 
 #[derive(Debug, Default)]
@@ -38,14 +37,8 @@ struct PendingWill {
 }
 
 impl PendingWills {
-    /// How many wills have been queued since the start.
-    pub(crate) const fn queued(&self) -> u64 {
-        self.queued
-    }
-
     pub(crate) fn add(&mut self, client: PublisherId) {
         self.clients.entry(client).or_default().wills += 1;
-        self.queued += 1;
     }
 
     /// A will has been routed. Returns the connection to resume if it was the client's last.

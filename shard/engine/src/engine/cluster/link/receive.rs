@@ -48,9 +48,7 @@ impl Engine {
         let has_ticks = self.cluster.members.is_joined();
         let is_lazy_ack = has_ticks && payload.as_ref().is_some_and(Freight::is_patient);
         let progress = &mut inbound_link.progress;
-        if progress.puts_off(number, content.len(), is_lazy_ack) {
-            self.tick_soon(now);
-        }
+        progress.record(number, content.len(), is_lazy_ack);
         let decoded = match payload {
             Some(Freight::Interest(to, _) | Freight::Letter(to, _)) if self.is_node(to) => {
                 // It was meant for an earlier incarnation with more shards.

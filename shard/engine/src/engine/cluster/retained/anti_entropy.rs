@@ -58,10 +58,6 @@ struct Repair {
 }
 
 impl AntiEntropy {
-    pub(super) fn is_busy(&self) -> bool {
-        self.current.is_some() || !self.next.is_empty()
-    }
-
     /// The source shard of the current repair.
     pub(super) fn source(&self) -> Option<Address> {
         self.current.as_ref().map(|repair| repair.from)

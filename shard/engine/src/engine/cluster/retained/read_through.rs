@@ -55,12 +55,6 @@ struct Lookup {
     has_gap: bool,
 }
 
-impl ReadThrough {
-    pub(super) fn is_busy(&self) -> bool {
-        !self.open.is_empty()
-    }
-}
-
 impl Lookup {
     /// Advances to the next source. Stops after a node that gave a complete result.
     fn pass(&mut self, is_whole: bool) {

@@ -26,14 +26,12 @@ impl Progress {
         }
     }
 
-    /// Records a frame. Returns whether its acknowledgement is delayed until [`Self::release`].
-    pub(crate) const fn puts_off(&mut self, number: u64, bytes: usize, is_lazy_ack: bool) -> bool {
+    /// Records a frame. A lazy acknowledgement is delayed until [`Self::release`].
+    pub(crate) const fn record(&mut self, number: u64, bytes: usize, is_lazy_ack: bool) {
         (self.last, self.bytes) = (number, self.bytes + bytes);
-        let is_put_off = is_lazy_ack && self.bytes < LAZY_ACK_BYTES_MAX;
-        if !is_put_off {
+        if !is_lazy_ack || self.bytes >= LAZY_ACK_BYTES_MAX {
             self.release();
         }
-        is_put_off
     }
 
     /// Allows all received frames to be acknowledged.
