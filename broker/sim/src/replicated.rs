@@ -12,6 +12,9 @@
 //! | `ordered` | Those messages first arrive in their publisher's order, but QoS 2 may overtake QoS 1. |
 //! | `wills` | A due will reaches each stored subscription that was in force before its connection ended. |
 //! | `shared` | An acknowledged message reaches one of the two stored members of a shared subscription. |
+//! | `once_per_group` | The members of a shared subscription together get a QoS 2 message once. |
+//! | `redispatched` | What a member has not acknowledged when it ends its session reaches its group. |
+//! | `delayed` | An acknowledged delayed message reaches each stored subscription that was in force, and not early. |
 //! | `retained` | A retained message, or a later value, is on two disks when it is acknowledged, and on all in the end. |
 //! | `buffered` | In runs with a rule: its output for an acknowledged message is on two disks, reaches the target in order, and is counted once. |
 //! | `session` | A session is present unless it was discarded or can have expired. |

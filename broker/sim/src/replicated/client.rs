@@ -1,6 +1,7 @@
 //! MQTT clients, and their connections to the nodes.
 
 mod act;
+mod quitter;
 mod receive;
 
 use std::collections::BTreeMap;
@@ -10,11 +11,12 @@ use shard_replication::{Leader, Member, PartitionId, Version as MapVersion};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, Version};
 
+use self::quitter::Quitter;
 use super::consensus::Consensus;
 use super::context::{Context, PARTITIONS, label};
 use super::faults::Schedule;
 use super::node::Node;
-use super::oracle::{Oracle, is_shared};
+use super::oracle::{Oracle, SECOND_GROUP, is_shared};
 use super::world::running;
 use crate::replicated::machine::LineId;
 use crate::violation::{Checked, ensure};
@@ -127,6 +129,7 @@ pub(super) struct Client {
     unreleased: usize,
     /// Messages that it must still get acknowledged after the faults.
     probes: usize,
+    quitter: Option<Quitter>,
     act_at: Instant,
 }
 
@@ -152,11 +155,16 @@ impl Client {
             roles.push((0, rng.pick(&CLEAN_FILTERS)));
         }
         roles.extend([(LONG_EXPIRY_S, rng.pick(&GROUP_FILTERS)); 2]);
+        let quitter = roles.len() + 1;
+        if rng.chance(500) {
+            roles.resize(quitter + 1, (LONG_EXPIRY_S, &[SECOND_GROUP]));
+        }
         let clients = roles
             .into_iter()
             .enumerate()
             .map(|(number, (expiry_s, filters))| {
-                let is_v311 = matches!(expiry_s, 0 | LONG_EXPIRY_S) && rng.chance(300);
+                let is_v311 =
+                    matches!(expiry_s, 0 | LONG_EXPIRY_S) && number != quitter && rng.chance(300);
                 Self {
                     number,
                     id: format!("c{number}-{}", rng.below(1000)),
@@ -176,6 +184,7 @@ impl Client {
                     in_flight: BTreeMap::new(),
                     unreleased: 0,
                     probes: 0,
+                    quitter: (number == quitter).then(Quitter::default),
                     act_at: Instant::ZERO,
                 }
             });

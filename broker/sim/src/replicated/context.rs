@@ -50,6 +50,12 @@ pub struct ReplicatedStats {
     pub will_obligations: u64,
     /// Acknowledged messages for the shared subscription.
     pub group_obligations: u64,
+    /// QoS 2 deliveries to members of shared subscriptions.
+    pub group_qos2: u64,
+    /// Deliveries that were unacknowledged when their member ended its session.
+    pub redispatch_obligations: u64,
+    /// Pairs of an acknowledged delayed message and a subscription in force.
+    pub delayed_obligations: u64,
     /// Acknowledged retained messages.
     pub retained: u64,
     /// Snapshots installed.

@@ -2,6 +2,7 @@
 
 mod buffered;
 mod group;
+mod kind;
 mod order;
 mod retained;
 mod wills;
@@ -20,7 +21,8 @@ use super::context::{CLOCK_SKEW_MS, Context};
 use super::logs::Logs;
 use crate::violation::{Checked, Violation, ensure};
 
-pub(super) use self::group::{GROUP_TOPIC, is_shared};
+pub(super) use self::group::{GROUP_TOPIC, SECOND_GROUP, is_shared};
+pub(super) use self::kind::Kind;
 
 /// Whether a filter matches a topic. All topics have two levels.
 pub(super) fn is_match(filter: &str, topic: &str) -> bool {
@@ -28,24 +30,6 @@ pub(super) fn is_match(filter: &str, topic: &str) -> bool {
         .split('/')
         .zip(topic.split('/'))
         .all(|(wanted, level)| wanted == level || wanted == "+" || wanted == "#")
-}
-
-/// How a message is published.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Qos1,
-    /// With the partition that holds the outbox of a stored publisher.
-    Qos2(Option<PartitionId>),
-    Will,
-}
-
-impl Kind {
-    pub(super) const fn qos(self) -> Qos {
-        match self {
-            Self::Qos1 => Qos::AtLeastOnce,
-            Self::Qos2(_) | Self::Will => Qos::ExactlyOnce,
-        }
-    }
 }
 
 struct Message {
@@ -185,9 +169,12 @@ impl Oracle {
         self.check_output_copies(message, context)?;
         self.retained.acknowledge(message, context)?;
         let kind = self.messages[message].kind;
-        if let Kind::Qos2(Some(outbox)) = kind {
+        if let Some(outbox) = kind.holder() {
             ensure(self.logs.copies(outbox, message) >= 2, "copies", || {
-                format!("m{message} was not on two disks of p{} at PUBREC", outbox.0)
+                format!(
+                    "m{message} was not on two disks of p{} when acknowledged",
+                    outbox.0
+                )
             })?;
         }
         for index in &self.messages[message].subscriptions {
@@ -198,7 +185,7 @@ impl Oracle {
             if !self.deliveries.contains_key(&(it.client, message)) {
                 it.owed.insert(message);
             }
-            if !matches!(kind, Kind::Qos2(Some(_)))
+            if kind.holder().is_none()
                 && it.unreplicated.is_none()
                 && self.logs.copies(it.partition, message) < 2
             {
@@ -206,7 +193,8 @@ impl Oracle {
             }
             if it.state == State::Active && self.expiries.get(&it.client) > Some(&context.now) {
                 context.stats.obligations += u64::from(kind == Kind::Qos1);
-                context.stats.qos2_obligations += u64::from(kind != Kind::Qos1);
+                context.stats.qos2_obligations += u64::from(matches!(kind, Kind::Qos2(_)));
+                context.stats.delayed_obligations += u64::from(kind.is_delayed());
                 it.check_copies()?;
             }
         }
@@ -228,7 +216,7 @@ impl Oracle {
             }
         }
         let kind = self.messages[message].kind;
-        if kind != Kind::Qos1 {
+        if kind.qos() == Qos::ExactlyOnce {
             let received = self.qos2_deliveries.entry(client).or_default();
             return ensure(received.insert(message), "exactly_once", || {
                 format!("c{client} got m{message} twice: {kind:?}")
@@ -379,8 +367,7 @@ impl Oracle {
             if let Some(first) = it.owed.first() {
                 let (client, filter, count) = (it.client, it.filter, it.owed.len());
                 let text = format!("c{client} {filter} misses {count} messages, first m{first}");
-                let is_will = self.messages[*first].kind == Kind::Will;
-                let property = if is_will { "wills" } else { "acknowledged" };
+                let property = self.messages[*first].kind.property();
                 return Err(Violation::new(property, text));
             }
             it.check_copies()?;

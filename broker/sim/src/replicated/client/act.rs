@@ -14,7 +14,7 @@ use crate::replicated::context::{CLOCK_SKEW_MS, Context, label};
 use crate::replicated::faults::Trigger;
 use crate::replicated::logs::payload;
 use crate::replicated::machine::LineId;
-use crate::replicated::oracle::{GROUP_TOPIC, Kind, State, is_match, is_shared};
+use crate::replicated::oracle::{GROUP_TOPIC, Kind, SECOND_GROUP, State, is_match, is_shared};
 use crate::replicated::world::running;
 
 /// How long a client waits for an answer, or for a sign of a subscription that is in doubt.
@@ -62,6 +62,8 @@ impl Client {
             );
         } else if self.filters.is_empty() {
             self.act_as_publisher(environment);
+        } else if self.filters[0] == SECOND_GROUP {
+            self.act_in_second_group(environment);
         } else if self.expiry_s > 0 {
             self.act_as_stored_subscriber(environment);
         } else if !connection.has_subscribed {
@@ -212,7 +214,13 @@ impl Client {
     }
 
     fn publish(&mut self, topic: &'static str, environment: &mut Environment<'_>) {
-        let kind = self.next_kind(environment.context);
+        let context = &mut *environment.context;
+        let (mut kind, mut prefix) = (self.next_kind(context), String::new());
+        if context.has_faults && topic != RETAINED && context.rng.chance(120) {
+            let delay_s = context.rng.between(0, 2);
+            kind = Kind::Delayed(kind.qos(), self.partition(), delay_s);
+            prefix = format!("$delayed/{delay_s}/");
+        }
         let Some(connection) = self
             .connection
             .as_mut()
@@ -225,7 +233,7 @@ impl Client {
         let retain = topic == RETAINED;
         // Only clean publishers stay on one machine. A deposed leader may stamp a stored one's old message late.
         let full_topic = match (retain, self.expiry_s) {
-            (false, _) => topic.to_owned(),
+            (false, _) => prefix + topic,
             (true, 0) => format!("{topic}/c{}", self.number),
             (true, _) => format!("{topic}/m{message}"),
         };
@@ -324,7 +332,7 @@ impl Client {
         self.act_at = context.after(1, if self.discards_session { 300 } else { 3000 });
     }
 
-    fn subscribe(&mut self, filter: &'static str, environment: &mut Environment<'_>) {
+    pub(super) fn subscribe(&mut self, filter: &'static str, environment: &mut Environment<'_>) {
         let (now, partition) = (environment.context.now, self.partition());
         let Some(connection) = &mut self.connection else {
             return;
@@ -333,7 +341,12 @@ impl Client {
             let map = running(environment.nodes, leader.member).and_then(|it| it.map_of(partition));
             map.map_or(leader.epoch, PartitionMap::version)
         });
-        let request = FilterRequest::new(filter, environment.context.qos_max);
+        let qos = if self.quitter.is_some() {
+            Qos::AtLeastOnce
+        } else {
+            environment.context.qos_max
+        };
+        let request = FilterRequest::new(filter, qos);
         let sent = self.protocol.subscribe(
             &[request],
             SubscribeProperties::default(),

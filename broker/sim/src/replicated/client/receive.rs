@@ -64,11 +64,15 @@ impl Client {
     pub(super) fn receive(&mut self, bytes: &[u8], environment: &mut Environment<'_>) -> Checked {
         let mut connection = self.connection.take().expect("the bytes came from it");
         let (now, number, mut events) = (environment.context.now, self.number, Vec::new());
+        let written = connection.unsent.len();
         let result = self
             .protocol
             .handle_input(bytes, now, &mut connection.unsent, |event| {
                 events.push(Incoming::new(&event, self.expiry_s > 0));
             });
+        if self.quitter.is_some() {
+            connection.unsent.truncate(written);
+        }
         if let Err(error) = result {
             events.push(Incoming::Unexpected(error.to_string()));
         }
@@ -82,10 +86,11 @@ impl Client {
                 }
                 Incoming::Connected(is_present) => {
                     self.connected(&mut connection, is_present, environment)?;
+                    self.quitter_connected(is_present, environment);
                 }
                 Incoming::Delivered(message, qos) => {
                     self.unreleased += usize::from(qos == Qos::ExactlyOnce);
-                    self.delivered(&connection, message, environment)?;
+                    self.delivered(&connection, (message, qos), environment)?;
                 }
                 Incoming::Ended(packet, reason) => {
                     environment
@@ -238,9 +243,9 @@ impl Client {
     }
 
     fn delivered(
-        &self,
+        &mut self,
         connection: &Connection,
-        message: usize,
+        (message, qos): (usize, Qos),
         environment: &mut Environment<'_>,
     ) -> Checked {
         let number = self.number;
@@ -250,9 +255,19 @@ impl Client {
         environment
             .schedule
             .observe(Trigger::Delivery, connection.host());
-        if self.is_member() {
-            environment.oracle.delivered_to_group(message);
+        environment
+            .oracle
+            .check_due(message, environment.context.now)?;
+        if let Some(quitter) = &mut self.quitter {
+            quitter.withheld.push(message);
             return Ok(());
+        }
+        if self.is_member() {
+            return environment.oracle.delivered_to_group(
+                self.filters[0],
+                (message, qos),
+                environment.context,
+            );
         }
         environment.oracle.delivered(
             number,

@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 
 use cluster_link::NodeId;
 use shard_replication::PartitionId;
+use wire_message::Qos;
 
 use super::Oracle;
 use crate::replicated::context::{Context, PARTITIONS};
 use crate::violation::{Checked, Violation, ensure};
 
-/// No other stored subscription matches it.
+/// Only shared subscriptions of stored sessions match it.
 pub(in crate::replicated) const GROUP_TOPIC: &str = "h/8";
+
+/// Half of the runs have this group too. One of its two members stops acknowledging, and ends its session.
+pub(in crate::replicated) const SECOND_GROUP: &str = "$share/e/h/8";
 
 pub(in crate::replicated) fn is_shared(filter: &str) -> bool {
     filter.starts_with("$share/")
@@ -21,13 +25,19 @@ pub(super) struct Group {
     /// The messages that were sent while it was in force.
     expected: BTreeSet<usize>,
     delivered: BTreeSet<usize>,
+    /// The QoS 2 deliveries, by the group's filter.
+    qos2: BTreeSet<(&'static str, usize)>,
+    /// What an ended member of the second group has left unacknowledged.
+    abandoned: BTreeSet<usize>,
+    /// What members of the second group have acknowledged.
+    taken: BTreeSet<usize>,
 }
 
 impl Oracle {
     fn first_member(&self) -> Option<usize> {
         self.subscriptions
             .iter()
-            .position(|it| is_shared(it.filter))
+            .position(|it| is_shared(it.filter) && it.filter != SECOND_GROUP)
     }
 
     pub(in crate::replicated) fn is_first_member(&self, client: usize) -> bool {
@@ -60,11 +70,45 @@ impl Oracle {
         })
     }
 
-    pub(in crate::replicated) fn delivered_to_group(&mut self, message: usize) {
-        self.group.delivered.insert(message);
+    pub(in crate::replicated) fn delivered_to_group(
+        &mut self,
+        filter: &'static str,
+        (message, qos): (usize, Qos),
+        context: &mut Context,
+    ) -> Checked {
+        if filter == SECOND_GROUP {
+            self.group.taken.insert(message);
+        } else {
+            self.group.delivered.insert(message);
+        }
+        if qos != Qos::ExactlyOnce {
+            return Ok(());
+        }
+        context.stats.group_qos2 += 1;
+        ensure(
+            self.group.qos2.insert((filter, message)),
+            "once_per_group",
+            || format!("{filter} got m{message} twice"),
+        )
+    }
+
+    /// A member of the second group has ended its session without acknowledging these messages.
+    pub(in crate::replicated) fn member_ended(
+        &mut self,
+        messages: &[usize],
+        context: &mut Context,
+    ) {
+        context.stats.redispatch_obligations += messages.len() as u64;
+        self.group.abandoned.extend(messages);
     }
 
     pub(super) fn check_group(&self) -> Checked {
+        if let Some(first) = self.group.abandoned.difference(&self.group.taken).next() {
+            return Err(Violation::new(
+                "redispatched",
+                format!("m{first} ended with its member"),
+            ));
+        }
         let mut missing = self.group.expected.difference(&self.group.delivered);
         match missing.find(|it| self.is_acknowledged(**it)) {
             Some(first) => Err(Violation::new("shared", format!("no member got m{first}"))),

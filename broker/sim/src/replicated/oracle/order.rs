@@ -11,7 +11,9 @@ impl Oracle {
     pub(in crate::replicated) fn check_order(&self) -> Checked {
         let mut latest = BTreeMap::<_, (usize, usize)>::new();
         let messages = self.messages.iter().enumerate();
-        for (number, message) in messages.filter(|(_, it)| it.is_acknowledged) {
+        for (number, message) in
+            messages.filter(|(_, it)| it.is_acknowledged && !it.kind.is_delayed())
+        {
             for index in &message.subscriptions {
                 let subscription = &self.subscriptions[*index];
                 let client = subscription.client;

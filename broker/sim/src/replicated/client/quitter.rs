@@ -1,0 +1,64 @@
+//! The members of the second group. One stays; the other acknowledges nothing until it has ended its session once.
+
+use wire_mqtt::Disconnect;
+
+use super::{Client, Environment};
+use crate::replicated::faults::Trigger;
+use crate::replicated::oracle::{SECOND_GROUP, State};
+
+/// The member that ends its session. It subscribes with QoS 1, since a sent QoS 2 message may not go to another member.
+#[derive(Debug, Default)]
+pub(super) struct Quitter {
+    /// The unacknowledged deliveries of its latest connection.
+    pub(super) withheld: Vec<usize>,
+}
+
+impl Client {
+    pub(super) fn act_in_second_group(&mut self, environment: &mut Environment<'_>) {
+        let is_subscribed =
+            |client| environment.oracle.state(client, SECOND_GROUP) == State::Active;
+        if !is_subscribed(self.number) {
+            if self.quitter.is_none() || is_subscribed(self.number - 1) {
+                self.subscribe(SECOND_GROUP, environment);
+            }
+        } else if self
+            .quitter
+            .as_ref()
+            .is_some_and(|it| !it.withheld.is_empty())
+            && environment.context.has_faults
+            && environment.context.rng.chance(150)
+            && let Some(connection) = &mut self.connection
+        {
+            let mut disconnect = Disconnect::default();
+            disconnect.properties.session_expiry_interval_s = Some(0);
+            connection.will = None;
+            let sent = self
+                .protocol
+                .disconnect(&disconnect, &mut connection.unsent);
+            sent.expect("the client is connected");
+            environment.oracle.end_session(self.number);
+            environment
+                .schedule
+                .observe(Trigger::Unsubscribe, connection.host());
+            self.leave("ends its session", true, environment);
+        }
+    }
+
+    /// A missing session shows that the last connection's DISCONNECT has taken effect.
+    pub(super) fn quitter_connected(
+        &mut self,
+        is_present: bool,
+        environment: &mut Environment<'_>,
+    ) {
+        let withheld = self
+            .quitter
+            .as_mut()
+            .map(|it| core::mem::take(&mut it.withheld));
+        if let Some(withheld) = withheld.filter(|it| !is_present && !it.is_empty()) {
+            environment
+                .oracle
+                .member_ended(&withheld, environment.context);
+            self.quitter = None;
+        }
+    }
+}
