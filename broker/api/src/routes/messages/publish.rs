@@ -112,7 +112,7 @@ pub(crate) struct Published {
 
 /// Publish a message
 ///
-/// Status 200 means that the broker has accepted the message, whether or not it has subscribers.
+/// Status 200 means that the broker has accepted the message, whether or not it has subscribers. With QoS 1 or 2, it is durable by then.
 #[utoipa::path(post, path = "/publish", tag = "Publish", request_body = Message, responses((status = 200, body = Published)))]
 pub(crate) async fn publish(
     broker: BrokerHandle,

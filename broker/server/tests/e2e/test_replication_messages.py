@@ -1,0 +1,84 @@
+"""Delayed messages, shared subscriptions and publishes of the REST API, on three real processes."""
+
+import json
+import shutil
+import signal
+from concurrent.futures import ThreadPoolExecutor, wait
+
+import pytest
+
+import wire
+from broker import until
+from replicated import client_led_by, collect, connect, form, store_session, wait_until_serving
+
+pytestmark = pytest.mark.skein
+
+DELAYED = "/api/v5/mqtt/delayed/messages"
+QUOTA_EXCEEDED = 0x97
+
+
+def lose(node):
+    node.kill()
+    shutil.rmtree(node.folder / "data")
+
+
+def delayed(node):
+    return {it["topic"]: it for it in json.loads(node.get(DELAYED))["data"]}
+
+
+def test_delayed_messages_outlive_their_node(start, tmp_path, idle):
+    victim, *survivors = nodes = form(start, tmp_path, idle, {"delayed.max_delayed_messages": 4}, shards=(1, 1, 1))
+    store_session(survivors[0], "subscriber", ("later/#", 2))
+    stored = connect(victim, client_led_by(nodes, victim, "stored"))
+    clean = survivors[0].client(client_led_by(nodes, victim, "clean"))
+    for topic in ("kept", "cancelled"):
+        assert clean.publish(f"$delayed/3600/later/{topic}", topic, 1).code == 0
+    assert stored.publish("$delayed/3/later/stored", "stored", 2).code == 0
+    assert clean.publish("$delayed/3/later/clean", "clean", 2).code == 0
+    # The limit is the leader's, also for a client of another node.
+    assert clean.publish("$delayed/3/later/refused", "refused", 1).code == QUOTA_EXCEEDED
+    row = delayed(survivors[1])["later/cancelled"]
+    survivors[1].ask("DELETE", f"{DELAYED}/{row['node']}/{row['msgid']}")
+    lose(victim)
+
+    wait_until_serving(survivors)
+    subscriber = connect(survivors[0], "subscriber")
+    assert sorted(subscriber.payloads(2)) == [b"clean", b"stored"]
+    subscriber.quiet()
+    until(lambda: list(delayed(survivors[1])) == ["later/kept"], "one message still waits")
+
+
+def test_a_group_gets_qos2_once_although_a_member_and_its_node_are_lost(start, tmp_path, idle):
+    survivor, victim, other = nodes = form(start, tmp_path, idle)
+    members = [store_session(survivor, client_led_by(nodes, it, "member"), ("$share/g/jobs", 2)) for it in nodes]
+    stored, clean = connect(victim, client_led_by(nodes, victim, "stored")), other.client("clean")
+    sent = [b"%03d" % number for number in range(60)]
+    stored.publish_many([("jobs", it) for it in sent[:40]], qos=2)
+    clean.send(b"".join(wire.publish("jobs", it, 2, number + 1) for number, it in enumerate(sent[40:])))
+    lose(victim)
+    assert [clean.expect(wire.PUBREC, 40).code for _ in sent[40:]] == [0] * 20
+
+    # One member gets what waits for the others too, on whichever node.
+    member = connect(survivor, members[0])
+    assert sorted(member.payloads(len(sent), 30)) == sent
+    member.quiet()
+    for name in members[1:]:
+        connect(survivor, name).quiet()
+
+
+def test_the_api_answers_a_publish_once_it_is_replicated(start, tmp_path, idle):
+    victim, *survivors = nodes = form(start, tmp_path, idle)
+    subscriber = store_session(victim, client_led_by(nodes, victim), ("commands", 1))
+    body = [{"topic": "commands", "payload": str(qos), "qos": qos} for qos in (1, 2)]
+    with ThreadPoolExecutor() as pool:
+        try:
+            for node in survivors:
+                node.process.send_signal(signal.SIGSTOP)
+            request = pool.submit(victim.ask, "POST", "/api/v5/publish/bulk", body)
+            assert not wait([request], 1.2).done, "answered without a second copy"
+        finally:
+            for node in survivors:
+                node.process.send_signal(signal.SIGCONT)
+        request.result()
+    lose(victim)
+    assert collect(survivors[0], subscriber, 2) == ["1", "2"]
