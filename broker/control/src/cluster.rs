@@ -135,6 +135,9 @@ pub enum ClusterError {
     /// The store has partitions of an unknown map.
     #[error("`node.data_dir`: the store holds partitions, but the ID of their map can't be read")]
     MapId(#[source] io::Error),
+    /// The import sources can't be listed.
+    #[error("`node.data_dir`: read the folder `imports`")]
+    Imports(#[source] io::Error),
     /// The node's gossip profile is too long.
     #[error("`node.name`")]
     Profile(#[from] ProfileTooLong),
@@ -168,7 +171,7 @@ impl Cluster {
         store: Option<StoreHandle>,
         access: Arc<LiveAccess>,
         initial: State,
-        routes: Router,
+        mut routes: Router,
     ) -> Result<Self, ClusterError> {
         let (listener, socket, address) = bind(&start).await?;
         let partitions = Partitions::open(&start, ports.proposals.take(), store).await?;
@@ -196,6 +199,9 @@ impl Cluster {
         .await;
         let consensus = consensus.map_err(ClusterError::Consensus)?;
         if let Some(partitions) = partitions {
+            routes = partitions
+                .imports
+                .start(&rpc, access.dispatcher.clone(), routes);
             partitions.start(&nodes, &consensus, access.dynamic.gate.clone());
         }
         let (commands, command_receiver) = mpsc::channel(COMMANDS_MAX);

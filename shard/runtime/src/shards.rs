@@ -265,12 +265,20 @@ fn engines(
     let shared = settings.cluster.map(|cluster| cluster.seed);
     let fresh = shared.map_or_else(|| entropy().map(Seed), Ok)?;
     let store = settings.store.as_ref();
-    let store = store
+    let mut store = store
         .map(|settings| store::open(settings, fresh, shared))
         .transpose()?;
     let seed = store.as_ref().map_or(fresh, OpenStore::seed);
     if shared.is_some_and(|shared| shared != seed) {
         return Err(StartError::Store(FOREIGN_STORE.to_owned()));
+    }
+    if let Some((store, settings)) = store.as_mut().zip(settings.store.as_ref()) {
+        store::convert(
+            store,
+            settings,
+            shared.is_some(),
+            clock.wall().at(clock.now()),
+        )?;
     }
     let count = settings.cores.len();
     let epochs = Arc::new(match shared {
@@ -290,15 +298,13 @@ fn engines(
         };
         engines.push(Engine::new(Arc::clone(&settings.engine), info, clock.now()));
     }
-    let is_replicated = enable_replication(settings.cluster.as_ref(), &mut engines)?;
+    enable_replication(settings.cluster.as_ref(), &mut engines)?;
     if let Some(store) = &store {
-        store::check_mode(&store.database, is_replicated)?;
         let source = store::Source {
             database: &store.database,
             clock: clock.wall(),
             seed,
             cancelled,
-            is_replicated,
         };
         let counts = store::restore(source, &mut engines, clock.now())?;
         // The clock was created just before the store was opened.

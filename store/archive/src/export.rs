@@ -24,7 +24,7 @@ pub enum ExportError<S, W> {
         key: MetaKey,
     },
     /// The store is a replica of partitions.
-    #[error("the store has replicated partitions, which an archive can't hold")]
+    #[error("the store has replicated partitions; export the whole data directory")]
     Partitions,
     /// The store can't be read.
     #[error("read the store")]

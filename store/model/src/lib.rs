@@ -21,10 +21,11 @@ mod family;
 mod format;
 mod gc;
 mod home;
+mod import;
 mod key;
 pub mod limits;
 mod log;
-mod luggage;
+
 mod number;
 mod operation;
 mod reader;
@@ -53,12 +54,13 @@ pub use family::Family;
 pub use format::{FORMAT, FormatError, check_format, format_bytes};
 pub use gc::Gc;
 pub use home::Home;
+pub use import::records::Record;
+pub use import::{ImportItem, ImportRecord, ImportedSession};
 pub use key::{
     BodyKey, DelayedKey, EntryKey, FlightKey, KeyError, MetaKey, ProducerKey, QuarantineKey,
     ReceiptKey, RetainedKey, SessionKey, SessionPart,
 };
 pub use log::{LogEncoder, LogEntry, LogKey, LogState, WriteLog};
-pub use luggage::Record;
 pub use number::{Number, Numbers};
 pub use operation::{
     Batch, Enqueue, EntryPlace, Operation, Origin, PutSequence, PutSession, PutSubscription,

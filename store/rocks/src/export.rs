@@ -1,11 +1,16 @@
 //! Export of a store as an archive.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write};
+use std::ops::{Bound, ControlFlow};
 use std::path::Path;
 
-use store_archive::{ExportError, Exported};
+use store_archive::{Attachment, ExportError, Exported};
+use store_model::{Family, Number, Source, Visit};
 
 use crate::data_dir::attachments;
+use crate::import_source::copy::{copy_partitions, read_map_id};
+use crate::import_source::{IMPORTS, last_by_scan};
 use crate::view::View;
 use crate::{Database, ReadError};
 
@@ -35,12 +40,70 @@ impl Database {
         data_dir: &Path,
         to: &mut dyn Write,
     ) -> Result<Exported, ExportError<ReadError, io::Error>> {
-        let exported = store_archive::export_with(
-            &View::of(self),
-            |attach| attachments::export(data_dir, attach),
+        let local = Unpartitioned {
+            view: View::of(self),
+            has_partitions: self.has_partitions(),
+        };
+        let mut replicated = [0; Family::ALL.len()];
+        let mut exported = store_archive::export_with(
+            &local,
+            |attach| {
+                attachments::export(data_dir, attach)?;
+                if local.has_partitions {
+                    let path = &format!("{IMPORTS}/{:016x}", RandomState::new().hash_one(0));
+                    let map = read_map_id(data_dir);
+                    replicated =
+                        copy_partitions(&local.view, map.as_deref(), &mut |key, value| {
+                            attach(Attachment::Entry { path, key, value })
+                        })?;
+                }
+                Ok(())
+            },
             &mut |bytes| to.write_all(bytes),
         )?;
         to.flush().map_err(ExportError::Write)?;
+        for (count, more) in exported.records.iter_mut().zip(replicated) {
+            *count += more;
+        }
         Ok(exported)
+    }
+}
+
+/// A store without its partitions, which an archive holds as an [`ImportSource`](crate::ImportSource).
+struct Unpartitioned<'a> {
+    view: View<'a>,
+    has_partitions: bool,
+}
+
+impl Source for Unpartitioned<'_> {
+    type Error = ReadError;
+
+    fn last_key(&self, family: Family, prefix: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+        if self.has_partitions {
+            last_by_scan(self, family, prefix)
+        } else {
+            self.view.last_key(family, prefix)
+        }
+    }
+
+    fn value(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+        self.view.value(family, key)
+    }
+
+    fn walk(
+        &self,
+        family: Family,
+        prefix: &[u8],
+        from: Bound<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), ReadError> {
+        let is_partitioned = self.has_partitions && Family::PARTITIONED.contains(&family);
+        let end = Number::FIRST_REPLICATED.0.to_be_bytes();
+        self.view.walk(family, prefix, from, &mut |key, value| {
+            if family == Family::Log || is_partitioned && key >= end.as_slice() {
+                return ControlFlow::Break(());
+            }
+            visit(key, value)
+        })
     }
 }

@@ -55,9 +55,6 @@ pub enum ImportError {
     /// The store can't be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The store is a replica of partitions.
-    #[error("an archive can't be imported into a store with replicated partitions")]
-    Partitions,
     /// The store can't be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -169,9 +166,7 @@ fn import_all(
     let is_new = stored_format(folder, &records)?.is_none();
     if !is_new {
         let (old, _) = Database::open_records(folder, records.clone(), options, header.seed, None)?;
-        if old.has_partitions() {
-            return Err(ImportError::Partitions);
-        }
+
         old.copy_records(&work).map_err(DiskError::Failed)?;
     }
     let mut staging = Staging::new(staged.clone());
@@ -288,7 +283,7 @@ fn begin<'a>(
 
 fn is_empty(view: &View<'_>) -> Result<bool, ReadError> {
     // Leftovers of ended sessions must not collide with imported numbers.
-    let others = [Family::Holders, Family::Dropped];
+    let others = [Family::Holders, Family::Dropped, Family::Log];
     for family in store_archive::FAMILIES.into_iter().chain(others) {
         if view.last_key(family, &[])?.is_some() {
             return Ok(false);

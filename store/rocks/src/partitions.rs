@@ -24,7 +24,7 @@ impl Database {
     }
 
     /// Whether the store had partitions when it was salvaged, rebuilt, repaired or copied as a checkpoint. Its
-    /// replicas must then not count as in sync. The mark is permanent.
+    /// replicas must then not count as in sync. [`Self::set_aside`] removes the mark.
     #[must_use]
     pub fn has_lost_data(&self) -> bool {
         is_lost(self.path())
@@ -46,8 +46,13 @@ impl Store {
 }
 
 /// Whether the database at `records` is marked, or that can't be ruled out.
-pub(crate) fn is_lost(records: &Path) -> bool {
+fn is_lost(records: &Path) -> bool {
     records.with_file_name(LOST).try_exists().unwrap_or(true)
+}
+
+pub(crate) fn clear_lost(records: &Path) -> io::Result<()> {
+    fs::remove_file(records.with_file_name(LOST))?;
+    records.parent().map_or(Ok(()), sync_folder)
 }
 
 pub(crate) fn mark_lost(folder: &Path) -> io::Result<()> {

@@ -18,12 +18,13 @@ use thiserror::Error;
 use crate::checkpoint::sync_folder;
 use crate::data_dir::{IDENTITY, Item, STORE, at, copy_file, create_private, items, with_parent};
 use crate::families::base_options;
+use crate::import_source::copy::read_map_id;
 use crate::open::{RECORDS, lock_to_read};
 use crate::swap::clear;
 use crate::view::View;
 use crate::{
     Database, DiskError, Existing, ImportError, KvTable, OpenError, Options, ReadError, import,
-    partitions, rebuild, wal,
+    rebuild, wal,
 };
 
 /// Why there is no repaired copy. The original is unchanged, and nothing is left of the copy.
@@ -86,7 +87,8 @@ pub fn repair(
     let state = data_dir.map(|folder| items(folder).map(|items| (folder, items)));
     let state = state.transpose()?;
     create_private(to).map_err(|error| at(to, &error))?;
-    let repaired = repair_store(&records, to, options).and_then(|mut repaired| {
+    let map = store.parent().and_then(read_map_id);
+    let repaired = repair_store(&records, map.as_deref(), to, options).and_then(|mut repaired| {
         if let Some((data_dir, items)) = state {
             repair_state(data_dir, items, to, &mut repaired.damage)?;
         }
@@ -126,7 +128,12 @@ fn repair_state(
     Ok(())
 }
 
-fn repair_store(records: &Path, to: &Path, options: Options) -> Result<Repaired, RepairError> {
+fn repair_store(
+    records: &Path,
+    map: Option<&[u8]>,
+    to: &Path,
+    options: Options,
+) -> Result<Repaired, RepairError> {
     let work = to.join(".repair");
     let mut damage = Vec::from_iter(wal::scan(records)?.map(|damage| damage.to_string()));
     let scratch = copy_tables(records, &work, options, &mut damage)?;
@@ -137,20 +144,23 @@ fn repair_store(records: &Path, to: &Path, options: Options) -> Result<Repaired,
             written.map_err(io::Error::other)
         })?;
     }
-    let had_partitions = drop_partitions(&scratch)?;
-    if had_partitions {
-        damage.push("replicated partitions are left out: only other replicas hold them".into());
-    }
+    let replicated = has_replicated(&scratch)?
+        .then(|| scratch.move_partitions(map, to))
+        .transpose()?;
     restore_meta(&scratch)?;
     let archive = work.join("archive");
-    let saved = scratch.export(&mut BufWriter::new(File::create(&archive)?))?;
+    let mut saved = scratch.export(&mut BufWriter::new(File::create(&archive)?))?;
     let scratch_path = scratch.path().to_owned();
     drop(scratch);
     clear(&scratch_path)?;
     let mut archive = BufReader::new(File::open(archive)?);
     import(&to.join(STORE), options, &mut archive, Existing::Keep)?;
-    if had_partitions || partitions::is_lost(records) {
-        partitions::mark_lost(&to.join(STORE))?;
+    for (count, more) in saved
+        .records
+        .iter_mut()
+        .zip(replicated.into_iter().flatten())
+    {
+        *count += more;
     }
     clear(&work)?;
     Ok(Repaired { saved, damage })
@@ -202,22 +212,12 @@ fn link_tables(records: &Path, links: &Path, with_manifest: bool) -> io::Result<
     Ok(())
 }
 
-/// Deletes all logs and replicated records, which may no longer match each other. False if there are none.
-fn drop_partitions(database: &Database) -> Result<bool, RepairError> {
+/// Whether there is any log or replicated record. The tables of the logs may be lost.
+fn has_replicated(database: &Database) -> Result<bool, ReadError> {
     let start = Number::FIRST_REPLICATED.0.to_be_bytes();
     let end = Number::of_link(0).0.to_be_bytes();
-    let (view, mut batch) = (View::of(database), WriteBatch::default());
-    let mut found = false;
-    if let Some(last) = view.last_key(Family::Log, &[])? {
-        found = true;
-        batch.delete_range_cf(
-            database.family(Family::Log),
-            Vec::new(),
-            [last, vec![0]].concat(),
-        );
-    }
+    let (view, mut found) = (View::of(database), database.has_partitions());
     for family in Family::PARTITIONED {
-        // The tables of the logs may be lost.
         view.walk(family, &[], Bound::Included(&start), &mut |key, value| {
             if found || key >= end.as_slice() {
                 return ControlFlow::Break(());
@@ -225,10 +225,6 @@ fn drop_partitions(database: &Database) -> Result<bool, RepairError> {
             found = Stored::decode(family, key, value).is_ok();
             ControlFlow::Continue(())
         })?;
-        batch.delete_range_cf(database.family(family), start, end);
-    }
-    if found {
-        database.rocks().write(batch).map_err(io::Error::other)?;
     }
     Ok(found)
 }

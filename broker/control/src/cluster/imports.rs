@@ -1,26 +1,163 @@
-//! Imports the sessions that do not belong to the current partition map.
+//! Imports the data that does not belong to the current partition map. See `design/replication.md`.
 
+mod chunks;
+mod transfer;
+
+use core::time::Duration;
 use std::collections::BTreeSet;
 use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
 
-use broker_consensus::MapId;
+use broker_consensus::{CommittedMap, MapId};
 use cluster_link::NodeId;
+use shard_runtime::StoreHandle;
+use store_rocks::{ImportPhase, ImportSource};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use tracing::{error, info};
 
+use self::transfer::Transfer;
+use super::ClusterStart;
+use super::nodes::known_peers;
+use super::rpc::Rpc;
+use crate::shards::DispatcherHandle;
+
+/// The pause after a source could not be read or deleted.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// This node's import sources.
 #[derive(Clone, Debug)]
-pub(super) struct Imports;
+pub(super) struct Imports {
+    state: watch::Sender<State>,
+    data_dir: PathBuf,
+    store: StoreHandle,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The map that the shards follow.
+    map: Option<CommittedMap>,
+    is_pending: bool,
+    former_members: BTreeSet<NodeId>,
+}
+
+impl State {
+    fn map_id(&self) -> Option<MapId> {
+        self.map.as_ref().map(|it| it.id)
+    }
+}
 
 impl Imports {
+    pub(super) async fn open(start: &ClusterStart, store: StoreHandle) -> io::Result<Self> {
+        let (map_id, peers) = (start.map_id.clone(), start.known_peers.clone());
+        spawn_blocking(move || {
+            let data_dir = map_id.with_file_name("");
+            let former = if map_id.try_exists()? {
+                Vec::new()
+            } else {
+                known_peers::read(&peers)
+            };
+            let state = watch::Sender::new(State {
+                map: None,
+                is_pending: !ImportSource::list(&data_dir)?.is_empty(),
+                former_members: former.iter().map(|it| it.id).collect(),
+            });
+            Ok(Self {
+                state,
+                data_dir,
+                store,
+            })
+        })
+        .await?
+    }
+
+    /// Spawns the import task, and adds the route that takes the chunks of other nodes.
+    pub(super) fn start(
+        &self,
+        rpc: &Arc<Rpc>,
+        dispatcher: DispatcherHandle,
+        routes: axum::Router,
+    ) -> axum::Router {
+        let transfer = Transfer {
+            state: self.state.subscribe(),
+            rpc: Arc::clone(rpc),
+            dispatcher,
+        };
+        tokio::spawn(self.clone().run(transfer.clone()));
+        transfer.add_route(routes)
+    }
+
+    /// Whether sessions remain to be imported.
     pub(super) fn is_pending(&self) -> bool {
-        false
+        self.state.borrow().is_pending
     }
 
+    /// The peers that this node had before its first map.
     pub(super) fn former_members(&self) -> BTreeSet<NodeId> {
-        BTreeSet::new()
+        self.state.borrow().former_members.clone()
     }
 
-    pub(super) async fn set_aside(&self, _source: MapId) -> io::Result<()> {
-        Err(io::Error::other(
-            "its stored partitions belong to another map",
-        ))
+    /// Notes the map that the shards have been given, or that they are leaving theirs.
+    pub(super) fn follow(&self, map: Option<CommittedMap>) {
+        self.state.send_modify(|state| {
+            state.map = map;
+            state.former_members.clear();
+        });
+    }
+
+    /// Durably copies all partitions of the store, for import into the next map.
+    pub(super) async fn set_aside(&self, source: MapId) -> io::Result<()> {
+        let (this, map) = (self.clone(), serde_json::to_vec(&source)?);
+        spawn_blocking(move || this.store.copy_partitions(&map, &this.data_dir)).await??;
+        self.state.send_modify(|state| state.is_pending = true);
+        Ok(())
+    }
+
+    async fn run(self, transfer: Transfer) {
+        let mut state = self.state.subscribe();
+        loop {
+            let followed = state
+                .wait_for(|it| it.map.is_some())
+                .await
+                .ok()
+                .and_then(|it| it.map_id());
+            let Some(map) = followed else { return };
+            match self.import_all(&transfer, map).await {
+                Ok(()) => _ = state.wait_for(|it| it.is_pending).await,
+                // The next map gets everything again.
+                Err(_) if self.state.borrow().map_id() != Some(map) => {}
+                Err(error) => {
+                    error!(code = "import_failed", %error, "Data can't be imported into the partitions; retrying");
+                    sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    async fn import_all(&self, transfer: &Transfer, map: MapId) -> io::Result<()> {
+        let data_dir = self.data_dir.clone();
+        let folders = spawn_blocking(move || ImportSource::list(&data_dir)).await??;
+        for folder in &folders {
+            info!(code = "import_started", source = %folder.display(), "Importing data into the partitions");
+            transfer
+                .send_source(folder.clone(), ImportPhase::Sessions, map)
+                .await?;
+        }
+        self.state
+            .send_modify(|state| state.is_pending &= state.map_id() != Some(map));
+        for folder in folders {
+            transfer
+                .send_source(folder.clone(), ImportPhase::Messages, map)
+                .await?;
+            let source = folder.display().to_string();
+            spawn_blocking(move || ImportSource::delete(&folder)).await??;
+            info!(
+                code = "import_finished",
+                source, "An import is committed, and its source is deleted"
+            );
+        }
+        Ok(())
     }
 }

@@ -24,7 +24,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// This node's part in session replication.
 pub(super) struct Partitions {
     follower: Arc<MapFollower>,
-    imports: Imports,
+    pub(super) imports: Imports,
     proposals: Receiver<Command>,
     store: StoreHandle,
     failover_timeout: Duration,
@@ -42,7 +42,9 @@ impl Partitions {
         let (Some(proposals), Some(store)) = (proposals, store) else {
             return Ok(None);
         };
-        let imports = Imports;
+        let imports = Imports::open(start, store.clone())
+            .await
+            .map_err(ClusterError::Imports)?;
         let follower =
             MapFollower::open(start, mode.partitions, store.clone(), imports.clone()).await;
         Ok(Some(Self {

@@ -88,7 +88,10 @@ impl DispatcherHandle {
         shard: ShardId,
         query: AdminQuery,
     ) -> Option<AdminReply> {
-        let is_write = matches!(query, AdminQuery::Publish(_) | AdminQuery::Cancel(_));
+        let is_write = matches!(
+            query,
+            AdminQuery::Publish(_) | AdminQuery::Cancel(_) | AdminQuery::Import(..)
+        );
         let timeout = if is_write {
             WRITE_TIMEOUT
         } else {

@@ -22,7 +22,7 @@ pub(crate) struct LiveAccess {
     pub(crate) dynamic: DynamicAccess,
     /// When an operator last cleared the ACL cache on any node, in Unix milliseconds; 0 if never.
     invalidations: watch::Sender<u64>,
-    dispatcher: DispatcherHandle,
+    pub(crate) dispatcher: DispatcherHandle,
     shards: usize,
 }
 

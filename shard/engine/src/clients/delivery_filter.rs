@@ -60,6 +60,17 @@ impl DeliveryFilter {
     }
 
     #[inline(never)]
+    /// Raises a producer's number outside a delivery. Returns false if the partition has reached it already.
+    pub(crate) fn raise(&mut self, partition: u16, producer: u64, number: u64) -> bool {
+        let last = self
+            .delivered
+            .entry((Some(partition), producer))
+            .or_default();
+        let is_new = number > *last;
+        *last = number.max(*last);
+        is_new
+    }
+
     fn enter(&mut self, partition: Option<u16>) -> bool {
         let tag = self.tag.unwrap_or_default();
         let epoch = partition.map_or(0, |it| self.leader_epochs[usize::from(it)]);

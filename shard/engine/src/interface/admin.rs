@@ -59,6 +59,9 @@ pub enum AdminQuery {
     TrackSlow(Option<SlowSettings>),
     /// List the slow subscriber records. Answered with [`AdminReply::SlowRecords`].
     SlowRecords,
+    /// Write encoded [`store_model::ImportItem`]s to a partition. Answered with [`AdminReply::Done`]: true once they are
+    /// committed, and false if they must be sent again.
+    Import(u16, Box<[u8]>),
     /// List a client's in-flight or queued messages. Answered with [`AdminReply::Messages`].
     Messages(MessagesOf),
     /// Messages to publish in the broker's name. Answered with [`AdminReply::Published`].

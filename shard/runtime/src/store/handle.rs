@@ -1,6 +1,7 @@
 //! Access to the running store from outside the shards.
 
 use std::error::Error;
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -87,6 +88,19 @@ impl StoreHandle {
     pub fn has_partitions(&self) -> bool {
         let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
         store.as_ref().is_some_and(Store::has_partitions)
+    }
+
+    /// Copies all partitions, which belong to `map`, into an import source in `data_dir`. Blocks on disk I/O.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store is closing, or the disk reports an error.
+    pub fn copy_partitions(&self, map: &[u8], data_dir: &Path) -> io::Result<()> {
+        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let store = store
+            .as_ref()
+            .ok_or_else(|| io::Error::other(StoreCopyError::Closed))?;
+        store.copy_partitions(map, data_dir)
     }
 
     /// Whether the store is kept in memory.

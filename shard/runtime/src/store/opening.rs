@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use shard_uring::take_short_slices;
-use store_model::{Number, WallClock};
+use store_model::{Number, UnixMillis, WallClock};
 use store_rocks::{Database, OpenError, Opened, Options, Port, Settings, Store, Wake};
 use tracing::warn;
 use wire_message::Seed;
@@ -72,16 +72,35 @@ pub(crate) fn open(
     })
 }
 
-/// Refuses a store whose partitions would be ignored, or would be served with entries missing.
-pub(crate) fn check_mode(store: &Database, is_replicated: bool) -> Result<(), StartError> {
-    let reason = if is_replicated && store.has_lost_data() {
-        "the store was repaired or restored, so its partitions may lack acknowledged data; start this node with an empty data directory"
-    } else if !is_replicated && store.has_partitions() {
-        "the store holds replicated partitions, but session replication is off"
-    } else {
+/// Sets aside what a cluster node must import, or gives a standalone broker what was set aside.
+pub(crate) fn convert(
+    store: &mut OpenStore,
+    settings: &StoreSettings,
+    is_replicated: bool,
+    now: UnixMillis,
+) -> Result<(), StartError> {
+    let Some(data_dir) = settings.folder.parent().filter(|_| !settings.is_volatile) else {
         return Ok(());
     };
-    Err(StartError::Store(reason.to_owned()))
+    let converted = if is_replicated {
+        store.database.set_aside(data_dir)
+    } else if store.database.has_lost_data() {
+        let set_aside = store.database.set_aside(data_dir);
+        set_aside.and_then(|()| {
+            store
+                .database
+                .absorb_sources(data_dir, &mut store.opened, now)
+        })
+    } else if store.database.has_partitions() {
+        let reason = "the store holds partitions of a cluster, but `cluster.key_file` is not set; to run alone, use `skein data export` \
+    and `skein data import` into an empty directory";
+        return Err(StartError::Store(reason.to_owned()));
+    } else {
+        store
+            .database
+            .absorb_sources(data_dir, &mut store.opened, now)
+    };
+    converted.map_err(|error| StartError::Store(format!("convert the store: {error}")))
 }
 
 /// Lets the store's thread be scheduled promptly after disk I/O, even when the shards are busy.

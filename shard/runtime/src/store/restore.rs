@@ -39,8 +39,6 @@ pub(crate) struct Source<'a> {
     pub(crate) seed: Seed,
     /// Set to abort the restore.
     pub(crate) cancelled: &'a AtomicBool,
-    /// Whether clients' sessions belong in partitions. A local one is then an error.
-    pub(crate) is_replicated: bool,
 }
 
 impl Source<'_> {
@@ -105,24 +103,11 @@ pub(crate) fn restore(
             counts: RestoreCounts::default(),
         };
         while let Some(answer) = read_ahead.next()? {
-            if source.is_replicated {
-                refuse_client_sessions(&answer)?;
-            }
             dispatcher.add_chunk(answer)?;
         }
         dispatcher.dispatch()?;
         Ok(dispatcher.counts)
     })
-}
-
-/// Fails if `answer` has a client's session. The engine's internal queues have IDs that no client can have.
-fn refuse_client_sessions(answer: &Answer) -> Result<(), StartError> {
-    let is_of_client = |it: &StoredSession| !it.client.as_str().starts_with('\0');
-    if matches!(answer, Answer::Sessions(chunk) if chunk.sessions.iter().any(is_of_client)) {
-        let reason = "the store holds sessions that are not replicated; session replication needs an empty data directory";
-        return Err(StartError::Store(reason.to_owned()));
-    }
-    Ok(())
 }
 
 /// One shard's channels for the exchange at the end of a round.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use store_archive::Attachment;
 
 use super::{at, backup_items, copy_file, create_private, is_included, items, with_parent};
+use crate::import_source::MAP_ID;
 use crate::kv_table::Loader;
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::{Existing, KvTable};
@@ -20,6 +21,10 @@ pub(crate) fn export(
 ) -> io::Result<()> {
     for (item, source) in backup_items(data_dir)? {
         let path = item.path.as_str();
+        if path == MAP_ID {
+            // It describes this store, not the one that imports the archive.
+            continue;
+        }
         if item.is_table {
             let table = KvTable::open_to_read(&source).map_err(io::Error::other)?;
             table.entries(&mut |key, value| attach(Attachment::Entry { path, key, value }))?;

@@ -236,6 +236,7 @@ fn clients(view: &View<'_>) -> Result<BTreeMap<Box<str>, Number>, ReadError> {
         let part = SessionKey::decode(key).map(|key| key.part);
         if part == Ok(SessionPart::Head)
             && let Ok(Stored::Session(number, session)) = Stored::decode(family, key, value)
+            && number.partition().is_none()
         {
             // For duplicate client IDs, the higher number wins.
             clients.insert(session.client.into(), number);

@@ -1,18 +1,18 @@
 //! Restarts, backups and repairs of a store with partitions.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use store_archive::ExportError;
-use store_model::Read;
-use store_rocks::{Existing, ImportError, Settings, import, repair};
+use store_model::{ImportItem, ImportRecord, Number, Operation, Read, WallClock};
+use store_rocks::{Existing, ImportPhase, ImportSource, Settings, repair, restore};
 use tempfile::TempDir;
 
 use crate::log::{copy, log};
-use crate::operations::put_session;
-use crate::replication::{NEXT, entry, replicate, session, state, write_log};
-use crate::rig::{CLOCK, OPTIONS, ask, lazy_batch, open, start, stored, write};
+use crate::operations::{enqueue, put_session};
+use crate::replication::{NEXT, entry, put_outbox, replicate, session, state, write_log};
+use crate::rig::{CLOCK, OPTIONS, ask, lazy_batch, open, start, write};
 
 fn folder() -> TempDir {
     tempfile::tempdir().expect("the disk is writable")
@@ -72,28 +72,126 @@ fn unsynced_entries_that_a_restart_finds_no_longer_depend_on_the_wal() {
     assert!(!database.has_lost_data());
 }
 
+/// The items of each source in a data directory, which must survive their encoding.
+fn sources(data_dir: &Path) -> Vec<Vec<ImportItem>> {
+    let read = |folder: &PathBuf| {
+        let (source, mut items) = (
+            ImportSource::open(folder).expect("it is intact"),
+            Vec::new(),
+        );
+        for phase in [ImportPhase::Sessions, ImportPhase::Messages] {
+            let damaged = source.items(phase, &mut |_, item| {
+                let (clock, mut bytes) = (WallClock::default(), Vec::new());
+                item.encode(clock, &mut bytes);
+                assert_eq!(
+                    ImportItem::decode(&mut &bytes[..], clock).as_ref(),
+                    Some(&item)
+                );
+                assert_eq!(
+                    ImportItem::decode(&mut &bytes[..bytes.len() - 1], clock),
+                    None
+                );
+                items.push(item);
+                Ok(())
+            });
+            assert_eq!(damaged.expect("it can be read"), 0);
+        }
+        items
+    };
+    ImportSource::list(data_dir)
+        .expect("it is a folder")
+        .iter()
+        .map(read)
+        .collect()
+}
+
 #[test]
-fn export_and_import_are_refused() {
-    let (replica, standalone, mut archive) = (filled(true), filled(false), Vec::new());
-    let before = stored(replica.path());
-    let refused = open(replica.path()).0.export(&mut archive);
-    assert!(matches!(refused, Err(ExportError::Partitions)) && archive.is_empty());
-    open(standalone.path())
-        .0
-        .export(&mut archive)
-        .expect("it has no partitions");
-    let refused = import(
-        replica.path(),
+fn an_archive_holds_partitions_with_their_unapplied_entries() {
+    let [replica, target] = [folder(), folder()];
+    fs::write(replica.path().join("partition-map-id"), "map").expect("the disk is writable");
+    let (store, mut ports) = start(&replica.path().join("store"), 1, Settings::default());
+    let [kept, ended] = [session(3, 1), session(3, 2)];
+    write(
+        &mut ports[0],
+        1,
+        replicate(
+            1,
+            vec![put_session(kept), put_session(ended), put_outbox(3, 5)],
+        ),
+    );
+    let unapplied = [entry(
+        4,
+        vec![
+            Operation::DropSession {
+                session: Number(ended),
+            },
+            enqueue(7, &[kept], 0),
+        ],
+    )];
+    write(&mut ports[0], 2, vec![write_log(3, 1, 1, &unapplied)]);
+    store
+        .copy_partitions(b"map", target.path())
+        .expect("the disk is writable");
+    drop(store);
+    let (database, mut archive) = (open(&replica.path().join("store")).0, Vec::new());
+    assert!(matches!(
+        database.export(&mut archive),
+        Err(ExportError::Partitions)
+    ));
+    database
+        .export_with_state(replica.path(), &mut archive)
+        .expect("it can be read");
+    restore(
+        target.path(),
         OPTIONS,
         &mut &archive[..],
-        Existing::Replace,
+        Existing::Keep,
+        &[],
+    )
+    .expect("it is intact");
+    assert!(!target.path().join("partition-map-id").exists());
+    let copies = sources(target.path());
+    assert_eq!(
+        copies[0], copies[1],
+        "copies of one map have the same identities"
     );
+    let records: Vec<_> = copies[0].iter().map(|it| &it.record).collect();
     assert!(
-        matches!(refused, Err(ImportError::Partitions)),
-        "{refused:?}"
+        matches!(
+            records[..],
+            [
+                ImportRecord::Session(_),
+                ImportRecord::Entry(..),
+                ImportRecord::Outbox(..)
+            ]
+        ),
+        "{records:?}"
     );
-    assert_eq!(stored(replica.path()), before);
-    assert!(!has_lost_data(replica.path()));
+}
+
+#[test]
+fn setting_aside_again_after_a_crash_adds_nothing() {
+    let (original, data_dir) = (filled(true), folder());
+    for attempt in ["first", "second"] {
+        let store = data_dir.path().join(attempt);
+        open(original.path())
+            .0
+            .checkpoint(&store)
+            .expect("the disk is writable");
+        let (database, _) = open(&store);
+        database
+            .set_aside(data_dir.path())
+            .expect("the disk is writable");
+        assert!(!database.has_partitions() && !database.has_lost_data());
+        assert_eq!(database.check().check.sessions, 0);
+        assert_eq!(
+            sources(data_dir.path())
+                .iter()
+                .map(Vec::len)
+                .collect::<Vec<_>>(),
+            [10, 10]
+        );
+    }
 }
 
 #[test]
@@ -127,17 +225,17 @@ fn salvage_rebuild_and_checkpoint_mark_only_a_store_with_partitions() {
 }
 
 #[test]
-fn a_repair_keeps_only_local_records_and_marks_the_loss() {
+fn a_repair_sets_the_partitions_aside() {
     for has_partitions in [false, true] {
         let original = filled(has_partitions);
         let to = original.path().join("repaired");
-        let repaired = repair(original.path(), None, &to, OPTIONS).expect("it can be read");
-        assert_eq!(repaired.damage.len(), usize::from(has_partitions));
-        let (database, opened) = open(&to.join("store"));
+        repair(original.path(), None, &to, OPTIONS).expect("it can be read");
         assert_eq!(
-            (database.has_partitions(), database.has_lost_data()),
-            (false, has_partitions)
+            sources(&to).concat().len(),
+            10 * usize::from(has_partitions)
         );
+        let (database, opened) = open(&to.join("store"));
+        assert!(!database.has_partitions());
         assert_eq!(
             (database.check().check.sessions, opened.first.partition()),
             (10, None)

@@ -141,6 +141,7 @@ impl MapFollower {
             "The partition map has changed"
         );
         nodes.set_map(Arc::clone(map));
+        self.imports.follow(Some(next.clone()));
         Ok(())
     }
 
@@ -156,6 +157,7 @@ impl MapFollower {
             imports = source.is_some(),
             "This node moves to another partition map"
         );
+        self.imports.follow(None);
         let (_, mut own) = self.state();
         if let Some(mut fenced) = last.cloned() {
             // It fails only if this node is not live anyway.

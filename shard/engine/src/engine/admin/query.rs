@@ -100,6 +100,9 @@ impl Engine {
                 AdminReply::Done(true)
             }
             AdminQuery::SlowRecords => AdminReply::SlowRecords(self.list_kept_slow(now)),
+            AdminQuery::Import(partition, chunk) => {
+                return self.import(question, partition, &chunk, now, out);
+            }
             AdminQuery::Messages(wanted) => AdminReply::Messages(self.list_messages(&wanted)),
             AdminQuery::Publish(postings) => {
                 return self.publish_requests(question, &postings, now);

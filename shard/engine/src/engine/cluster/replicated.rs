@@ -21,6 +21,7 @@ mod confirmations;
 mod delayed;
 mod forwarding;
 mod groups;
+mod import;
 mod interest;
 mod leadership;
 mod limits;
@@ -71,6 +72,7 @@ pub(crate) struct Replicated {
     readiness: Readiness,
     withdrawals: Withdrawals,
     outbox: Outbox,
+    imports: import::PendingImports,
     delayed: DelayedPartitions,
     producer: Producer,
     confirmations: Confirmations,
@@ -135,6 +137,7 @@ impl Engine {
             channels: Channels::default(),
             withdrawals: Withdrawals::default(),
             outbox: Outbox::default(),
+            imports: import::PendingImports::default(),
             delayed: DelayedPartitions::default(),
             producer: Producer::new(node, info.shard),
             confirmations: Confirmations::default(),
@@ -266,6 +269,7 @@ impl Engine {
             self.resume_store_waiters(out);
         }
         self.withdraw_committed(out);
+        self.answer_imports(out);
         self.report_entries(out);
         self.request_copies(now);
         let first = out.actions.len();

@@ -21,7 +21,7 @@ use crate::persistence::{InboundQos2, Watermarks};
 use crate::routing::Envelope;
 
 /// The due time that marks a client's message, which has been retained and has passed the rules already.
-const PUBLISH_DUE: UnixMillis = UnixMillis(0);
+pub(super) const PUBLISH_DUE: UnixMillis = UnixMillis(0);
 
 /// The due time that marks a will.
 const WILL_DUE: UnixMillis = UnixMillis(1);

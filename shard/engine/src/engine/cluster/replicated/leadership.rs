@@ -56,6 +56,7 @@ impl Engine {
             self.unload_sessions(&lost, now, out);
             // After the sessions, whose redispatches this cancels too.
             self.unload_outbox(&lost);
+            self.cluster.replication().imports.abandon(&lost, out);
             self.cluster.replication().buffer_terms.end(&lost, out);
             self.withdraw_lost(&lost, out);
             self.clients.cluster.filter_mut().unload(&lost);
@@ -155,7 +156,7 @@ impl Engine {
             }));
     }
 
-    fn load_session(&mut self, stored: &StoredSession, now: Instant, out: &mut Outputs) {
+    pub(super) fn load_session(&mut self, stored: &StoredSession, now: Instant, out: &mut Outputs) {
         // A clean connection that was admitted without its claim gives way.
         self.take_over(stored.client.as_str(), true, now, out);
         let updates = self.restore_session(stored, now);

@@ -29,3 +29,6 @@ pub(crate) const RETAINED_UNSYNCED_MAX: usize = 65_536;
 
 /// Bytes of those writes. Full: the same.
 pub(crate) const RETAINED_UNSYNCED_BYTES_MAX: usize = 16 << 20;
+
+/// Import chunks that await their commit on a shard. Full: further ones are refused, and their senders retry.
+pub(crate) const IMPORT_CHUNKS_MAX: usize = 256;

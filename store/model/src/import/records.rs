@@ -1,4 +1,4 @@
-//! Session snapshots for migration, encoded as store records.
+//! Sessions and queue entries, encoded as store records.
 
 use std::borrow::Cow;
 

@@ -1,0 +1,69 @@
+//! Sorts the items of a source into bounded chunks, by destination partition.
+
+use core::mem;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use shard_replication::PartitionId;
+use store_model::{ImportRecord, WallClock};
+use store_rocks::{ImportPhase, ImportSource};
+use tokio::sync::mpsc::Sender;
+
+/// Bytes of a chunk, which its last item and a session's deliveries in flight may exceed. Full: the round is sent.
+const CHUNK_BYTES_MAX: usize = 128 << 10;
+
+/// Bytes of all chunks of a round. Full: the same.
+const ROUND_BYTES_MAX: usize = 8 << 20;
+
+/// Encoded items, which are committed before those of the next round.
+pub(super) type Round = BTreeMap<PartitionId, Vec<u8>>;
+
+/// Sends all rounds of a phase, without the `skipped` partitions of the source. Blocks. Returns the number of damaged records.
+pub(super) fn read(
+    source: &ImportSource,
+    phase: ImportPhase,
+    (partitions, skipped): (u16, &BTreeSet<u16>),
+    rounds: &Sender<Round>,
+) -> io::Result<u64> {
+    let (mut round, mut bytes, mut is_full) = (Round::new(), 0, false);
+    let damaged = source.items(phase, &mut |from, item| {
+        if from.is_some_and(|it| skipped.contains(&it)) {
+            return Ok(());
+        }
+        // A delivery keeps its packet ID only in the chunk that creates its session.
+        let is_in_flight =
+            matches!(&item.record, ImportRecord::Entry(_, it) if it.queued.packet_id.is_some());
+        if is_full && !is_in_flight {
+            rounds
+                .blocking_send(mem::take(&mut round))
+                .map_err(io::Error::other)?;
+            bytes = 0;
+        }
+        let chunk = round
+            .entry(destination(&item.record, from, partitions))
+            .or_default();
+        let before = chunk.len();
+        item.encode(WallClock::default(), chunk);
+        bytes += chunk.len() - before;
+        is_full = chunk.len() >= CHUNK_BYTES_MAX || bytes >= ROUND_BYTES_MAX;
+        Ok(())
+    })?;
+    rounds.blocking_send(round).map_err(io::Error::other)?;
+    Ok(damaged)
+}
+
+/// Messages that were in one order go to one partition.
+fn destination(record: &ImportRecord, from: Option<u16>, partitions: u16) -> PartitionId {
+    let key = match record {
+        ImportRecord::Entry(client, _) | ImportRecord::Stream(client, ..) => {
+            return PartitionId::of(client.as_str(), partitions);
+        }
+        ImportRecord::Session(imported) => {
+            return PartitionId::of(imported.session.client.as_str(), partitions);
+        }
+        ImportRecord::Outbox(_, message) => message.publisher().0,
+        ImportRecord::Buffered(_) | ImportRecord::Group(..) | ImportRecord::Spooled(_) => 0,
+    };
+    let [high, low, ..] = key.to_be_bytes();
+    PartitionId(from.unwrap_or(u16::from_be_bytes([high, low])) % partitions)
+}

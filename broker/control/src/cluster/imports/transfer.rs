@@ -1,0 +1,177 @@
+//! Takes chunks to the leaders of their partitions, and repeats each until it is committed.
+//!
+//! A request is one line of JSON with the map's ID and the partition, and then the chunk.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::DefaultBodyLimit;
+use axum::routing::post;
+use broker_consensus::MapId;
+use cluster_link::NodeId;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use hyper::{Request, StatusCode};
+use shard_engine::{AdminQuery, AdminReply};
+use shard_replication::{Incarnation, Member, PartitionId, PartitionMap};
+use store_rocks::{ImportPhase, ImportSource};
+use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::{State, chunks};
+use crate::cluster::rpc::Rpc;
+use crate::shards::DispatcherHandle;
+
+const ROUTE: &str = "/node/import";
+
+/// Chunks that await their commit. Full: the next one waits.
+const IN_FLIGHT_MAX: usize = 16;
+
+/// Bytes of a request. Full: it is refused.
+const REQUEST_BYTES_MAX: usize = 1 << 31;
+
+/// How long a chunk may take before it is sent again.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The pause after a leader has refused a chunk.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+#[derive(Clone)]
+pub(super) struct Transfer {
+    pub(super) state: watch::Receiver<State>,
+    pub(super) rpc: Arc<Rpc>,
+    pub(super) dispatcher: DispatcherHandle,
+}
+
+impl Transfer {
+    pub(super) fn add_route(self, routes: Router) -> Router {
+        let handle = move |request: Bytes| async move {
+            match self.commit(&request).await {
+                Some(()) => StatusCode::NO_CONTENT,
+                None => StatusCode::SERVICE_UNAVAILABLE,
+            }
+        };
+        routes.route(
+            ROUTE,
+            post(handle).layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)),
+        )
+    }
+
+    /// Returns once a phase is committed under `map`.
+    pub(super) async fn send_source(
+        &self,
+        folder: PathBuf,
+        phase: ImportPhase,
+        map: MapId,
+    ) -> io::Result<()> {
+        let source = spawn_blocking(move || ImportSource::open(&folder)).await??;
+        let origin = source
+            .map()
+            .and_then(|it| serde_json::from_slice::<MapId>(it).ok());
+        let skipped = if origin == Some(map) {
+            self.intact(source.epochs(), map).await?
+        } else {
+            BTreeSet::new()
+        };
+        let partitions =
+            u16::try_from(self.map(map)?.partitions().count()).map_err(io::Error::other)?;
+        let (sender, mut rounds) = mpsc::channel(1);
+        let reader =
+            spawn_blocking(move || chunks::read(&source, phase, (partitions, &skipped), &sender));
+        let mut sent = Ok(());
+        while sent.is_ok()
+            && let Some(round) = rounds.recv().await
+        {
+            let all = stream::iter(round).map(Ok);
+            sent = all
+                .try_for_each_concurrent(IN_FLIGHT_MAX, |(id, chunk)| self.send(map, id, chunk))
+                .await;
+        }
+        drop(rounds);
+        let damaged = sent.and(reader.await?)?;
+        if damaged > 0 {
+            warn!(
+                code = "import_damaged",
+                damaged, "An import has skipped damaged records"
+            );
+        }
+        Ok(())
+    }
+
+    /// The latest version of a map. Fails once this node has left it.
+    fn map(&self, id: MapId) -> io::Result<Arc<PartitionMap>> {
+        let state = self.state.borrow();
+        let current = state.map.as_ref().filter(|it| it.id == id);
+        current
+            .map(|it| Arc::clone(&it.map))
+            .ok_or_else(|| io::Error::other("the partition map was replaced"))
+    }
+
+    /// The partitions that have lost nothing since a copy of the current map was made. Another replica may yet report a
+    /// loss, so this waits until this node has caught up.
+    async fn intact(&self, epochs: &[(u16, u64)], id: MapId) -> io::Result<BTreeSet<u16>> {
+        let epochs: BTreeMap<u16, u64> = epochs.iter().copied().collect();
+        let node = self.rpc.nodes.own.node;
+        let member = Member {
+            node,
+            incarnation: Incarnation(self.rpc.nodes.own.run),
+        };
+        loop {
+            let map = self.map(id)?;
+            let is_in_sync = map.partitions().all(|(_, it)| {
+                it.leader.is_some() && it.isr.contains(&node) == it.replicas.contains(&node)
+            });
+            if is_in_sync && map.is_live(member) {
+                let intact = map
+                    .partitions()
+                    .filter(|(id, it)| it.history.0 <= epochs.get(&id.0).copied().unwrap_or(0));
+                return Ok(intact.map(|(id, _)| id.0).collect());
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn send(&self, map: MapId, partition: PartitionId, chunk: Vec<u8>) -> io::Result<()> {
+        let request = Bytes::from([serde_json::to_vec(&(map, partition))?, chunk].join(&b'\n'));
+        loop {
+            let leader = self.map(map)?.partition(partition).and_then(|it| it.leader);
+            if let Some(leader) = leader
+                && let Ok(Some(())) = timeout(
+                    COMMIT_TIMEOUT,
+                    self.call(leader.member.node, request.clone()),
+                )
+                .await
+            {
+                return Ok(());
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn call(&self, node: NodeId, request: Bytes) -> Option<()> {
+        if node == self.rpc.nodes.own.node {
+            return self.commit(&request).await;
+        }
+        let request = Request::post(ROUTE).body(Body::from(request)).ok()?;
+        let response = self.rpc.send(node, request).await.ok()?;
+        (response.status() == StatusCode::NO_CONTENT).then_some(())
+    }
+
+    /// Passes a request to this node's shard; `None` unless it is committed.
+    async fn commit(&self, request: &[u8]) -> Option<()> {
+        let end = request.iter().position(|byte| *byte == b'\n')?;
+        let (map, partition): (MapId, PartitionId) =
+            serde_json::from_slice(&request[..end]).ok()?;
+        self.map(map).ok()?;
+        let shard = partition.shard(self.rpc.nodes.shards().count());
+        let query = AdminQuery::Import(partition.0, request[end + 1..].into());
+        let reply = self.dispatcher.query_shard(shard, query).await?;
+        matches!(reply, AdminReply::Done(true)).then_some(())
+    }
+}

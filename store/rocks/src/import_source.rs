@@ -1,0 +1,205 @@
+//! Data that is set aside until it is imported into the current partition map.
+//!
+//! Each source is a [`KvTable`] in the data directory, so backups and repairs carry it like any other.
+//!
+//! ```text
+//! family 1 | key       a record of the store; an empty value is a tombstone
+//! 0xfe                 the ID of the source's map, if it is known
+//! 0xff | partition 2   the epoch of that partition's last log entry
+//! ```
+
+mod absorb;
+pub(crate) mod copy;
+mod items;
+
+use std::ops::{Bound, ControlFlow};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use store_model::{Family, Source, Visit};
+
+pub use self::items::{ImportPhase, VisitItem};
+use crate::KvTable;
+use crate::checkpoint::sync_folder;
+use crate::swap::clear;
+
+/// The folder of the sources, in a data directory.
+pub(crate) const IMPORTS: &str = "imports";
+
+/// The file of a data directory that names the map of the stored partitions.
+pub(crate) const MAP_ID: &str = "partition-map-id";
+
+const MAP_KEY: u8 = 0xfe;
+const EPOCH_KEY: u8 = 0xff;
+const CACHE_BYTES: usize = 8 << 20;
+
+/// Sessions and messages that await their import. All methods block.
+#[derive(Debug)]
+pub struct ImportSource {
+    table: KvTable,
+    folder: PathBuf,
+    map: Option<Vec<u8>>,
+    epochs: Vec<(u16, u64)>,
+}
+
+impl ImportSource {
+    /// The folders of the sources in a data directory.
+    ///
+    /// # Errors
+    ///
+    /// If they can't be listed.
+    pub fn list(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
+        let (parent, mut folders) = (data_dir.join(IMPORTS), Vec::new());
+        if parent.try_exists()? {
+            for entry in fs::read_dir(parent)? {
+                folders.push(entry?.path());
+            }
+        }
+        folders.retain(|it| it.extension().is_none() && KvTable::is_in(it));
+        folders.sort();
+        Ok(folders)
+    }
+
+    /// Opens and locks a source.
+    ///
+    /// # Errors
+    ///
+    /// If it is damaged or in use.
+    pub fn open(folder: &Path) -> io::Result<Self> {
+        let table = KvTable::open(folder, CACHE_BYTES).map_err(io::Error::other)?;
+        let (map, mut epochs) = (
+            table.find(&[MAP_KEY]).map_err(io::Error::other)?,
+            Vec::new(),
+        );
+        let walked = table.walk(&[EPOCH_KEY], &mut |key, value| {
+            if let (&[_, high, low], Ok(epoch)) = (key, <[u8; 8]>::try_from(value)) {
+                epochs.push((u16::from_be_bytes([high, low]), u64::from_be_bytes(epoch)));
+            }
+            ControlFlow::Continue(())
+        });
+        walked.map_err(io::Error::other)?;
+        Ok(Self {
+            table,
+            folder: folder.into(),
+            map,
+            epochs,
+        })
+    }
+
+    /// The encoded ID of the map whose partitions it holds.
+    #[must_use]
+    pub fn map(&self) -> Option<&[u8]> {
+        self.map.as_deref()
+    }
+
+    /// The partitions that had a readable log, each with the epoch of its last entry.
+    #[must_use]
+    pub fn epochs(&self) -> &[(u16, u64)] {
+        &self.epochs
+    }
+
+    /// Atomically deletes a source that is not open.
+    ///
+    /// # Errors
+    ///
+    /// If its folder can't be renamed or removed.
+    pub fn delete(folder: &Path) -> io::Result<()> {
+        let deleted = folder.with_file_name("deleted.new");
+        clear(&deleted)?;
+        fs::rename(folder, &deleted)?;
+        folder.parent().map_or(Ok(()), sync_folder)?;
+        clear(&deleted)
+    }
+}
+
+impl Source for ImportSource {
+    type Error = io::Error;
+
+    fn last_key(&self, family: Family, prefix: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        last_by_scan(self, family, prefix)
+    }
+
+    fn value(&self, family: Family, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        let value = self
+            .table
+            .find(&table_key(family, key))
+            .map_err(io::Error::other)?;
+        Ok(value.filter(|it| !it.is_empty()))
+    }
+
+    fn walk(
+        &self,
+        family: Family,
+        prefix: &[u8],
+        from: Bound<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> io::Result<()> {
+        let start = match from {
+            Bound::Unbounded => prefix,
+            Bound::Included(key) | Bound::Excluded(key) => key,
+        };
+        if !matches!(from, Bound::Excluded(_))
+            && let Some(value) = self.value(family, start)?
+            && visit(start, &value).is_break()
+        {
+            return Ok(());
+        }
+        let prefix = table_key(family, prefix);
+        let walked = self
+            .table
+            .walk(&table_key(family, start), &mut |key, value| {
+                if !key.starts_with(&prefix) {
+                    ControlFlow::Break(())
+                } else if value.is_empty() {
+                    ControlFlow::Continue(())
+                } else {
+                    visit(&key[1..], value)
+                }
+            });
+        walked.map_err(io::Error::other)
+    }
+}
+
+pub(crate) fn last_by_scan<S: Source>(
+    source: &S,
+    family: Family,
+    prefix: &[u8],
+) -> Result<Option<Vec<u8>>, S::Error> {
+    let mut last = None;
+    source.walk(family, prefix, Bound::Unbounded, &mut |key, _| {
+        last = Some(key.to_vec());
+        ControlFlow::Continue(())
+    })?;
+    Ok(last)
+}
+
+fn table_key(family: Family, key: &[u8]) -> Vec<u8> {
+    [&[family.tag()][..], key].concat()
+}
+
+type Emit<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
+
+/// Visits the records whose keys begin with a number from `start` up to, but excluding, `end`.
+fn scan<S: Source>(
+    source: &S,
+    family: Family,
+    (start, end): (u64, u64),
+    visit: &mut Emit<'_>,
+) -> io::Result<()>
+where
+    S::Error: std::error::Error + Send + Sync + 'static,
+{
+    let (start, end, mut result) = (start.to_be_bytes(), end.to_be_bytes(), Ok(()));
+    let walked = source.walk(family, &[], Bound::Included(&start), &mut |key, value| {
+        if key >= end.as_slice() {
+            return ControlFlow::Break(());
+        }
+        result = visit(key, value);
+        if result.is_ok() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    });
+    walked.map_err(io::Error::other).and(result)
+}

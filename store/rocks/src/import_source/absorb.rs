@@ -1,0 +1,98 @@
+//! Imports sources into the store of a standalone broker.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use store_model::{
+    ImportRecord, Number, Numbers, Operation, StreamWrite, UnixMillis, WallClock, Writer,
+};
+use wire_message::ShardId;
+
+use super::{ImportPhase, ImportSource};
+use crate::limits::IMPORT_GROUP_BYTES;
+use crate::{Database, Opened};
+
+/// The due time of an outbox record that only a cluster can route.
+const FOR_GROUP: UnixMillis = UnixMillis(2);
+
+impl Database {
+    /// Moves the sources of `data_dir` into this store, unpartitioned. Of two sessions of one client, loading keeps the
+    /// one that was written last.
+    ///
+    /// # Errors
+    ///
+    /// If a source can't be read, or the store can't be written.
+    pub fn absorb_sources(
+        &self,
+        data_dir: &Path,
+        opened: &mut Opened,
+        now: UnixMillis,
+    ) -> io::Result<()> {
+        let mut sequences = BTreeMap::new();
+        for folder in ImportSource::list(data_dir)? {
+            let source = ImportSource::open(&folder)?;
+            let mut writer = Writer::new(WallClock::default(), opened.first, 0);
+            let (mut numbers, mut session, mut group) = (
+                Numbers::new(opened.first, ShardId(0)),
+                Number(0),
+                self.group(),
+            );
+            for phase in [ImportPhase::Sessions, ImportPhase::Messages] {
+                source.items(phase, &mut |_, item| {
+                    if phase == ImportPhase::Messages {
+                        let last = sequences.entry(item.producer).or_insert(0);
+                        if item.sequence <= *last {
+                            return Ok(());
+                        }
+                        *last = item.sequence;
+                    }
+                    for operation in operations(item.record, &mut session, &mut numbers, now) {
+                        writer.apply(&operation, &mut group);
+                    }
+                    if group.size_bytes() >= IMPORT_GROUP_BYTES {
+                        writer.finish_group(&mut group);
+                        self.write_later(&group).map_err(io::Error::other)?;
+                        group.clear();
+                    }
+                    Ok(())
+                })?;
+            }
+            writer.finish_group(&mut group);
+            self.write_now(&group).map_err(io::Error::other)?;
+            opened.first = numbers.peek();
+            drop(source);
+            ImportSource::delete(&folder)?;
+        }
+        Ok(())
+    }
+}
+
+/// The writes for a record. `session` is the number of the last session.
+fn operations(
+    record: ImportRecord,
+    session: &mut Number,
+    numbers: &mut Numbers,
+    now: UnixMillis,
+) -> Vec<Operation> {
+    let number = numbers.take();
+    match record {
+        ImportRecord::Buffered(append) => vec![Operation::Append(append)],
+        ImportRecord::Entry(_, entry) => entry.into_operations(*session, number).collect(),
+        ImportRecord::Group(..) | ImportRecord::Outbox(FOR_GROUP, _) | ImportRecord::Spooled(_) => {
+            Vec::new()
+        }
+        ImportRecord::Outbox(due, message) => vec![Operation::Delay {
+            number,
+            due: due.max(now),
+            message,
+        }],
+        ImportRecord::Session(imported) => {
+            *session = number;
+            imported.operations(number, numbers, now)
+        }
+        ImportRecord::Stream(.., record) => {
+            vec![Operation::Stream(*session, StreamWrite::Put(record))]
+        }
+    }
+}

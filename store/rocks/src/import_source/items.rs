@@ -1,0 +1,267 @@
+//! Reads a source as a sequence of import items.
+//!
+//! The items of a partition are identified by their map and their numbers, which all replicas share. Unpartitioned data
+//! has only one copy, so its items are simply counted.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use store_model::{
+    Answer, Family, FlightStage, ImportItem, ImportRecord, ImportedSession, Number, Read, Reader,
+    Stored, StoredEntry, StoredSession, StreamHead, StreamItem, WallClock, is_fully_stored,
+};
+use wire_message::Seed;
+
+use super::{ImportSource, scan};
+
+/// The start of the client ID of a spool queue, in stores of versions 0.1 and 0.2.
+const SPOOL: &str = "\0node/";
+
+/// A part of a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportPhase {
+    /// Sessions and streams, each followed by its messages.
+    Sessions,
+    /// Messages that are yet to be routed, and action buffers.
+    Messages,
+}
+
+/// Takes an item, with its partition in the source if it has one.
+pub type VisitItem<'a> = dyn FnMut(Option<u16>, ImportItem) -> io::Result<()> + 'a;
+
+struct Walk<'a, 'v> {
+    source: &'a ImportSource,
+    visit: &'a mut VisitItem<'v>,
+    seed: Seed,
+    items: u64,
+    damaged: u64,
+}
+
+impl ImportSource {
+    /// Visits the items of a phase, whose times are on the default [`WallClock`]. Returns the number of damaged records.
+    ///
+    /// # Errors
+    ///
+    /// If the source can't be read, or `visit` fails.
+    pub fn items(&self, phase: ImportPhase, visit: &mut VisitItem<'_>) -> io::Result<u64> {
+        let name = self
+            .folder
+            .file_name()
+            .unwrap_or_default()
+            .as_encoded_bytes();
+        let seed = Seed(Seed(phase as u64).hash(self.map().unwrap_or(name)));
+        let mut walk = Walk {
+            source: self,
+            visit,
+            seed,
+            items: 0,
+            damaged: 0,
+        };
+        let mut after = None;
+        while let Answer::Sessions(page) = walk.read(&Read::Sessions { after, until: None })? {
+            for session in page.sessions {
+                let is_internal = session.is_arriving || session.client.as_str().starts_with('\0');
+                match (phase, session.stream.as_deref().copied()) {
+                    (ImportPhase::Sessions, Some(head)) => walk.stream(session, head)?,
+                    (ImportPhase::Sessions, None) if !is_internal => walk.session(session)?,
+                    (ImportPhase::Messages, None) if is_internal => {
+                        walk.internal_queue(&session)?
+                    }
+                    _ => {}
+                }
+            }
+            walk.damaged += if phase == ImportPhase::Sessions {
+                page.damaged
+            } else {
+                0
+            };
+            after = page.after;
+            if after.is_none() {
+                break;
+            }
+        }
+        if phase == ImportPhase::Messages {
+            walk.messages()?;
+        }
+        Ok(walk.damaged)
+    }
+}
+
+impl Walk<'_, '_> {
+    fn read(&self, read: &Read) -> io::Result<Answer> {
+        Reader::new(self.source, WallClock::default()).answer(read)
+    }
+
+    /// Emits a record, which has `sequence` among those with the same `owner` and `name`.
+    fn emit(
+        &mut self,
+        (owner, name): (Number, &[u8]),
+        sequence: u64,
+        record: ImportRecord,
+    ) -> io::Result<()> {
+        self.items += 1;
+        let (hash, sequence) = match owner.partition() {
+            Some(_) => (
+                self.seed.hash(&[&owner.0.to_be_bytes()[..], name].concat()),
+                sequence,
+            ),
+            None => (self.seed.0, self.items),
+        };
+        // The highest bit sets it apart from the IDs of partitions.
+        let producer = hash | 1 << 63;
+        (self.visit)(
+            owner.partition(),
+            ImportItem {
+                producer,
+                sequence,
+                record,
+            },
+        )
+    }
+
+    fn session(&mut self, mut stored: StoredSession) -> io::Result<()> {
+        (stored.epoch, stored.lane, stored.stays) = (0, None, None);
+        let (session, client) = (stored.number, stored.client.clone());
+        let (mut released, mut received, mut sent) = (Vec::new(), Vec::new(), BTreeMap::new());
+        if let Answer::Flights(flights) = self.read(&Read::Flights { session })? {
+            for one in flights {
+                match one.flight.stage {
+                    FlightStage::Released => released.push(one.key.packet_id),
+                    FlightStage::Sent { number, .. } => _ = sent.insert(number, one.key.packet_id),
+                }
+            }
+        }
+        if let Answer::Receipts(receipts) = self.read(&Read::Receipts { origin: session })? {
+            let exchanges =
+                receipts.chunk_by(|one, other| one.key.packet_id == other.key.packet_id);
+            received.extend(
+                exchanges
+                    .filter(|it| is_fully_stored(it))
+                    .filter_map(|it| it[0].key.packet_id),
+            );
+        }
+        let imported = ImportedSession {
+            session: stored,
+            released,
+            received,
+        };
+        self.emit(
+            (session, &[0]),
+            1,
+            ImportRecord::Session(Box::new(imported)),
+        )?;
+        self.queue(session, |mut entry| {
+            entry.queued.packet_id = sent.remove(&entry.number).or(entry.queued.packet_id);
+            Some(ImportRecord::Entry(client.clone(), entry))
+        })
+    }
+
+    /// A spool queue, or one of which only the messages for shared subscriptions are nowhere else.
+    fn internal_queue(&mut self, stored: &StoredSession) -> io::Result<()> {
+        self.queue(stored.number, |entry| {
+            if stored.client.as_str().starts_with(SPOOL) {
+                return Some(ImportRecord::Spooled(entry.message));
+            }
+            Some(ImportRecord::Group(
+                entry.queued.group?.get(),
+                entry.message,
+            ))
+        })
+    }
+
+    fn queue(
+        &mut self,
+        session: Number,
+        mut convert: impl FnMut(StoredEntry) -> Option<ImportRecord>,
+    ) -> io::Result<()> {
+        let mut after = None;
+        while let Answer::Queue(page) = self.read(&Read::Queue { session, after })? {
+            for entry in page.entries {
+                let (priority, number) = (entry.queued.priority, entry.number);
+                if let Some(record) = convert(entry) {
+                    self.emit((session, &[priority]), number.0 + 1, record)?;
+                }
+            }
+            self.damaged += page.damaged;
+            after = page.after;
+            if after.is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn stream(&mut self, mut stored: StoredSession, head: StreamHead) -> io::Result<()> {
+        let (source, number, client) = (self.source, stored.number, stored.client.clone());
+        let next = if head.messages == 0 {
+            head.next
+        } else {
+            head.first
+        };
+        stored.stream = Some(Box::new(StreamHead {
+            next,
+            compacted: next,
+            messages: 0,
+            bytes: 0,
+            newest: head.oldest,
+            ..head
+        }));
+        let imported = ImportedSession {
+            session: stored,
+            released: Vec::new(),
+            received: Vec::new(),
+        };
+        self.emit((number, &[]), 1, ImportRecord::Session(Box::new(imported)))?;
+        scan(
+            source,
+            Family::Streams,
+            (number.0, number.0 + 1),
+            &mut |key, value| {
+                let decoded = Stored::decode(Family::Streams, key, value);
+                self.damaged += u64::from(decoded.is_err());
+                let Ok(Stored::Stream(_, StreamItem::Entry(entry))) = decoded else {
+                    return Ok(());
+                };
+                let record = entry.record(WallClock::default());
+                self.emit(
+                    (number, &[]),
+                    record.offset + 2,
+                    ImportRecord::Stream(client.clone(), head.id, record),
+                )
+            },
+        )
+    }
+
+    fn messages(&mut self) -> io::Result<()> {
+        let source = self.source;
+        for family in [Family::Outbox, Family::Delayed, Family::PartitionBuffers] {
+            scan(source, family, (0, u64::MAX), &mut |key, value| {
+                let (number, name, record) = match Stored::decode(family, key, value) {
+                    Ok(Stored::Delayed(key, body)) => {
+                        let message = body.message(WallClock::default()).to_message();
+                        (
+                            key.number,
+                            "",
+                            ImportRecord::Outbox(key.due, message.into()),
+                        )
+                    }
+                    Ok(Stored::Buffered(key, entry)) => (
+                        key.position,
+                        key.action,
+                        ImportRecord::buffered(key.action, &entry),
+                    ),
+                    _ => {
+                        self.damaged += 1;
+                        return Ok(());
+                    }
+                };
+                self.emit(
+                    (Number(0).body_for(number), name.as_bytes()),
+                    number.0,
+                    record,
+                )
+            })?;
+        }
+        Ok(())
+    }
+}
