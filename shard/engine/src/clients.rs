@@ -23,6 +23,7 @@ mod retained_replay;
 mod retained_runs;
 mod rewrite;
 mod session;
+mod streams;
 
 mod tap;
 mod tenants;
@@ -41,6 +42,7 @@ use wire_mqtt::{
 };
 
 use self::cluster_sessions::ClusterSessions;
+use crate::streams::Streams;
 
 use self::diagnostics::Diagnostics;
 use self::memory::MemoryGuard;
@@ -85,6 +87,7 @@ pub(crate) struct Clients {
     pub(crate) admission: Admission,
     pub(crate) authorizer: Authorizer,
     pub(crate) store: Persistence,
+    pub(crate) streams: Box<Streams>,
     pub(crate) cluster: ClusterSessions,
     pub(crate) diagnostics: Diagnostics,
     /// See [`Settings::allows_fast_path`].
@@ -128,6 +131,7 @@ impl Clients {
             store: Persistence::new(info, settings.waiting_bytes_max),
             cluster: ClusterSessions::default(),
             diagnostics: Diagnostics::new(seed),
+            streams: Box::default(),
             fast: settings.allows_fast_path() && !rules.needs_general_path(),
             rules,
             listeners: Listeners::new(&settings.listeners),

@@ -13,6 +13,7 @@ mod replies;
 mod ring;
 mod shutdown;
 mod storage;
+mod streams;
 mod subscribe;
 mod timers;
 
@@ -115,6 +116,7 @@ impl Engine {
         };
         engine.update_tapped_topics();
         engine.arm_retained_sweep(now);
+        engine.declare_initial_streams(now);
         engine
     }
 

@@ -9,6 +9,7 @@ mod diagnostics;
 mod input;
 mod output;
 mod ring;
+mod stream;
 mod trace;
 
 pub use self::admin::{
@@ -36,4 +37,6 @@ pub use self::ring::{
     Interested, NotRetained, Picks, Publish, RequestId, RetainedChunk, RetainedQuery, Retaining,
     RingMessage, RingReply,
 };
+pub(crate) use self::stream::{Fetch, Poll, StreamBody};
+pub use self::stream::{StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats};
 pub use self::trace::{AclTrace, TopicCounts, TraceEvent, TraceTarget};

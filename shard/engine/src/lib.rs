@@ -7,7 +7,7 @@
 //!
 //! A module imports only earlier ones: `key`, [`limits`], `rng`, `metrics`, `admission` (connection limits, overload), `access`
 //! (policy, ACL cache), `rules`, `settings`, `interface` (inputs, outputs, ring messages), `persistence` (journal, durability),
-//! `routing` (subscriptions, routes, rings), `clients` (connections, sessions), and `engine`, which has the protocol handlers
+//! `streams`, `routing` (subscriptions, routes, rings), `clients` (connections, sessions), and `engine`, which has the protocol handlers
 //! and all `impl Engine` blocks. Start with [`RingMessage`], then [`Engine`].
 
 mod access;
@@ -23,6 +23,7 @@ mod rng;
 mod routing;
 mod rules;
 mod settings;
+mod streams;
 
 pub use access::{
     Access, AclAction, AclRequest, AclRules, AuthDecision, Certificate, ClientAttributes, Closed,
@@ -45,8 +46,9 @@ pub use interface::{
     ListCursor, ListPage, MemoryPressure, MessageView, MessagesOf, MessagesPage, Next, NotRetained,
     Output, Outputs, OwnedPrincipal, PageRequest, PeerIncarnation, Picks, Publish, PublishBatch,
     PublishRequest, Received, RequestId, RetainedChunk, RetainedPage, RetainedQuery, RetainedView,
-    Retaining, RingMessage, RingReply, RpcEnvelope, SampledDrop, SlowState, SlowView,
-    SubscriptionFilter, SubscriptionView, TopicCounts, TraceEvent, TraceTarget,
+    Retaining, RingMessage, RingReply, RpcEnvelope, SampledDrop, SlowState, SlowView, StreamPage,
+    StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter, SubscriptionView,
+    TopicCounts, TraceEvent, TraceTarget,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies, Traffic};
@@ -56,6 +58,8 @@ pub use rules::{
 };
 pub use settings::{
     AutoSubscription, DelayedSettings, Durability, EventSettings, ListenerId, ListenerSettings,
-    MqttSettings, Overlap, RetainedSettings, RewriteAction, RewriteRule, Settings, ShardInfo,
-    SharedSettings, SlowKind, SlowSettings, Zone,
+    MessageKey, MqttSettings, Overlap, QueueDefinition, RetainedSettings, RewriteAction,
+    RewriteRule, Settings, ShardInfo, SharedSettings, SlowKind, SlowSettings, StreamDefinition,
+    Zone,
 };
+pub use store_model::{StreamRecord, StreamStart};

@@ -317,3 +317,6 @@ pub const GROUPS_SEARCHED_MAX: usize = 10;
 
 /// Addresses of offline clients that a shard keeps. Full: one replaces another, which is then unknown.
 pub const LAST_ADDRESSES_MAX: usize = 4096;
+
+/// Declared streams and queues together. Full: a further declaration is refused.
+pub const STREAMS_MAX: usize = 1000;

@@ -2,6 +2,7 @@
 
 mod listener;
 mod mqtt;
+mod stream;
 mod topics;
 
 use core::time::Duration;
@@ -17,6 +18,7 @@ use crate::rules::RuleSet;
 
 pub use self::listener::{Durability, ListenerId, ListenerSettings, Zone};
 pub use self::mqtt::{MqttSettings, Overlap};
+pub use self::stream::{MessageKey, QueueDefinition, StreamDefinition};
 pub use self::topics::{
     AutoSubscription, DelayedSettings, EventSettings, RetainedSettings, RewriteAction, RewriteRule,
     SharedSettings,
@@ -65,6 +67,8 @@ pub struct Settings {
     pub access: Arc<dyn Access>,
     /// The initial rule set, replaced by [`crate::ControlInput::Rules`].
     pub rules: Arc<RuleSet>,
+    /// The initial streams and queues, replaced by [`crate::ControlInput::Streams`].
+    pub streams: Arc<[StreamDefinition]>,
 }
 
 impl Settings {
@@ -126,6 +130,7 @@ impl Default for Settings {
             overload: Some(OverloadSettings::default()),
             access: Arc::new(Open),
             rules: Arc::default(),
+            streams: Arc::default(),
         }
     }
 }

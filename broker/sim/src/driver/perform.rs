@@ -168,6 +168,7 @@ impl Driver {
             | RingMessage::RetainedQuery(..)
             | RingMessage::RetainedStore(..)
             | RingMessage::Backpressure(_)
+            | RingMessage::Stream(_)
             | RingMessage::StoreBehind(_) => {}
         }
         ensure(to != self.shard, "contract", || "an entry to itself".into())?;

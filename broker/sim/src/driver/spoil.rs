@@ -77,6 +77,7 @@ impl Driver {
             | RingMessage::RouteQuery(..)
             | RingMessage::RetainedQuery(..)
             | RingMessage::Backpressure(_)
+            | RingMessage::Stream(_)
             | RingMessage::StoreBehind(_)) => self.push(to, other, None, context),
         }
     }

@@ -13,6 +13,8 @@ use crate::limits::SUPERSEDED_MAX;
 #[derive(Debug, Default)]
 pub(crate) struct RetainedReplays {
     pub(crate) queue: VecDeque<RetainedReplay>,
+    /// Whether the session reads streams, which wait for room in its window like replays.
+    pub(crate) has_readers: bool,
     /// Every subscription that has had a replay in `queue`, so that a SUBSCRIBE with many filters does
     /// not search the queue for each. Empty until the queue exceeds [`UNINDEXED_MAX`].
     indexed: BTreeSet<SubscriptionId>,

@@ -140,6 +140,11 @@ impl Clients {
         };
         let client = (session.own_id(), session.username().unwrap_or(""));
         let rules = &self.settings.rewrite;
+        if action == RewriteAction::Subscribe
+            && let Some(text) = self.streams.catalog.canonical(text, session.mount())
+        {
+            return Cow::Owned(named(rules, session.mount(), &text, action, client).into_owned());
+        }
         named(rules, session.mount(), text, action, client)
     }
 }

@@ -238,7 +238,7 @@ impl Session {
     /// Frees the finished replays.
     pub(crate) fn end_replays(&mut self) {
         if let Some(extras) = self.extras.as_mut() {
-            extras.replays = None;
+            extras.replays.take_if(|it| !it.has_readers);
             self.tidy_extras();
         }
     }

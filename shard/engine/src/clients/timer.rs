@@ -38,6 +38,8 @@ pub(crate) enum TimerId {
     Stop,
     /// The next slice of a large SUBSCRIBE.
     Subscribe(SubscribeKey),
+    /// Retention and timeouts of streams and queues.
+    Streams,
     /// The part of an ACL recheck that is deferred to external backends.
     ExternalRecheck,
 }
@@ -60,6 +62,7 @@ impl TimerId {
             Self::Denials => (2, 6),
             Self::ExternalRecheck => (2, 7),
             Self::Memory => (2, 15),
+            Self::Streams => (2, 14),
         };
         (tag << TAG_SHIFT) | bits
     }
@@ -77,6 +80,7 @@ impl TimerId {
             (2, 5) => Self::Cluster,
             (2, 6) => Self::Denials,
             (2, 7) => Self::ExternalRecheck,
+            (2, 14) => Self::Streams,
             (2, 15) => Self::Memory,
             (3, key) => Self::Internal(InternalKey::from_bits(key)),
             (2, 16) => Self::GroupBacklog,

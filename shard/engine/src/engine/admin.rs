@@ -82,6 +82,7 @@ impl Engine {
                 self.apply_effects(id, effects, now, out);
             }
             ControlInput::Rules(set) => self.change_rules(set, out),
+            ControlInput::Streams(definitions) => self.declare_streams(&definitions, now, out),
             ControlInput::Trace(wanted) => self.set_trace_targets(wanted),
             ControlInput::Report(id) => self.report(id, out),
         }

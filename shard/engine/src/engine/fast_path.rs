@@ -148,10 +148,10 @@ impl Clients {
         subscriber: &Subscriber,
         out: &mut Outputs,
     ) -> Option<SessionKey> {
-        let (_, session) = self.sessions.at_mut(subscriber.session.0)?;
         let subscription = &subscriber.subscription;
         let qos = fast.plain.qos.min(subscription.qos);
-        if let Some(connection_key) = session.connection
+        if let Some((_, session)) = self.sessions.at_mut(subscriber.session.0)
+            && let Some(connection_key) = session.connection
             && let Some(connection) = self.connections.get_mut(connection_key)
             && connection.plain
             && connection.acks.is_none()

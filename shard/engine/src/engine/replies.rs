@@ -34,7 +34,7 @@ impl Engine {
                 self.subscribe_answered(key, now, out);
             }
             (
-                request @ (Request::Interest(_) | Request::Nobody),
+                request @ (Request::Interest(_) | Request::Nobody | Request::Stream),
                 RingReply::Claimed(..) | RingReply::Known(_),
             ) => self.complete_request(request, now, out),
             (Request::Store(key, run), RingReply::Stored(_, entry)) => {
@@ -72,6 +72,7 @@ impl Engine {
         match request {
             Request::Interest(key) => self.subscribe_answered(key, now, out),
             Request::Nobody => {}
+            Request::Stream => self.confirm_stream_filter(),
             Request::Claim(..)
             | Request::GroupBacklog
             | Request::Retained(_)

@@ -99,6 +99,7 @@ impl Engine {
             }
             RingMessage::StoredBarrier(id) => self.begin_stored_barrier(from, id),
             RingMessage::StoredBarrierPassed(id) => self.end_stored_barrier(id, now, out),
+            RingMessage::Stream(rpc) => self.route_stream_rpc(None, *rpc, out),
             RingMessage::StoreBehind(is_behind) => self.handle_store_lag(from, is_behind, out),
         }
     }

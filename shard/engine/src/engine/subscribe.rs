@@ -4,6 +4,7 @@
 
 mod cluster_wait;
 mod interest;
+mod options;
 mod persistent;
 mod register;
 mod retained;
@@ -12,12 +13,14 @@ mod unsubscribe;
 
 use core::num::NonZeroU32;
 use core::time::Duration;
+use store_model::StreamStart;
 
 use shard_table::Slab;
-use shard_topics::{Presence, RetainHandling, SessionIndex, Subscription, SubscriptionId};
+use shard_topics::{Presence, SessionIndex, Subscription, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos};
 use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 
+use self::options::{start_property, wanted};
 use super::Engine;
 use super::receive::Step;
 use crate::clients::{Authorization, TimerId, Wait, is_within_limits, limit};
@@ -26,6 +29,7 @@ use crate::key::{ConnectionKey, OfSubscribe, SessionKey, SubscribeKey};
 use crate::limits::FILTERS_PER_TURN_MAX;
 use crate::routing::Request;
 use crate::settings::RewriteAction;
+use crate::streams::is_stream_group;
 
 pub(crate) use self::retained::{Excess, RetainedStore, hold_retained};
 
@@ -59,6 +63,8 @@ struct Item {
     code: ReasonCode,
     /// The subscription to replay retained messages to after SUBACK.
     replay: Option<SubscriptionId>,
+    /// Where it starts if it reads a stream.
+    start: StreamStart,
 }
 
 /// A requested subscription.
@@ -109,6 +115,7 @@ impl Engine {
             .properties
             .subscription_id
             .and_then(NonZeroU32::new);
+        let start = start_property(subscribe);
         let mut items = Vec::with_capacity(verdicts.len().max(1));
         for (place, mut request) in subscribe.requests.iter().enumerate() {
             if is_bridge {
@@ -130,7 +137,7 @@ impl Engine {
                 let filter = Some(request.filter);
                 self.clients.note(session, Cause::SubscribeDenied, filter);
             }
-            let item = self.check_subscription(session, &asked, verdict);
+            let item = self.check_subscription(session, &asked, verdict, start);
             if item.code.is_error() {
                 self.note_refused_filter(session, &item);
             }
@@ -153,7 +160,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let items = asked.iter();
-        let items = items.map(|asked| self.check_subscription(session, asked, Ok(())));
+        let items = items.map(|asked| self.check_subscription(session, asked, Ok(()), None));
         let items = items.collect();
         self.start_subscribing(key, session, None, items, now, out);
     }
@@ -167,7 +174,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> ReasonCode {
-        let item = self.check_subscription(session, asked, Ok(()));
+        let item = self.check_subscription(session, asked, Ok(()), None);
         let (text, code) = (item.text.clone(), item.code);
         self.start_subscribing(key, session, None, vec![item], now, out);
         let index = SessionIndex(session.index());
@@ -212,6 +219,7 @@ impl Engine {
         session: SessionKey,
         asked: &Requested<'_>,
         verdict: Result<(), ReasonCode>,
+        start: Option<&str>,
     ) -> Item {
         let text = self
             .clients
@@ -219,7 +227,11 @@ impl Engine {
         let mut subscription = asked.subscription;
         let qos_max = self.clients.mqtt_of(session).connect.qos_max;
         subscription.qos = subscription.qos.min(qos_max);
-        let checked = verdict.and_then(|()| self.check_target(session, &text));
+        let wall = self.info.clock.at(self.clients.now);
+        let start = self.clients.streams.catalog.start(asked.text, start, wall);
+        let checked = verdict
+            .and(start.ok_or(ReasonCode::TopicFilterInvalid))
+            .and_then(|_| self.check_target(session, &text));
         subscription.exclusive = matches!(checked, Ok(FilterTarget::Exclusive(_)));
         let code = match checked {
             Err(reason) => reason,
@@ -234,6 +246,7 @@ impl Engine {
             subscription,
             code,
             replay: None,
+            start: start.unwrap_or_default(),
         }
     }
 
@@ -256,7 +269,9 @@ impl Engine {
             FilterTarget::Exclusive(_) if !mqtt.exclusive_available => {
                 Err(ReasonCode::TopicFilterInvalid)
             }
-            FilterTarget::Shared(..) if !mqtt.connect.shared_available => {
+            FilterTarget::Shared(group, _)
+                if !mqtt.connect.shared_available && !is_stream_group(group.as_str()) =>
+            {
                 Err(ReasonCode::SharedSubscriptionsNotSupported)
             }
             FilterTarget::Exclusive(_) | FilterTarget::Plain(_) | FilterTarget::Shared(..) => {
@@ -345,23 +360,6 @@ impl Engine {
             let request = RingMessage::ExclusiveClaim(id, Box::new(filter), index);
             self.rings.push(owner, request, out);
         }
-    }
-}
-
-/// Converts the subscription options of a packet.
-fn wanted(request: &FilterRequest<'_>, identifier: Option<NonZeroU32>) -> Subscription {
-    Subscription {
-        qos: request.qos,
-        no_local: request.no_local,
-        retain_as_published: request.retain_as_published,
-        retain_handling: match request.retain_handling {
-            wire_mqtt::RetainHandling::Always => RetainHandling::Always,
-            wire_mqtt::RetainHandling::IfNew => RetainHandling::IfNew,
-            wire_mqtt::RetainHandling::Never => RetainHandling::Never,
-        },
-        exclusive: false,
-        persistent: false,
-        identifier,
     }
 }
 

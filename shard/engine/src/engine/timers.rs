@@ -39,6 +39,7 @@ impl Engine {
                 TimerId::Recheck => self.continue_recheck(now, out),
                 TimerId::Session(key) => self.session_timer(key, now, out),
                 TimerId::Stop => self.stop_timer(now, out),
+                TimerId::Streams => self.tick_streams(now, out),
                 TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
                 TimerId::ExternalRecheck => self.external_recheck_timer(now, out),
             }

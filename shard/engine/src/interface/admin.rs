@@ -3,6 +3,8 @@
 mod clients;
 mod messages;
 
+use std::sync::Arc;
+
 use core::time::Duration;
 
 use cluster_link::PeerSet;
@@ -14,6 +16,7 @@ use super::control::OwnedPrincipal;
 use super::diagnostics::{Diagnostic, DropSample};
 use super::ring::RetainedQuery;
 use super::trace::TopicCounts;
+use super::{StreamQuery, StreamReply};
 use crate::access::AclRequest;
 use crate::settings::SlowSettings;
 
@@ -73,6 +76,8 @@ pub enum AdminQuery {
     /// List the clients whose messages have waited at least this long. Answered with
     /// [`AdminReply::Slow`].
     Slow(PageRequest<Duration>),
+    /// A query about the stream or queue with this name. Answered with [`AdminReply::Stream`].
+    Stream(Arc<str>, StreamQuery),
     /// Add a subscription for a client. Answered with [`AdminReply::Subscribed`].
     Subscribe(Box<AdminSubscription>),
     /// Subscriptions. Answered with [`AdminReply::Subscriptions`].
@@ -127,6 +132,8 @@ pub enum AdminReply {
     Slow(ListPage<SlowView>),
     /// The store's answer, and the clock for its times. [`Answer::Unreadable`] also if the store is absent or busy.
     Stored(Box<Answer>, WallClock),
+    /// The answer of a stream's leader.
+    Stream(Box<StreamReply>),
     /// The reason code that the client would get, or `None` if it is not on this shard.
     Subscribed(Option<ReasonCode>),
     /// A page of matching subscriptions.

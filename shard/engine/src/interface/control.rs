@@ -24,6 +24,7 @@ use crate::access::{
 use crate::key::ConnectionKey;
 use crate::metrics::{Counters, Gauges, Latencies};
 use crate::rules::{RuleEffects, RuleReport, RuleSet};
+use crate::settings::StreamDefinition;
 
 /// The control plane's id for a request, returned in the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -96,6 +97,8 @@ pub enum ControlInput {
     Release(Vec<(Number, Release)>),
     /// Replace the rule set.
     Rules(Arc<RuleSet>),
+    /// Replace the streams and queues. One that is no longer listed is deleted with its messages.
+    Streams(Arc<[StreamDefinition]>),
     /// Replace the trace targets. Matching packets are reported with [`ControlOutput::Traced`].
     Trace(Arc<[TraceTarget]>),
     /// Report counters and gauges. Answered with [`ControlOutput::Report`].

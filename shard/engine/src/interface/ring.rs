@@ -18,6 +18,7 @@ use shard_topics::{Mark, Presence, RetainedCursor, RouteQuery, SessionIndex};
 use store_model::{EntryKey, Origin, Receipt, StoredReceipt};
 use wire_message::{Instant, Message, TopicFilter};
 
+use super::StreamRpc;
 use super::batch::PublishBatch;
 use super::cluster::{InterestUpdate, RpcEnvelope};
 use crate::access::{Certificate, Granted, PeerProcess, TlsSuite, TransportInfo};
@@ -106,6 +107,8 @@ pub enum RingMessage {
     StoredBarrier(RequestId),
     /// The answer to [`Self::StoredBarrier`].
     StoredBarrierPassed(RequestId),
+    /// A request on its way to a stream's leader, or a reply on its way back.
+    Stream(Box<StreamRpc>),
 }
 
 /// A session's interest in a filter.
@@ -187,6 +190,7 @@ impl RingMessage {
             | Self::Publishes(_)
             | Self::StoredBarrier(_)
             | Self::StoredBarrierPassed(_)
+            | Self::Stream(_)
             | Self::StoreBehind(_) => false,
         }
     }

@@ -110,8 +110,8 @@ pub(crate) struct Fetch {
     pub(crate) filter: Option<TopicFilter>,
     /// With 0, a reader only reports its position.
     pub(crate) count: usize,
-    /// Whether it comes from a subscription, which waits at the end of the stream.
-    pub(crate) is_reader: bool,
+    /// The offset that a subscription has delivered; `None` in an admin query.
+    pub(crate) delivered: Option<u64>,
 }
 
 /// The state of a queue's consumer.

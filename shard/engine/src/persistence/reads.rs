@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 
 use shard_table::Slab;
+use shard_topics::SessionIndex;
 use store_model::limits::PENDING_READS_MAX;
-use store_model::{QueueChunk, Read, RequestId};
+use store_model::{Number, QueueChunk, Read, RequestId};
 use wire_message::ShardId;
 
 use super::bodies::Bodies;
@@ -44,6 +45,8 @@ pub(crate) enum Reader {
     /// An internal publish, for dedup records from before a crash.
     Item(InternalKey),
     Session(SessionKey, ReadKind),
+    /// A stream under the number of its session record: for a request, or else for its maintenance.
+    Stream(SessionIndex, Number, bool),
 }
 
 /// The part of a session to read. The `u16` is a generation that detects stale replies.

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use shard_topics::SessionIndex;
 use wire_message::ShardId;
 
 use super::deferred::DeferredKey;
@@ -86,6 +87,8 @@ pub(crate) enum DurableWaiter {
     Internal(InternalKey),
     /// The publishes that are parked for the store.
     Parked,
+    /// A stream, whose readers get only committed messages.
+    Stream(SessionIndex),
 }
 
 /// Each shard's durable position and its waiters.

@@ -34,6 +34,8 @@ pub(crate) enum Request {
     Store(ConnectionKey, usize),
     /// A retained message being stored, for a publish of the engine itself.
     StoreItem(InternalKey),
+    /// Registers the interest of a stream.
+    Stream,
 }
 
 /// All outstanding requests. [`crate::REQUESTS_PER_PEER_MAX`] bounds those in the rings, and each

@@ -49,7 +49,7 @@ impl Clients {
     /// # Specification
     ///
     /// \[v5 3.1.2-24\], \[v5 3.1.2-25\].
-    pub(super) fn is_too_large(
+    pub(crate) fn is_too_large(
         &mut self,
         connection: ConnectionKey,
         options: &DeliveryOptions<'_>,

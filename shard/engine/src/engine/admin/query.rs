@@ -110,6 +110,9 @@ impl Engine {
             AdminQuery::ReadStore(read) => return self.start_admin_read(question, read),
             AdminQuery::Retained(query) => AdminReply::Retained(self.list_retained(query, now)),
             AdminQuery::Slow(wanted) => AdminReply::Slow(self.list_slow(&wanted, now)),
+            AdminQuery::Stream(name, query) => {
+                return self.query_stream(question, name, query, out);
+            }
             AdminQuery::TopicCounts => AdminReply::TopicCounts(self.topic_counts()),
             AdminQuery::Subscribe(wish) => {
                 let asked = Requested {

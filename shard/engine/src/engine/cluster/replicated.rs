@@ -33,6 +33,7 @@ mod proxy;
 mod readiness;
 mod retained;
 mod routing;
+mod streams;
 mod view;
 
 use core::time::Duration;
@@ -222,7 +223,7 @@ impl Engine {
             let state = self.cluster.replication();
             match state.channels.next_frame(from)? {
                 None => return Ok(()),
-                Some((Service::Ping | Service::Stream, _)) => {}
+                Some((Service::Ping, _)) => {}
                 Some((Service::Buffers, frame)) => state.buffer_levels.receive(from, &frame)?,
                 Some((Service::Log, frame)) => {
                     state
@@ -232,6 +233,7 @@ impl Engine {
                 Some((Service::Claim, frame)) => {
                     self.handle_claim_message(from, ClaimMessage::decode(&frame)?, out);
                 }
+                Some((Service::Stream, frame)) => self.stream_frame(from, &frame, out)?,
                 Some((Service::Proxy, frame)) => self.proxy_frame(from, frame, now, out)?,
                 Some((Service::Retained, frame)) => self.retained_frame(from, &frame, now)?,
             }

@@ -168,6 +168,9 @@ impl Engine {
             return;
         };
         self.clients.live -= 1;
+        if self.clients.streams.is_ticking {
+            self.stop_readers(session_key);
+        }
         self.clients.counters.client_disconnected += 1;
         self.notify_disconnected(session_key, &connection, reason, properties);
         self.clients.note_end(session_key, &connection, reason);

@@ -21,6 +21,9 @@ impl Engine {
     ) -> Step {
         self.clients.counters.packets_puback_received += 1;
         self.clients.raise_acked(key, ack, Qos::AtLeastOnce);
+        if ack.reason.is_error() {
+            self.refuse_leased(key, ack.packet_id);
+        }
         self.note_ack_latency(key, ack.packet_id);
         let step = self.finish_exchange(key, ack.packet_id, Outbound::puback, now, out);
         step.unwrap_or_else(|| {

@@ -307,7 +307,10 @@ impl Clients {
             retain_as_published,
             ..
         } = subscriber.subscription;
-        let (key, session) = self.sessions.at_mut(subscriber.session.0)?;
+        let Some((key, session)) = self.sessions.at_mut(subscriber.session.0) else {
+            self.append_to_stream(subscriber.session, message);
+            return None;
+        };
         if !self.cluster.filter_mut().admits(session.number) {
             return None;
         }

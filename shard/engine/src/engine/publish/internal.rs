@@ -73,6 +73,8 @@ pub(crate) enum Ready {
     InboundLink(InboundLinkKey),
     /// A publish of the engine itself.
     Item(InternalKey),
+    /// Streams and their readers.
+    Streams,
 }
 
 impl InternalPublishes {
@@ -229,6 +231,11 @@ impl InternalPublishes {
     /// Schedules a publish to run.
     pub(crate) fn make_ready(&mut self, key: InternalKey) {
         self.ready.push_back(Ready::Item(key));
+    }
+
+    /// Schedules the work of streams.
+    pub(crate) fn wake_streams(&mut self) {
+        self.ready.push_back(Ready::Streams);
     }
 
     /// Schedules an inbound link to run.

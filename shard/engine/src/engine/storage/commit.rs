@@ -91,6 +91,7 @@ impl Engine {
                 DurableWaiter::Deferred(key) => self.write_deferred(key, out),
                 DurableWaiter::InboundLink(key) => self.settle_frames(key),
                 DurableWaiter::Internal(key) => self.internal.make_ready(key),
+                DurableWaiter::Stream(index) => self.wake_stream(index),
                 DurableWaiter::Parked => self.resume_store_waiters(out),
             }
         }

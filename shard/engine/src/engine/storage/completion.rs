@@ -30,6 +30,9 @@ impl Engine {
                 });
             }
             Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
+            Some(Reader::Stream(index, number, is_request)) => {
+                return self.stream_read(index, number, is_request, answer);
+            }
             Some(Reader::Item(key)) => return self.handle_dedup_records(key, answer, now),
             None => return,
         };

@@ -36,6 +36,9 @@ impl Engine {
         now: Instant,
     ) -> Vec<(ShardId, Restored)> {
         self.clients.now = now;
+        if let Some(updates) = self.restore_stream(stored) {
+            return updates;
+        }
         if stored.client.as_str().starts_with('\0') {
             // An internal queue of a cluster node with store format 1 or 2. Only an import reads it.
             return Vec::new();
@@ -153,6 +156,13 @@ impl Engine {
             group.set_online(index, false);
         }
         self.count_restored(target);
+        if self.add_reader(
+            key,
+            subscribed.id,
+            stored.subscription.position.unwrap_or_default(),
+        ) {
+            return;
+        }
         let interested = Interested::new(target, mark, Presence::Offline);
         for owner in self.owners_of(&interested) {
             if owner == self.info.shard {

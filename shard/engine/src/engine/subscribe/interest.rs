@@ -46,7 +46,7 @@ impl Engine {
 
     /// Announces a subscription to its owners and returns the number of replies to expect.
     /// `request` registers each request.
-    pub(super) fn announce(
+    pub(crate) fn announce(
         &mut self,
         interested: &Interested,
         mut request: impl FnMut(&mut Self) -> RequestId,

@@ -42,6 +42,7 @@ impl Engine {
         });
         for id in ids.into_iter().map(SubscriptionId::from_bits) {
             self.store_subscription(session, number, id);
+            self.rewrite_position(session, id);
             if id.group().is_some() || before == Mark::Persistent {
                 // For group members, owners track only presence.
                 continue;

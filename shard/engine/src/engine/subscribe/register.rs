@@ -1,6 +1,7 @@
 //! Registering validated subscriptions, and sending SUBACK once their owners confirm.
 
 use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
+use store_model::StreamPosition;
 use wire_message::{FilterTarget, Instant, Qos, TopicFilter};
 use wire_mqtt::{Packet, ReasonCode, ReasonCodes, ReasonProperties, Suback};
 
@@ -92,6 +93,7 @@ impl Engine {
                 RetainHandling::IfNew => !known,
                 RetainHandling::Never => false,
             };
+        self.clients.store.journal_mut().begin();
         let owes = wants_retained && is_owed(&subscription);
         self.clients
             .write_subscription(session_key, (*text).into(), &subscription, owes);
@@ -107,17 +109,44 @@ impl Engine {
         if let Some(former) = subscribed.replaced {
             self.change_kind(session_key, target, (&former, &subscription), out);
         } else {
-            let presence = super::presence(online);
-            let interested = Interested::new(target, mark, presence);
-            let note = |engine: &mut Self| engine.rings.register(Request::Interest(key));
-            let awaited = self.announce(&interested, note, out);
-            if let Some(progress) = self.subscribing.get_mut(key) {
-                progress.awaited += awaited;
-            }
+            let interested = Interested::new(target, mark, super::presence(online));
+            self.announce_item((key, place), subscribed.id, &interested, out);
             self.count_subscription(target, subscribed.id);
+        }
+        if subscribed.id.group().is_some() {
+            self.start_reading(key, session_key, subscribed.id);
         }
         if wants_retained && let Some(progress) = self.subscribing.get_mut(key) {
             progress.items[place].replay = Some(subscribed.id);
+        }
+    }
+
+    /// Announces a new subscription to the owners of its filter, unless it reads a stream.
+    fn announce_item(
+        &mut self,
+        (key, place): (SubscribeKey, usize),
+        id: SubscriptionId,
+        interested: &Interested,
+        out: &mut Outputs,
+    ) -> Option<()> {
+        let progress = self.subscribing.get(key)?;
+        let (session, start) = (progress.session, progress.items[place].start);
+        if !self.add_reader(session, id, StreamPosition { id: 0, start }) {
+            let awaited = self.announce(
+                interested,
+                |it| it.rings.register(Request::Interest(key)),
+                out,
+            );
+            self.subscribing.get_mut(key)?.awaited += awaited;
+        }
+        Some(())
+    }
+
+    /// If the subscription reads a stream, SUBACK waits until its position is known.
+    fn start_reading(&mut self, key: SubscribeKey, session: SessionKey, id: SubscriptionId) {
+        self.rewrite_position(session, id);
+        if self.start_reader(session, id, Some(key)) {
+            self.await_answer(key);
         }
     }
 
@@ -143,7 +172,9 @@ impl Engine {
 
     /// Counts a new subscription. A new member of a group also gets what waits for absent ones.
     fn count_subscription(&mut self, target: FilterTarget<'_>, id: SubscriptionId) {
-        if let Some(group) = id.group() {
+        if let Some(group) = id.group()
+            && self.clients.streams.catalog.source(target).is_none()
+        {
             self.pull_group_backlog(group);
         }
         self.clients.counters.client_subscribe += 1;
@@ -248,6 +279,9 @@ impl Clients {
         let (mqtt, has) = (self.mqtt_of(key), &self.sessions.get(key)?.subscriptions);
         if has.len() >= mqtt.subscriptions_max as usize {
             return Some(limit::SUBSCRIPTIONS);
+        }
+        if self.streams.readers.is_full() && self.streams.catalog.source(target).is_some() {
+            return Some(limit::SUBSCRIPTIONS_TOGETHER);
         }
         let is_full = has.wildcards() >= mqtt.wildcard_subscriptions_max;
         (is_full && counts_as_wildcard(target)).then_some(limit::SUBSCRIPTIONS_WILDCARD)

@@ -86,8 +86,7 @@ impl Engine {
                 return;
             };
             let Some(replay) = replays.queue.front_mut() else {
-                session.end_replays();
-                return;
+                return self.resume_readers(key);
             };
             if replay.is_over() {
                 self.end_replay(key);

@@ -151,7 +151,8 @@ impl Engine {
         if is_system {
             self.notify_system();
         }
-        Some(interested)
+        let is_reader = is_shared && self.remove_reader(key, id);
+        (!is_reader).then_some(interested)
     }
 
     /// Marks a session as online or offline in its shared subscriptions.
@@ -164,7 +165,12 @@ impl Engine {
         for id in self.groups_of(key) {
             let group = id.group().expect("only shared subscriptions were taken");
             let members = self.router.index_mut().group_mut(group);
-            if members.set_online(index, online) {
+            let has_changed = members.set_online(index, online);
+            if self.clients.streams.readers.contains((key, id)) {
+                self.start_reader(key, id, None);
+                continue;
+            }
+            if has_changed {
                 let interested = Interested::new(self.router.index().target(id), mark, presence);
                 self.send_presence(&interested, out);
             }

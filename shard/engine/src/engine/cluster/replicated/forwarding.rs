@@ -139,6 +139,11 @@ impl Engine {
         self.write_outbox(partition_of(number).0, DELAYED_DUE, message, Some(removal))
     }
 
+    /// Forwards the dead letter of a queue like a delayed message that is due.
+    pub(crate) fn dead_letter_to_outbox(&mut self, partition: u16, message: &Arc<Message>) {
+        self.write_outbox(partition, DELAYED_DUE, message, None);
+    }
+
     /// Writes a record, atomically with another operation.
     pub(super) fn write_outbox(
         &mut self,

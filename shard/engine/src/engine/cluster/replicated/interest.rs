@@ -188,6 +188,7 @@ impl Engine {
             let state = self.cluster.replication();
             state.producer.set_view(view);
             state.claimant.restart_report();
+            self.reconcile_streams(out);
             self.resume_unplaced(out);
             self.pull_all_backlogs();
         }

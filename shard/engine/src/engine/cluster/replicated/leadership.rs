@@ -59,6 +59,7 @@ impl Engine {
             self.cluster.replication().imports.abandon(&lost, out);
             self.cluster.replication().buffer_terms.end(&lost, out);
             self.withdraw_lost(&lost, out);
+            self.unload_streams(&lost, out);
             self.clients.cluster.filter_mut().unload(&lost);
         }
         if !moved.is_empty() {

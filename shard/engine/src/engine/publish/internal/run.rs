@@ -44,6 +44,7 @@ impl Engine {
             match turn {
                 Ready::Connection(key) => self.resume_behind_will(key, out),
                 Ready::InboundLink(key) => self.run_inbound_link(key, now, out),
+                Ready::Streams => self.run_streams(now, out),
                 Ready::Item(key) => {
                     self.run_item(key, now, out);
                     if self.clients.cluster.has_outbox() {

@@ -1,0 +1,323 @@
+//! Creating, loading and deleting the streams that this shard leads.
+
+use std::sync::Arc;
+
+use shard_topics::{Mark, Presence, SessionIndex, Subscription};
+use store_model::{
+    Answer, Number, Operation, PutSession, PutSubscription, StoredSession, StreamHead,
+    stream_client, stream_name,
+};
+use wire_message::{FilterTarget, Instant, Message, Qos, ShardId, TopicFilter};
+
+use crate::clients::to_record;
+use crate::engine::{Engine, Restored};
+use crate::interface::{Interested, Outputs, RingMessage, StreamRpc};
+use crate::routing::Request;
+use crate::streams::limits::{LEASE_RECOVERY, UNDECLARED_RETENTION, UNDECLARED_STORING};
+use crate::streams::{Leader, Log};
+
+impl Engine {
+    /// Loads a session record if it stands for a stream, and returns the updates for other shards.
+    pub(crate) fn restore_stream(
+        &mut self,
+        stored: &StoredSession,
+    ) -> Option<Vec<(ShardId, Restored)>> {
+        let (name, head) = (
+            stream_name(stored.client.as_str())?,
+            **stored.stream.as_ref()?,
+        );
+        let index = self.insert_stream(name.into(), stored.number, head);
+        let filter = stored
+            .subscriptions
+            .first()
+            .and_then(|it| TopicFilter::try_from(&*it.filter).ok());
+        let mut others = Vec::new();
+        if let Some(interested) = filter.and_then(|it| self.subscribe_stream(index, it)) {
+            for owner in self.owners_of(&interested) {
+                if owner == self.info.shard {
+                    self.add_interest(&interested, owner);
+                } else {
+                    others.push((owner, Restored::Interest(interested.clone())));
+                }
+            }
+        }
+        Some(others)
+    }
+
+    fn insert_stream(&mut self, name: Arc<str>, number: Number, head: StreamHead) -> SessionIndex {
+        let (shard, now) = (self.info.shard, self.clients.now);
+        let may_be_leased = number.partition().is_some() && head.messages > 0;
+        let dispatch_at = if may_be_leased {
+            now + LEASE_RECOVERY
+        } else {
+            now
+        };
+        let definition = self.clients.streams.catalog.find(&name).cloned();
+        self.arm_streams(now);
+        self.clients.streams.leaders.insert(|index| {
+            let mut leader =
+                Leader::new(name, Log::new(shard, index, number, head), now, dispatch_at);
+            leader.definition = definition;
+            leader
+        })
+    }
+
+    /// Creates an empty stream without a filter.
+    pub(crate) fn create_stream(&mut self, name: Arc<str>) -> SessionIndex {
+        let head = StreamHead {
+            id: self.rng.next() | 1,
+            ..StreamHead::default()
+        };
+        let index = self.insert_stream(name, Number(0), head);
+        self.purge_stream(index);
+        index
+    }
+
+    /// Replaces a stream's session record, so that garbage collection deletes its messages.
+    pub(super) fn purge_stream(&mut self, index: SessionIndex) -> Option<()> {
+        let name = Arc::clone(&self.clients.streams.leaders.at(index)?.name);
+        let (_, partition) = self.stream_home(&name);
+        let (leader, store) = (
+            self.clients.streams.leaders.at(index)?,
+            &mut self.clients.store,
+        );
+        let number = store.journal_mut().take_number();
+        let session = partition.map_or(number, |it| number.in_partition(it.0));
+        store.journal_mut().begin();
+        if leader.log.number != Number(0) {
+            store.push(Operation::DropSession {
+                session: leader.log.number,
+            });
+        }
+        store.push(Operation::PutSession(Box::new(PutSession {
+            session,
+            client: stream_client(&name),
+            username: None,
+            mount: Box::default(),
+            expiry_s: u32::MAX,
+            detached_at: None,
+            epoch: 0,
+            is_arriving: false,
+            zone: Box::default(),
+            lane: None,
+            stays: None,
+        })));
+        if let Some(filter) = &leader.filter {
+            store.push(put_filter(session, filter));
+        }
+        leader.restart(session, store);
+        Some(())
+    }
+
+    /// Brings the streams that this shard leads in line with the declarations.
+    pub(crate) fn reconcile_streams(&mut self, out: &mut Outputs) {
+        let streams = &self.clients.streams;
+        let missing = streams
+            .catalog
+            .names()
+            .filter(|name| streams.leaders.find(name).is_none() && self.leads_stream(name));
+        for name in missing.cloned().collect::<Vec<_>>() {
+            self.create_stream(name);
+        }
+        for index in self.clients.streams.leaders.indices() {
+            let streams = &mut *self.clients.streams;
+            let Some(leader) = streams.leaders.at(index) else {
+                continue;
+            };
+            let age = self.clients.now.since(leader.loaded_at);
+            if let Some(definition) = streams.catalog.find(&leader.name).cloned() {
+                leader.definition = Some(Arc::clone(&definition));
+                self.set_stream_filter(index, Some(&definition.filter), out);
+            } else if leader.definition.is_some() || age >= UNDECLARED_RETENTION {
+                self.clients.store.push(Operation::DropSession {
+                    session: leader.log.number,
+                });
+                self.clients.store.journal_mut().request_sync();
+                self.unload_stream(index, out);
+            } else if age >= UNDECLARED_STORING {
+                self.set_stream_filter(index, None, out);
+            }
+        }
+    }
+
+    fn set_stream_filter(
+        &mut self,
+        index: SessionIndex,
+        filter: Option<&TopicFilter>,
+        out: &mut Outputs,
+    ) -> Option<()> {
+        let leader = self
+            .clients
+            .streams
+            .leaders
+            .at(index)
+            .filter(|it| it.filter.as_ref() != filter)?;
+        let session = leader.log.number;
+        if let Some(old) = leader.filter.take() {
+            self.clients.store.push(Operation::DropSubscription {
+                session,
+                filter: old.as_str().into(),
+            });
+            self.unsubscribe_stream(index, &old, out);
+        }
+        self.clients.store.push(put_filter(session, filter?));
+        let interested = self.subscribe_stream(index, filter?.clone())?;
+        let request = |engine: &mut Self| {
+            engine.clients.streams.unconfirmed += 1;
+            engine.rings.register(Request::Stream)
+        };
+        self.announce(&interested, request, out);
+        if self.cluster.is_replicated() {
+            for owner in self.owners_of(&interested) {
+                let id = request(self);
+                if owner == self.info.shard {
+                    self.begin_stored_barrier(owner, id);
+                } else {
+                    self.rings.push(owner, RingMessage::StoredBarrier(id), out);
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Counts the answer to an announcement.
+    pub(crate) fn confirm_stream_filter(&mut self) {
+        self.clients.streams.unconfirmed -= 1;
+        if self.clients.streams.unconfirmed == 0 {
+            for index in self.clients.streams.leaders.indices() {
+                self.wake_stream(index);
+            }
+        }
+    }
+
+    fn subscribe_stream(&mut self, index: SessionIndex, filter: TopicFilter) -> Option<Interested> {
+        let filter = self
+            .clients
+            .streams
+            .leaders
+            .at(index)?
+            .filter
+            .insert(filter);
+        let target = FilterTarget::Plain(TopicFilter::as_ref(filter));
+        self.router
+            .index_mut()
+            .subscribe(target, index, subscription());
+        Some(Interested::new(target, Mark::Persistent, Presence::Offline))
+    }
+
+    fn unsubscribe_stream(&mut self, index: SessionIndex, filter: &TopicFilter, out: &mut Outputs) {
+        let target = FilterTarget::Plain(filter.as_ref());
+        if let Some(id) = self.router.index().find(target) {
+            self.router.index_mut().unsubscribe(id, index);
+            self.withdraw(
+                &Interested::new(target, Mark::Persistent, Presence::Offline),
+                out,
+            );
+        }
+    }
+
+    pub(crate) fn unload_stream(&mut self, index: SessionIndex, out: &mut Outputs) {
+        if let Some(filter) = self
+            .clients
+            .streams
+            .leaders
+            .remove(index)
+            .and_then(|it| it.filter)
+        {
+            self.unsubscribe_stream(index, &filter, out);
+        }
+    }
+
+    #[inline(never)]
+    pub(crate) fn wake_stream(&mut self, index: SessionIndex) {
+        self.clients.streams.leaders.touch(index);
+        self.wake_streams();
+    }
+
+    /// Takes an answer of the store, unless the stream has been purged since.
+    pub(crate) fn stream_read(
+        &mut self,
+        index: SessionIndex,
+        number: Number,
+        is_request: bool,
+        answer: Answer,
+    ) {
+        if let Some(leader) = self
+            .clients
+            .streams
+            .leaders
+            .at(index)
+            .filter(|it| it.log.number == number)
+        {
+            let chunk = if let Answer::Stream(chunk) = answer {
+                Some(*chunk)
+            } else {
+                None
+            };
+            leader.handle_chunk(chunk, is_request, &mut self.clients.store);
+            self.wake_stream(index);
+        }
+    }
+
+    pub(super) fn run_leader(
+        &mut self,
+        index: SessionIndex,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<()> {
+        let leader = self.clients.streams.leaders.at(index)?;
+        let (name, partition) = (Arc::clone(&leader.name), leader.log.number.partition());
+        for message in leader.take_dead_letters(now, &mut self.clients.store) {
+            self.publish_dead_letter(partition, message);
+        }
+        if self.clients.streams.unconfirmed > 0 || !self.serves_partition(partition) {
+            return None;
+        }
+        let has_room = self.internal.has_room() && !self.clients.store.journal().is_overfull();
+        let leader = self.clients.streams.leaders.at(index)?;
+        for (to, sequence, body) in leader.advance(has_room, now, &mut self.clients.store) {
+            let rpc = StreamRpc {
+                name: Arc::clone(&name),
+                shard: to.shard,
+                requester: to.id,
+                sequence,
+                body,
+            };
+            if to.channel.is_some() {
+                self.send_stream_frame(to.channel, &rpc);
+            } else {
+                self.route_stream_rpc(None, rpc, out);
+            }
+        }
+        Some(())
+    }
+
+    /// Stores a message ahead of its deletion from the queue, until its subscribers have it.
+    fn publish_dead_letter(&mut self, partition: Option<u16>, message: Arc<Message>) {
+        if let Some(partition) = partition {
+            return self.dead_letter_to_outbox(partition, &message);
+        }
+        let key = self.clients.write_delayed(self.clients.now, &message);
+        let removal = key.map(|it| Operation::DropDelayed {
+            due: it.due,
+            number: it.number,
+        });
+        self.internal.push(message, removal.into_iter().collect());
+    }
+}
+
+fn subscription() -> Subscription {
+    Subscription {
+        qos: Qos::ExactlyOnce,
+        persistent: true,
+        ..Subscription::default()
+    }
+}
+
+fn put_filter(session: Number, filter: &TopicFilter) -> Operation {
+    Operation::PutSubscription(Box::new(PutSubscription {
+        session,
+        filter: filter.as_str().into(),
+        subscription: to_record(&subscription()),
+    }))
+}

@@ -1,0 +1,264 @@
+//! Starting, running and stopping the readers of this shard's sessions.
+
+use std::sync::Arc;
+
+use shard_topics::{GroupId, Mark, Presence, SubscriptionId};
+use store_model::{Operation, PutSubscription, StreamPosition, Subscription};
+use wire_message::Instant;
+use wire_mqtt::{PacketId, ReasonCode};
+
+use crate::clients::to_record;
+use crate::engine::Engine;
+use crate::engine::events::text_of;
+use crate::interface::{Interested, Outputs, StreamBody, StreamRpc};
+use crate::key::{ConnectionKey, SessionKey, SubscribeKey};
+use crate::limits::TRANSACTION_OPERATIONS_MAX;
+use crate::routing::Request;
+use crate::streams::StreamReader;
+
+/// The deliveries that are stored atomically with one position. Each takes up to two operations.
+const DELIVERIES_PER_POSITION: usize = TRANSACTION_OPERATIONS_MAX / 2 - 1;
+
+impl Engine {
+    /// Returns whether a new subscription reads a stream or queue. Its interest must then not be announced.
+    pub(crate) fn add_reader(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        position: StreamPosition,
+    ) -> bool {
+        let streams = &mut *self.clients.streams;
+        let Some(source) = id
+            .group()
+            .and_then(|_| streams.catalog.source(self.router.index().target(id)))
+        else {
+            return false;
+        };
+        streams.readers.insert((key, id), source, position);
+        true
+    }
+
+    /// Starts reading if the subscription has a stream and a client. Returns whether `subscribe` must wait for its position.
+    pub(crate) fn start_reader(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        subscribe: Option<SubscribeKey>,
+    ) -> bool {
+        let clients = &mut self.clients;
+        let session = clients
+            .sessions
+            .get_mut(key)
+            .filter(|it| it.connection.is_some());
+        let Some(session) = session.filter(|_| clients.streams.readers.contains((key, id))) else {
+            return false;
+        };
+        session.replays_or_default().has_readers = true;
+        let filter = self.router.index().target(id).filter().to_owned();
+        let reader = clients
+            .streams
+            .readers
+            .start((key, id), self.rng.next(), filter);
+        let reader =
+            reader.filter(|it| !it.is_consumer && !it.is_resolved() && it.suback.is_none());
+        let waits = reader.is_some();
+        if let Some(reader) = reader {
+            reader.suback = subscribe.map(|it| (it, clients.now + clients.settings.store_wait_max));
+        }
+        self.wake_streams();
+        waits
+    }
+
+    /// Returns whether an ended subscription has read a stream or queue.
+    pub(crate) fn remove_reader(&mut self, key: SessionKey, id: SubscriptionId) -> bool {
+        self.stop_reader(key, id);
+        self.clients.streams.readers.remove((key, id))
+    }
+
+    /// Stops the readers of a session whose connection has ended.
+    pub(crate) fn stop_readers(&mut self, key: SessionKey) {
+        for id in self.groups_of(key) {
+            self.stop_reader(key, id);
+        }
+    }
+
+    fn stop_reader(&mut self, key: SessionKey, id: SubscriptionId) -> Option<()> {
+        let reader = self.clients.streams.readers.stop((key, id))?;
+        let session = self.clients.sessions.get_mut(key)?;
+        for packet_id in reader.fail(None, &session.outbound) {
+            // The message goes to another consumer, and is not retransmitted to this one.
+            if session
+                .connection
+                .is_none_or(|it| !self.clients.connections.contains(it))
+            {
+                session.outbound.puback(packet_id);
+            }
+        }
+        self.wake_streams();
+        Some(())
+    }
+
+    /// Continues with the streams of a session that has room and no retained messages left.
+    #[inline(never)]
+    pub(crate) fn resume_readers(&mut self, key: SessionKey) {
+        if self.clients.streams.readers.touch_session(key, |_| {}) {
+            self.wake_streams();
+        } else if let Some(session) = self.clients.sessions.get_mut(key) {
+            session.replays_or_default().has_readers = false;
+            session.end_replays();
+        }
+    }
+
+    /// Notes a PUBACK with an error, before it ends its exchange.
+    #[cold]
+    pub(crate) fn refuse_leased(&mut self, connection: ConnectionKey, id: PacketId) -> Option<()> {
+        let key = self.clients.connections.get(connection)?.session?;
+        let outbound = &self.clients.sessions.get(key)?.outbound;
+        self.clients
+            .streams
+            .readers
+            .touch_session(key, |it| _ = it.fail(Some(id), outbound))
+            .then(|| self.wake_streams())
+    }
+
+    /// Turns the consumers of deleted queues into shared subscriptions, and with `is_adding` also the reverse.
+    pub(super) fn convert_groups(&mut self, is_adding: bool, out: &mut Outputs) {
+        let mut next = SubscriptionId::from(GroupId::from_bits(0));
+        while let Some((id, Some(target))) = self.router.index().first_from(next)
+            && let Some(group) = id.group()
+        {
+            next = SubscriptionId::from_bits(id.to_bits() + 1);
+            let has_source = self.clients.streams.catalog.source(target).is_some();
+            let members = self.router.index().group(group).members().iter();
+            let changed = members.filter_map(|member| {
+                let key = self.clients.session_key(member.session);
+                let presence = if member.online {
+                    Presence::Online
+                } else {
+                    Presence::Offline
+                };
+                (self.clients.streams.readers.contains((key, id)) != has_source)
+                    .then(|| (key, Interested::new(target, Mark::Transient, presence)))
+            });
+            for (key, interested) in changed.collect::<Vec<_>>() {
+                if self.remove_reader(key, id) {
+                    self.announce(&interested, |it| it.rings.register(Request::Nobody), out);
+                } else if is_adding {
+                    self.withdraw(&interested, out);
+                    self.add_reader(key, id, StreamPosition::default());
+                    self.start_reader(key, id, None);
+                }
+            }
+        }
+    }
+
+    /// Adds the position to the record of a subscription that has just been written without.
+    pub(crate) fn rewrite_position(&mut self, key: SessionKey, id: SubscriptionId) {
+        if let Some(position) = self.clients.streams.readers.position((key, id)) {
+            self.write_position(key, id, position);
+        }
+    }
+
+    fn write_position(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        position: StreamPosition,
+    ) -> Option<()> {
+        let put = PutSubscription {
+            session: self.clients.stored(key)?,
+            filter: text_of(self.router.index().target(id)).into(),
+            subscription: Subscription {
+                position: Some(position),
+                ..to_record(&self.router.subscription(id, key)?)
+            },
+        };
+        self.clients
+            .store
+            .push(Operation::PutSubscription(Box::new(put)));
+        Some(())
+    }
+
+    pub(super) fn run_readers(&mut self, now: Instant, out: &mut Outputs) {
+        while let Some((id, mut reader)) = self.clients.streams.readers.next_stopped() {
+            if reader.is_consumer
+                && let Some(outcomes) = reader.request(0, now)
+            {
+                self.send_request(id, &reader, outcomes, out);
+            }
+            self.send_request(id, &reader, StreamBody::Leave, out);
+            if let Some((subscribe, _)) = reader.suback {
+                self.subscribe_answered(subscribe, now, out);
+            }
+        }
+        for id in self.clients.streams.readers.take_due(self.rng.next()) {
+            let Some(mut reader) = self.clients.streams.readers.take(id) else {
+                continue;
+            };
+            let room = self.deliver_pages(&mut reader, out).unwrap_or(0);
+            if let Some(request) = reader.request(room, now) {
+                self.send_request(id, &reader, request, out);
+            }
+            let (session, is_resolved) = (reader.session, reader.is_resolved());
+            let suback = reader
+                .suback
+                .take_if(|(_, deadline)| is_resolved || now >= *deadline);
+            self.clients.streams.readers.put_back(id, reader);
+            if let Some((subscribe, _)) = suback {
+                if !is_resolved && let Some(connection) = self.clients.connection_of(session) {
+                    self.disconnect_because(
+                        connection,
+                        ReasonCode::ServerBusy,
+                        Some("The stream is unavailable"),
+                        now,
+                        out,
+                    );
+                }
+                self.subscribe_answered(subscribe, now, out);
+            }
+        }
+    }
+
+    /// Delivers what the client takes, and returns the room that is left.
+    fn deliver_pages(&mut self, reader: &mut StreamReader, out: &mut Outputs) -> Option<usize> {
+        let (key, id) = (reader.session, reader.subscription);
+        let (mut scratch, mut count) = (Vec::new(), DELIVERIES_PER_POSITION);
+        let options = self.router.subscription(id, key)?;
+        reader.collect_acks(&self.clients.sessions.get(key)?.outbound);
+        while core::mem::take(&mut count) == DELIVERIES_PER_POSITION {
+            let before = reader.position;
+            self.clients.store.journal_mut().begin();
+            reader.advance();
+            while count < DELIVERIES_PER_POSITION
+                && self
+                    .clients
+                    .deliver_from_stream(reader, options, &mut scratch, out)
+                    .is_some()
+            {
+                reader.advance();
+                count += 1;
+            }
+            if reader.position != before && !reader.is_consumer {
+                self.write_position(key, id, reader.position);
+            }
+        }
+        Some(self.clients.stream_room(key, options.qos)?.1)
+    }
+
+    fn send_request(
+        &mut self,
+        requester: u64,
+        reader: &StreamReader,
+        body: StreamBody,
+        out: &mut Outputs,
+    ) {
+        let rpc = StreamRpc {
+            name: Arc::clone(&reader.name),
+            shard: self.info.shard,
+            requester,
+            sequence: reader.sequence,
+            body,
+        };
+        self.route_stream_rpc(None, rpc, out);
+    }
+}

@@ -1,0 +1,29 @@
+//! The options in a SUBSCRIBE.
+
+use core::num::NonZeroU32;
+
+use shard_topics::{RetainHandling, Subscription};
+use wire_mqtt::{FilterRequest, Subscribe};
+
+/// Converts the subscription options of a packet.
+pub(super) fn wanted(request: &FilterRequest<'_>, identifier: Option<NonZeroU32>) -> Subscription {
+    Subscription {
+        qos: request.qos,
+        no_local: request.no_local,
+        retain_as_published: request.retain_as_published,
+        retain_handling: match request.retain_handling {
+            wire_mqtt::RetainHandling::Always => RetainHandling::Always,
+            wire_mqtt::RetainHandling::IfNew => RetainHandling::IfNew,
+            wire_mqtt::RetainHandling::Never => RetainHandling::Never,
+        },
+        exclusive: false,
+        persistent: false,
+        identifier,
+    }
+}
+
+/// The user property that says where the reading of a stream starts.
+pub(super) fn start_property<'a>(subscribe: &Subscribe<'a>) -> Option<&'a str> {
+    let mut properties = subscribe.properties.user_properties.iter();
+    properties.find_map(|(name, value)| (name == "stream-offset").then_some(value))
+}

@@ -1,0 +1,168 @@
+//! The encoding of requests and replies between nodes: 64-bit big-endian integers, and lists with their length in front.
+
+use bytes::{Buf as _, BufMut as _};
+use store_model::{StreamEntry, StreamPosition, WallClock};
+use wire_message::{ShardId, TopicFilter};
+
+use crate::interface::{Fetch, Poll, StreamBody, StreamPage, StreamRpc, StreamStats};
+
+const FETCH: u64 = 0;
+const LEAVE: u64 = 1;
+const POLL: u64 = 2;
+const PURGE: u64 = 3;
+const STATS: u64 = 4;
+const PAGE: u64 = 5;
+const REPORT: u64 = 6;
+
+impl StreamRpc {
+    pub(crate) fn encode(&self, clock: WallClock, out: &mut Vec<u8>) {
+        put_bytes(self.name.as_bytes(), out);
+        put(&[self.shard.0.into(), self.requester, self.sequence], out);
+        match &self.body {
+            StreamBody::Fetch(fetch) => {
+                put(&[FETCH, fetch.count as u64], out);
+                put(&fetch.position.to_words(), out);
+                put_bytes(
+                    fetch
+                        .filter
+                        .as_ref()
+                        .map_or("", TopicFilter::as_str)
+                        .as_bytes(),
+                    out,
+                );
+                put_list(fetch.delivered.as_slice(), out);
+            }
+            StreamBody::Leave => out.put_u64(LEAVE),
+            StreamBody::Poll(poll) => {
+                put(&[POLL, poll.id, poll.credit as u64], out);
+                put_bytes(poll.filter.as_str().as_bytes(), out);
+                for offsets in [&poll.held, &poll.settled, &poll.failed] {
+                    put_list(offsets, out);
+                }
+            }
+            StreamBody::Purge => out.put_u64(PURGE),
+            StreamBody::Stats => out.put_u64(STATS),
+            StreamBody::Page(page) => {
+                put(&[PAGE, page.id, page.next, page.end, page.skipped], out);
+                let mut value = Vec::new();
+                for record in &page.records {
+                    record.entry(clock).write(&[], &mut value);
+                    out.put_u64(record.offset);
+                    put_bytes(&value, out);
+                }
+            }
+            &StreamBody::Report(mut stats) => {
+                out.put_u64(REPORT);
+                put(&fields(&mut stats).map(|it| *it), out);
+            }
+        }
+    }
+
+    pub(crate) fn decode(mut frame: &[u8], clock: WallClock) -> Option<Self> {
+        let rest = &mut frame;
+        Some(Self {
+            name: text(rest)?.into(),
+            shard: ShardId(word(rest)?.try_into().ok()?),
+            requester: word(rest)?,
+            sequence: word(rest)?,
+            body: body(rest, clock)?,
+        })
+    }
+}
+
+fn body(rest: &mut &[u8], clock: WallClock) -> Option<StreamBody> {
+    Some(match word(rest)? {
+        FETCH => StreamBody::Fetch(Fetch {
+            count: word(rest)?.try_into().ok()?,
+            position: StreamPosition::from_words([word(rest)?, word(rest)?, word(rest)?])?,
+            filter: match text(rest)? {
+                "" => None,
+                filter => Some(filter.try_into().ok()?),
+            },
+            delivered: list(rest)?.pop(),
+        }),
+        LEAVE => StreamBody::Leave,
+        POLL => StreamBody::Poll(Poll {
+            id: word(rest)?,
+            credit: word(rest)?.try_into().ok()?,
+            filter: text(rest)?.try_into().ok()?,
+            held: list(rest)?,
+            settled: list(rest)?,
+            failed: list(rest)?,
+        }),
+        PURGE => StreamBody::Purge,
+        STATS => StreamBody::Stats,
+        PAGE => {
+            let mut page = StreamPage {
+                id: word(rest)?,
+                next: word(rest)?,
+                end: word(rest)?,
+                skipped: word(rest)?,
+                records: Vec::new(),
+            };
+            while !rest.is_empty() {
+                page.records.push(
+                    StreamEntry::read(word(rest)?, &[], bytes(rest)?)
+                        .ok()?
+                        .record(clock),
+                );
+            }
+            StreamBody::Page(page)
+        }
+        REPORT => {
+            let mut stats = StreamStats::default();
+            for field in fields(&mut stats) {
+                *field = word(rest)?;
+            }
+            StreamBody::Report(stats)
+        }
+        _ => return None,
+    })
+}
+
+const fn fields(stats: &mut StreamStats) -> [&mut u64; 11] {
+    [
+        &mut stats.first,
+        &mut stats.next,
+        &mut stats.messages,
+        &mut stats.bytes,
+        &mut stats.oldest.0,
+        &mut stats.readers,
+        &mut stats.lag,
+        &mut stats.unsettled,
+        &mut stats.redeliveries,
+        &mut stats.dead_letters,
+        &mut stats.dropped,
+    ]
+}
+
+fn put(words: &[u64], out: &mut Vec<u8>) {
+    out.extend(words.iter().flat_map(|it| it.to_be_bytes()));
+}
+
+fn put_list(words: &[u64], out: &mut Vec<u8>) {
+    out.put_u64(words.len() as u64);
+    put(words, out);
+}
+
+fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    out.put_u64(bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+fn word(rest: &mut &[u8]) -> Option<u64> {
+    rest.try_get_u64().ok()
+}
+
+fn list(rest: &mut &[u8]) -> Option<Vec<u64>> {
+    (0..word(rest)?).map(|_| word(rest)).collect()
+}
+
+fn bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(word(rest)?).ok()?;
+    rest.split_off(..length)
+}
+
+fn text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    str::from_utf8(bytes(rest)?).ok()
+}

@@ -1,0 +1,48 @@
+//! Bounds of streams and queues, and what happens at each.
+
+use std::time::Duration;
+
+/// Subscriptions to streams and queues on a shard. Full: SUBACK has 0x97.
+pub(crate) const READERS_MAX: usize = 65_536;
+
+/// Admin queries that await their leaders. Full: further ones are answered as unavailable.
+pub(crate) const QUERIES_MAX: usize = 4096;
+
+/// Messages in a page, and those that one consumer holds. Full: the next request continues.
+pub(crate) const PAGE_RECORDS_MAX: usize = 256;
+
+/// Pages that a reader has not delivered. Full: it requests no more.
+pub(crate) const PAGES_MAX: usize = 2;
+
+/// Memory for the newest messages of a stream that has readers. Full: older ones are read from the store.
+pub(crate) const TAIL_BYTES_MAX: usize = 1 << 20;
+
+/// The oldest messages of a queue, from which consumers are served. Full: later ones wait in the store.
+pub(crate) const WINDOW_RECORDS_MAX: usize = 4096;
+
+/// Bytes of those messages. Full: the same.
+pub(crate) const WINDOW_BYTES_MAX: u64 = 8 << 20;
+
+/// The messages or kibibytes that a step of retention must remove for the next to follow at once.
+pub(crate) const TRIM_STEP_MIN: u64 = 1024;
+
+/// How often retention and timeouts are checked.
+pub(crate) const TICK: Duration = Duration::from_millis(250);
+
+/// How often a reader repeats its request.
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(1);
+
+/// The silence after which a leader forgets a reader, and the deliveries of a consumer have failed.
+pub(crate) const LEASE: Duration = Duration::from_secs(5);
+
+/// How long a queue's new leader waits for the consumers to report what they hold.
+pub(crate) const LEASE_RECOVERY: Duration = Duration::from_millis(1500);
+
+/// How long an admin query waits for the leader.
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a loaded stream stores messages without a declaration, which may be on its way.
+pub(crate) const UNDECLARED_STORING: Duration = Duration::from_mins(1);
+
+/// How long it keeps its messages.
+pub(crate) const UNDECLARED_RETENTION: Duration = Duration::from_hours(24);

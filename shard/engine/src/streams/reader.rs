@@ -1,0 +1,201 @@
+//! A connected client's subscription to a stream or queue: its undelivered pages, and its requests to the leader.
+
+use core::mem;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use shard_session::Outbound;
+use shard_topics::SubscriptionId;
+use store_model::{StreamPosition, StreamRecord, StreamStart};
+use wire_message::{Instant, Message, TopicFilter};
+use wire_mqtt::PacketId;
+
+use super::limits::{HEARTBEAT, PAGE_RECORDS_MAX, PAGES_MAX};
+use super::readers::Source;
+use crate::interface::{Fetch, Poll, StreamBody, StreamPage};
+use crate::key::{SessionKey, SubscribeKey};
+
+#[derive(Debug)]
+pub(crate) struct StreamReader {
+    pub(crate) session: SessionKey,
+    pub(crate) subscription: SubscriptionId,
+    pub(crate) name: Arc<str>,
+    pub(crate) is_consumer: bool,
+    /// After what the session has taken.
+    pub(crate) position: StreamPosition,
+    /// The SUBSCRIBE that waits for the first page, and its deadline.
+    pub(crate) suback: Option<(SubscribeKey, Instant)>,
+    pub(crate) sequence: u64,
+    filter: TopicFilter,
+    /// After the last page.
+    fetched: StreamPosition,
+    /// The records of each are in reverse order.
+    pages: VecDeque<StreamPage>,
+    /// How many messages the request with the current sequence number has asked for.
+    asked: Option<usize>,
+    heartbeat_at: Instant,
+    /// A consumer's unacknowledged deliveries, with their offsets.
+    in_flight: Vec<(PacketId, Arc<Message>, u64)>,
+    /// Outcomes that the leader has not been told.
+    pub(crate) settled: Vec<u64>,
+    pub(crate) failed: Vec<u64>,
+}
+
+impl StreamReader {
+    pub(super) fn new(
+        (session, subscription): (SessionKey, SubscriptionId),
+        source: &Source,
+        filter: TopicFilter,
+    ) -> Self {
+        Self {
+            session,
+            subscription,
+            name: Arc::clone(&source.name),
+            is_consumer: source.is_queue,
+            position: source.position,
+            suback: None,
+            sequence: 0,
+            filter,
+            fetched: source.position,
+            pages: VecDeque::new(),
+            asked: None,
+            heartbeat_at: Instant::ZERO,
+            in_flight: Vec::new(),
+            settled: Vec::new(),
+            failed: Vec::new(),
+        }
+    }
+
+    /// Whether a tick has work for it.
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        now >= self.heartbeat_at || !self.pages.is_empty()
+    }
+
+    pub(crate) fn handle_page(&mut self, sequence: u64, mut page: StreamPage) {
+        if sequence != self.sequence {
+            return;
+        }
+        if self.is_consumer && page.id != self.fetched.id {
+            // These offsets are those of a deleted queue.
+            (self.pages, self.in_flight, self.settled, self.failed) = Default::default();
+        }
+        (self.sequence, self.asked) = (sequence + 1, None);
+        self.fetched = StreamPosition::at(page.id, page.next);
+        page.records.reverse();
+        self.pages.push_back(page);
+    }
+
+    /// Whether the leader has turned its start into an offset.
+    pub(crate) const fn is_resolved(&self) -> bool {
+        self.fetched.id != 0
+    }
+
+    /// Moves the position up to the next message or gap.
+    pub(crate) fn advance(&mut self) {
+        while let Some(page) = self.pages.front().filter(|it| it.skipped == 0) {
+            self.position = StreamPosition::at(
+                page.id,
+                page.records.last().map_or(page.next, |it| it.offset),
+            );
+            if !page.records.is_empty() {
+                return;
+            }
+            self.pages.pop_front();
+        }
+    }
+
+    /// Takes the size of the gap before the next message.
+    pub(crate) fn take_gap(&mut self) -> Option<u64> {
+        Some(mem::take(&mut self.pages.front_mut()?.skipped)).filter(|it| *it > 0)
+    }
+
+    pub(crate) fn peek(&self) -> Option<&StreamRecord> {
+        self.pages.front()?.records.last()
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<StreamRecord> {
+        self.pages.front_mut()?.records.pop()
+    }
+
+    pub(crate) fn await_ack(&mut self, id: PacketId, message: Arc<Message>, offset: u64) {
+        self.in_flight.push((id, message, offset));
+    }
+
+    /// Settles the deliveries that have left the window, so that the handling of acknowledgements need not know queues.
+    pub(crate) fn collect_acks(&mut self, outbound: &Outbound) {
+        let done = self.in_flight.extract_if(.., |(id, message, _)| {
+            !outbound
+                .delivery(*id)
+                .is_some_and(|it| Arc::ptr_eq(it.message(), message))
+        });
+        self.settled.extend(done.map(|(.., offset)| offset));
+    }
+
+    /// Fails one unacknowledged delivery, or all. Returns their packet IDs.
+    pub(crate) fn fail(&mut self, only: Option<PacketId>, outbound: &Outbound) -> Vec<PacketId> {
+        self.collect_acks(outbound);
+        let mut ids = Vec::new();
+        for (id, _, offset) in self
+            .in_flight
+            .extract_if(.., |(id, ..)| only.is_none_or(|it| it == *id))
+        {
+            self.failed.push(offset);
+            ids.push(id);
+        }
+        ids
+    }
+
+    /// The request to send now, given the free places in the client's window.
+    pub(crate) fn request(&mut self, room: usize, now: Instant) -> Option<StreamBody> {
+        let count = match (self.is_consumer, self.pages.len()) {
+            (true, 0) => room.min(PAGE_RECORDS_MAX.saturating_sub(self.in_flight.len())),
+            (false, ..PAGES_MAX) => PAGE_RECORDS_MAX,
+            _ => 0,
+        };
+        let is_heartbeat = now >= self.heartbeat_at;
+        if self.asked == Some(count)
+            && !is_heartbeat
+            && self.settled.is_empty()
+            && self.failed.is_empty()
+        {
+            return None;
+        }
+        if is_heartbeat || self.asked.is_none() {
+            self.heartbeat_at = now + HEARTBEAT;
+        }
+        self.asked = Some(count);
+        if !self.is_consumer {
+            let delivered = if let StreamStart::Offset(offset) = self.position.start {
+                offset
+            } else {
+                u64::MAX
+            };
+            return Some(StreamBody::Fetch(Fetch {
+                position: self.fetched,
+                filter: Some(self.filter.clone()),
+                count,
+                delivered: Some(delivered),
+            }));
+        }
+        // A new number makes the leader take back the leases of a lost reply.
+        self.sequence += u64::from(is_heartbeat);
+        let unsent = self
+            .pages
+            .iter()
+            .flat_map(|it| &it.records)
+            .map(|it| it.offset);
+        Some(StreamBody::Poll(Poll {
+            id: self.fetched.id,
+            filter: self.filter.clone(),
+            credit: count,
+            held: self
+                .in_flight
+                .iter()
+                .map(|(.., offset)| *offset)
+                .chain(unsent)
+                .collect(),
+            settled: mem::take(&mut self.settled),
+            failed: mem::take(&mut self.failed),
+        }))
+    }
+}

@@ -1,0 +1,161 @@
+//! The subscriptions of a shard's sessions to streams and queues.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use shard_topics::SubscriptionId;
+use store_model::StreamPosition;
+use wire_message::{Instant, TopicFilter};
+
+use super::StreamReader;
+use super::limits::READERS_MAX;
+use crate::key::SessionKey;
+
+type Key = (SessionKey, SubscriptionId);
+
+#[derive(Debug, Default)]
+pub(crate) struct Readers {
+    sources: BTreeMap<Key, Source>,
+    /// Those of connected clients, by requester ID.
+    active: BTreeMap<u64, Box<StreamReader>>,
+    due: BTreeSet<u64>,
+    /// Readers that have yet to tell their leaders that they have stopped. Empty between calls.
+    stopped: Vec<(u64, Box<StreamReader>)>,
+}
+
+/// What a subscription reads.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) name: Arc<str>,
+    pub(super) is_queue: bool,
+    /// Outdated while it has a reader.
+    pub(super) position: StreamPosition,
+    reader: Option<u64>,
+}
+
+impl Readers {
+    pub(crate) fn is_full(&self) -> bool {
+        self.sources.len() >= READERS_MAX
+    }
+
+    pub(crate) fn contains(&self, key: Key) -> bool {
+        self.sources.contains_key(&key)
+    }
+
+    pub(crate) fn insert(
+        &mut self,
+        key: Key,
+        (name, is_queue): (Arc<str>, bool),
+        position: StreamPosition,
+    ) {
+        self.sources.insert(
+            key,
+            Source {
+                name,
+                is_queue,
+                position,
+                reader: None,
+            },
+        );
+    }
+
+    /// Removes a subscription that has been stopped. Returns whether it was here.
+    pub(crate) fn remove(&mut self, key: Key) -> bool {
+        self.sources.remove(&key).is_some()
+    }
+
+    /// The position of a subscription to a stream.
+    pub(crate) fn position(&self, key: Key) -> Option<StreamPosition> {
+        let source = self.sources.get(&key).filter(|it| !it.is_queue)?;
+        Some(
+            source
+                .reader
+                .and_then(|id| self.active.get(&id))
+                .map_or(source.position, |it| it.position),
+        )
+    }
+
+    /// The reader of a subscription, which is created with `id` if there is none.
+    pub(crate) fn start(
+        &mut self,
+        key: Key,
+        id: u64,
+        filter: TopicFilter,
+    ) -> Option<&mut StreamReader> {
+        let source = self.sources.get_mut(&key)?;
+        let id = *source.reader.get_or_insert(id);
+        self.active
+            .entry(id)
+            .or_insert_with(|| Box::new(StreamReader::new(key, source, filter)));
+        self.touch(id)
+    }
+
+    pub(crate) fn stop(&mut self, key: Key) -> Option<&mut StreamReader> {
+        let source = self.sources.get_mut(&key)?;
+        let stopped = self.active.remove_entry(&source.reader.take()?)?;
+        source.position = stopped.1.position;
+        self.stopped.push(stopped);
+        self.stopped.last_mut().map(|(_, it)| &mut **it)
+    }
+
+    pub(crate) fn next_stopped(&mut self) -> Option<(u64, Box<StreamReader>)> {
+        self.stopped.pop()
+    }
+
+    /// A reader, which is marked as having work.
+    pub(crate) fn touch(&mut self, id: u64) -> Option<&mut StreamReader> {
+        let reader = self.active.get_mut(&id)?;
+        self.due.insert(id);
+        Some(reader)
+    }
+
+    /// Marks the readers of a session as having work, and visits them. Returns whether there are any.
+    pub(crate) fn touch_session(
+        &mut self,
+        session: SessionKey,
+        mut visit: impl FnMut(&mut StreamReader),
+    ) -> bool {
+        let [first, last] = [0, u32::MAX].map(|bits| (session, SubscriptionId::from_bits(bits)));
+        let mut has_any = false;
+        for id in self
+            .sources
+            .range(first..=last)
+            .filter_map(|(_, it)| it.reader)
+        {
+            if let Some(reader) = self.active.get_mut(&id) {
+                self.due.insert(id);
+                visit(reader);
+                has_any = true;
+            }
+        }
+        has_any
+    }
+
+    /// Marks the readers whose timers are due. Returns whether there is any reader.
+    pub(crate) fn tick(&mut self, now: Instant) -> bool {
+        self.due.extend(
+            self.active
+                .iter()
+                .filter(|(_, it)| it.is_due(now))
+                .map(|(id, _)| *id),
+        );
+        !self.active.is_empty()
+    }
+
+    /// The readers with work. They begin at a random one, so that those of one session share its window.
+    pub(crate) fn take_due(&mut self, random: u64) -> Vec<u64> {
+        let mut due: Vec<_> = core::mem::take(&mut self.due).into_iter().collect();
+        let first = usize::try_from(random).unwrap_or(0) % due.len().max(1);
+        due.rotate_left(first);
+        due
+    }
+
+    /// Takes a reader out until [`Self::put_back`], so that its session can change meanwhile.
+    pub(crate) fn take(&mut self, id: u64) -> Option<Box<StreamReader>> {
+        self.active.remove(&id)
+    }
+
+    pub(crate) fn put_back(&mut self, id: u64, reader: Box<StreamReader>) {
+        self.active.insert(id, reader);
+    }
+}
