@@ -73,6 +73,18 @@ def test_a_backlog_outlives_its_node(nodes, target, remove):
     assert_delivered(target, sent)
 
 
+def test_a_stopping_node_hands_over_the_disconnect_events_of_its_clients(nodes, target):
+    connector(nodes[0], "http", {"url": target.url})
+    action(nodes[0], "http", {"body": "${clientid}"})
+    rule(nodes[0], 'SELECT clientid FROM "$events/client_disconnected"', "http:a")
+    names = [f"c{index}" for index in range(30)]
+    for name in names:
+        nodes[2].client(name)
+    assert nodes[2].terminate() == 0
+    target.start()
+    assert_delivered(target, names)
+
+
 def test_an_evacuated_node_stops_sending_what_it_has_read(nodes, target):
     target.status = lambda _: 503
     target.start()

@@ -176,7 +176,7 @@ impl Engine {
 
     /// The reason to refuse a client during shutdown or store overload.
     fn unavailable_reason(&self, terms: &Negotiated<'_>) -> Option<ReasonCode> {
-        if self.stopping == Stopping::Over {
+        if matches!(self.stopping, Stopping::Over | Stopping::Confirming(_)) {
             // The connection was being handed over while the shutdown closed the others.
             return Some(ReasonCode::ServerUnavailable);
         }

@@ -22,10 +22,15 @@ pub(crate) enum Stopping {
     Wills(Instant),
     /// All clients are disconnected.
     Over,
+    /// As `Over`, but other nodes have until this deadline to commit what was sent to their partitions.
+    Confirming(Instant),
 }
 
 /// The maximum time for wills to be delivered before clients are disconnected.
 const WILLS_MAX: Duration = Duration::from_millis(500);
+
+/// The maximum time for the last outputs of rules to be committed in a cluster.
+const CONFIRMING_MAX: Duration = Duration::from_secs(2);
 
 /// The interval for checking whether that is done.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -61,6 +66,9 @@ impl Engine {
     }
 
     pub(super) fn stop_timer(&mut self, now: Instant, out: &mut Outputs) {
+        if let Stopping::Confirming(latest) = self.stopping {
+            return self.finish_stop(latest, now, out);
+        }
         let Stopping::Wills(latest) = self.stopping else {
             return;
         };
@@ -84,6 +92,20 @@ impl Engine {
                 self.close(connection, now, out);
             }
         }
-        out.control(ControlOutput::Stopped);
+        self.settle_events(now, out);
+        self.finish_stop(now + CONFIRMING_MAX, now, out);
+    }
+
+    fn finish_stop(&mut self, latest: Instant, now: Instant, out: &mut Outputs) {
+        let state = self.cluster.replicated.as_ref();
+        if now < latest
+            && state.is_some_and(|it| self.clients.store.unmet(&it.unconfirmed()).is_some())
+        {
+            self.stopping = Stopping::Confirming(latest);
+            self.clients.schedule(now + POLL_INTERVAL, TimerId::Stop);
+        } else {
+            self.stopping = Stopping::Over;
+            out.control(ControlOutput::Stopped);
+        }
     }
 }
