@@ -216,9 +216,9 @@ fn node_management() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(maintenance::create_checkpoint))
 }
 
-/// Retained and delayed messages, and backups.
+/// Streams, queues, retained and delayed messages, and backups.
 fn stored_data() -> OpenApiRouter<BrokerHandle> {
-    OpenApiRouter::new()
+    crate::routes::streams::routes()
         .routes(routes!(retained::list_retained, retained::delete_matching))
         .routes(routes!(retained::show_retained, retained::delete_retained))
         .routes(routes!(retained_tree::list_retained_levels))

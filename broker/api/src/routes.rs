@@ -12,3 +12,4 @@ pub(crate) mod integration;
 pub(crate) mod messages;
 pub(crate) mod monitoring;
 pub(crate) mod node;
+pub(crate) mod streams;

@@ -11,6 +11,7 @@ mod plugins;
 mod rule_engine;
 mod rules;
 mod running;
+mod streams;
 mod users;
 
 use std::path::PathBuf;
@@ -39,6 +40,10 @@ pub use running::{
     BanKind, BansCommand, BrokerArguments, ClientState, ClientsCommand, EvacuationArguments,
     ListenerChange, ListenersArguments, PublishArguments, RetainedCommand, SubscriptionsCommand,
     WatchArguments,
+};
+pub use streams::{
+    QueueSettings, QueuesCommand, StreamCommand, StreamName, StreamRange, StreamSettings,
+    StreamsCommand,
 };
 pub use users::{PasswordHash, UsersCommand};
 
@@ -93,6 +98,9 @@ pub enum Command {
     Plugins(PluginsCommand),
     /// Publish a message through a running broker
     Publish(PublishArguments),
+    /// Declare, inspect and purge the queues of a running broker
+    #[command(subcommand)]
+    Queues(QueuesCommand),
     /// List, show or delete the retained messages of a running broker
     #[command(subcommand)]
     Retained(RetainedCommand),
@@ -105,6 +113,9 @@ pub enum Command {
     Rules(RulesCommand),
     /// Run the broker until SIGTERM or SIGINT
     Run(RunArguments),
+    /// Declare, read, purge and replay the streams of a running broker
+    #[command(subcommand)]
+    Streams(StreamsCommand),
     /// List the subscriptions of a running broker
     #[command(subcommand)]
     Subscriptions(SubscriptionsCommand),

@@ -33,6 +33,7 @@ mod publish;
 mod retained;
 mod rule_engine;
 mod rules;
+mod streams;
 mod users;
 mod watch;
 
@@ -53,6 +54,10 @@ pub use cli::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
 pub use cli::{ImportArguments, MigrateArguments, OtherBroker};
 pub use cli::{NewRule, RuleEngineCommand, RuleSample};
 pub use cli::{OnePlugin, PluginsCommand};
+pub use cli::{
+    QueueSettings, QueuesCommand, StreamCommand, StreamName, StreamRange, StreamSettings,
+    StreamsCommand,
+};
 pub use clients::{clients, subscriptions};
 pub use cluster::cluster;
 pub use config::config;
@@ -71,5 +76,6 @@ pub use publish::publish;
 pub use retained::retained;
 pub use rule_engine::rule_engine;
 pub use rules::rules;
+pub use streams::{queues, streams};
 pub use users::users;
 pub use watch::watch;

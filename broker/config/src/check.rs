@@ -43,6 +43,7 @@ pub(crate) fn check(config: &Config, values: &[Effective]) -> Vec<Finding> {
     priorities(config, &mut findings);
     auto_subscribe(config, &mut findings);
     rewrite(config, &mut findings);
+    config.check_streams(|key, problem| findings.add(key, problem));
     access::check(config, &mut findings);
     operating::check(config, &mut findings);
     findings.found

@@ -15,7 +15,7 @@ use crate::section::{
     ShutdownConfig, SlowSubsConfig, StatsdConfig, StoreConfig, SysTopicsConfig, TenantsConfig,
     ZonesConfig,
 };
-use crate::section::{DashboardConfig, PrometheusConfig};
+use crate::section::{DashboardConfig, PrometheusConfig, QueuesConfig, StreamsConfig};
 use crate::section::{ExhookConfig, PluginsConfig, RuleEngineConfig, SchemaRegistryConfig};
 use crate::{
     CHANGES_FILE, Changes, Effective, Finding, Key, LoadError, Origin, TypedDocuments, Written,
@@ -53,6 +53,10 @@ section! {
         retainer: RetainerConfig,
         /// Messages published later.
         delayed: DelayedConfig,
+        /// Stored messages that every reader can replay.
+        streams: StreamsConfig,
+        /// Stored messages that go to one consumer each.
+        mq: QueuesConfig,
         /// What outlasts the process.
         store: StoreConfig,
         /// Subscriptions that every client gets.

@@ -66,6 +66,8 @@ pub fn is_reloadable(path: &str) -> bool {
         "sources.",
         "plugins.",
         "exhook.",
+        "streams.",
+        "mq.",
     ];
     let keys = [
         "api.key_file",

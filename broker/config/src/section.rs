@@ -33,6 +33,7 @@ mod slow_subs;
 mod ssl_options;
 mod statsd;
 mod store;
+mod streams;
 mod sys_topics;
 mod tcp_options;
 mod tenants;
@@ -77,6 +78,10 @@ pub use slow_subs::SlowSubsConfig;
 pub use ssl_options::{CrlCacheConfig, SmConfig, SniConfig, SslOptionsConfig};
 pub use statsd::StatsdConfig;
 pub use store::StoreConfig;
+pub use streams::{
+    Declared, DispatchConfig, QueueConfig, QueuesConfig, StreamConfig, StreamLimitsConfig,
+    StreamsConfig,
+};
 pub use sys_topics::{SysEventsConfig, SysTopicsConfig};
 pub use tcp_options::TcpOptionsConfig;
 pub use tenants::TenantsConfig;

@@ -110,6 +110,8 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         Command::Publish(message) => {
             broker_cli::publish(&message, environment(), &mut io::stdin(), out, errors)
         }
+        Command::Queues(command) => broker_cli::queues(&command, environment(), out, errors),
+        Command::Streams(command) => broker_cli::streams(&command, environment(), out, errors),
         Command::Retained(command) => broker_cli::retained(&command, environment(), out, errors),
         Command::RuleEngine(command) => {
             broker_cli::rule_engine(&command, environment(), out, errors)

@@ -113,6 +113,8 @@ impl Reload {
         hangups: &mut Signal,
         requests: &mut mpsc::Receiver<ReloadRequest>,
     ) -> ! {
+        let streams = self.config.stream_definitions();
+        control.broker().set_streams(streams).await;
         let mut look = tokio::time::interval(LOOK_INTERVAL);
         loop {
             tokio::select! {
@@ -212,6 +214,7 @@ impl Reload {
         let changes = self.read_changes()?;
         let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
+        self.check_streams(&loaded.config)?;
         self.follow(loaded, None, Named::Read, control).await
     }
 
@@ -274,6 +277,8 @@ impl Reload {
             self.api_keys.ring.replace(api_keys);
         }
         self.integration.apply(catalog).await;
+        let streams = self.config.stream_definitions();
+        control.broker().set_streams(streams).await;
         control.track_slow_subscribers(slow).await;
         self.change_cluster(control);
         if log_level != self.log_level {

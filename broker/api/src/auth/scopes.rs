@@ -77,6 +77,8 @@ const PREFIXES: &[(&str, Scope)] = &[
     ("/api/v5/plugins", Scope::System),
     ("/api/v5/prometheus", Scope::Monitoring),
     ("/api/v5/publish", Scope::Publish),
+    ("/api/v5/queue", Scope::Connections),
+    ("/api/v5/queues", Scope::Connections),
     ("/api/v5/rule_events", Scope::DataIntegration),
     ("/api/v5/rule_test", Scope::DataIntegration),
     ("/api/v5/rules", Scope::DataIntegration),
@@ -87,6 +89,8 @@ const PREFIXES: &[(&str, Scope)] = &[
     ("/api/v5/stats", Scope::Monitoring),
     ("/api/v5/statsd", Scope::System),
     ("/api/v5/store", Scope::System),
+    ("/api/v5/stream", Scope::Connections),
+    ("/api/v5/streams", Scope::Connections),
     ("/api/v5/subscriptions", Scope::Connections),
     ("/api/v5/topics", Scope::Connections),
     ("/api/v5/trace", Scope::Monitoring),
@@ -138,7 +142,7 @@ impl Scope {
             Self::Audit => "The audit log",
             Self::ClusterOperations => "Nodes, evacuation and rebalancing",
             Self::Connections => {
-                "Clients, subscriptions, topics, bans, retained and delayed messages"
+                "Clients, subscriptions, topics, bans, streams, queues, retained and delayed messages"
             }
             Self::DataIntegration => "Rules, schemas, connectors, actions and sources",
             Self::License => "Nothing; accepted for compatibility with EMQX key files",

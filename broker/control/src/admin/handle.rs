@@ -7,6 +7,7 @@ mod hooks;
 mod monitoring;
 mod preview;
 mod rules;
+mod streams;
 
 use core::convert::Infallible;
 use core::time::Duration;

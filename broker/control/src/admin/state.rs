@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::SystemTime;
 
 use broker_config::Effective;
-use shard_engine::Gauges;
+use shard_engine::{Gauges, StreamDefinition};
 use shard_runtime::{StoreHandle, StoreMetrics, Turns};
 use tokio::sync::mpsc;
 use wire_message::ShardId;
@@ -17,6 +17,7 @@ use super::log_level::LogLevels;
 use super::reload::ReloadRequest;
 use crate::access::{AuthCounters, Denials};
 use crate::backup::{Archive, ArchiveError, Archives, Checkpoint, CheckpointError, Checkpoints};
+use crate::clock::wall_time;
 use crate::cluster::Cluster;
 use crate::monitoring::metrics::{self, Family};
 use crate::monitoring::{Alarms, MetricHistory};
@@ -60,6 +61,7 @@ pub(crate) struct Components {
     pub(crate) shards: usize,
     pub(crate) store: Option<StoreHandle>,
     pub(crate) metrics_sources: Mutex<Vec<MetricsSource>>,
+    pub(crate) streams: RwLock<Arc<[StreamDefinition]>>,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) archives: Archives,
     pub(crate) history: MetricHistory,
@@ -111,6 +113,9 @@ impl Shared {
         let snapshot = self.snapshot().await;
         let mut all = metrics::of_snapshot(&snapshot);
         all.push(metrics::of_alarms(&self.alarms.active()));
+        let streams = Arc::clone(&read_locked(&self.streams));
+        let stats = self.dispatcher.stream_stats(&streams).await;
+        all.extend(metrics::of_streams(&streams, &stats, wall_time()));
         all.extend(metrics::of_providers(&*self.access.providers().await));
         if let Some(cluster) = self.cluster.get() {
             all.extend(metrics::of_cluster(&cluster.view(), &snapshot.latencies()));

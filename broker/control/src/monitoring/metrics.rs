@@ -11,6 +11,7 @@ mod family;
 mod gateways;
 mod protobuf;
 mod store;
+mod streams;
 
 use shard_engine::Durations;
 
@@ -22,6 +23,7 @@ pub use cluster::of_cluster;
 use family::Families;
 pub use family::{Distribution, Family, Kind, Sample, SampleValue};
 pub use protobuf::{PROTOBUF_TYPE, protobuf, wants_protobuf};
+pub use streams::of_streams;
 
 /// The media type of [`text`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -4,6 +4,7 @@
 //! the shard that they name.
 
 mod reports;
+mod streams;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use std::sync::{Arc, Mutex};
 
 use shard_engine::{
     Access, AdminQuery, AdminReply, ControlInput, ControlOutput, ControlRequestId, MemoryPressure,
-    RuleEffects, RuleReport, RuleSet, TraceTarget,
+    RuleEffects, RuleReport, RuleSet, StreamDefinition, TraceTarget,
 };
 use store_model::{Number, Release};
 use tokio::sync::{mpsc, oneshot};
@@ -44,6 +45,7 @@ enum Request {
     Publish(Arc<Message>),
     Release(ShardId, Vec<(Number, Release)>),
     Rules(Arc<RuleSet>),
+    Streams(Arc<[StreamDefinition]>),
     Report(oneshot::Sender<Arc<Reports>>),
     Trace(TraceTarget, oneshot::Sender<Option<TraceEvents>>),
 }
@@ -239,6 +241,9 @@ impl Dispatcher {
                     }
                     Some(Request::Rules(set)) => {
                         self.broadcast(|| ControlInput::Rules(Arc::clone(&set))).await;
+                    }
+                    Some(Request::Streams(all)) => {
+                        self.broadcast(|| ControlInput::Streams(Arc::clone(&all))).await;
                     }
                     Some(Request::Report(caller)) => {
                         self.update_traces().await;

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
-use broker_config::{CHANGES_FILE, Changes, LoadError, Loaded, Scope, Written};
+use broker_config::{CHANGES_FILE, Changes, Config, Effective, LoadError, Loaded, Scope, Written};
 use broker_control::{AccessChain, ConfigChange, Control, NodeHistory, changes_of, write_private};
 use tracing::warn;
 
@@ -28,6 +28,17 @@ struct Possible {
 }
 
 impl Reload {
+    /// Refuses streams and queues that the running shards can't follow.
+    pub(super) fn check_streams(&self, next: &Config) -> anyhow::Result<()> {
+        let is_disabled = |it: &Effective| it.path == "store.enabled" && it.text == "false";
+        if self.started.iter().any(is_disabled) && !next.stream_definitions().is_empty() {
+            bail!("streams and queues require a restart with `store.enabled = true`");
+        }
+        self.config
+            .check_stream_changes(next)
+            .map_err(anyhow::Error::msg)
+    }
+
     /// Changes the node's own values and puts them in force, all of them or none.
     pub(super) async fn change_values(
         &mut self,
@@ -210,6 +221,10 @@ impl Reload {
             broker_config::load_incremental(&self.written, &changes, environment(), &self.config);
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::hold(wanted, &loaded.values)?;
+        // A node that catches up with its cluster may have missed the deletion between two declarations.
+        if !wanted.values.is_empty() {
+            self.check_streams(&loaded.config)?;
+        }
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
         let unread = self.foresee(former, &changes, &loaded)?;

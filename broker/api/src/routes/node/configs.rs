@@ -10,7 +10,7 @@ pub(crate) mod settings;
 use std::collections::BTreeMap;
 
 use axum::Json;
-use broker_config::{Effective, Origin};
+use broker_config::{Changes, Effective, Origin, is_part};
 use broker_control::{ChangeError, Changed, ConfigChange};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -158,6 +158,14 @@ pub(crate) async fn commit(
         let value = text.as_deref().map(serde_json::from_str).transpose();
         let value = value.map_err(|_| Problem::bad_request(format!("`{key}` is not JSON")))?;
         guard::check(context, key, &value.unwrap_or_default())?;
+        let name = Changes::key(key).unwrap_or_default();
+        if cluster::is_node_only()
+            && text.is_some()
+            && (is_part(&name, "streams") || is_part(&name, "mq"))
+        {
+            let message = "streams and queues belong to the whole cluster; omit `node`";
+            return Err(Problem::bad_request(message));
+        }
     }
     let change = ConfigChange {
         by: context.caller.name.to_string(),

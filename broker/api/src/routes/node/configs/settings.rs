@@ -12,7 +12,7 @@ use crate::request::{Body, Problem};
 use crate::routes::context::Context;
 
 /// The keys that a route shows and changes.
-struct Group {
+pub(crate) struct Group {
     /// The prefix of the keys, including its final dot.
     prefix: &'static str,
     /// Empty: all keys below the prefix.
@@ -31,6 +31,14 @@ const OPENTELEMETRY: Group = Group::all("opentelemetry.");
 const PROMETHEUS: Group = Group::all("prometheus.");
 const RETAINER: Group = Group::all("retainer.");
 const STATSD: Group = Group::all("statsd.");
+pub(crate) const STREAMS: Group = Group {
+    prefix: "streams.",
+    only: &["max_stream_count"],
+};
+pub(crate) const QUEUES: Group = Group {
+    prefix: "mq.",
+    only: &["max_queue_count"],
+};
 
 impl Group {
     const fn all(prefix: &'static str) -> Self {
@@ -42,7 +50,7 @@ impl Group {
         self.only.is_empty() || self.only.contains(&first)
     }
 
-    fn read(&self, context: &Context) -> Json<Value> {
+    pub(crate) fn read(&self, context: &Context) -> Json<Value> {
         let typed = |effective: &Effective| {
             let key = effective
                 .path
@@ -59,7 +67,7 @@ impl Group {
         Json(all.unwrap_or_else(|| Map::new().into()))
     }
 
-    async fn write(
+    pub(crate) async fn write(
         &self,
         context: &Context,
         body: BTreeMap<String, Value>,

@@ -1,0 +1,235 @@
+//! Streams and queues. Each handler is described for streams, and also serves the same route for queues.
+
+mod declaration;
+mod messages;
+mod replay;
+
+use core::convert::Infallible;
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::{FromRequestParts, MatchedPath};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use broker_config::{check_stream_name, stream_key};
+use broker_control::BrokerHandle;
+use serde::Serialize;
+use serde_json::Value;
+use shard_engine::{StreamDefinition, StreamQuery, StreamReply};
+use utoipa::ToSchema;
+use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
+use utoipa_axum::routes;
+
+use self::declaration::Stream;
+use crate::request::{Body, NamesQuery, PageMeta, Parameters, PathParams, Problem, page_by_name};
+use crate::routes::context::Context;
+use crate::routes::documents::Documents;
+use crate::routes::node::configs::settings::{QUEUES, STREAMS};
+
+pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
+    let shared: [UtoipaMethodRouter<BrokerHandle>; 4] = [
+        routes!(list_streams, create_stream),
+        routes!(show_stream_settings, change_stream_settings),
+        routes!(show_stream, change_stream, delete_stream),
+        routes!(messages::read_stream, messages::purge_stream),
+    ];
+    let mut router = OpenApiRouter::new().routes(routes!(replay::replay_stream));
+    for route in shared {
+        router = router.routes(for_queues(route.clone())).routes(route);
+    }
+    router
+}
+
+/// Renames a route's path, operation IDs and summaries.
+fn for_queues(mut route: UtoipaMethodRouter<BrokerHandle>) -> UtoipaMethodRouter<BrokerHandle> {
+    let rename = |text: &str| text.replace("stream", "queue");
+    for (path, mut item) in core::mem::take(&mut route.1.paths) {
+        let operations = [
+            &mut item.get,
+            &mut item.post,
+            &mut item.put,
+            &mut item.delete,
+        ];
+        for operation in operations.into_iter().flatten() {
+            operation.operation_id = operation.operation_id.as_deref().map(rename);
+            operation.summary = operation.summary.as_deref().map(rename);
+        }
+        route.1.paths.insert(rename(&path), item);
+    }
+    route
+}
+
+/// Whether a request is about streams or about queues.
+#[derive(Clone, Copy)]
+pub(crate) struct Kind {
+    is_queue: bool,
+}
+
+impl<S: Sync> FromRequestParts<S> for Kind {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Infallible> {
+        let route = parts.extensions.get::<MatchedPath>();
+        let is_queue = route.is_some_and(|route| route.as_str().contains("/queue"));
+        Ok(Self { is_queue })
+    }
+}
+
+impl Kind {
+    const fn includes(self, stream: &StreamDefinition) -> bool {
+        stream.queue.is_some() == self.is_queue
+    }
+
+    fn find(self, broker: &BrokerHandle, name: &str) -> Result<StreamDefinition, Problem> {
+        let all = broker.streams();
+        match all.iter().find(|it| &*it.name == name && self.includes(it)) {
+            Some(stream) => Ok(stream.clone()),
+            None if self.is_queue => Err(Problem::not_found(format!("there is no queue `{name}`"))),
+            None => Err(Problem::not_found(format!("there is no stream `{name}`"))),
+        }
+    }
+}
+
+/// A page of streams or queues
+#[derive(Serialize, ToSchema)]
+pub(crate) struct StreamList {
+    data: Vec<Stream>,
+    meta: PageMeta,
+}
+
+/// List streams
+#[utoipa::path(get, path = "/streams", tag = "Streams and queues", params(NamesQuery), responses((status = 200, body = StreamList)))]
+pub(crate) async fn list_streams(
+    broker: BrokerHandle,
+    kind: Kind,
+    Parameters(query): Parameters<NamesQuery>,
+) -> Result<Json<StreamList>, Problem> {
+    let mut all = broker.streams().to_vec();
+    all.retain(|it| kind.includes(it));
+    let (rows, meta) = page_by_name(&query, all.len(), |after, limit| {
+        let rest = all.iter().filter(|it| Some(&*it.name) > after).take(limit);
+        Ok(rest.map(|it| (Box::from(&*it.name), it.clone())).collect())
+    })?;
+    let rows: Vec<_> = rows.into_iter().map(|(_, stream)| stream).collect();
+    let stats = broker.stream_stats(&rows).await;
+    let data = rows
+        .iter()
+        .zip(stats)
+        .map(|(stream, stats)| Stream::new(stream, stats))
+        .collect();
+    Ok(Json(StreamList { data, meta }))
+}
+
+/// Create a stream
+///
+/// If the response has `stats`, every later publish that matches is stored.
+#[utoipa::path(post, path = "/streams", tag = "Streams and queues", request_body = Stream, responses((status = 200, body = Stream)))]
+pub(crate) async fn create_stream(
+    documents: Documents,
+    kind: Kind,
+    Body(stream): Body<Stream>,
+) -> Result<Json<Stream>, Problem> {
+    let (broker, name) = (
+        documents.context.broker.clone(),
+        stream.name.clone().unwrap_or_default(),
+    );
+    check_stream_name(&name)
+        .map_err(|why| Problem::bad_request(["`name`", why.as_str()].join(" ")))?;
+    let editing = documents.integration.edit().await;
+    if broker.streams().iter().any(|it| *it.name == name) {
+        return Err(Problem::name_taken(format!(
+            "a stream or queue named `{name}` exists already"
+        )));
+    }
+    documents
+        .set(stream_key(&name, kind.is_queue), &stream.over(Value::Null))
+        .await?;
+    drop(editing);
+    show_stream(broker, kind, PathParams(name)).await
+}
+
+/// Show a stream
+#[utoipa::path(get, path = "/stream/{name}", tag = "Streams and queues", params(("name" = String, Path)), responses((status = 200, body = Stream)))]
+pub(crate) async fn show_stream(
+    broker: BrokerHandle,
+    kind: Kind,
+    PathParams(name): PathParams,
+) -> Result<Json<Stream>, Problem> {
+    let stream = kind.find(&broker, &name)?;
+    let stats = match broker.query_stream(&name, StreamQuery::Stats).await {
+        StreamReply::Stats(stats) => Some(stats),
+        StreamReply::Page(_) | StreamReply::Unavailable | StreamReply::Unknown => None,
+    };
+    Ok(Json(Stream::new(&stream, stats)))
+}
+
+/// Change a stream
+///
+/// Omitted fields keep their values.
+#[utoipa::path(put, path = "/stream/{name}", tag = "Streams and queues", params(("name" = String, Path)), request_body = Stream, responses((status = 200, body = Stream)))]
+pub(crate) async fn change_stream(
+    documents: Documents,
+    kind: Kind,
+    PathParams(name): PathParams,
+    Body(stream): Body<Stream>,
+) -> Result<Json<Stream>, Problem> {
+    let broker = documents.context.broker.clone();
+    let editing = documents.integration.edit().await;
+    let former = Stream::new(&kind.find(&broker, &name)?, None).over(Value::Null);
+    if stream.name.as_ref().is_some_and(|other| *other != name) {
+        return Err(Problem::bad_request(
+            "the name of a stream or queue can't be changed",
+        ));
+    }
+    documents
+        .set(stream_key(&name, kind.is_queue), &stream.over(former))
+        .await?;
+    drop(editing);
+    show_stream(broker, kind, PathParams(name)).await
+}
+
+/// Delete a stream and its messages
+#[utoipa::path(delete, path = "/stream/{name}", tag = "Streams and queues", params(("name" = String, Path)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_stream(
+    documents: Documents,
+    kind: Kind,
+    PathParams(name): PathParams,
+) -> Result<StatusCode, Problem> {
+    let _editing = documents.integration.edit().await;
+    kind.find(&documents.context.broker, &name)?;
+    documents
+        .set(stream_key(&name, kind.is_queue), &Value::Null)
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Show the limit on the number of streams
+#[utoipa::path(get, path = "/streams/config", tag = "Streams and queues", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_stream_settings(context: Context, kind: Kind) -> Json<Value> {
+    let group = if kind.is_queue { QUEUES } else { STREAMS };
+    let Json(mut settings) = group.read(&context);
+    settings["enable"] = true.into();
+    Json(settings)
+}
+
+/// Change the limit on the number of streams
+///
+/// `enable` is accepted for compatibility with EMQX, but can't be `false`.
+#[utoipa::path(put, path = "/streams/config", tag = "Streams and queues", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_stream_settings(
+    context: Context,
+    kind: Kind,
+    Body(mut values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    if values
+        .remove("enable")
+        .is_some_and(|it| it != true && it != "auto")
+    {
+        return Err(Problem::bad_request(
+            "streams and queues can't be disabled; delete them instead",
+        ));
+    }
+    let group = if kind.is_queue { QUEUES } else { STREAMS };
+    _ = group.write(&context, values).await?;
+    Ok(show_stream_settings(context, kind).await)
+}
