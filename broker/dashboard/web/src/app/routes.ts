@@ -30,6 +30,7 @@ export const routes: Pages = {
     "/subscriptions": "Subscriptions",
     "/retained": "Retained",
     "/delayed": "Delayed",
+    "/streams": "Streams",
   }),
   ...section(() => import("../pages/access").finally(loadBrokerTexts), {
     "/authentication": "Authenticators",
@@ -87,6 +88,7 @@ export const menu = () => [
       "/subscriptions": t("Subscriptions"),
       "/retained": t("Retained messages"),
       "/delayed": t("Delayed messages"),
+      "/streams": t("Streams and queues"),
     },
   },
   {

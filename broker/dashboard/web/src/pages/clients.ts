@@ -3,3 +3,4 @@ export { ClientDetail } from "./clients/ClientDetail";
 export { Subscriptions } from "./clients/Subscriptions";
 export { Retained } from "./clients/Retained";
 export { Delayed } from "./clients/Delayed";
+export { Streams } from "./clients/Streams";
