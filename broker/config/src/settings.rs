@@ -69,7 +69,7 @@ impl Config {
                 .collect(),
             retained: retained(&self.retainer, shards),
             acl_sees_mountpoint: self.authorization.include_mountpoint,
-            streams: Arc::default(),
+            streams: self.stream_definitions(),
             tenant_attribute: self.tenants.isolated_by().map(Into::into),
             congestion_threshold: self.alarms.client_congestion.0,
             overload: self.overload_protection.enable.then_some(OverloadSettings {

@@ -1,0 +1,73 @@
+"""Streams and queues in a cluster of three nodes."""
+
+import json
+import shutil
+
+import pytest
+
+import wire
+from bridges import ok
+from replicated import connect, form
+from streams import await_stats, declare, fill, numbers, stored, subscriber
+from test_api import run
+from test_persistence import again
+
+pytestmark = pytest.mark.skein
+# Enough that the lost node leads some of them.
+NAMES = range(8)
+
+
+def test_nothing_acknowledged_is_lost_with_a_machine(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle)
+    lost, one, other = nodes
+    for name in NAMES:
+        declare(nodes[name % 3], "stream", f"s{name}")
+        declare(nodes[name % 3], "queue", f"q{name}")
+    for index, node in enumerate(nodes):
+        fill(node, index * 5, index * 5 + 5)
+    for name in NAMES:
+        reader = connect(lost, f"r{name}")
+        reader.subscribe((f"$stream/s{name}@earliest", 2))
+        assert reader.payloads(15) == numbers(15)
+        reader.quiet()
+        reader.disconnect()
+        worker = subscriber(lost, f"$queue/q{name}")
+        assert worker.payloads(10) == numbers(10)
+        await_stats(one, f"/queue/q{name}", messages=5, unsettled=5)
+    fill(lost, 15, 300)
+    lost.process.kill()
+    lost.process.wait()
+    lost.process = None
+    shutil.rmtree(lost.folder / "data")
+
+    # This one is published before the failover.
+    publisher = one.client()
+    publisher.send(wire.publish("t/0", "300", 1, 1))
+    assert publisher.expect(wire.PUBACK, 40).code == 0
+    for name in NAMES:
+        await_stats(other, f"/stream/s{name}", messages=301)
+        assert stored(other, f"/stream/s{name}") == numbers(301)
+        reader = connect(other, f"r{name}")
+        # The last PUBCOMPs may not have been replicated.
+        reader.receiving.update(range(1, 16))
+        assert reader.payloads(286, 40) == numbers(15, 301)
+        assert sorted(subscriber(one, f"$queue/q{name}").payloads(291, 40), key=int) == numbers(10, 301)
+        await_stats(other, f"/queue/q{name}", messages=0)
+    ok(one, "DELETE", "/stream/s0/messages")
+    ok(one, "DELETE", "/stream/s1")
+    assert [row["stats"]["messages"] for row in ok(other, "GET", "/streams")["data"]] == [0] + [301] * 6
+
+
+@pytest.mark.slow
+def test_the_backup_of_a_node_restores_streams_on_a_single_broker(start, tmp_path, idle):
+    source = form(start, tmp_path, idle, shards=(1, 1))[0]
+    declare(source)
+    declare(source, "queue", "q")
+    fill(source, 300)
+    name = json.loads(run(source, "data", "backup", "make", "--json"))["filename"]
+    target = start()
+    shutil.copytree(source.folder / "data/archives", target.folder / "data/archives")
+    run(target, "data", "backup", "restore", name)
+    again(target, False)
+    await_stats(target, messages=300)
+    assert stored(target) == subscriber(target, "$queue/q").payloads(300) == numbers(300)
