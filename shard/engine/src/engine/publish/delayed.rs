@@ -35,6 +35,9 @@ pub(crate) type Place = (Instant, u64);
 /// Retry interval for messages blocked by a full action buffer.
 const HELD_RETRY: Duration = Duration::from_millis(100);
 
+/// Retry interval while earlier messages wait in an outbox, which can last for a whole failover.
+const OUTBOX_RETRY: Duration = Duration::from_millis(10);
+
 #[derive(Debug)]
 struct Waiting {
     message: Arc<Message>,
@@ -226,6 +229,9 @@ impl Engine {
         let mut budget = TIMERS_PER_TURN_MAX;
         // Held messages go first, which keeps the order.
         let is_done = self.publish_held(&mut budget, now) && self.publish_unseen(&mut budget, now);
+        if !is_done && budget > 0 && self.cluster.is_replicated() {
+            return self.arm_delayed(now + OUTBOX_RETRY);
+        }
         if !is_done {
             self.arm_delayed(now);
         } else if !self.delayed.held.is_empty() {

@@ -62,6 +62,7 @@ impl RingMessage {
             | Self::RetainedQuery(..)
             | Self::RetainedStore(..)
             | Self::RouteQuery(..)
+            | Self::Stream(_)
             | Self::StoreBehind(_) => unreachable!("{self:?} stays in its process"),
         };
         freight.write(out);
