@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use store_model::{Number, StreamChunk, StreamRecord, StreamScan, UnixMillis};
+use store_model::{
+    Number, StreamChunk, StreamHead, StreamPosition, StreamRecord, StreamScan, StreamStart,
+    UnixMillis,
+};
 use wire_message::{Instant, Message, MessageRef, Qos, Seed, TopicFilter};
 
 use super::limits::{PAGE_RECORDS_MAX, TRIM_STEP_MIN};
@@ -129,12 +132,23 @@ impl Leader {
             after = self.log.head.next;
         }
         match body {
-            StreamBody::Fetch(fetch) => self.requests.fetch((from, sequence), fetch, after, now),
+            StreamBody::Fetch(mut fetch) => {
+                let StreamHead { id, next, .. } = self.log.head;
+                if fetch.position.id == id
+                    && matches!(fetch.position.start, StreamStart::Offset(it) if it > next)
+                {
+                    // The stream has lost its end, as in a restore. The next commit shows that this is no deposed leader.
+                    (fetch.position, after) = (StreamPosition::at(id, next), next + 1);
+                } else if fetch.position.id != 0 {
+                    after = 0;
+                }
+                self.requests.fetch((from, sequence), fetch, after, now);
+            }
             StreamBody::Purge | StreamBody::Stats => self.requests.report(from, after, now),
             StreamBody::Poll(poll) => self.queue.poll((from, sequence), poll, now, &mut self.log),
             StreamBody::Leave => {
                 self.requests.leave(from);
-                self.queue.leave(from);
+                self.queue.leave(from, &mut self.log);
             }
             StreamBody::Page(_) | StreamBody::Report(_) => {}
         }
@@ -142,7 +156,7 @@ impl Leader {
 
     pub(crate) fn tick(&mut self, now: Instant, store: &mut Persistence) {
         self.requests.expire(now);
-        self.queue.expire(now);
+        self.queue.expire(now, &mut self.log);
         self.log.checkpoint(store);
         self.is_trim_due = true;
         if self.maintenance == Maintenance::Failed {
@@ -162,6 +176,7 @@ impl Leader {
         let queue = self.definition.as_ref().and_then(|it| it.queue.as_ref());
         let dead = self.queue.requeue(
             queue.map_or(u32::MAX, |it| it.deliveries_max),
+            now,
             &mut self.log,
             store,
         );
@@ -193,7 +208,7 @@ impl Leader {
             while let Some(range) = self.queue.missing(&self.log, end)
                 && let Some(chunk) = self.log.cached(range, None, PAGE_RECORDS_MAX)
             {
-                self.queue.fill(chunk);
+                self.queue.fill(chunk, &mut self.log);
             }
             self.queue
                 .dispatch(queue.is_ordered, self.log.head.id, now, &mut self.replies);
@@ -305,7 +320,7 @@ impl Leader {
         }
         let head = &mut self.log.head;
         match self.jobs[2] {
-            Job::Fill => return self.queue.fill(chunk),
+            Job::Fill => return self.queue.fill(chunk, &mut self.log),
             Job::Compact => head.compacted = chunk.next,
             Job::Trim => {
                 head.first = chunk.next;

@@ -5,6 +5,9 @@ use std::time::Duration;
 /// Subscriptions to streams and queues on a shard. Full: SUBACK has 0x97.
 pub(crate) const READERS_MAX: usize = 65_536;
 
+/// Those of one session. Full: the same.
+pub(crate) const SESSION_READERS_MAX: usize = 64;
+
 /// Admin queries that await their leaders. Full: further ones are answered as unavailable.
 pub(crate) const QUERIES_MAX: usize = 4096;
 
@@ -46,3 +49,6 @@ pub(crate) const UNDECLARED_STORING: Duration = Duration::from_mins(1);
 
 /// How long it keeps its messages.
 pub(crate) const UNDECLARED_RETENTION: Duration = Duration::from_hours(24);
+
+/// How long only other consumers get a message whose delivery has failed.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);

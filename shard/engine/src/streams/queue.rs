@@ -9,17 +9,19 @@ use store_model::limits::STREAM_PAGE_BYTES_MAX;
 use store_model::{StreamChunk, StreamRecord};
 use wire_message::{Instant, TopicFilter};
 
-use super::limits::{LEASE, PAGE_RECORDS_MAX, WINDOW_BYTES_MAX, WINDOW_RECORDS_MAX};
+use super::limits::{LEASE, PAGE_RECORDS_MAX, RETRY_DELAY, WINDOW_BYTES_MAX, WINDOW_RECORDS_MAX};
 use super::{Log, Replies, Requester};
 use crate::interface::{Poll, StreamBody, StreamPage};
 use crate::persistence::Persistence;
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// All messages below `loaded`, each with the consumer at which it has last failed.
-    window: BTreeMap<u64, (StreamRecord, Option<Requester>)>,
+    /// All messages below `loaded`, each with the consumer at which it has last failed, and when.
+    window: BTreeMap<u64, (StreamRecord, Option<(Requester, Instant)>)>,
     window_bytes: u64,
     loaded: u64,
+    /// Later messages, leased by an earlier leader, that were settled before they are loaded.
+    settled: BTreeSet<u64>,
     consumers: BTreeMap<Requester, Consumer>,
     leases: BTreeMap<u64, Requester>,
     /// Failed deliveries that [`Self::requeue`] has yet to count.
@@ -71,7 +73,7 @@ impl Queue {
         (has_room && first < end && !self.consumers.is_empty()).then_some((first, end))
     }
 
-    pub(super) fn fill(&mut self, chunk: StreamChunk) {
+    pub(super) fn fill(&mut self, chunk: StreamChunk, log: &mut Log) {
         for record in chunk
             .records
             .into_iter()
@@ -81,6 +83,17 @@ impl Queue {
             self.window.insert(record.offset, (record, None));
         }
         self.loaded = self.loaded.max(chunk.next);
+        for offset in core::mem::take(&mut self.settled) {
+            self.settle(offset, log);
+        }
+    }
+
+    fn settle(&mut self, offset: u64, log: &mut Log) {
+        if let Some(record) = self.take(offset) {
+            log.remove(record.summary());
+        } else if (self.loaded..log.head.next).contains(&offset) {
+            self.settled.insert(offset);
+        }
     }
 
     /// Takes out a message that is being deleted.
@@ -101,9 +114,7 @@ impl Queue {
             (poll.held, poll.settled, poll.failed) = (Vec::new(), Vec::new(), Vec::new());
         }
         for offset in poll.settled {
-            if let Some(record) = self.take(offset) {
-                log.remove(record.summary());
-            }
+            self.settle(offset, log);
         }
         self.fail(from, poll.failed);
         if self
@@ -114,7 +125,7 @@ impl Queue {
             // It has crossed the reply, whose messages it does not list.
             return;
         }
-        self.leave(from);
+        self.remove(from);
         for offset in &poll.held {
             self.leases.entry(*offset).or_insert(from);
         }
@@ -131,24 +142,34 @@ impl Queue {
         );
     }
 
-    /// Removes a consumer. What it still holds was never sent to its client.
-    pub(super) fn leave(&mut self, from: Requester) {
-        for offset in self
+    /// Removes a consumer, and returns the offsets that it has leased.
+    fn remove(&mut self, from: Requester) -> Vec<u64> {
+        let mut held = self
             .consumers
             .remove(&from)
-            .into_iter()
-            .flat_map(|it| it.held)
-        {
-            self.release(from, offset);
-        }
+            .map_or(Vec::new(), |it| it.held);
+        held.retain(|offset| self.release(from, *offset));
+        held
     }
 
-    pub(super) fn expire(&mut self, now: Instant) {
+    /// Takes back the messages of a consumer that is gone. Only the first counts as failed, so that a message which
+    /// crashes its consumers does not make dead letters of those behind it.
+    pub(super) fn leave(&mut self, from: Requester, log: &mut Log) {
+        let mut held = self
+            .remove(from)
+            .into_iter()
+            .filter(|it| self.window.contains_key(it));
+        self.failed.extend(held.next().map(|offset| (offset, from)));
+        log.head.redeliveries += held.count() as u64;
+    }
+
+    pub(super) fn expire(&mut self, now: Instant, log: &mut Log) {
         let silent = self
             .consumers
-            .extract_if(.., |_, it| now.since(it.seen_at) >= LEASE);
-        for (from, consumer) in silent.collect::<Vec<_>>() {
-            self.fail(from, consumer.held);
+            .iter()
+            .filter(|(_, it)| now.since(it.seen_at) >= LEASE);
+        for from in silent.map(|(from, _)| *from).collect::<Vec<_>>() {
+            self.leave(from, log);
         }
     }
 
@@ -168,6 +189,7 @@ impl Queue {
     pub(super) fn requeue(
         &mut self,
         deliveries_max: u32,
+        now: Instant,
         log: &mut Log,
         store: &mut Persistence,
     ) -> Vec<StreamRecord> {
@@ -176,7 +198,7 @@ impl Queue {
             let Some((record, failed_at)) = self.window.get_mut(&offset) else {
                 continue;
             };
-            (record.failures, *failed_at) = (record.failures.saturating_add(1), Some(from));
+            (record.failures, *failed_at) = (record.failures.saturating_add(1), Some((from, now)));
             if record.failures < deliveries_max {
                 log.head.redeliveries += 1;
                 log.put(record.clone(), store);
@@ -200,7 +222,7 @@ impl Queue {
         if now < self.dispatch_at || self.window.is_empty() {
             return;
         }
-        for (to, (records, _)) in self.assign(is_ordered) {
+        for (to, (records, _)) in self.assign(is_ordered, now) {
             let Some(consumer) = self.consumers.get_mut(&to) else {
                 continue;
             };
@@ -219,7 +241,11 @@ impl Queue {
     }
 
     /// The next messages of each consumer, with their size.
-    fn assign(&mut self, is_ordered: bool) -> BTreeMap<Requester, (Vec<StreamRecord>, u64)> {
+    fn assign(
+        &mut self,
+        is_ordered: bool,
+        now: Instant,
+    ) -> BTreeMap<Requester, (Vec<StreamRecord>, u64)> {
         let mut ready: Vec<_> = self
             .consumers
             .iter()
@@ -235,11 +261,9 @@ impl Queue {
             }
             let topic = record.message.topic();
             let matches = |it: &Consumer| it.filter.as_ref().matches(topic);
-            let avoided = failed_at.filter(|at| {
-                self.consumers
-                    .iter()
-                    .any(|(other, it)| other != at && matches(it))
-            });
+            let avoided = failed_at
+                .filter(|(_, at)| now.since(*at) < RETRY_DELAY)
+                .map(|(from, _)| from);
             let turn = ready.partition_point(|(to, _)| Some(**to) <= self.last);
             let mut places = (turn..ready.len()).chain(0..turn);
             let Some(place) =

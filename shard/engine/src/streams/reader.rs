@@ -29,6 +29,8 @@ pub(crate) struct StreamReader {
     filter: TopicFilter,
     /// After the last page.
     fetched: StreamPosition,
+    /// The position at the last heartbeat that found no room.
+    checked: StreamPosition,
     /// The records of each are in reverse order.
     pages: VecDeque<StreamPage>,
     /// How many messages the request with the current sequence number has asked for.
@@ -57,6 +59,7 @@ impl StreamReader {
             sequence: 0,
             filter,
             fetched: source.position,
+            checked: StreamPosition::default(),
             pages: VecDeque::new(),
             asked: None,
             heartbeat_at: Instant::ZERO,
@@ -68,7 +71,7 @@ impl StreamReader {
 
     /// Whether a tick has work for it.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        now >= self.heartbeat_at || !self.pages.is_empty()
+        now >= self.heartbeat_at || !self.pages.is_empty() || self.asked == Some(0)
     }
 
     pub(crate) fn handle_page(&mut self, sequence: u64, mut page: StreamPage) {
@@ -131,28 +134,46 @@ impl StreamReader {
         self.settled.extend(done.map(|(.., offset)| offset));
     }
 
-    /// Fails one unacknowledged delivery, or all. Returns their packet IDs.
-    pub(crate) fn fail(&mut self, only: Option<PacketId>, outbound: &Outbound) -> Vec<PacketId> {
+    /// Fails a delivery that its client has refused.
+    pub(crate) fn refuse(&mut self, refused: PacketId, outbound: &Outbound) {
         self.collect_acks(outbound);
-        let mut ids = Vec::new();
-        for (id, _, offset) in self
-            .in_flight
-            .extract_if(.., |(id, ..)| only.is_none_or(|it| it == *id))
-        {
-            self.failed.push(offset);
-            ids.push(id);
+        self.failed.extend(
+            self.in_flight
+                .extract_if(.., |(id, ..)| *id == refused)
+                .map(|(.., offset)| offset),
+        );
+    }
+
+    /// Prepares the last request, and returns the packet IDs of the unacknowledged deliveries.
+    pub(crate) fn stop(&mut self, outbound: &Outbound) -> Vec<PacketId> {
+        self.collect_acks(outbound);
+        self.pages.clear();
+        self.heartbeat_at = Instant::ZERO;
+        self.in_flight.iter().map(|(id, ..)| *id).collect()
+    }
+
+    /// Gives up the pages of a client that has taken nothing since the last heartbeat.
+    fn shed_if_stalled(&mut self) {
+        let is_stalled = mem::replace(&mut self.checked, self.position) == self.position;
+        if is_stalled && self.position.id == self.fetched.id && !self.pages.is_empty() {
+            self.pages.clear();
+            (self.fetched, self.sequence) = (self.position, self.sequence + 1);
         }
-        ids
     }
 
     /// The request to send now, given the free places in the client's window.
     pub(crate) fn request(&mut self, room: usize, now: Instant) -> Option<StreamBody> {
+        let is_heartbeat = now >= self.heartbeat_at;
+        if is_heartbeat && room == 0 {
+            self.shed_if_stalled();
+        }
         let count = match (self.is_consumer, self.pages.len()) {
             (true, 0) => room.min(PAGE_RECORDS_MAX.saturating_sub(self.in_flight.len())),
+            (false, 0) if room == 0 && self.checked == self.position && self.is_resolved() => 0,
             (false, ..PAGES_MAX) => PAGE_RECORDS_MAX,
             _ => 0,
         };
-        let is_heartbeat = now >= self.heartbeat_at;
+
         if self.asked == Some(count)
             && !is_heartbeat
             && self.settled.is_empty()

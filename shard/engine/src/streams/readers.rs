@@ -1,6 +1,7 @@
 //! The subscriptions of a shard's sessions to streams and queues.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use shard_topics::SubscriptionId;
@@ -8,7 +9,7 @@ use store_model::StreamPosition;
 use wire_message::{Instant, TopicFilter};
 
 use super::StreamReader;
-use super::limits::READERS_MAX;
+use super::limits::{READERS_MAX, SESSION_READERS_MAX};
 use crate::key::SessionKey;
 
 type Key = (SessionKey, SubscriptionId);
@@ -34,8 +35,9 @@ pub(super) struct Source {
 }
 
 impl Readers {
-    pub(crate) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self, session: SessionKey) -> bool {
         self.sources.len() >= READERS_MAX
+            || self.sources.range(keys_of(session)).count() >= SESSION_READERS_MAX
     }
 
     pub(crate) fn contains(&self, key: Key) -> bool {
@@ -115,11 +117,10 @@ impl Readers {
         session: SessionKey,
         mut visit: impl FnMut(&mut StreamReader),
     ) -> bool {
-        let [first, last] = [0, u32::MAX].map(|bits| (session, SubscriptionId::from_bits(bits)));
         let mut has_any = false;
         for id in self
             .sources
-            .range(first..=last)
+            .range(keys_of(session))
             .filter_map(|(_, it)| it.reader)
         {
             if let Some(reader) = self.active.get_mut(&id) {
@@ -158,4 +159,8 @@ impl Readers {
     pub(crate) fn put_back(&mut self, id: u64, reader: Box<StreamReader>) {
         self.active.insert(id, reader);
     }
+}
+
+const fn keys_of(session: SessionKey) -> RangeInclusive<Key> {
+    (session, SubscriptionId::from_bits(0))..=(session, SubscriptionId::from_bits(u32::MAX))
 }

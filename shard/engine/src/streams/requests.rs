@@ -35,7 +35,7 @@ struct Request {
     fetch: Fetch,
     /// The offset up to which nothing has matched.
     scanned: u64,
-    /// A first read waits until the messages below this offset are readable.
+    /// It waits until the messages below this offset are readable.
     after: u64,
     is_open: bool,
     is_repeated: bool,
@@ -69,7 +69,7 @@ impl Requests {
                 (true, now, fetch.delivered);
             return;
         }
-        let after = if fetch.position.id == 0 { after } else { 0 };
+
         let is_open = fetch.count > 0;
         self.all.insert(
             from,

@@ -85,7 +85,7 @@ impl Engine {
     fn stop_reader(&mut self, key: SessionKey, id: SubscriptionId) -> Option<()> {
         let reader = self.clients.streams.readers.stop((key, id))?;
         let session = self.clients.sessions.get_mut(key)?;
-        for packet_id in reader.fail(None, &session.outbound) {
+        for packet_id in reader.stop(&session.outbound) {
             // The message goes to another consumer, and is not retransmitted to this one.
             if session
                 .connection
@@ -117,7 +117,7 @@ impl Engine {
         self.clients
             .streams
             .readers
-            .touch_session(key, |it| _ = it.fail(Some(id), outbound))
+            .touch_session(key, |it| it.refuse(id, outbound))
             .then(|| self.wake_streams())
     }
 

@@ -280,8 +280,8 @@ impl Clients {
         if has.len() >= mqtt.subscriptions_max as usize {
             return Some(limit::SUBSCRIPTIONS);
         }
-        if self.streams.readers.is_full() && self.streams.catalog.source(target).is_some() {
-            return Some(limit::SUBSCRIPTIONS_TOGETHER);
+        if self.streams.readers.is_full(key) && self.streams.catalog.source(target).is_some() {
+            return Some("the limit on subscriptions to streams and queues");
         }
         let is_full = has.wildcards() >= mqtt.wildcard_subscriptions_max;
         (is_full && counts_as_wildcard(target)).then_some(limit::SUBSCRIPTIONS_WILDCARD)
