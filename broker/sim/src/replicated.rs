@@ -17,6 +17,10 @@
 //! | `delayed` | An acknowledged delayed message reaches each stored subscription that was in force, and not early. |
 //! | `retained` | A retained message, or a later value, is on two disks when it is acknowledged, and on all in the end. |
 //! | `buffered` | In runs with a rule: its output for an acknowledged message is on two disks, reaches the target in order, and is counted once. |
+//! | `stream` | In runs with streams: an acknowledged message is stored in order, with QoS 2 once, and an offset never changes its message. |
+//! | `reader` | A reader gets each offset once and in order, or is told exactly what retention has removed. |
+//! | `queue` | An acknowledged message is settled by a worker or becomes a dead letter, after those with its key. |
+//! | `retention` | The stored counts of a stream are exact and within its limits, and the queue drains. |
 //! | `session` | A session is present unless it was discarded or can have expired. |
 //! | `copies` | At PUBACK or PUBREC the message is in the synced log or snapshot of two disks. |
 //! | `replicas` | Applied entries never differ or change, and in-sync replicas are never wiped and become equal. |
@@ -39,6 +43,7 @@ mod moves;
 mod network;
 mod node;
 mod oracle;
+mod streams;
 mod world;
 
 pub use self::context::ReplicatedStats;

@@ -58,6 +58,12 @@ pub struct ReplicatedStats {
     pub delayed_obligations: u64,
     /// Acknowledged retained messages.
     pub retained: u64,
+    /// Messages that readers got from streams.
+    pub stream_deliveries: u64,
+    /// Readers that retention has overtaken.
+    pub stream_gaps: u64,
+    /// Messages of the queue that have reached its delivery limit.
+    pub dead_letters: u64,
     /// Snapshots installed.
     pub snapshots: u64,
     /// Buffer entries that a new leader found.
@@ -66,6 +72,10 @@ pub struct ReplicatedStats {
     pub partial_snapshots: u64,
 }
 
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent variants of a run"
+)]
 pub(super) struct Context {
     pub(super) now: Instant,
     pub(super) rng: Rng,
@@ -80,6 +90,7 @@ pub(super) struct Context {
     pub(super) has_backlog: bool,
     /// Whether a rule buffers all messages, which rules out the fast paths.
     pub(super) has_rule: bool,
+    pub(super) has_streams: bool,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
     pub(super) gossip_timeout: Duration,
 }
@@ -109,6 +120,7 @@ impl Context {
             log_bytes_max: partition_bytes * u64::from(PARTITIONS),
             has_backlog: variant == 0,
             has_rule: seed % 5 < 2,
+            has_streams: seed % 7 < 2,
             gossip_timeout,
         }
     }

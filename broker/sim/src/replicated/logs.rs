@@ -281,6 +281,7 @@ pub(super) fn replicated_state(image: &Image, partition: PartitionId) -> Vec<(&[
         Family::Queue,
         Family::Flight,
         Family::Receipts,
+        Family::Streams,
     ]
     .into_iter()
     .flat_map(of)

@@ -69,6 +69,9 @@ impl Node {
             "n{name} starts incarnation {run} with {shards} shards"
         ));
         let mut settings = Settings::default();
+        if context.has_streams {
+            settings.streams = super::streams::definitions();
+        }
         if context.has_rule {
             settings.rules = action::rules();
         }

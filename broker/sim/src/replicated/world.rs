@@ -16,6 +16,7 @@ use super::moves::check_balanced;
 use super::network::{Network, Process, Segment};
 use super::node::{Node, Persisted};
 use super::oracle::Oracle;
+use super::streams::Streams;
 use crate::violation::{Checked, ensure};
 
 const HEARTBEAT_MS: u64 = 100;
@@ -47,6 +48,7 @@ pub(super) struct World {
     /// Whether all replicas have been in sync since the last loss of a disk.
     pub(super) may_lose_disk: bool,
     oracle: Oracle,
+    streams: Streams,
 }
 
 /// A node, unless that incarnation has ended.
@@ -90,6 +92,7 @@ impl World {
             schedule: Schedule::default(),
             may_lose_disk: true,
             oracle: Oracle::default(),
+            streams: Streams::new(&mut context),
             context,
         }
     }
@@ -118,6 +121,9 @@ impl World {
                 probed?;
                 break;
             }
+        }
+        if self.context.has_streams {
+            self.wait_for(deadline, |it| it.streams.check_complete(&it.nodes))?;
         }
         self.wait_for(deadline, Self::check_replicas)?;
         if self.context.rng.chance(250) {
@@ -171,6 +177,7 @@ impl World {
             }
             self.run_nodes()?;
             self.run_clients()?;
+            self.streams.step(&mut self.nodes, &mut self.context)?;
             if self.context.has_faults {
                 self.inject_fault();
             }
