@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
-use broker_config::value::NodeRole;
-use broker_config::{Auto, Config, Limit};
+use broker_config::Config;
+use broker_config::value::{Auto, Limit, NodeRole};
 use broker_control::{
     CLUSTER_STATE, ClusterStart, ClusterTls, Control, Discovery, JoinGate, Secret, random_bytes,
 };

@@ -5,13 +5,14 @@
 //! ```text
 //! family 1 | key       a record of the store; an empty value is a tombstone
 //! 0xfe                 the ID of the source's map, if it is known
-//! 0xff | partition 2   the epoch of that partition's last log entry
+//! 0xff | partition 2   the epoch and index of that partition's last log entry
 //! ```
 
 mod absorb;
 pub(crate) mod copy;
 mod items;
 
+use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -30,7 +31,7 @@ pub(crate) const IMPORTS: &str = "imports";
 pub(crate) const MAP_ID: &str = "partition-map-id";
 
 const MAP_KEY: u8 = 0xfe;
-const EPOCH_KEY: u8 = 0xff;
+const LOG_KEY: u8 = 0xff;
 const CACHE_BYTES: usize = 8 << 20;
 
 /// Sessions and messages that await their import. All methods block.
@@ -39,7 +40,7 @@ pub struct ImportSource {
     table: KvTable,
     folder: PathBuf,
     map: Option<Vec<u8>>,
-    epochs: Vec<(u16, u64)>,
+    logs: BTreeMap<u16, (u64, u64)>,
 }
 
 impl ImportSource {
@@ -67,13 +68,14 @@ impl ImportSource {
     /// If it is damaged or in use.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let table = KvTable::open(folder, CACHE_BYTES).map_err(io::Error::other)?;
-        let (map, mut epochs) = (
-            table.find(&[MAP_KEY]).map_err(io::Error::other)?,
-            Vec::new(),
-        );
-        let walked = table.walk(&[EPOCH_KEY], &mut |key, value| {
-            if let (&[_, high, low], Ok(epoch)) = (key, <[u8; 8]>::try_from(value)) {
-                epochs.push((u16::from_be_bytes([high, low]), u64::from_be_bytes(epoch)));
+        let map = table.find(&[MAP_KEY]).map_err(io::Error::other)?;
+        let mut logs = BTreeMap::new();
+        let walked = table.walk(&[LOG_KEY], &mut |key, value| {
+            if let (&[_, high, low], &[epoch, index]) = (key, value.as_chunks::<8>().0) {
+                logs.insert(
+                    u16::from_be_bytes([high, low]),
+                    (u64::from_be_bytes(epoch), u64::from_be_bytes(index)),
+                );
             }
             ControlFlow::Continue(())
         });
@@ -82,7 +84,7 @@ impl ImportSource {
             table,
             folder: folder.into(),
             map,
-            epochs,
+            logs,
         })
     }
 
@@ -92,10 +94,10 @@ impl ImportSource {
         self.map.as_deref()
     }
 
-    /// The partitions that had a readable log, each with the epoch of its last entry.
+    /// The epoch and index of a partition's last log entry; zeros if its log was unreadable.
     #[must_use]
-    pub fn epochs(&self) -> &[(u16, u64)] {
-        &self.epochs
+    pub fn last_entry(&self, partition: u16) -> (u64, u64) {
+        self.logs.get(&partition).copied().unwrap_or_default()
     }
 
     /// Atomically deletes a source that is not open.

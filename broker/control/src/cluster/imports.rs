@@ -1,6 +1,7 @@
 //! Imports the data that does not belong to the current partition map. See `design/replication.md`.
 
 mod chunks;
+mod streams;
 mod transfer;
 
 use core::time::Duration;

@@ -60,15 +60,13 @@ impl DeliveryFilter {
     }
 
     #[inline(never)]
-    /// Raises a producer's number outside a delivery. Returns false if the partition has reached it already.
-    pub(crate) fn raise(&mut self, partition: u16, producer: u64, number: u64) -> bool {
+    /// Raises a producer's number outside a delivery, and returns the previous one.
+    pub(crate) fn raise(&mut self, partition: u16, producer: u64, number: u64) -> u64 {
         let last = self
             .delivered
             .entry((Some(partition), producer))
             .or_default();
-        let is_new = number > *last;
-        *last = number.max(*last);
-        is_new
+        core::mem::replace(last, number.max(*last))
     }
 
     fn enter(&mut self, partition: Option<u16>) -> bool {

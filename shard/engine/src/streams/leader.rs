@@ -112,6 +112,23 @@ impl Leader {
         }
     }
 
+    /// Appends a message of the stream `id`. It keeps its offset if that is this stream, and the offset is free.
+    pub(crate) fn import(&mut self, id: u64, mut record: StreamRecord, store: &mut Persistence) {
+        let head = &self.log.head;
+        if id != head.id {
+            record.offset = head.next;
+            if let Some(definition) = &self.definition {
+                record.key = key_hash(
+                    &definition.key,
+                    &Message::as_ref(&record.message),
+                    Seed(head.id),
+                );
+            }
+        }
+        (record.offset, record.time) = (record.offset.max(head.next), record.time.max(head.newest));
+        self.log.append(record, false, store);
+    }
+
     fn has_readers(&self) -> bool {
         !self.requests.is_empty() || self.queue.consumers() > 0
     }

@@ -10,8 +10,9 @@ use shard_engine::{
 };
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
-    Ack, Disconnect, FilterRequest, FilterRequests, Filters, Packet, PacketId, Publish, ReasonCode,
-    Subscribe, SubscribeProperties, Unsubscribe, UserProperties, Version, Will, WillProperties,
+    Ack, Connect, Disconnect, FilterRequest, FilterRequests, Filters, Packet, PacketId, Publish,
+    ReasonCode, Subscribe, SubscribeProperties, Unsubscribe, UserProperties, Version, Will,
+    WillProperties,
 };
 
 use super::harness::{Broker, Client};

@@ -7,8 +7,8 @@ use shard_session::Rate;
 use wire_message::Qos;
 use wire_mqtt::Version;
 
+use super::clients::lasting;
 use super::harness::{Broker, Client};
-use super::moving::lasting;
 use super::rates::sharing;
 
 const MESSAGES: DeliveryRates = DeliveryRates {

@@ -15,9 +15,8 @@ use store_model::{BufferKey, Number, walk_buffer};
 use wire_message::Qos;
 use wire_mqtt::{Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, payloads, topic};
+use super::clients::{id, lasting, payloads, topic};
 use super::harness::{Broker, Client};
-use super::moving::lasting;
 use super::rights::{forbidding, with_will};
 
 pub(crate) fn rule(id: &str, sql: &str, actions: impl Into<Arc<[RuleAction]>>) -> RuleEntry {

@@ -8,7 +8,7 @@ use store_model::{
 };
 use wire_message::Seed;
 
-use super::{EPOCH_KEY, Emit, IMPORTS, MAP_ID, MAP_KEY, scan, table_key};
+use super::{Emit, IMPORTS, LOG_KEY, MAP_ID, MAP_KEY, scan, table_key};
 use crate::data_dir::with_parent;
 use crate::kv_table::Loader;
 use crate::swap::clear;
@@ -157,7 +157,12 @@ pub(crate) fn copy_partitions(
         };
         if let Some((epoch, _)) = state.epochs.last() {
             let [high, low] = partition.to_be_bytes();
-            emit(&[EPOCH_KEY, high, low], &epoch.to_be_bytes())?;
+            emit(
+                &[LOG_KEY, high, low],
+                [*epoch, state.applied + state.unapplied.len() as u64]
+                    .map(u64::to_be_bytes)
+                    .as_flattened(),
+            )?;
         }
         for entry in state.unapplied {
             let (mut entries, data) = (TableEntries::default(), entry.data);

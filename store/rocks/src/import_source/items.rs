@@ -145,9 +145,13 @@ impl Walk<'_, '_> {
             released,
             received,
         };
+        // A copy with a longer log may have further subscriptions.
+        let index = session
+            .partition()
+            .map_or(0, |it| self.source.last_entry(it).1);
         self.emit(
-            (session, &[0]),
-            1,
+            (session, &[]),
+            index + 1,
             ImportRecord::Session(Box::new(imported)),
         )?;
         self.queue(session, |mut entry| {

@@ -1,7 +1,7 @@
 //! Sorts the items of a source into bounded chunks, by destination partition.
 
 use core::mem;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 
 use shard_replication::PartitionId;
@@ -18,16 +18,17 @@ const ROUND_BYTES_MAX: usize = 8 << 20;
 /// Encoded items, which are committed before those of the next round.
 pub(super) type Round = BTreeMap<PartitionId, Vec<u8>>;
 
-/// Sends all rounds of a phase, without the `skipped` partitions of the source. Blocks. Returns the number of damaged records.
+/// Sends all rounds of a phase. Blocks. Returns the number of damaged records.
 pub(super) fn read(
     source: &ImportSource,
     phase: ImportPhase,
-    (partitions, skipped): (u16, &BTreeSet<u16>),
+    partitions: u16,
+    mut is_skipped: impl FnMut(Option<u16>, &ImportRecord) -> bool,
     rounds: &Sender<Round>,
 ) -> io::Result<u64> {
     let (mut round, mut bytes, mut is_full) = (Round::new(), 0, false);
     let damaged = source.items(phase, &mut |from, item| {
-        if from.is_some_and(|it| skipped.contains(&it)) {
+        if is_skipped(from, &item.record) {
             return Ok(());
         }
         // A delivery keeps its packet ID only in the chunk that creates its session.

@@ -3,10 +3,11 @@
 //! A request is one line of JSON with the map's ID and the partition, and then the chunk.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use store_model::ImportRecord;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -24,6 +25,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
+use super::streams::SharedHistory;
 use super::{State, chunks};
 use crate::cluster::rpc::Rpc;
 use crate::shards::DispatcherHandle;
@@ -40,7 +42,7 @@ const REQUEST_BYTES_MAX: usize = 1 << 31;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The pause after a leader has refused a chunk.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub(super) struct Transfer {
@@ -74,16 +76,27 @@ impl Transfer {
         let origin = source
             .map()
             .and_then(|it| serde_json::from_slice::<MapId>(it).ok());
-        let skipped = if origin == Some(map) {
-            self.intact(source.epochs(), map).await?
+        // A recovered map continues the history of its parent.
+        let parent = self
+            .state
+            .borrow()
+            .map
+            .as_ref()
+            .and_then(|it| Some(it.parent.as_ref()?.id));
+        let skipped = if origin.is_some_and(|it| it == map || Some(it) == parent) {
+            self.intact(&source, map).await?
         } else {
             BTreeSet::new()
         };
         let partitions =
             u16::try_from(self.map(map)?.partitions().count()).map_err(io::Error::other)?;
         let (sender, mut rounds) = mpsc::channel(1);
+        let mut history = SharedHistory::new(self.clone(), map);
+        let is_skipped = move |from: Option<u16>, record: &ImportRecord| {
+            from.is_some_and(|it| skipped.contains(&it) || history.contains(record))
+        };
         let reader =
-            spawn_blocking(move || chunks::read(&source, phase, (partitions, &skipped), &sender));
+            spawn_blocking(move || chunks::read(&source, phase, partitions, is_skipped, &sender));
         let mut sent = Ok(());
         while sent.is_ok()
             && let Some(round) = rounds.recv().await
@@ -105,7 +118,7 @@ impl Transfer {
     }
 
     /// The latest version of a map. Fails once this node has left it.
-    fn map(&self, id: MapId) -> io::Result<Arc<PartitionMap>> {
+    pub(super) fn map(&self, id: MapId) -> io::Result<Arc<PartitionMap>> {
         let state = self.state.borrow();
         let current = state.map.as_ref().filter(|it| it.id == id);
         current
@@ -115,8 +128,7 @@ impl Transfer {
 
     /// The partitions that have lost nothing since a copy of the current map was made. Another replica may yet report a
     /// loss, so this waits until this node has caught up.
-    async fn intact(&self, epochs: &[(u16, u64)], id: MapId) -> io::Result<BTreeSet<u16>> {
-        let epochs: BTreeMap<u16, u64> = epochs.iter().copied().collect();
+    async fn intact(&self, source: &ImportSource, id: MapId) -> io::Result<BTreeSet<u16>> {
         let node = self.rpc.nodes.own.node;
         let member = Member {
             node,
@@ -130,7 +142,7 @@ impl Transfer {
             if is_in_sync && map.is_live(member) {
                 let intact = map
                     .partitions()
-                    .filter(|(id, it)| it.history.0 <= epochs.get(&id.0).copied().unwrap_or(0));
+                    .filter(|(id, it)| it.history.0 <= source.last_entry(id.0).0);
                 return Ok(intact.map(|(id, _)| id.0).collect());
             }
             sleep(RETRY_DELAY).await;

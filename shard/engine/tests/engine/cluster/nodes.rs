@@ -58,6 +58,13 @@ impl Nodes {
 
     /// The same, each with settings of its own.
     pub(crate) fn with(shards: &[usize], change: fn(usize, &mut Settings)) -> Self {
+        let mut nodes = Self::starting(shards, change);
+        nodes.pass(Duration::from_millis(300));
+        nodes
+    }
+
+    /// Nodes that have not ticked yet.
+    pub(crate) fn starting(shards: &[usize], change: fn(usize, &mut Settings)) -> Self {
         let brokers = shards.iter().enumerate();
         let brokers = brokers.map(|(number, shards)| {
             let mut settings = Settings::default();

@@ -21,7 +21,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Nodes that don't see each other yet, and a client of the new one. The old one's answers will come slowly, so that it
 /// takes the new one ten seconds to catch up.
 fn apart(shards: &[usize], payload: &str) -> (Nodes, Client) {
-    let mut nodes = Nodes::new(shards);
+    let mut nodes = Nodes::starting(shards, |_, _| {});
     for one in 0..shards.len() {
         (0..one).for_each(|other| nodes.cut(one, other, true));
     }

@@ -6,7 +6,7 @@ mod spool;
 use std::collections::{BTreeMap, BTreeSet};
 
 use shard_replication::PartitionId;
-use store_model::{ImportItem, ImportRecord, Number, Operation, PutSequence};
+use store_model::{ImportItem, ImportRecord, Number, Operation, PutSequence, stream_name};
 use wire_message::{Instant, PublisherId};
 
 use super::assignment::split_header;
@@ -55,12 +55,17 @@ impl Engine {
             record,
         } in items
         {
-            if self
+            let last = self
                 .clients
                 .cluster
                 .filter_mut()
-                .raise(partition, producer, sequence)
-            {
+                .raise(partition, producer, sequence);
+            if sequence > last {
+                if last > 0
+                    && let ImportRecord::Session(imported) = &record
+                {
+                    self.import_later_copy(&imported.session, now, out);
+                }
                 sequences.insert(producer, sequence);
                 self.import_record(PartitionId(partition), record, &mut created, now, out);
             }
@@ -167,7 +172,13 @@ impl Engine {
                     }
                 }
             }
-            ImportRecord::Stream(..) => {}
+            ImportRecord::Stream(client, id, record) => {
+                let leaders = &mut self.clients.streams.leaders;
+                let index = stream_name(client.as_str()).and_then(|name| leaders.find(name));
+                if let Some(leader) = index.and_then(|index| leaders.at(index)) {
+                    leader.import(id, record, &mut self.clients.store);
+                }
+            }
         }
     }
 }

@@ -9,7 +9,7 @@ use shard_session::{Delivery, SessionExpiry};
 use shard_topics::SubscriptionId;
 use store_model::{
     EntryKey, ImportedSession, Number, Operation, PutSession, PutSubscription, StoredEntry,
-    StoredSession,
+    StoredSession, stream_name,
 };
 use wire_message::{ClientId, FilterTarget, Instant};
 use wire_mqtt::UserProperties;
@@ -33,6 +33,20 @@ impl Engine {
         if let Some((key, number)) = self.find_stored(&imported.session.client) {
             self.merge_session(key, number, &imported.session, now, out);
             return None;
+        }
+        let leaders = &mut self.clients.streams.leaders;
+        if let Some(index) =
+            stream_name(imported.session.client.as_str()).and_then(|name| leaders.find(name))
+        {
+            // A stream that has never had a message gives way, so that the positions of imported readers stay valid.
+            let id = imported.session.stream.as_ref()?.id;
+            let session = leaders
+                .at(index)
+                .filter(|it| it.log.head.next == 0 && it.log.head.id != id)?
+                .log
+                .number;
+            self.clients.store.push(Operation::DropSession { session });
+            self.unload_stream(index, out);
         }
         self.revoke_claim(&imported.session.client, out);
         let journal = self.clients.store.journal_mut();
@@ -116,6 +130,30 @@ impl Engine {
         }
         for operation in entry.into_operations(number, place.number) {
             self.clients.store.push(operation);
+        }
+    }
+
+    /// Adds the subscriptions that another replica's older copy of a session has lacked.
+    pub(super) fn import_later_copy(
+        &mut self,
+        other: &StoredSession,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if other.number.partition().is_some()
+            && let Some((key, number)) = self.find_stored(&other.client)
+            && self.clients.sessions.get(key).is_some_and(|it| it.unread)
+        {
+            self.merge_session(
+                key,
+                number,
+                &StoredSession {
+                    detached_at: None,
+                    ..other.clone()
+                },
+                now,
+                out,
+            );
         }
     }
 
