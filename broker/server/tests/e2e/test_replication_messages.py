@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import pytest
 
 import wire
+from bridges import republish, rule
 from broker import until
 from replicated import client_led_by, collect, connect, form, store_session, wait_until_serving
 
@@ -82,3 +83,21 @@ def test_the_api_answers_a_publish_once_it_is_replicated(start, tmp_path, idle):
         request.result()
     lose(victim)
     assert collect(survivors[0], subscriber, 2) == ["1", "2"]
+
+
+def test_a_new_leader_runs_the_rules_for_a_repeated_qos2_publish(start, tmp_path, idle):
+    survivor, victim, _ = nodes = form(start, tmp_path, idle)
+    store_session(survivor, "subscriber", ("data/#", 2))
+    name = client_led_by(nodes, victim)
+    publisher = connect(victim, name)
+    publisher.send(wire.publish("data/in", "input", 2, 1))
+    publisher.expect(wire.PUBREC)
+    # The rule comes later, so its output is missing as if it were lost with the leader.
+    rule(survivor, 'SELECT * FROM "data/in"', republish("$delayed/0/data/out", payload="output", qos=1))
+    lose(victim)
+    publisher = connect(survivor, name)
+    publisher.send(wire.publish("data/in", "input", 2, 1, dup=True))
+    assert publisher.expect(wire.PUBREC).code == 0
+    subscriber = connect(survivor, "subscriber")
+    assert sorted(subscriber.payloads(2)) == [b"input", b"output"]
+    subscriber.quiet()
