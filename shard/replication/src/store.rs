@@ -157,7 +157,7 @@ impl ReplicatedStore {
         for (id, partition) in map.partitions() {
             if let Some(slot) = self.slots.get_mut(&id) {
                 slot.tail.keep_epoch(partition.leader.map(|it| it.epoch));
-                self.follow(id, &map, now, channels);
+                self.step(id, Input::Map(&map), now, channels);
             }
         }
         self.map = Some(map);
@@ -257,7 +257,8 @@ impl ReplicatedStore {
             return self.handle_snapshot_frame(from, frame, now, channels);
         }
         let (id, message) = codec::decode(frame)?;
-        if let Message::Append(_, entries) = &message {
+        if let Message::Append(header, entries) = &message {
+            self.clear_diverged(id, header.epoch);
             for entry in entries {
                 let next = LogEntry::next_number(&entry.data).ok_or(MalformedFrame)?;
                 self.next_number = self.next_number.max(next);

@@ -3,12 +3,11 @@
 use core::iter::once;
 
 use store_model::Operation;
-use wire_message::Instant;
 
 use super::disk::Disk;
 use super::recovery::Purpose;
 use super::{ReplicatedStore, Slot};
-use crate::{Channels, Input, PartitionId, PartitionMap};
+use crate::{PartitionId, Version};
 
 impl Slot {
     /// Returns the batch that deletes the partition, unless it is empty.
@@ -34,19 +33,13 @@ impl ReplicatedStore {
         self.is_synced(self.last_discard)
     }
 
-    /// Gives a replica its role. If the partition has lost committed entries, only the promoted copy is kept.
-    pub(super) fn follow(
-        &mut self,
-        id: PartitionId,
-        map: &PartitionMap,
-        now: Instant,
-        channels: &mut Channels,
-    ) {
-        self.step(id, Input::Map(map), now, channels);
+    /// If a partition has lost committed entries, deletes this copy at the first append of the promoted one.
+    pub(super) fn clear_diverged(&mut self, id: PartitionId, epoch: Version) {
+        let Some(map) = &self.map else { return };
         if let Some((slot, partition)) = self.slots.get_mut(&id).zip(map.partition(id))
-            && map.is_live(self.member)
-            && partition.leader.is_some()
             && slot.history != partition.history
+            && map.is_live(self.member)
+            && partition.leader.is_some_and(|it| it.epoch == epoch)
         {
             slot.history = partition.history;
             if !partition.isr.contains(&self.member.node)

@@ -10,6 +10,7 @@ use super::{ReplicatedStore, Slot, StoreEvent};
 use crate::channel::Channels;
 use crate::log::{Log, LogId};
 use crate::map::{PartitionId, Version};
+use crate::protocol::Input;
 
 use crate::replica::Replica;
 
@@ -121,7 +122,7 @@ impl ReplicatedStore {
                 self.create_replica(id, state);
                 self.unread -= 1;
                 if let Some(map) = self.map.clone() {
-                    self.follow(id, &map, now, channels);
+                    self.step(id, Input::Map(&map), now, channels);
                 }
             }
             (Purpose::Load(..) | Purpose::State(_), _) => self.failed_reads.push(purpose),
