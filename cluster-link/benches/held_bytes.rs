@@ -10,7 +10,7 @@ mod fleet;
 use std::hint::black_box;
 
 use allocation_counter::measure;
-use cluster_link::interest::{Pattern, Wish};
+use cluster_link::interest::{InterestEntry, Pattern};
 use cluster_link::{ClaimMap, Peer};
 
 use fleet::{PEERS, SEED, learn, meet, nothing, tell};
@@ -51,7 +51,7 @@ fn wildcard(count: u64) {
                 filter: format!("fleet/r3/dev{number:06}/+/set").into(),
                 group: "".into(),
             };
-            announcer.change(true, Wish::Pattern(pattern));
+            announcer.change(true, InterestEntry::Pattern(pattern));
         }
         tell(&mut interest, Peer(peer), &mut announcer);
     }

@@ -15,7 +15,7 @@ mod fleet;
 use std::hint::black_box;
 use std::time::Instant as Clock;
 
-use cluster_link::interest::{RemoteInterest, Wanted, Wish};
+use cluster_link::interest::{InterestEntry, RemoteInterest, Wanted};
 use cluster_link::{Peer, PeerSet};
 use wire_message::TopicRef;
 
@@ -85,7 +85,7 @@ fn main() {
 
     let mut slowest = 0.0_f64;
     let mut change = |is_wanted, number| {
-        announcers[3].change(is_wanted, Wish::Exact(hash(number, &mut buffer)));
+        announcers[3].change(is_wanted, InterestEntry::Exact(hash(number, &mut buffer)));
         let start = Clock::now();
         tell(&mut interest, Peer(3), &mut announcers[3]);
         slowest = slowest.max(start.elapsed().as_secs_f64() * 1e6);

@@ -18,7 +18,7 @@ mod world;
 use std::hint::black_box;
 use std::time::{Duration, Instant as Clock};
 
-use cluster_link::interest::{Wanted, Wish};
+use cluster_link::interest::{InterestEntry, Wanted};
 use cluster_link::membership::Event;
 use cluster_link::{Peer, PeerSet};
 use wire_message::TopicRef;
@@ -85,7 +85,7 @@ fn interest(filters: u64) {
     let mut buffer = String::new();
     let change = || {
         for number in filters..filters + TIMES {
-            announcers[0].change(true, Wish::Exact(hash(number, &mut buffer)));
+            announcers[0].change(true, InterestEntry::Exact(hash(number, &mut buffer)));
             tell(&mut interest, Peer(0), &mut announcers[0]);
         }
     };

@@ -5,7 +5,7 @@
 
 mod announcer;
 mod exact;
-mod gathering;
+mod filter_scan;
 pub mod limits;
 mod members;
 mod message;
@@ -15,9 +15,9 @@ mod remote;
 mod scope;
 
 pub use self::announcer::Announcer;
-pub use self::gathering::Gathering;
+pub use self::filter_scan::FilterScan;
 pub use self::members::Members;
-pub use self::message::{Delta, Inquiry, Pattern, Repair, Wish};
+pub use self::message::{Delta, InterestEntry, Pattern, Repair, RepairRequest};
 pub use self::patterns::Group;
 pub use self::remote::{RemoteInterest, Wanted};
 pub use self::scope::Scope;

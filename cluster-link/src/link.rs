@@ -15,17 +15,17 @@
 mod content;
 mod delivery;
 mod frame;
-mod freight;
-mod greeting;
+mod identity;
+mod integers;
 mod introduction;
-mod letter;
 pub mod limits;
+mod lww;
 mod packed;
+mod payload;
 mod receiver;
-mod register;
+mod rpc;
 mod sealed_stream;
 mod sender;
-mod words;
 
 use thiserror::Error;
 
@@ -35,16 +35,18 @@ use crate::NodeId;
 pub use self::content::Content;
 pub use self::delivery::{DeliveryTag, Purpose, Status, Target};
 pub use self::frame::FRAME_ROOM;
-pub use self::freight::{Freight, MessageFreight, PacketsFreight};
-pub use self::greeting::Greeting;
+pub use self::identity::LinkIdentity;
 pub use self::introduction::Introduction;
-pub use self::letter::{
-    Backlog, Count, Counted, DelayedFull, Differing, Fence, Fenced, Letter, Lookup, Matches,
-    Missing, Picked, PickedMember, Replica, Replicas, Sums,
-};
 pub use self::limits::RECORD_BYTES;
+pub use self::lww::{
+    CacheInvalidation, Change, ChangeLogs, Changes, LwwMessage, Positions, Removed,
+};
+pub use self::payload::{MessagePayload, PacketsPayload, Payload};
 pub use self::receiver::Receiver;
-pub use self::register::{Change, Changes, Clearance, Feeds, Places, RegisterWord, Removed};
+pub use self::rpc::{
+    Backlog, BarrierAck, BarrierRequest, Count, CountReply, DelayedFull, Differing, Digests,
+    Lookup, Matches, Missing, Picked, PickedMember, Replica, Replicas, Rpc,
+};
 pub use self::sealed_stream::{End, Exchange, SealedStream, Unsealed};
 pub use self::sender::{Full, Sender};
 

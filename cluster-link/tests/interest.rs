@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use cluster_link::Peer;
-use cluster_link::interest::limits::GATHERED_FILTERS_MAX;
+use cluster_link::interest::limits::SCAN_FILTERS_MAX;
 use cluster_link::interest::{
-    Announcer, Delta, Gathering, Inquiry, Pattern, RemoteInterest, Repair, Scope, Wanted, Wish,
+    Announcer, Delta, FilterScan, InterestEntry, Pattern, RemoteInterest, Repair, RepairRequest,
+    Scope, Wanted,
 };
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -29,12 +30,12 @@ fn owner(text: &str, shards: usize) -> usize {
     usize::try_from(hash(text) & 0xffff).expect("16 bits") % shards
 }
 
-fn wish((filter, group): &Filter) -> Wish {
+fn interest_entry((filter, group): &Filter) -> InterestEntry {
     let is_exact = group.is_empty() && !FilterRef::new(filter).expect("valid").is_wildcard();
     if is_exact {
-        return Wish::Exact(hash(filter));
+        return InterestEntry::Exact(hash(filter));
     }
-    Wish::Pattern(Pattern {
+    InterestEntry::Pattern(Pattern {
         filter: filter.as_str().into(),
         group: group.as_str().into(),
     })
@@ -43,7 +44,7 @@ fn wish((filter, group): &Filter) -> Wish {
 #[derive(Clone)]
 enum Frame {
     Delta(Delta),
-    Inquiry(Inquiry),
+    RepairRequest(RepairRequest),
     Repair(Repair),
 }
 
@@ -57,12 +58,12 @@ struct Stream {
 }
 
 impl Stream {
-    fn answer(&self, inquiry: &Inquiry) -> Option<Repair> {
-        let due = self.announcer.due(inquiry)?;
-        let mut filters = Gathering::new(self.announcer.choose(due, GATHERED_FILTERS_MAX));
+    fn answer(&self, repair_request: &RepairRequest) -> Option<Repair> {
+        let due = self.announcer.due(repair_request)?;
+        let mut filters = FilterScan::new(self.announcer.choose(due, SCAN_FILTERS_MAX));
         self.filters
             .iter()
-            .for_each(|filter| filters.take(wish(filter)));
+            .for_each(|filter| filters.take(interest_entry(filter)));
         Some(Repair {
             parts: filters.parts(due),
             ..self.announcer.summary()
@@ -159,12 +160,12 @@ impl World {
         );
         let stream = (peer * SENDERS + here) * RECEIVERS + owner(&filter.0, RECEIVERS);
         let stream = &mut self.streams[stream];
-        let wish = wish(&filter);
+        let interest_entry = interest_entry(&filter);
         let is_new = !stream.filters.remove(&filter);
         if is_new {
             stream.filters.insert(filter);
         }
-        stream.announcer.change(is_new, wish);
+        stream.announcer.change(is_new, interest_entry);
     }
 
     fn flush(&mut self, stream: usize) {
@@ -177,10 +178,12 @@ impl World {
 
     fn inquire(&mut self, at: usize) {
         let (peer, shard, receiver) = endpoints(at);
-        let inquiry = self.receivers[receiver]
-            .inquiry(peer, shard)
+        let repair_request = self.receivers[receiver]
+            .repair_request(peer, shard)
             .expect("it is open");
-        self.streams[at].in_flight.push(Frame::Inquiry(inquiry));
+        self.streams[at]
+            .in_flight
+            .push(Frame::RepairRequest(repair_request));
     }
 
     /// Delivers a frame, and requests a repair if needed.
@@ -190,10 +193,10 @@ impl World {
         let asks = match frame {
             Frame::Delta(delta) => interest.handle_delta(peer, shard, delta),
             Frame::Repair(repair) => interest.handle_repair(peer, shard, repair),
-            Frame::Inquiry(inquiry) => {
+            Frame::RepairRequest(repair_request) => {
                 self.flush(at);
                 let stream = &mut self.streams[at];
-                let answer = stream.answer(inquiry);
+                let answer = stream.answer(repair_request);
                 stream.in_flight.extend(answer.map(Frame::Repair));
                 false
             }
@@ -253,7 +256,7 @@ impl World {
             {
                 let (_, shard, receiver) = endpoints(at);
                 let heard = self.receivers[receiver]
-                    .inquiry(peer, shard)
+                    .repair_request(peer, shard)
                     .expect("it is open")
                     .version;
                 let filters = &stream.history[usize::try_from(heard).expect("small")];
@@ -297,14 +300,18 @@ impl World {
         );
         for (at, stream) in self.streams.iter().enumerate() {
             let (peer, shard, receiver) = endpoints(at);
-            let inquiry = self.receivers[receiver]
-                .inquiry(peer, shard)
+            let repair_request = self.receivers[receiver]
+                .repair_request(peer, shard)
                 .expect("it is open");
             assert_eq!(
-                usize::try_from(inquiry.version),
+                usize::try_from(repair_request.version),
                 Ok(stream.history.len() - 1)
             );
-            assert_eq!(stream.answer(&inquiry), None, "nothing is left to repair");
+            assert_eq!(
+                stream.answer(&repair_request),
+                None,
+                "nothing is left to repair"
+            );
         }
         let filters = self
             .streams
@@ -357,7 +364,7 @@ fn a_node_that_goes_leaves_nothing_behind() {
         precision: 32,
     });
     let pattern = |number: u64| {
-        Wish::Pattern(Pattern {
+        InterestEntry::Pattern(Pattern {
             filter: format!("a/{number}/#").into(),
             group: "".into(),
         })
@@ -367,7 +374,7 @@ fn a_node_that_goes_leaves_nothing_behind() {
         let mut announcer = Announcer::default();
         assert!(!interest.handle_repair(peer, ShardId(0), &announcer.summary()));
         for number in 0..5_000 {
-            announcer.change(true, Wish::Exact(hash(&format!("a/{number}"))));
+            announcer.change(true, InterestEntry::Exact(hash(&format!("a/{number}"))));
             announcer.change(true, pattern(number));
         }
         let delta = announcer.flush().expect("much has changed");

@@ -1,6 +1,6 @@
 //! What a filter of another node, and a claim, cost in memory.
 
-use cluster_link::interest::{Announcer, Pattern, RemoteInterest, Scope, Wanted, Wish};
+use cluster_link::interest::{Announcer, InterestEntry, Pattern, RemoteInterest, Scope, Wanted};
 use cluster_link::{ClaimMap, Peer};
 use wire_message::{Seed, ShardId, TopicRef};
 
@@ -22,7 +22,11 @@ fn each<T>(count: u64, make: impl FnOnce() -> T) -> (f64, T) {
     (bytes, kept.expect("it was made"))
 }
 
-fn interest(count: u64, precision: u32, wish: impl Fn(u64) -> Wish) -> RemoteInterest {
+fn interest(
+    count: u64,
+    precision: u32,
+    interest_entry: impl Fn(u64) -> InterestEntry,
+) -> RemoteInterest {
     let mut interest = RemoteInterest::new(Scope {
         shard: ShardId(0),
         shards: 1,
@@ -34,7 +38,7 @@ fn interest(count: u64, precision: u32, wish: impl Fn(u64) -> Wish) -> RemoteInt
         interest.handle_repair(peer, ShardId(0), &announcer.summary());
         let each = count / u64::from(PEERS);
         let first = u64::from(peer.0) * each;
-        (first..first + each).for_each(|number| announcer.change(true, wish(number)));
+        (first..first + each).for_each(|number| announcer.change(true, interest_entry(number)));
         let delta = announcer.flush().expect("much has changed");
         assert!(!interest.handle_delta(peer, ShardId(0), &delta));
     }
@@ -74,7 +78,8 @@ fn grow(peers: u8) {
     let (mut count, mut next_look) = (0_u64, 40_000_000 >> SCALE);
     for peer in (0..peers).cycle() {
         let (more, announcer) = (100 + count / 10, &mut announcers[usize::from(peer)]);
-        (count..count + more).for_each(|new| announcer.change(true, Wish::Exact(hash(new))));
+        (count..count + more)
+            .for_each(|new| announcer.change(true, InterestEntry::Exact(hash(new))));
         count += more;
         let delta = announcer.flush().expect("something changed");
         assert!(!interest.handle_delta(Peer(peer), ShardId(0), &delta));
@@ -114,7 +119,9 @@ fn the_allocator_confirms_the_size_of_exact_filters() {
     const COUNT: u64 = 500_000;
     // Models 64 million filters.
     let (bytes, interest) = each(COUNT, || {
-        interest(COUNT, PRECISION - 7, |number| Wish::Exact(hash(number)))
+        interest(COUNT, PRECISION - 7, |number| {
+            InterestEntry::Exact(hash(number))
+        })
     });
     println!("exact: {bytes:.2} bytes");
     assert!(bytes <= 2.0, "{bytes}");
@@ -125,7 +132,7 @@ fn the_allocator_confirms_the_size_of_exact_filters() {
 fn a_filter_with_wildcards_takes_64_bytes() {
     const COUNT: u64 = 100_000;
     let pattern = |number| {
-        Wish::Pattern(Pattern {
+        InterestEntry::Pattern(Pattern {
             filter: format!("fleet/r3/dev{number}/+/set").into(),
             group: "".into(),
         })

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use cluster_link::NodeId;
-use cluster_link::link::{Freight, Hello, LinkError, Receiver, RegisterWord, Sender};
+use cluster_link::link::{Hello, LinkError, LwwMessage, Payload, Receiver, Sender};
 use cluster_link::membership::{
     ClusterKey, Event, Keyring, Membership, Outputs, Profile, Settings,
 };
@@ -73,7 +73,7 @@ fn version_3_is_compatible_in_both_directions() {
 #[test]
 fn frames_in_the_spools_of_released_versions_are_still_decoded() {
     let samples = samples();
-    let read = |name: &str| Freight::read(&samples[name]).expect("valid");
+    let read = |name: &str| Payload::read(&samples[name]).expect("valid");
     for name in ["message-ticket", "message-witnesses", "message-leavers"] {
         assert_eq!(read(name), read("message"), "{name}");
     }
@@ -90,8 +90,8 @@ fn kinds(is_known: impl Fn(u8) -> bool) -> impl Iterator<Item = u8> {
 fn all_kinds_have_a_sample() {
     let malformed = Err(LinkError::Malformed);
     let mut beginnings = Vec::new();
-    for kind in kinds(|kind| Freight::read(&[kind]) == malformed) {
-        let inner = kinds(|inner| Freight::read(&[kind, 0, inner]) == malformed);
+    for kind in kinds(|kind| Payload::read(&[kind]) == malformed) {
+        let inner = kinds(|inner| Payload::read(&[kind, 0, inner]) == malformed);
         match kind {
             // These have a nested kind after the shard number.
             0 | 3 => beginnings.extend(inner.map(|inner| vec![kind, 3, inner])),
@@ -99,23 +99,26 @@ fn all_kinds_have_a_sample() {
         }
     }
     assert!(beginnings.len() > 20, "{beginnings:?}");
-    let freights = all().into_iter().filter_map(|(_, sample)| match sample {
-        Sample::Freight(_) => Some(sample.write()),
-        Sample::Greeting(_) | Sample::Introduction(_) | Sample::Word(_) => None,
+    let payloads = all().into_iter().filter_map(|(_, sample)| match sample {
+        Sample::Payload(_) => Some(sample.write()),
+        Sample::LinkIdentity(_) | Sample::Introduction(_) | Sample::Lww(_) => None,
     });
-    let mut freights = freights.collect::<Vec<_>>();
-    freights.extend(samples().remove("message-leavers"));
+    let mut payloads = payloads.collect::<Vec<_>>();
+    payloads.extend(samples().remove("message-leavers"));
     for beginning in beginnings {
-        let has_one = freights.iter().any(|bytes| bytes.starts_with(&beginning));
+        let has_one = payloads.iter().any(|bytes| bytes.starts_with(&beginning));
         assert!(has_one, "no sample begins with {beginning:?}");
     }
-    let words = all().into_iter().filter_map(|(_, sample)| match sample {
-        Sample::Word(_) => sample.write().get(4).copied(),
-        Sample::Freight(_) | Sample::Greeting(_) | Sample::Introduction(_) => None,
+    let lww_messages = all().into_iter().filter_map(|(_, sample)| match sample {
+        Sample::Lww(_) => sample.write().get(4).copied(),
+        Sample::Payload(_) | Sample::LinkIdentity(_) | Sample::Introduction(_) => None,
     });
-    let words = words.collect::<Vec<_>>();
-    for kind in kinds(|kind| RegisterWord::read(&[1, 0, 0, 0, kind]).is_err()) {
-        assert!(words.contains(&kind), "no sample of a word of kind {kind}");
+    let lww_messages = lww_messages.collect::<Vec<_>>();
+    for kind in kinds(|kind| LwwMessage::read(&[1, 0, 0, 0, kind]).is_err()) {
+        assert!(
+            lww_messages.contains(&kind),
+            "no sample of a word of kind {kind}"
+        );
     }
 }
 

@@ -36,7 +36,7 @@ mod client;
 mod consensus;
 mod context;
 mod faults;
-mod inlet;
+mod inbound;
 mod logs;
 mod machine;
 mod moves;

@@ -3,7 +3,7 @@
 use core::fmt::Write;
 
 use cluster_link::Peer;
-use cluster_link::interest::{Announcer, RemoteInterest, Scope, Wish};
+use cluster_link::interest::{Announcer, InterestEntry, RemoteInterest, Scope};
 use wire_message::{Seed, ShardId};
 
 pub(crate) const PEERS: u8 = 20;
@@ -37,7 +37,7 @@ pub(crate) fn learn(interest: &mut RemoteInterest, each: u64, at_once: u64) -> V
         let (mut next, end) = (u64::from(peer) * each, (u64::from(peer) + 1) * each);
         while next < end {
             for number in next..end.min(next + at_once) {
-                announcer.change(true, Wish::Exact(hash(number, &mut buffer)));
+                announcer.change(true, InterestEntry::Exact(hash(number, &mut buffer)));
             }
             next += at_once;
             tell(interest, Peer(peer), &mut announcer);

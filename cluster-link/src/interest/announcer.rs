@@ -1,7 +1,7 @@
 //! Announces this shard's filters to one shard of another node.
 
 use super::limits::PARTS;
-use super::message::{Delta, Inquiry, Repair, Wish, part};
+use super::message::{Delta, InterestEntry, Repair, RepairRequest, part};
 
 /// The sending end of a stream of interest: from the owner of a slice of this node's filters to the
 /// owner of the same keys on another node.
@@ -11,16 +11,16 @@ use super::message::{Delta, Inquiry, Repair, Wish, part};
 #[derive(Clone, Debug)]
 pub struct Announcer {
     version: u64,
-    sums: [u64; PARTS],
+    digests: [u64; PARTS],
     counts: [u32; PARTS],
-    changes: Vec<(bool, Wish)>,
+    changes: Vec<(bool, InterestEntry)>,
 }
 
 impl Default for Announcer {
     fn default() -> Self {
         Self {
             version: 0,
-            sums: [0; PARTS],
+            digests: [0; PARTS],
             counts: [0; PARTS],
             changes: Vec::new(),
         }
@@ -33,23 +33,26 @@ impl Announcer {
     /// # Panics
     ///
     /// If more filters are removed than were added: corrupt routing must not continue.
-    pub fn change(&mut self, is_wanted: bool, wish: Wish) {
-        let digest = wish.digest();
-        let (sum, count) = (&mut self.sums[part(digest)], &mut self.counts[part(digest)]);
+    pub fn change(&mut self, is_wanted: bool, interest_entry: InterestEntry) {
+        let digest = interest_entry.digest();
+        let (sum, count) = (
+            &mut self.digests[part(digest)],
+            &mut self.counts[part(digest)],
+        );
         if is_wanted {
             (*sum, *count) = (sum.wrapping_add(digest), *count + 1);
         } else {
             assert!(*count > 0, "removed a filter that was not announced");
             (*sum, *count) = (sum.wrapping_sub(digest), *count - 1);
         }
-        self.changes.push((is_wanted, wish));
+        self.changes.push((is_wanted, interest_entry));
     }
 
     /// Adds a filter that predates this stream to the checksums, without a delta.
-    pub fn learn(&mut self, wish: &Wish) {
-        let digest = wish.digest();
+    pub fn learn(&mut self, interest_entry: &InterestEntry) {
+        let digest = interest_entry.digest();
         let part = part(digest);
-        self.sums[part] = self.sums[part].wrapping_add(digest);
+        self.digests[part] = self.digests[part].wrapping_add(digest);
         self.counts[part] += 1;
     }
 
@@ -67,8 +70,8 @@ impl Announcer {
 
     /// Advances to the receiver's version. The receiver may remember a previous announcer, and would discard lower
     /// versions as stale.
-    pub fn catch_up(&mut self, inquiry: &Inquiry) {
-        self.version = self.version.max(inquiry.version);
+    pub fn catch_up(&mut self, repair_request: &RepairRequest) {
+        self.version = self.version.max(repair_request.version);
     }
 
     /// Skips all versions up to `used`, so that a receiver of a previous announcer detects a gap.
@@ -83,12 +86,12 @@ impl Announcer {
     }
 
     /// Builds a repair with all checksums and no filters, so the receiver can request the parts that differ. The caller
-    /// may add complete parts from a [`Gathering`](super::Gathering). Send the result of [`Self::flush`] first.
+    /// may add complete parts from a [`FilterScan`](super::FilterScan). Send the result of [`Self::flush`] first.
     #[must_use]
     pub fn summary(&self) -> Repair {
         Repair {
             version: self.version,
-            sums: Box::new(self.sums),
+            digests: Box::new(self.digests),
             parts: Vec::new(),
         }
     }
@@ -97,18 +100,19 @@ impl Announcer {
     ///
     /// If the mask is empty, send only [`Self::summary`].
     #[must_use]
-    pub fn due(&self, inquiry: &Inquiry) -> Option<u64> {
-        let is_same_version = inquiry.version == self.version;
-        if is_same_version && inquiry.unknown == 0 && *inquiry.sums == self.sums {
+    pub fn due(&self, repair_request: &RepairRequest) -> Option<u64> {
+        let is_same_version = repair_request.version == self.version;
+        if is_same_version && repair_request.unknown == 0 && *repair_request.digests == self.digests
+        {
             return None;
         }
         // Deltas in flight will update the parts that the receiver knows at an earlier version.
         let due = if is_same_version {
             u64::MAX
         } else {
-            inquiry.unknown
+            repair_request.unknown
         };
-        let differs = |part: &usize| inquiry.sums[*part] != self.sums[*part];
+        let differs = |part: &usize| repair_request.digests[*part] != self.digests[*part];
         let parts = (0..PARTS).filter(differs);
         Some(parts.fold(0, |parts, part| parts | due & 1 << part))
     }

@@ -14,7 +14,7 @@ pub const REPAIR_FILTERS_MAX: usize = 32_768;
 /// Filters collected per scan, unless a single part has more. A scan visits all filters of a shard.
 ///
 /// Full: another scan collects the rest.
-pub const GATHERED_FILTERS_MAX: usize = 500_000;
+pub const SCAN_FILTERS_MAX: usize = 500_000;
 
 /// Average entries per page of exact filters.
 ///

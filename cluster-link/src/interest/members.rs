@@ -3,7 +3,7 @@
 //! A count is encoded as a pseudo-filter, and so is compared and repaired like other interest. It matches no topic, so
 //! earlier versions store it without effect. The default, one connected member, is not announced.
 
-use super::message::{Pattern, Wish};
+use super::message::{InterestEntry, Pattern};
 
 /// Prefix of a pseudo-filter. No valid filter or topic starts with it.
 const PSEUDO_FILTER_PREFIX: &str = "#/";
@@ -42,14 +42,14 @@ impl Members {
 
     /// Encodes the counts as a pseudo-filter; `None` if none is needed.
     #[must_use]
-    pub fn wish(self, filter: &str, group: &str) -> Option<Wish> {
+    pub fn interest_entry(self, filter: &str, group: &str) -> Option<InterestEntry> {
         let Self { online, offline } = self.told();
         let count = match (online, offline) {
             (0, 0) | (1, _) => return None,
             (0, offline) => format!("-{offline}"),
             (online, _) => online.to_string(),
         };
-        Some(Wish::Pattern(Pattern {
+        Some(InterestEntry::Pattern(Pattern {
             filter: format!("{PSEUDO_FILTER_PREFIX}{filter}").into(),
             group: format!("{group}/{count}").into(),
         }))
@@ -104,13 +104,13 @@ mod tests {
     fn one_member_is_the_default_and_other_counts_round_trip() {
         let members = |online, offline| Members { online, offline };
         for silent in [members(0, 0), members(1, 0), members(1, 9)] {
-            assert_eq!(silent.wish("a/+", "g"), None);
+            assert_eq!(silent.interest_entry("a/+", "g"), None);
         }
         for (told, known) in [
             (members(9, 3), members(9, 0)),
             (members(0, 1), members(0, 1)),
         ] {
-            let Some(Wish::Pattern(pattern)) = told.wish("a/+", "g") else {
+            let Some(InterestEntry::Pattern(pattern)) = told.interest_entry("a/+", "g") else {
                 unreachable!("{told:?} is said");
             };
             assert_eq!(pattern.subject(), "a/+");

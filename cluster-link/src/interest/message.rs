@@ -23,7 +23,7 @@ pub struct Pattern {
 
 /// A filter that a node wants.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Wish {
+pub enum InterestEntry {
     /// A filter without wildcards, by the hash of its text: [`Seed::hash`] with a seed that all nodes
     /// of the cluster share.
     Exact(u64),
@@ -37,29 +37,29 @@ pub struct Delta {
     /// The number of this delta in its stream: the first is 1.
     pub version: u64,
     /// Filters added (true) or removed (false), in order.
-    pub changes: Vec<(bool, Wish)>,
+    pub changes: Vec<(bool, InterestEntry)>,
 }
 
 /// A repair request, with the receiver's state of a stream.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Inquiry {
+pub struct RepairRequest {
     /// The latest version received.
     pub version: u64,
     /// Bit mask of the parts that are not in sync at that version.
     pub unknown: u64,
     /// The checksum of each part.
-    pub sums: Box<[u64; PARTS]>,
+    pub digests: Box<[u64; PARTS]>,
 }
 
-/// An answer to an [`Inquiry`].
+/// An answer to an [`RepairRequest`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
     /// The stream version of the checksums and filters.
     pub version: u64,
     /// The checksum of each part.
-    pub sums: Box<[u64; PARTS]>,
+    pub digests: Box<[u64; PARTS]>,
     /// All filters of some parts.
-    pub parts: Vec<(u8, Vec<Wish>)>,
+    pub parts: Vec<(u8, Vec<InterestEntry>)>,
 }
 
 impl Pattern {
@@ -71,7 +71,7 @@ impl Pattern {
     }
 }
 
-impl Wish {
+impl InterestEntry {
     /// The entry that is announced beside this non-shared filter while a persistent session subscribes to it.
     #[must_use]
     pub fn persistence_mark(self) -> Self {
@@ -119,7 +119,10 @@ mod tests {
             group: "g".into(),
         };
         let topic = b"fleet/7/site/12/device/4711/state";
-        let hashes = [Wish::Pattern(pattern).digest(), Seed(7).hash(topic)];
+        let hashes = [
+            InterestEntry::Pattern(pattern).digest(),
+            Seed(7).hash(topic),
+        ];
         assert_eq!(
             hashes,
             [3_734_015_582_224_749_400, 5_022_842_744_823_659_969]

@@ -9,7 +9,7 @@ use wire_message::{ShardId, TopicRef};
 use super::exact::{ExactTable, Fingerprint};
 use super::limits::PARTS;
 use super::members::Members;
-use super::message::{Delta, Inquiry, Repair, Wish, digest, part};
+use super::message::{Delta, InterestEntry, Repair, RepairRequest, digest, part};
 use super::patterns::{Group, Patterns, Source};
 use super::scope::{PRECISIONS, Scope};
 use crate::{PEERS_MAX, Peer, PeerSet};
@@ -31,7 +31,7 @@ struct Stream {
     version: u64,
     /// Bit mask of the parts in sync at that version.
     known: u64,
-    sums: [u64; PARTS],
+    digests: [u64; PARTS],
 }
 
 /// The interest of all peers in the topics that one shard owns.
@@ -77,7 +77,7 @@ impl RemoteInterest {
         }
     }
 
-    /// Adds a peer that joined or restarted. Send [`Self::inquiry`] to each of its shards.
+    /// Adds a peer that joined or restarted. Send [`Self::repair_request`] to each of its shards.
     ///
     /// # Panics
     ///
@@ -92,7 +92,7 @@ impl RemoteInterest {
             let stream = Stream {
                 version: 0,
                 known: 0,
-                sums: [0; PARTS],
+                digests: [0; PARTS],
             };
             self.streams.insert(Source { peer, shard }, stream);
         }
@@ -108,7 +108,7 @@ impl RemoteInterest {
     }
 
     /// Handles a peer's restart with an unchanged shard count. Its filters stay in force until repaired. Send
-    /// [`Self::inquiry`] to each of its shards.
+    /// [`Self::repair_request`] to each of its shards.
     pub fn restart(&mut self, peer: Peer) {
         let streams = self.streams.iter_mut();
         for (_, stream) in streams.filter(|(source, _)| source.peer == peer) {
@@ -150,7 +150,7 @@ impl RemoteInterest {
         self.exact.gone.is_empty()
     }
 
-    /// Adds the nodes that want a topic; `hash` is that of its text, see [`Wish::Exact`].
+    /// Adds the nodes that want a topic; `hash` is that of its text, see [`InterestEntry::Exact`].
     pub fn lookup(&self, topic: TopicRef<'_>, hash: u64, wanted: &mut Wanted) {
         let earlier = core::mem::replace(&mut wanted.peers, self.unknown);
         if self.scope.owns(hash) {
@@ -169,11 +169,11 @@ impl RemoteInterest {
         wanted.peers = wanted.peers.union(earlier);
     }
 
-    /// The peers in the result of [`Self::lookup`] that have announced a [`Wish::persistence_mark`] for the topic, or
+    /// The peers in the result of [`Self::lookup`] that have announced a [`InterestEntry::persistence_mark`] for the topic, or
     /// are not in sync.
     #[must_use]
     pub fn persistent(&self, hash: u64, wanted: &Wanted) -> PeerSet {
-        let exact = self.wanting(&Wish::Exact(hash).persistence_mark());
+        let exact = self.wanting(&InterestEntry::Exact(hash).persistence_mark());
         let marked = exact.union(wanted.marked).union(self.unknown);
         let transient = wanted.peers.without(marked);
         wanted.peers.without(transient)
@@ -230,16 +230,16 @@ impl RemoteInterest {
 
     /// Builds the repair request for a peer's shard; `None` for an unknown peer.
     #[must_use]
-    pub fn inquiry(&self, peer: Peer, shard: ShardId) -> Option<Inquiry> {
+    pub fn repair_request(&self, peer: Peer, shard: ShardId) -> Option<RepairRequest> {
         let stream = self.streams.get(&Source { peer, shard })?;
-        Some(Inquiry {
+        Some(RepairRequest {
             version: stream.version,
             unknown: !stream.known,
-            sums: Box::new(stream.sums),
+            digests: Box::new(stream.digests),
         })
     }
 
-    /// Applies a delta. Returns true if the peer's shard must be sent an [`Self::inquiry`].
+    /// Applies a delta. Returns true if the peer's shard must be sent an [`Self::repair_request`].
     ///
     /// Invalidates cached routes for the filters in the delta.
     pub fn handle_delta(&mut self, peer: Peer, shard: ShardId, delta: &Delta) -> bool {
@@ -254,38 +254,38 @@ impl RemoteInterest {
             stream.known = 0;
         }
         stream.version = delta.version;
-        let (mut known, mut sums, mut new) = (stream.known, stream.sums, Vec::new());
-        for (is_wanted, wish) in &delta.changes {
-            let digest = wish.digest();
+        let (mut known, mut digests, mut new) = (stream.known, stream.digests, Vec::new());
+        for (is_wanted, interest_entry) in &delta.changes {
+            let digest = interest_entry.digest();
             let part = part(digest);
             if known >> part & 1 == 0 {
                 continue;
             }
-            let is_consistent = match (wish, is_wanted) {
-                (Wish::Exact(hash), true) => {
+            let is_consistent = match (interest_entry, is_wanted) {
+                (InterestEntry::Exact(hash), true) => {
                     // Batched insertion is cheaper.
                     new.push(self.fingerprint(*hash));
                     true
                 }
-                (Wish::Exact(hash), false) => {
+                (InterestEntry::Exact(hash), false) => {
                     self.exact.extend(peer, &mut new);
                     new.clear();
                     self.exact.remove(self.fingerprint(*hash), peer)
                 }
-                (Wish::Pattern(pattern), true) => self.patterns.insert(pattern, source),
-                (Wish::Pattern(pattern), false) => self.patterns.remove(pattern, source),
+                (InterestEntry::Pattern(pattern), true) => self.patterns.insert(pattern, source),
+                (InterestEntry::Pattern(pattern), false) => self.patterns.remove(pattern, source),
             };
-            sums[part] = if *is_wanted {
-                sums[part].wrapping_add(digest)
+            digests[part] = if *is_wanted {
+                digests[part].wrapping_add(digest)
             } else {
-                sums[part].wrapping_sub(digest)
+                digests[part].wrapping_sub(digest)
             };
             // An announcer never adds or removes a filter twice, so that means the part is out of sync.
             known &= !(u64::from(!is_consistent) << part);
         }
         self.exact.extend(peer, &mut new);
         if let Some(stream) = self.streams.get_mut(&source) {
-            (stream.known, stream.sums) = (known, sums);
+            (stream.known, stream.digests) = (known, digests);
         }
         self.update_sync_state(source)
     }
@@ -304,17 +304,21 @@ impl RemoteInterest {
             named | 1_u64 << (usize::from(*part) % PARTS)
         });
         self.clear_parts(source, named);
-        let (mut exact, mut sums) = (Vec::new(), [0_u64; PARTS]);
-        for wish in repair.parts.iter().flat_map(|(_, wishes)| wishes) {
-            let digest = wish.digest();
+        let (mut exact, mut digests) = (Vec::new(), [0_u64; PARTS]);
+        for interest_entry in repair
+            .parts
+            .iter()
+            .flat_map(|(_, interest_entries)| interest_entries)
+        {
+            let digest = interest_entry.digest();
             let part = part(digest);
             if named >> part & 1 == 0 {
                 continue;
             }
-            sums[part] = sums[part].wrapping_add(digest);
-            match wish {
-                Wish::Exact(hash) => exact.push(self.fingerprint(*hash)),
-                Wish::Pattern(pattern) => {
+            digests[part] = digests[part].wrapping_add(digest);
+            match interest_entry {
+                InterestEntry::Exact(hash) => exact.push(self.fingerprint(*hash)),
+                InterestEntry::Pattern(pattern) => {
                     self.patterns.insert(pattern, source);
                 }
             }
@@ -322,12 +326,12 @@ impl RemoteInterest {
         self.exact.extend(peer, &mut exact);
         if let Some(stream) = self.streams.get_mut(&source) {
             (stream.version, stream.known) = (repair.version, 0);
-            for (part, sum) in sums.into_iter().enumerate() {
+            for (part, sum) in digests.into_iter().enumerate() {
                 if named >> part & 1 == 1 {
-                    stream.sums[part] = sum;
+                    stream.digests[part] = sum;
                 }
                 // The checksum decides, regardless of arrival order.
-                stream.known |= u64::from(stream.sums[part] == repair.sums[part]) << part;
+                stream.known |= u64::from(stream.digests[part] == repair.digests[part]) << part;
             }
         }
         self.update_sync_state(source)
@@ -335,8 +339,8 @@ impl RemoteInterest {
 
     /// Takes out all filters of some parts of a stream.
     fn clear_parts(&mut self, source: Source, parts: u64) {
-        let sums = self.streams[&source].sums.iter().enumerate();
-        let filled = sums.fold(0, |filled, (part, sum)| {
+        let digests = self.streams[&source].digests.iter().enumerate();
+        let filled = digests.fold(0, |filled, (part, sum)| {
             filled | u64::from(*sum != 0) << part
         });
         let parts = parts & filled;

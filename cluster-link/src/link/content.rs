@@ -6,7 +6,7 @@ use rkyv::rancor::Failure;
 use rkyv::{Archive, Deserialize};
 
 use super::{DeliveryTag, LinkError, Status, frame};
-use crate::interest::{Delta, Inquiry, Repair};
+use crate::interest::{Delta, Repair, RepairRequest};
 
 /// An interest message, encoded as a kind byte and a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub enum Content {
     /// Changes to the sender's interest.
     Delta(Delta),
     /// A repair request, with the sender's view of the receiver's interest.
-    Inquiry(Inquiry),
+    RepairRequest(RepairRequest),
     /// The reply to a repair request.
     Repair(Repair),
     /// The sender's progress in adopting a partition map.
@@ -35,9 +35,9 @@ impl Content {
                 out.push(0);
                 frame::put(delta, out);
             }
-            Self::Inquiry(inquiry) => {
+            Self::RepairRequest(repair_request) => {
                 out.push(1);
-                frame::put(inquiry, out);
+                frame::put(repair_request, out);
             }
             Self::Repair(repair) => {
                 out.push(2);
@@ -68,7 +68,7 @@ impl Content {
         let (kind, body) = content.split_first().ok_or(LinkError::Malformed)?;
         Ok(match *kind {
             0 => Some(Self::Delta(owned(body)?)),
-            1 => Some(Self::Inquiry(owned(body)?)),
+            1 => Some(Self::RepairRequest(owned(body)?)),
             2 => Some(Self::Repair(owned(body)?)),
             3 => Some(Self::Status(owned(body)?)),
             4 => Some(Self::Confirm(DeliveryTag::read(body)?.0)),
@@ -99,7 +99,7 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::interest::{Pattern, Wish};
+    use crate::interest::{InterestEntry, Pattern};
 
     #[test]
     fn nested_stamps_are_rejected_and_unknown_stamped_content_is_skipped() {
@@ -113,25 +113,25 @@ mod tests {
 
     #[test]
     fn interest_messages_round_trip_and_corrupt_ones_are_rejected() {
-        let pattern = Wish::Pattern(Pattern {
+        let pattern = InterestEntry::Pattern(Pattern {
             filter: "a/+".into(),
             group: "g".into(),
         });
-        let wishes = vec![Wish::Exact(7), pattern.clone()];
+        let interest_entries = vec![InterestEntry::Exact(7), pattern.clone()];
         let contents = [
             Content::Delta(Delta {
                 version: 3,
-                changes: vec![(true, Wish::Exact(9)), (false, pattern)],
+                changes: vec![(true, InterestEntry::Exact(9)), (false, pattern)],
             }),
-            Content::Inquiry(Inquiry {
+            Content::RepairRequest(RepairRequest {
                 version: 4,
                 unknown: 5,
-                sums: Box::new([6; 64]),
+                digests: Box::new([6; 64]),
             }),
             Content::Repair(Repair {
                 version: 4,
-                sums: Box::new([6; 64]),
-                parts: vec![(63, wishes)],
+                digests: Box::new([6; 64]),
+                parts: vec![(63, interest_entries)],
             }),
             Content::Status(Status::default()),
             Content::Confirm(DeliveryTag::default()),

@@ -2,7 +2,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::{LinkError, words};
+use super::{LinkError, integers};
 use crate::Peer;
 
 /// Identifies a message that the publisher's shard keeps until its destinations confirm the commit.
@@ -75,7 +75,7 @@ impl DeliveryTag {
 
     pub(super) fn write(self, out: &mut Vec<u8>) {
         let target = self.target.encode();
-        words::write(
+        integers::write(
             [
                 self.first_epoch | target.map_or(0, |_| HAS_TARGET),
                 self.last_epoch,
@@ -86,17 +86,17 @@ impl DeliveryTag {
             out,
         );
         if let Some(target) = target {
-            words::write(target, out);
+            integers::write(target, out);
         }
     }
 
     /// Decodes the tag at the start of `bytes`, and returns it with the remaining bytes.
     pub(super) fn read(bytes: &[u8]) -> Result<(Self, &[u8]), LinkError> {
         let [first, last_epoch, sequence, producer, number] =
-            words::read(bytes).ok_or(LinkError::Malformed)?;
+            integers::read(bytes).ok_or(LinkError::Malformed)?;
         let (mut rest, mut target) = (&bytes[Self::BYTES..], Target::Subscribers);
         if first & HAS_TARGET != 0 {
-            target = words::read(rest)
+            target = integers::read(rest)
                 .and_then(Target::decode)
                 .ok_or(LinkError::Malformed)?;
             rest = &rest[Target::BYTES..];

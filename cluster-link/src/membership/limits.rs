@@ -20,7 +20,7 @@ pub const REMOVED_PER_DATAGRAM_MAX: usize = 64;
 /// Maximum factor by which a node with poor connectivity extends its failure detection timeouts.
 ///
 /// Full: timeouts stop growing, so failures are detected in bounded time.
-pub const PATIENCE_MAX: u32 = 4;
+pub const TIMEOUT_FACTOR_MAX: u32 = 4;
 
 /// Interval between probes, each of one other node.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub const SUSPICION: Duration = Duration::from_secs(4);
 pub const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Interval between attempts to contact lost nodes and unreached seeds.
-pub const REUNION_INTERVAL: Duration = Duration::from_secs(5);
+pub const REJOIN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A timer that fires this late indicates a process stall.
 pub const STALL_MIN: Duration = Duration::from_millis(500);

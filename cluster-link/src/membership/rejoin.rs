@@ -10,7 +10,7 @@ use wire_message::Instant;
 
 use super::context::Kind;
 use super::identity::{Identity, REMOVED};
-use super::limits::{REMOVED_PER_DATAGRAM_MAX, REUNION_INTERVAL};
+use super::limits::{REJOIN_INTERVAL, REMOVED_PER_DATAGRAM_MAX};
 use super::timers::Timer;
 use super::{Membership, Outputs, Profile};
 use crate::NodeId;
@@ -73,7 +73,7 @@ impl Membership {
     pub(super) fn rejoin_round(&mut self, now: Instant, out: &mut Outputs) {
         self.gossip_io
             .timers
-            .add(Timer::RejoinRound, REUNION_INTERVAL, now);
+            .add(Timer::RejoinRound, REJOIN_INTERVAL, now);
         let known = || self.swim.iter_membership_state();
         let nodes = known().map(|known| known.id().node);
         let nodes = nodes.chain([self.own().node]).collect::<BTreeSet<_>>();

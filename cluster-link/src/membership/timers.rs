@@ -7,7 +7,7 @@ use core::time::Duration;
 use wire_message::Instant;
 
 use super::identity::Identity;
-use super::limits::{PATIENCE_MAX, STALL_MIN};
+use super::limits::{STALL_MIN, TIMEOUT_FACTOR_MAX};
 
 /// A scheduled action.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct Timers {
     next: u64,
     /// Total stall time, which the deadlines in the queue exclude.
     stalled: Duration,
-    /// Timeout multiplier, from 1 when healthy to [`PATIENCE_MAX`].
+    /// Timeout multiplier, from 1 when healthy to [`TIMEOUT_FACTOR_MAX`].
     multiplier: u32,
 }
 
@@ -89,7 +89,7 @@ impl Timers {
     }
 
     pub(crate) fn extend_timeouts(&mut self) {
-        self.multiplier = (self.multiplier + 1).min(PATIENCE_MAX);
+        self.multiplier = (self.multiplier + 1).min(TIMEOUT_FACTOR_MAX);
     }
 
     pub(crate) fn shorten_timeouts(&mut self) {
@@ -127,7 +127,7 @@ mod tests {
         timers.add(probe(), SECOND, Instant::ZERO);
         assert_eq!(
             timers.next_due(),
-            Some(Instant::from_secs(PATIENCE_MAX.into()))
+            Some(Instant::from_secs(TIMEOUT_FACTOR_MAX.into()))
         );
         (0..9).for_each(|_| timers.shorten_timeouts());
         timers.add(probe(), SECOND, Instant::ZERO);

@@ -3,32 +3,32 @@
 use std::borrow::Cow;
 
 use cluster_link::NodeId;
-use cluster_link::interest::{Delta, Inquiry, Pattern, Repair, Wish};
+use cluster_link::interest::{Delta, InterestEntry, Pattern, Repair, RepairRequest};
 use cluster_link::link::{
-    Backlog, Change, Changes, Clearance, Content, Count, Counted, DelayedFull, DeliveryTag,
-    Differing, Feeds, Fence, Fenced, Freight, Greeting, Introduction, Letter, Lookup, Matches,
-    MessageFreight, Missing, PacketsFreight, Picked, PickedMember, Places, Purpose, RegisterWord,
-    Removed, Replica, Replicas, Status, Sums, Target,
+    Backlog, BarrierAck, BarrierRequest, CacheInvalidation, Change, ChangeLogs, Changes, Content,
+    Count, CountReply, DelayedFull, DeliveryTag, Differing, Digests, Introduction, LinkIdentity,
+    Lookup, LwwMessage, Matches, MessagePayload, Missing, PacketsPayload, Payload, Picked,
+    PickedMember, Positions, Purpose, Removed, Replica, Replicas, Rpc, Status, Target,
 };
 use wire_message::ShardId;
 
 /// An encodable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Sample {
-    Freight(Freight<'static>),
-    Greeting(Greeting),
+    Payload(Payload<'static>),
+    LinkIdentity(LinkIdentity),
     Introduction(Introduction),
-    Word(RegisterWord),
+    Lww(LwwMessage),
 }
 
 impl Sample {
     pub(crate) fn write(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
-            Self::Freight(freight) => freight.write(&mut out),
-            Self::Greeting(greeting) => greeting.write(&mut out),
+            Self::Payload(payload) => payload.write(&mut out),
+            Self::LinkIdentity(identity) => identity.write(&mut out),
             Self::Introduction(introduction) => introduction.write(&mut out),
-            Self::Word(word) => word.write(&mut out),
+            Self::Lww(message) => message.write(&mut out),
         }
         out
     }
@@ -36,15 +36,15 @@ impl Sample {
     /// Decodes a message of the same type; `None` if it is invalid or unknown.
     pub(crate) fn read(&self, bytes: &[u8]) -> Option<Self> {
         match self {
-            Self::Freight(_) => {
+            Self::Payload(_) => {
                 let bytes: &'static [u8] = bytes.to_vec().leak();
-                Freight::read(bytes).ok()?.map(Self::Freight)
+                Payload::read(bytes).ok()?.map(Self::Payload)
             }
-            Self::Greeting(_) => Greeting::read(bytes).map(Self::Greeting),
+            Self::LinkIdentity(_) => LinkIdentity::read(bytes).map(Self::LinkIdentity),
             Self::Introduction(_) => Introduction::read(bytes).map(Self::Introduction),
-            Self::Word(_) => {
-                let (word, length) = RegisterWord::read(bytes).ok()??;
-                word.filter(|_| length == bytes.len()).map(Self::Word)
+            Self::Lww(_) => {
+                let (message, length) = LwwMessage::read(bytes).ok()??;
+                message.filter(|_| length == bytes.len()).map(Self::Lww)
             }
         }
     }
@@ -55,7 +55,7 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
     let mut all = vec![
         (
             "greeting",
-            Sample::Greeting(Greeting {
+            Sample::LinkIdentity(LinkIdentity {
                 node: NodeId([1; 16]),
                 run: 0x0102_0304,
                 shard: 3,
@@ -73,23 +73,23 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
             }),
         ),
     ];
-    let freights = messages().into_iter().chain(interest());
-    all.extend(freights.map(|(name, freight)| (name, Sample::Freight(freight))));
-    let letters = retained().into_iter();
-    let letters = letters.chain(barriers_and_counts());
-    all.extend(letters.map(|(name, letter)| {
-        let letter = Freight::Letter(ShardId(3), Cow::Owned(letter));
-        (name, Sample::Freight(letter))
+    let payloads = messages().into_iter().chain(interest());
+    all.extend(payloads.map(|(name, payload)| (name, Sample::Payload(payload))));
+    let rpcs = retained().into_iter();
+    let rpcs = rpcs.chain(barriers_and_counts());
+    all.extend(rpcs.map(|(name, rpc)| {
+        let rpc = Payload::Rpc(ShardId(3), Cow::Owned(rpc));
+        (name, Sample::Payload(rpc))
     }));
-    all.extend(words().map(|(name, word)| (name, Sample::Word(word))));
-    all.extend(replication().map(|(name, freight)| (name, Sample::Freight(freight))));
-    all.extend(addressing().map(|(name, freight)| (name, Sample::Freight(freight))));
+    all.extend(lww_messages().map(|(name, message)| (name, Sample::Lww(message))));
+    all.extend(replication().map(|(name, payload)| (name, Sample::Payload(payload))));
+    all.extend(addressing().map(|(name, payload)| (name, Sample::Payload(payload))));
     all
 }
 
-fn addressing() -> [(&'static str, Freight<'static>); 5] {
+fn addressing() -> [(&'static str, Payload<'static>); 5] {
     let tagged = |target| {
-        Freight::Message(MessageFreight {
+        Payload::Message(MessagePayload {
             tag: Some(DeliveryTag {
                 target,
                 ..DeliveryTag::default()
@@ -97,7 +97,7 @@ fn addressing() -> [(&'static str, Freight<'static>); 5] {
             ..message()
         })
     };
-    let letter = |letter| Freight::Letter(ShardId(3), Cow::Owned(letter));
+    let rpc = |rpc| Payload::Rpc(ShardId(3), Cow::Owned(rpc));
     let offer = Target::Offer {
         position: 1,
         node: None,
@@ -128,13 +128,13 @@ fn addressing() -> [(&'static str, Freight<'static>); 5] {
     [
         ("message-offered", tagged(offer)),
         ("message-addressed", tagged(delay)),
-        ("letter-picked", letter(Letter::Picked(picked))),
-        ("letter-backlog", letter(Letter::Backlog(backlog))),
-        ("letter-delayed-full", letter(Letter::DelayedFull(full))),
+        ("letter-picked", rpc(Rpc::Picked(picked))),
+        ("letter-backlog", rpc(Rpc::Backlog(backlog))),
+        ("letter-delayed-full", rpc(Rpc::DelayedFull(full))),
     ]
 }
 
-fn replication() -> [(&'static str, Freight<'static>); 5] {
+fn replication() -> [(&'static str, Payload<'static>); 5] {
     let tag = DeliveryTag {
         first_epoch: 1,
         last_epoch: 2,
@@ -150,24 +150,24 @@ fn replication() -> [(&'static str, Freight<'static>); 5] {
         request: 4,
         reply: 5,
     };
-    let tagged = MessageFreight {
+    let tagged = MessagePayload {
         tag: Some(tag),
         ..message()
     };
     let stamped = Content::Stamped(7, Box::new(Content::Confirm(tag)));
-    let letter = Cow::Owned(Letter::Status(status));
-    let interest = |content| Freight::Interest(ShardId(3), content);
+    let rpc = Cow::Owned(Rpc::Status(status));
+    let interest = |content| Payload::Interest(ShardId(3), content);
     [
-        ("message-tagged", Freight::Message(tagged)),
+        ("message-tagged", Payload::Message(tagged)),
         ("interest-status", interest(Content::Status(status))),
         ("interest-confirm", interest(Content::Confirm(tag))),
         ("interest-stamped", interest(stamped)),
-        ("status", Freight::Letter(ShardId(3), letter)),
+        ("status", Payload::Rpc(ShardId(3), rpc)),
     ]
 }
 
-fn message() -> MessageFreight<'static> {
-    MessageFreight {
+fn message() -> MessagePayload<'static> {
+    MessagePayload {
         topic: b"site/7",
         properties: &[1, 1],
         payload: b"on",
@@ -179,23 +179,23 @@ fn message() -> MessageFreight<'static> {
         groups: vec![0x1122, 0x3344],
         received_at: Some(1_700_000_000_000),
         tag: None,
-        is_patient: false,
+        is_lazy_ack: false,
     }
 }
 
-fn packets() -> PacketsFreight<'static> {
-    PacketsFreight {
+fn packets() -> PacketsPayload<'static> {
+    PacketsPayload {
         publisher: 0x0102_0304_0506_0708,
         is_v5: true,
         bytes: b"packets",
         received_at: Some(1_700_000_000_000),
-        is_patient: false,
+        is_lazy_ack: false,
     }
 }
 
-fn messages() -> Vec<(&'static str, Freight<'static>)> {
+fn messages() -> Vec<(&'static str, Payload<'static>)> {
     let message = message();
-    let undated = MessageFreight {
+    let undated = MessagePayload {
         expiry_s: None,
         groups: Vec::new(),
         received_at: None,
@@ -205,26 +205,26 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
     vec![
         (
             "message-patient",
-            Freight::Message(MessageFreight {
-                is_patient: true,
+            Payload::Message(MessagePayload {
+                is_lazy_ack: true,
                 ..message.clone()
             }),
         ),
         (
             "packets-patient",
-            Freight::Packets(PacketsFreight {
-                is_patient: true,
+            Payload::Packets(PacketsPayload {
+                is_lazy_ack: true,
                 ..packets
             }),
         ),
-        ("message", Freight::Message(message)),
-        ("message-undated", Freight::Message(undated)),
-        ("packets", Freight::Packets(packets)),
+        ("message", Payload::Message(message)),
+        ("message-undated", Payload::Message(undated)),
+        ("packets", Payload::Packets(packets)),
     ]
 }
 
-fn interest() -> [(&'static str, Freight<'static>); 3] {
-    let pattern = Wish::Pattern(Pattern {
+fn interest() -> [(&'static str, Payload<'static>); 3] {
+    let pattern = InterestEntry::Pattern(Pattern {
         filter: "site/+".into(),
         group: "workers".into(),
     });
@@ -233,30 +233,30 @@ fn interest() -> [(&'static str, Freight<'static>); 3] {
             "interest-delta",
             Content::Delta(Delta {
                 version: 3,
-                changes: vec![(true, Wish::Exact(9)), (false, pattern.clone())],
+                changes: vec![(true, InterestEntry::Exact(9)), (false, pattern.clone())],
             }),
         ),
         (
             "interest-inquiry",
-            Content::Inquiry(Inquiry {
+            Content::RepairRequest(RepairRequest {
                 version: 4,
                 unknown: 5,
-                sums: Box::new([6; 64]),
+                digests: Box::new([6; 64]),
             }),
         ),
         (
             "interest-repair",
             Content::Repair(Repair {
                 version: 4,
-                sums: Box::new([6; 64]),
-                parts: vec![(63, vec![Wish::Exact(7), pattern])],
+                digests: Box::new([6; 64]),
+                parts: vec![(63, vec![InterestEntry::Exact(7), pattern])],
             }),
         ),
     ];
-    contents.map(|(name, content)| (name, Freight::Interest(ShardId(3), content)))
+    contents.map(|(name, content)| (name, Payload::Interest(ShardId(3), content)))
 }
 
-fn retained() -> Vec<(&'static str, Letter)> {
+fn retained() -> Vec<(&'static str, Rpc)> {
     let replica = Replica {
         topic: "site/7".into(),
         properties: vec![1, 1],
@@ -267,10 +267,10 @@ fn retained() -> Vec<(&'static str, Letter)> {
         time: 6,
         mark: 7,
     };
-    let sums = Sums {
+    let digests = Digests {
         number: 1,
         group: Some(2),
-        sums: vec![(3, 4), (5, 6)],
+        digests: vec![(3, 4), (5, 6)],
     };
     let differing = Differing {
         number: 1,
@@ -301,23 +301,23 @@ fn retained() -> Vec<(&'static str, Letter)> {
         after: Some(2),
     };
     vec![
-        ("sums", Letter::Sums(sums)),
-        ("differing", Letter::Differing(differing)),
-        ("missing", Letter::Missing(missing)),
-        ("replicas", Letter::Replicas(replicas)),
-        ("lookup", Letter::Lookup(lookup)),
-        ("matches", Letter::Matches(matches)),
+        ("sums", Rpc::Digests(digests)),
+        ("differing", Rpc::Differing(differing)),
+        ("missing", Rpc::Missing(missing)),
+        ("replicas", Rpc::Replicas(replicas)),
+        ("lookup", Rpc::Lookup(lookup)),
+        ("matches", Rpc::Matches(matches)),
     ]
 }
 
-fn barriers_and_counts() -> Vec<(&'static str, Letter)> {
+fn barriers_and_counts() -> Vec<(&'static str, Rpc)> {
     vec![
-        ("fence", Letter::Fence(Fence { number: 1 })),
-        ("fenced", Letter::Fenced(Fenced { number: 1 })),
-        ("count", Letter::Count(Count { number: 1 })),
+        ("fence", Rpc::BarrierRequest(BarrierRequest { number: 1 })),
+        ("fenced", Rpc::BarrierAck(BarrierAck { number: 1 })),
+        ("count", Rpc::Count(Count { number: 1 })),
         (
             "counted",
-            Letter::Counted(Counted {
+            Rpc::CountReply(CountReply {
                 number: 1,
                 sessions: 2,
             }),
@@ -325,7 +325,7 @@ fn barriers_and_counts() -> Vec<(&'static str, Letter)> {
     ]
 }
 
-fn words() -> impl Iterator<Item = (&'static str, RegisterWord)> {
+fn lww_messages() -> impl Iterator<Item = (&'static str, LwwMessage)> {
     let change = Change {
         key: vec![1, 2],
         text: Some(vec![3]),
@@ -341,7 +341,7 @@ fn words() -> impl Iterator<Item = (&'static str, RegisterWord)> {
         place: 2,
         changes: vec![change, deletion],
     };
-    let places = Places {
+    let places = Positions {
         places: vec![1, 2],
         own: vec![[3; 16]],
     };
@@ -350,16 +350,19 @@ fn words() -> impl Iterator<Item = (&'static str, RegisterWord)> {
         run: 2,
         at: 1_700_000_000_000,
     };
-    let feeds = Feeds {
+    let feeds = ChangeLogs {
         feeds: vec![[1; 16], [2; 16]],
     };
-    let words = [
-        ("feeds", RegisterWord::Feeds(feeds)),
-        ("places", RegisterWord::Places(places)),
-        ("changes", RegisterWord::Changes(changes)),
-        ("removed", RegisterWord::Removed(removed)),
-        ("clearance", RegisterWord::Clearance(Clearance { time: 1 })),
-        ("caught_up", RegisterWord::CaughtUp),
+    let lww_messages = [
+        ("feeds", LwwMessage::ChangeLogs(feeds)),
+        ("places", LwwMessage::Positions(places)),
+        ("changes", LwwMessage::Changes(changes)),
+        ("removed", LwwMessage::Removed(removed)),
+        (
+            "clearance",
+            LwwMessage::CacheInvalidation(CacheInvalidation { time: 1 }),
+        ),
+        ("caught_up", LwwMessage::CaughtUp),
     ];
-    words.into_iter()
+    lww_messages.into_iter()
 }

@@ -46,19 +46,19 @@ pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>, router: Rout
 }
 
 async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Result<()> {
-    let greeting = |other: &_, purpose| {
+    let identity = |other: &_, purpose| {
         let is_admitted = nodes.admits(other);
         if let Purpose::Channel(shard) = purpose {
-            return (is_admitted && nodes.takes_channels(shard)).then(|| nodes.greeting(shard));
+            return (is_admitted && nodes.takes_channels(shard)).then(|| nodes.identity(shard));
         }
-        is_admitted.then(|| nodes.greeting(nodes.receiver(other)))
+        is_admitted.then(|| nodes.identity(nodes.receiver(other)))
     };
-    let answered = handshake::respond(socket, &nodes.own, nodes.has_left(), greeting).await?;
+    let answered = handshake::respond(socket, &nodes.own, nodes.has_left(), identity).await?;
     let Some(peer) = answered else {
         return Ok(());
     };
     if peer.is_tls() {
-        nodes.upgrade_to_tls(peer.greeting.node);
+        nodes.upgrade_to_tls(peer.identity.node);
     }
     if let Purpose::Channel(shard) = peer.purpose {
         return nodes.add_channel(shard, peer);
@@ -71,8 +71,8 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Re
         tokio::spawn(super::rpc::serve(peer, Arc::clone(nodes), router));
         return Ok(());
     }
-    let receiver = nodes.receiver(&peer.greeting);
-    let partner = nodes.incarnation(&peer.greeting);
+    let receiver = nodes.receiver(&peer.identity);
+    let partner = nodes.incarnation(&peer.identity);
     let partner =
         partner.ok_or_else(|| io::Error::other("the node can't be added to the member table"))?;
     let connection = peer.into_connection(partner)?;

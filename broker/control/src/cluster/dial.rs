@@ -119,10 +119,10 @@ impl Dial {
 
     async fn connect(&self, nodes: &Arc<Nodes>, address: SocketAddr) -> io::Result<NodeConnection> {
         let socket = TcpStream::connect(address).await?;
-        let greeting = nodes.greeting(self.shard);
-        let peer = handshake::initiate(socket, &nodes.own, greeting, Purpose::Link).await?;
-        let is_expected = peer.greeting.node == self.node;
-        let partner = nodes.incarnation(&peer.greeting).filter(|_| is_expected);
+        let identity = nodes.identity(self.shard);
+        let peer = handshake::initiate(socket, &nodes.own, identity, Purpose::Link).await?;
+        let is_expected = peer.identity.node == self.node;
+        let partner = nodes.incarnation(&peer.identity).filter(|_| is_expected);
         let partner =
             partner.ok_or_else(|| io::Error::other("a different node is at this address"))?;
         peer.into_connection(partner)

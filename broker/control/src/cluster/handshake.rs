@@ -16,7 +16,7 @@ use core::time::Duration;
 use std::io;
 use std::os::fd::OwnedFd;
 
-use cluster_link::link::{End, Exchange, Greeting, Introduction, SealedStream};
+use cluster_link::link::{End, Exchange, Introduction, LinkIdentity, SealedStream};
 use cluster_link::membership::ClusterKey;
 use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
 use ring::rand::SystemRandom;
@@ -86,7 +86,7 @@ const GREETING_BYTES_MAX: usize = 1024;
 /// A connection that has completed the handshake.
 #[derive(Debug)]
 pub(super) struct PeerConnection {
-    pub(super) greeting: Greeting,
+    pub(super) identity: LinkIdentity,
     pub(super) purpose: Purpose,
     socket: TcpStream,
     stream: NodeStream,
@@ -112,14 +112,14 @@ impl PeerConnection {
     }
 
     fn new(
-        greeting: Greeting,
+        identity: LinkIdentity,
         purpose: Purpose,
         transport: PeerStream,
         stream: SealedStream,
     ) -> Self {
         let (socket, stream) = transport.into_parts(NodeStream::Key(Box::new(stream)));
         Self {
-            greeting,
+            identity,
             purpose,
             socket,
             stream,
@@ -132,7 +132,7 @@ impl PeerConnection {
         socket.set_nonblocking(false)?;
         Ok(NodeConnection {
             partner,
-            shard: ShardId(self.greeting.shard),
+            shard: ShardId(self.identity.shard),
             socket: OwnedFd::from(socket),
             stream: self.stream,
         })
@@ -143,14 +143,14 @@ impl PeerConnection {
 pub(super) async fn initiate(
     mut socket: TcpStream,
     own: &LocalNode,
-    greeting: Greeting,
+    identity: LinkIdentity,
     purpose: Purpose,
 ) -> io::Result<PeerConnection> {
     set_socket_options(&socket)?;
     if let Some(tls) = own.tls.current() {
         let address = socket.peer_addr()?;
         let attempt = match PeerStream::secure(socket, &tls, Side::Connected).await {
-            Ok(transport) => initiate_on(transport, own, greeting, purpose).await,
+            Ok(transport) => initiate_on(transport, own, identity, purpose).await,
             Err(error) => Err(error),
         };
         if !own.tls.should_fall_back(&tls, address, &attempt) {
@@ -159,13 +159,13 @@ pub(super) async fn initiate(
         socket = TcpStream::connect(address).await?;
         set_socket_options(&socket)?;
     }
-    initiate_on(PeerStream::plain(socket), own, greeting, purpose).await
+    initiate_on(PeerStream::plain(socket), own, identity, purpose).await
 }
 
 async fn initiate_on(
     mut transport: PeerStream,
     own: &LocalNode,
-    greeting: Greeting,
+    identity: LinkIdentity,
     purpose: Purpose,
 ) -> io::Result<PeerConnection> {
     let agreement = exchange_keys(&mut transport, Some(purpose)).await?;
@@ -179,13 +179,13 @@ async fn initiate_on(
         if let Purpose::Channel(shard) = purpose {
             out.push(shard.0);
         }
-        greeting.write(out);
+        identity.write(out);
     };
     send(&mut transport, &mut stream, write).await?;
     let sealed = receive(&mut transport).await?;
     let plain = open(&mut stream, &sealed).ok_or_else(invalid_peer)?;
-    let greeting = Greeting::read(&plain).ok_or_else(invalid_peer)?;
-    Ok(PeerConnection::new(greeting, purpose, transport, stream))
+    let identity = LinkIdentity::read(&plain).ok_or_else(invalid_peer)?;
+    Ok(PeerConnection::new(identity, purpose, transport, stream))
 }
 
 /// Asks the remote node for its identity; `None` if it has a different cluster key.
@@ -237,12 +237,12 @@ async fn identify_on(
 
 /// Runs the responder's side of the handshake; `None` if the peer only asked for this node's identity.
 ///
-/// If `greeting` returns `None`, the handshake fails and the peer retries later.
+/// If `identity` returns `None`, the handshake fails and the peer retries later.
 pub(super) async fn respond(
     socket: TcpStream,
     own: &LocalNode,
     has_left: bool,
-    greeting: impl FnOnce(&Greeting, Purpose) -> Option<Greeting>,
+    identity: impl FnOnce(&LinkIdentity, Purpose) -> Option<LinkIdentity>,
 ) -> io::Result<Option<PeerConnection>> {
     set_socket_options(&socket)?;
     let tls = own.tls.current();
@@ -274,11 +274,11 @@ pub(super) async fn respond(
         (Purpose::Channel(_), [shard, rest @ ..]) => (Purpose::Channel(ShardId(*shard)), rest),
         unchanged => unchanged,
     };
-    let other = Greeting::read(plain).ok_or_else(invalid_peer)?;
-    let greeting = greeting(&other, purpose);
-    let greeting =
-        greeting.ok_or_else(|| io::Error::other("the node was forgotten or replaced"))?;
-    send(&mut transport, &mut stream, |out| greeting.write(out)).await?;
+    let other = LinkIdentity::read(plain).ok_or_else(invalid_peer)?;
+    let identity = identity(&other, purpose);
+    let identity =
+        identity.ok_or_else(|| io::Error::other("the node was forgotten or replaced"))?;
+    send(&mut transport, &mut stream, |out| identity.write(out)).await?;
     Ok(Some(PeerConnection::new(other, purpose, transport, stream)))
 }
 

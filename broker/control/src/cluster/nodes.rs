@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
-use cluster_link::link::Greeting;
+use cluster_link::link::LinkIdentity;
 use cluster_link::membership::Member;
 use cluster_link::{NodeId, PEERS_MAX, Peer};
 use shard_engine::{MemberInfo, MemberSet, PeerIncarnation};
@@ -131,8 +131,8 @@ impl Nodes {
     }
 
     /// This node's greeting on a connection of `shard`.
-    pub(super) fn greeting(&self, shard: ShardId) -> Greeting {
-        Greeting {
+    pub(super) fn identity(&self, shard: ShardId) -> LinkIdentity {
+        LinkIdentity {
             node: self.own.node,
             run: self.own.run,
             shard: shard.0,
@@ -140,9 +140,9 @@ impl Nodes {
         }
     }
 
-    /// The local shard that receives from the remote shard in `greeting`.
-    pub(super) fn receiver(&self, greeting: &Greeting) -> ShardId {
-        let shard = usize::from(greeting.shard) % self.shards;
+    /// The local shard that receives from the remote shard in `identity`.
+    pub(super) fn receiver(&self, identity: &LinkIdentity) -> ShardId {
+        let shard = usize::from(identity.shard) % self.shards;
         ShardId(u8::try_from(shard).unwrap_or_default())
     }
 
@@ -181,26 +181,29 @@ impl Nodes {
 
     /// Whether a node may connect. Older incarnations are refused. So is a forgotten node until gossip reports it again,
     /// because only gossip would notice its next failure.
-    pub(super) fn admits(&self, greeting: &Greeting) -> bool {
+    pub(super) fn admits(&self, identity: &LinkIdentity) -> bool {
         if self.has_left() {
             return false;
         }
         let table = self.table();
-        let peer = table.numbers.get(&greeting.node);
+        let peer = table.numbers.get(&identity.node);
         let node = peer.and_then(|peer| table.nodes.get(usize::from(peer.0)));
         node.is_none_or(|node| {
             let is_forgotten = node.state == MemberState::Gone;
-            !is_forgotten && greeting.run >= node.run
+            !is_forgotten && identity.run >= node.run
         })
     }
 
-    /// The shards' identifier for the sender of `greeting`; `None` if that is this node, or the table is full. Peer numbers
+    /// The shards' identifier for the sender of `identity`; `None` if that is this node, or the table is full. Peer numbers
     /// are not reused here, only for nodes that gossip reports with an address.
-    pub(super) fn incarnation(self: &Arc<Self>, greeting: &Greeting) -> Option<PeerIncarnation> {
+    pub(super) fn incarnation(
+        self: &Arc<Self>,
+        identity: &LinkIdentity,
+    ) -> Option<PeerIncarnation> {
         Some(PeerIncarnation {
-            peer: self.number(greeting.node, false)?,
-            run: greeting.run,
-            shards: greeting.shards,
+            peer: self.number(identity.node, false)?,
+            run: identity.run,
+            shards: identity.shards,
         })
     }
 

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 
 use cluster_link::NodeId;
-use cluster_link::link::{Changes, Clearance, Feeds, Places, RegisterWord, Removed};
+use cluster_link::link::{CacheInvalidation, ChangeLogs, Changes, LwwMessage, Positions, Removed};
 use shard_runtime::NodeStream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -87,9 +87,9 @@ async fn connect(
     nodes: &Nodes,
 ) -> io::Result<ReplicationStream> {
     let socket = TcpStream::connect(address).await?;
-    let greeting = nodes.greeting(ShardId(0));
-    let peer = handshake::initiate(socket, &nodes.own, greeting, Purpose::Replication).await?;
-    if peer.greeting.node == node {
+    let identity = nodes.identity(ShardId(0));
+    let peer = handshake::initiate(socket, &nodes.own, identity, Purpose::Replication).await?;
+    if peer.identity.node == node {
         Ok(ReplicationStream::new(peer))
     } else {
         Err(io::Error::other("a different node is at this address"))
@@ -103,7 +103,7 @@ async fn apply_changes(
     (node, mut stream): (NodeId, ReplicationStream),
     upgrade: impl Future<Output = ()>,
 ) -> io::Result<Infallible> {
-    let RegisterWord::Feeds(Feeds { feeds: logs }) = stream.receive().await? else {
+    let LwwMessage::ChangeLogs(ChangeLogs { feeds: logs }) = stream.receive().await? else {
         return Err(out_of_order());
     };
     let maps = access.dynamic.maps()?;
@@ -116,11 +116,11 @@ async fn apply_changes(
         Ok((places.collect::<io::Result<_>>()?, logs))
     })
     .await?;
-    let places = Places {
+    let places = Positions {
         places,
         own: own.to_vec(),
     };
-    stream.send(&RegisterWord::Places(places)).await?;
+    stream.send(&LwwMessage::Positions(places)).await?;
     let (mut closed, mut upgrade) = (pin!(until_closed(nodes, maps, own)), pin!(upgrade));
     loop {
         let message = tokio::select! {
@@ -129,7 +129,7 @@ async fn apply_changes(
             () = &mut upgrade => return Err(io::Error::other("reconnecting with TLS")),
         };
         match message {
-            RegisterWord::Changes(message) => {
+            LwwMessage::Changes(message) => {
                 let kind = usize::from(message.kind);
                 let (log, own) = logs.get(kind).zip(own.get(kind)).ok_or_else(out_of_order)?;
                 let remote = RemoteChanges {
@@ -140,10 +140,12 @@ async fn apply_changes(
                 };
                 access.merge(kind, remote).await?;
             }
-            RegisterWord::Removed(removed) => nodes.record_removal(removed),
-            RegisterWord::Clearance(Clearance { time }) => access.apply_invalidation(time).await,
-            RegisterWord::CaughtUp => access.dynamic.gate.add_source(node),
-            RegisterWord::Feeds(_) | RegisterWord::Places(_) => return Err(out_of_order()),
+            LwwMessage::Removed(removed) => nodes.record_removal(removed),
+            LwwMessage::CacheInvalidation(CacheInvalidation { time }) => {
+                access.apply_invalidation(time).await
+            }
+            LwwMessage::CaughtUp => access.dynamic.gate.add_source(node),
+            LwwMessage::ChangeLogs(_) | LwwMessage::Positions(_) => return Err(out_of_order()),
         }
     }
 }
@@ -160,11 +162,11 @@ async fn serve(
     let (mut removals, mut removed) = (nodes.removals(), Vec::new());
     let mut closed = pin!(until_closed(nodes, maps, logs));
     stream
-        .send(&RegisterWord::Feeds(Feeds {
+        .send(&LwwMessage::ChangeLogs(ChangeLogs {
             feeds: logs.to_vec(),
         }))
         .await?;
-    let RegisterWord::Places(Places { mut places, own }) = stream.receive().await? else {
+    let LwwMessage::Positions(Positions { mut places, own }) = stream.receive().await? else {
         return Err(out_of_order());
     };
     detect_rollback(access, logs, places.clone()).await?;
@@ -178,7 +180,7 @@ async fn serve(
         if time > last_sent {
             last_sent = time;
             stream
-                .send(&RegisterWord::Clearance(Clearance { time }))
+                .send(&LwwMessage::CacheInvalidation(CacheInvalidation { time }))
                 .await?;
         }
         for remote in [&mut users, &mut bans, &mut rules] {
@@ -187,14 +189,14 @@ async fn serve(
         let current = removals.borrow_and_update().clone();
         let current: Vec<Removed> = current.into_iter().filter_map(Removal::message).collect();
         for message in current.iter().filter(|message| !removed.contains(*message)) {
-            stream.send(&RegisterWord::Removed(*message)).await?;
+            stream.send(&LwwMessage::Removed(*message)).await?;
         }
         removed = current;
         if send_changes(access, &own, &mut places, &mut stream).await? {
             continue;
         }
         if is_complete && !is_caught_up {
-            stream.send(&RegisterWord::CaughtUp).await?;
+            stream.send(&LwwMessage::CaughtUp).await?;
             is_caught_up = true;
         }
         // The senders live as long as the process.
@@ -232,7 +234,7 @@ async fn send_changes(
                 place: reached,
                 changes,
             };
-            stream.send(&RegisterWord::Changes(changes)).await?;
+            stream.send(&LwwMessage::Changes(changes)).await?;
         }
     }
     Ok(has_advanced)
@@ -297,7 +299,7 @@ impl ReplicationStream {
         }
     }
 
-    async fn send(&mut self, message: &RegisterWord) -> io::Result<()> {
+    async fn send(&mut self, message: &LwwMessage) -> io::Result<()> {
         let (mut plain, mut sealed) = (Vec::new(), Vec::new());
         message.write(&mut plain);
         self.stream
@@ -306,9 +308,9 @@ impl ReplicationStream {
     }
 
     /// Receives the next message, skipping unknown kinds. Cancel-safe.
-    async fn receive(&mut self) -> io::Result<RegisterWord> {
+    async fn receive(&mut self) -> io::Result<LwwMessage> {
         loop {
-            let message = RegisterWord::read(&self.buffer).map_err(io::Error::other)?;
+            let message = LwwMessage::read(&self.buffer).map_err(io::Error::other)?;
             if let Some((message, length)) = message {
                 self.buffer.drain(..length);
                 match message {

@@ -101,8 +101,8 @@ impl Rpc {
             .find(|member| member.id == node)
             .and_then(|member| member.address);
         let socket = TcpStream::connect(address.ok_or(io::ErrorKind::HostUnreachable)?).await?;
-        let greeting = self.nodes.greeting(ShardId(0));
-        let peer = handshake::initiate(socket, &self.nodes.own, greeting, Purpose::Requests).await;
+        let identity = self.nodes.identity(ShardId(0));
+        let peer = handshake::initiate(socket, &self.nodes.own, identity, Purpose::Requests).await;
         let peer = peer.map_err(|error| {
             if matches!(
                 error.kind(),
@@ -114,7 +114,7 @@ impl Rpc {
             }
             error
         })?;
-        if peer.greeting.node != node {
+        if peer.identity.node != node {
             return Err(io::Error::other("another node is at its address"));
         }
         let is_tls = peer.is_tls();

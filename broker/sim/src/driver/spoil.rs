@@ -107,7 +107,7 @@ impl Driver {
             let copy = Publish {
                 message,
                 picks: None,
-                taking: None,
+                dedup: None,
                 plain: false,
                 stored: false,
                 urgent: false,

@@ -20,7 +20,7 @@ use super::action::{self, Action};
 use super::consensus::Consensus;
 use super::context::{CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label};
 use super::network::{Arrival, Network, Process, Socket};
-use crate::replicated::inlet::InboundLink;
+use crate::replicated::inbound::InboundLink;
 use crate::replicated::machine::{Machine, Start};
 
 /// What survives a crash.

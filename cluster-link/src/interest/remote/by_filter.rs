@@ -2,19 +2,19 @@
 
 use super::RemoteInterest;
 use crate::PeerSet;
-use crate::interest::Wish;
+use crate::interest::InterestEntry;
 
 impl RemoteInterest {
     /// The peers known to subscribe to exactly this filter.
     #[must_use]
-    pub fn wanting(&self, wish: &Wish) -> PeerSet {
+    pub fn wanting(&self, interest_entry: &InterestEntry) -> PeerSet {
         let mut peers = PeerSet::EMPTY;
-        match wish {
-            Wish::Exact(hash) if self.scope.owns(*hash) => {
+        match interest_entry {
+            InterestEntry::Exact(hash) if self.scope.owns(*hash) => {
                 self.exact.lookup(self.fingerprint(*hash), &mut peers);
             }
-            Wish::Exact(_) => {}
-            Wish::Pattern(pattern) => self.patterns.wanting(pattern, &mut peers),
+            InterestEntry::Exact(_) => {}
+            InterestEntry::Pattern(pattern) => self.patterns.wanting(pattern, &mut peers),
         }
         peers.without(self.exact.gone)
     }

@@ -20,9 +20,9 @@ const WRITE_BYTES: usize = 64 << 10;
 
 /// Both ends of a link, and memory for what is on its way.
 pub(crate) struct Link {
-    outlet: OutboundLink,
+    outbound: OutboundLink,
     receiver: Receiver,
-    inlet: InboundLinkKey,
+    inbound: InboundLinkKey,
     settled: u64,
     bytes: Vec<u8>,
 }
@@ -46,22 +46,22 @@ impl Link {
             run: 1,
             shards: 1,
         };
-        let mut outlet = OutboundLink::new(origin, OTHER, NOW);
+        let mut outbound = OutboundLink::new(origin, OTHER, NOW);
         if is_compressed {
-            outlet.compress();
+            outbound.compress();
         }
-        let (mut greeting, mut answer) = (Vec::new(), Vec::new());
-        outlet.connect(&mut greeting);
-        let hello = Hello::read(&greeting).expect("it is sound");
+        let (mut handshake, mut answer) = (Vec::new(), Vec::new());
+        outbound.connect(&mut handshake);
+        let hello = Hello::read(&handshake).expect("it is sound");
         let (hello, _) = hello.expect("it is whole");
         let mut receiver = Receiver::new(&hello, WINDOW);
-        let inlet = to.open_inbound_link(partner, &hello, out);
+        let inbound = to.open_inbound_link(partner, &hello, out);
         receiver.connect(&hello, &mut answer).expect("they agree");
-        outlet.handle_bytes(&answer).expect("they agree");
+        outbound.handle_bytes(&answer).expect("they agree");
         Self {
-            outlet,
+            outbound,
             receiver,
-            inlet,
+            inbound,
             settled: 0,
             bytes: Vec::new(),
         }
@@ -73,19 +73,19 @@ impl Link {
 /// Takes what an engine has pushed.
 #[inline(never)]
 pub(crate) fn counted_push(engine: &mut Engine, link: &mut Link, entry: RingMessage) {
-    engine.push_to_node(&mut link.outlet, entry, NOW);
+    engine.push_to_node(&mut link.outbound, entry, NOW);
 }
 
 /// Carries what there is to the other node; false if there is nothing.
 #[inline(never)]
 pub(crate) fn counted_carry(link: &mut Link, to: &mut Engine, out: &mut Outputs) -> bool {
-    link.outlet.write(WRITE_BYTES, &mut link.bytes);
+    link.outbound.write(WRITE_BYTES, &mut link.bytes);
     if link.bytes.is_empty() {
         return false;
     }
-    let (inlet, bytes) = (link.inlet, &link.bytes);
+    let (inbound, bytes) = (link.inbound, &link.bytes);
     let taken = link.receiver.handle_bytes(bytes, |number, content| {
-        let taken = to.frame_arrived(inlet, number, content, NOW, out);
+        let taken = to.frame_arrived(inbound, number, content, NOW, out);
         taken.expect("the other node makes sense");
     });
     taken.expect("frames are sound");
@@ -97,13 +97,13 @@ pub(crate) fn counted_carry(link: &mut Link, to: &mut Engine, out: &mut Outputs)
 /// Tells an engine how far the other one is, and how much room there is.
 #[inline(never)]
 pub(crate) fn counted_progress(link: &mut Link, from: &mut Engine, to: &Engine, out: &mut Outputs) {
-    let done = to.settled_frames(link.inlet);
+    let done = to.settled_frames(link.inbound);
     while link.settled < done {
         link.settled += 1;
         link.receiver.settle(link.settled);
     }
     link.receiver.write(&mut link.bytes);
-    link.outlet.handle_bytes(&link.bytes).expect("they agree");
+    link.outbound.handle_bytes(&link.bytes).expect("they agree");
     link.bytes.clear();
-    from.serve_node(&mut link.outlet, NOW, out);
+    from.serve_node(&mut link.outbound, NOW, out);
 }

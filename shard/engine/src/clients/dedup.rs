@@ -9,12 +9,12 @@ use crate::limits::GROUPS_SEARCHED_MAX;
 
 impl Clients {
     /// Whether a session already has the message that is being delivered.
-    pub(crate) fn is_witnessed(&self, key: SessionKey) -> bool {
+    pub(crate) fn is_already_stored(&self, key: SessionKey) -> bool {
         let Some(session) = self.sessions.get(key) else {
             return false;
         };
         let (id, placement) = (session.client.as_str(), self.settings.placement());
-        self.writing.witnesses.iter().any(|record| {
+        self.writing.earlier_records.iter().any(|record| {
             let home = record.key.part;
             (session.is_stored() || home == Home::ALL)
                 && placement.home(id, home.shards(), self.seed) == home.shard()

@@ -21,14 +21,14 @@ impl Clients {
         let Some(leader) = self.streams.leaders.at(index) else {
             return;
         };
-        let is_witnessed = self.writing.witnesses.iter().any(|record| {
+        let is_already_stored = self.writing.earlier_records.iter().any(|record| {
             let (home, client) = (record.key.part, stream_client(&leader.name));
             self.settings
                 .placement()
                 .home(client.as_str(), home.shards(), self.seed)
                 == home.shard()
         });
-        if !is_witnessed && self.cluster.filter_mut().admits(leader.log.number) {
+        if !is_already_stored && self.cluster.filter_mut().admits(leader.log.number) {
             leader.append(message, self.now, &mut self.store);
         }
     }

@@ -70,7 +70,7 @@ impl Engine {
                 Self::answer(from, RingReply::Known(id), out);
             }
             RingMessage::InterestRemove(interested) => self.remove_interest(&interested, from),
-            RingMessage::Rpc(post) => self.handle_rpc(post.address, post.letter, now, out),
+            RingMessage::Rpc(post) => self.handle_rpc(post.address, post.rpc, now, out),
             RingMessage::NodeBack(peer) => self.restart_replica_repair(peer),
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => self.change_presence(&interested, from),

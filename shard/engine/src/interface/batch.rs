@@ -1,6 +1,6 @@
 //! Batches of raw PUBLISH packets for one destination: collected once, then read in place.
 
-use cluster_link::link::PacketsFreight;
+use cluster_link::link::PacketsPayload;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef, append};
 use wire_mqtt::{RawPublish, Version};
 
@@ -14,20 +14,20 @@ pub(crate) struct BatchBuffer(Vec<u8>);
 impl BatchBuffer {
     /// A copy of packets.
     pub(crate) fn copied(packets: &[u8]) -> Self {
-        let mut copy = Vec::with_capacity(PacketsFreight::ROOM + packets.len());
-        copy.resize(PacketsFreight::ROOM, 0);
+        let mut copy = Vec::with_capacity(PacketsPayload::ROOM + packets.len());
+        copy.resize(PacketsPayload::ROOM, 0);
         append(&mut copy, packets);
         Self(copy)
     }
 
     pub(crate) fn packets(&self) -> &[u8] {
-        self.0.get(PacketsFreight::ROOM..).unwrap_or_default()
+        self.0.get(PacketsPayload::ROOM..).unwrap_or_default()
     }
 
     /// The total size of the packets in bytes.
     #[inline]
     pub(crate) const fn len(&self) -> usize {
-        self.0.len().saturating_sub(PacketsFreight::ROOM)
+        self.0.len().saturating_sub(PacketsPayload::ROOM)
     }
 
     #[inline]
@@ -38,9 +38,9 @@ impl BatchBuffer {
     #[inline]
     pub(crate) fn push(&mut self, packet: &[u8]) {
         if self.0.is_empty() {
-            let overhead = PacketsFreight::ROOM + PacketsFreight::END;
+            let overhead = PacketsPayload::ROOM + PacketsPayload::END;
             self.0.reserve(overhead + packet.len());
-            self.0.resize(PacketsFreight::ROOM, 0);
+            self.0.resize(PacketsPayload::ROOM, 0);
         }
         append(&mut self.0, packet);
     }
@@ -48,17 +48,17 @@ impl BatchBuffer {
     /// Takes all packets. Moves the allocation if it is more than half full, and copies otherwise.
     pub(crate) fn take(&mut self) -> Self {
         let room = self.0.capacity();
-        if self.0.len() + PacketsFreight::END > room / 2 {
+        if self.0.len() + PacketsPayload::END > room / 2 {
             return Self(core::mem::replace(&mut self.0, Vec::with_capacity(room)));
         }
-        let mut few = Vec::with_capacity(self.0.len() + PacketsFreight::END);
+        let mut few = Vec::with_capacity(self.0.len() + PacketsPayload::END);
         append(&mut few, &self.0);
         self.0.clear();
         Self(few)
     }
 
     /// Converts the buffer into a cluster frame with the given header.
-    pub(crate) fn into_frame(self, header: &PacketsFreight<'_>) -> Vec<u8> {
+    pub(crate) fn into_frame(self, header: &PacketsPayload<'_>) -> Vec<u8> {
         let mut frame = self.0;
         header.frame(&mut frame);
         frame

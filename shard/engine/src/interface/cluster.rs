@@ -1,7 +1,7 @@
 //! What the driver and an engine exchange about other nodes.
 
 use cluster_link::Peer;
-use cluster_link::link::{Content, Letter};
+use cluster_link::link::{Content, Rpc};
 use wire_message::ShardId;
 use wire_mqtt::ReasonCode;
 
@@ -42,7 +42,7 @@ pub struct RpcEnvelope {
     /// The destination when sending, and the source when receiving.
     pub address: Address,
     /// The RPC.
-    pub letter: Letter,
+    pub rpc: Rpc,
 }
 
 /// The terms on which a node redirects its clients to others.

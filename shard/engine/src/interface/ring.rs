@@ -137,7 +137,7 @@ pub struct Publish {
     /// Explicitly selected recipients.
     pub picks: Option<Box<Picks>>,
     /// The deduplication tag of a QoS 2 message that must not be stored twice.
-    pub taking: Option<Box<DedupTag>>,
+    pub dedup: Option<Box<DedupTag>>,
     /// Whether plain subscriptions get it too.
     pub plain: bool,
     /// Whether the recipients include stored sessions, so that the sender needs a durability
@@ -297,7 +297,7 @@ pub struct DedupTag {
     /// The dedup record: the number of shards that store the message, and its receive time.
     pub receipt: Receipt,
     /// Evidence of deliveries in earlier attempts, before a crash.
-    pub witnesses: Vec<StoredReceipt>,
+    pub earlier_records: Vec<StoredReceipt>,
 }
 
 /// Asks a shard for the next page of a group's backlog.

@@ -24,7 +24,7 @@ pub(crate) struct Envelope<'a> {
     forms: [Encoded; FORMS],
     expiry_remaining_s: Option<u32>,
     /// The deduplication tag of a QoS 2 message that must not be stored twice.
-    pub(crate) taking: Option<Box<DedupTag>>,
+    pub(crate) dedup: Option<Box<DedupTag>>,
     /// Restricts delivery to the sessions of some leader epochs.
     pub(crate) tag: Option<DeliveryTag>,
     /// The outbox record that is being forwarded.
@@ -93,7 +93,7 @@ impl<'a> Envelope<'a> {
             owned: None,
             forms: [Encoded::EMPTY; FORMS],
             expiry_remaining_s,
-            taking: None,
+            dedup: None,
             tag: None,
             outbox_record: None,
             is_urgent: false,
@@ -120,8 +120,10 @@ impl<'a> Envelope<'a> {
     }
 
     /// Evidence of deliveries in earlier attempts, before a crash.
-    pub(crate) fn witnesses(&self) -> &[StoredReceipt] {
-        self.taking.as_ref().map_or(&[], |taking| &taking.witnesses)
+    pub(crate) fn earlier_records(&self) -> &[StoredReceipt] {
+        self.dedup
+            .as_ref()
+            .map_or(&[], |dedup| &dedup.earlier_records)
     }
 
     /// The owned message, copied on the first call only.

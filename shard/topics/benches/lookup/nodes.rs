@@ -1,7 +1,7 @@
 //! Simulated cluster nodes and their interest.
 
 use cluster_link::Peer;
-use cluster_link::interest::{Announcer, Pattern, Wish};
+use cluster_link::interest::{Announcer, InterestEntry, Pattern};
 use shard_topics::Interest;
 use wire_message::ShardId;
 
@@ -24,13 +24,13 @@ pub(crate) fn join(interest: &mut Interest, nodes: u8, each: usize) {
         let first = usize::from(node) * each;
         for number in first..first + each {
             let hash = SEED.hash(topic(number).as_bytes());
-            announcer.change(true, Wish::Exact(hash));
+            announcer.change(true, InterestEntry::Exact(hash));
         }
         let pattern = Pattern {
             filter: alarms(node).into(),
             group: "".into(),
         };
-        announcer.change(true, Wish::Pattern(pattern));
+        announcer.change(true, InterestEntry::Pattern(pattern));
         let delta = announcer.flush().expect("much has changed");
         assert!(!interest.apply_delta(peer, shard, &delta));
     }

@@ -1,6 +1,6 @@
 //! The exchange of interest between cluster nodes.
 
-use cluster_link::interest::{Delta, Inquiry, Members, Pattern, Repair, Wish};
+use cluster_link::interest::{Delta, InterestEntry, Members, Pattern, Repair, RepairRequest};
 use cluster_link::{Peer, PeerSet};
 use wire_message::{FilterRef, FilterTarget, ShardId};
 
@@ -17,7 +17,7 @@ pub struct InterestChange {
     /// Selects the destination shard on other nodes.
     pub key: FilterKey,
     /// The filter.
-    pub wish: Wish,
+    pub interest_entry: InterestEntry,
     /// The filter's position in [`Interest::walk`].
     pub place: ScanPosition,
 }
@@ -28,7 +28,7 @@ const SWEEP: usize = 1 << 20;
 /// These methods are for cluster nodes, and may panic in a standalone process.
 impl Interest {
     /// Adds a node, which gets all messages until its interest is known. Query each of its `shards`
-    /// with [`Self::inquiry`].
+    /// with [`Self::repair_request`].
     pub fn open_peer(&mut self, peer: Peer, shards: usize) {
         let remote = self.remote_mut();
         remote.is_announcing = true;
@@ -59,18 +59,18 @@ impl Interest {
 
     /// The request to fetch or verify a remote shard's interest, or `None` if the node is absent.
     #[must_use]
-    pub fn inquiry(&self, peer: Peer, shard: ShardId) -> Option<Inquiry> {
-        self.remote.as_ref()?.filters.inquiry(peer, shard)
+    pub fn repair_request(&self, peer: Peer, shard: ShardId) -> Option<RepairRequest> {
+        self.remote.as_ref()?.filters.repair_request(peer, shard)
     }
 
-    /// Applies a remote delta. Returns true if the shard must be queried with [`Self::inquiry`].
+    /// Applies a remote delta. Returns true if the shard must be queried with [`Self::repair_request`].
     pub fn apply_delta(&mut self, peer: Peer, shard: ShardId, delta: &Delta) -> bool {
         let remote = self.remote_mut();
         let unknown = remote.filters.unknown();
         let needs_repair = remote.filters.handle_delta(peer, shard, delta);
         let mut is_common = remote.filters.unknown() != unknown;
-        for (_, wish) in &delta.changes {
-            match self.key_of(wish) {
+        for (_, interest_entry) in &delta.changes {
+            match self.key_of(interest_entry) {
                 Some(FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _)) => {
                     self.epochs.bump(bucket);
                 }
@@ -78,7 +78,12 @@ impl Interest {
                 None => {}
             }
         }
-        self.add_depths(delta.changes.iter().map(|(_, wish)| wish));
+        self.add_depths(
+            delta
+                .changes
+                .iter()
+                .map(|(_, interest_entry)| interest_entry),
+        );
         if is_common {
             self.epochs.bump_all();
         }
@@ -88,7 +93,12 @@ impl Interest {
     /// Applies a repair reply. Returns true if the shard must be queried again.
     pub fn apply_repair(&mut self, peer: Peer, shard: ShardId, repair: &Repair) -> bool {
         let needs_repair = self.remote_mut().filters.handle_repair(peer, shard, repair);
-        self.add_depths(repair.parts.iter().flat_map(|(_, wishes)| wishes));
+        self.add_depths(
+            repair
+                .parts
+                .iter()
+                .flat_map(|(_, interest_entries)| interest_entries),
+        );
         self.epochs.bump_all();
         needs_repair
     }
@@ -114,16 +124,16 @@ impl Interest {
             return PeerSet::EMPTY;
         };
         let filter = target.filter();
-        let wish = match target {
+        let interest_entry = match target {
             FilterTarget::Shared(group, _) => pattern(filter.as_str(), group.as_str()),
             FilterTarget::Exclusive(_) | FilterTarget::Plain(_) if filter.is_wildcard() => {
                 pattern(filter.as_str(), "")
             }
             FilterTarget::Exclusive(_) | FilterTarget::Plain(_) => {
-                Wish::Exact(truncate_hash(self.seed.hash(filter.as_str().as_bytes())))
+                InterestEntry::Exact(truncate_hash(self.seed.hash(filter.as_str().as_bytes())))
             }
         };
-        remote.filters.wanting(&wish)
+        remote.filters.wanting(&interest_entry)
     }
 
     /// The number of nodes that get all messages because their interest is incomplete.
@@ -138,7 +148,7 @@ impl Interest {
         let change = InterestChange {
             is_wanted,
             key: filter_key(filter, self.seed),
-            wish: Wish::Exact(truncate_hash(hash)),
+            interest_entry: InterestEntry::Exact(truncate_hash(hash)),
             place: ScanPosition::of_exact(hash),
         };
         self.remote_mut().changes.push(change);
@@ -174,8 +184,8 @@ impl Interest {
             return;
         }
         for (is_wanted, members) in [(false, before), (true, now)] {
-            if let Some(wish) = members.wish(filter.as_str(), group) {
-                self.push_change(is_wanted, filter, wish, (true, id));
+            if let Some(interest_entry) = members.interest_entry(filter.as_str(), group) {
+                self.push_change(is_wanted, filter, interest_entry, (true, id));
             }
         }
     }
@@ -184,7 +194,7 @@ impl Interest {
         &mut self,
         is_wanted: bool,
         filter: FilterRef<'_>,
-        wish: Wish,
+        interest_entry: InterestEntry,
         (is_shared, id): (bool, FilterId),
     ) {
         if !self.is_announcing() {
@@ -197,7 +207,7 @@ impl Interest {
         self.remote_mut().changes.push(InterestChange {
             is_wanted,
             key,
-            wish,
+            interest_entry,
             place: ScanPosition::of_pattern(key, is_shared, id),
         });
     }
@@ -219,10 +229,10 @@ impl Interest {
     }
 
     /// The key of a filter, or `None` if it is invalid, which no correct node sends.
-    pub(super) fn key_of(&self, wish: &Wish) -> Option<FilterKey> {
-        match wish {
-            Wish::Exact(hash) => Some(FilterKey::Exact(Bucket::of(*hash))),
-            Wish::Pattern(pattern) => {
+    pub(super) fn key_of(&self, interest_entry: &InterestEntry) -> Option<FilterKey> {
+        match interest_entry {
+            InterestEntry::Exact(hash) => Some(FilterKey::Exact(Bucket::of(*hash))),
+            InterestEntry::Pattern(pattern) => {
                 let filter = FilterRef::new(pattern.subject()).ok()?;
                 Some(filter_key(filter, self.seed))
             }
@@ -230,10 +240,10 @@ impl Interest {
     }
 
     /// Publishes the key depths of these filters, so that lookups include them.
-    fn add_depths<'a>(&mut self, wishes: impl Iterator<Item = &'a Wish>) {
+    fn add_depths<'a>(&mut self, interest_entries: impl Iterator<Item = &'a InterestEntry>) {
         let mut depths = self.remote_mut().depths;
-        for wish in wishes {
-            if let Some(FilterKey::Prefix(_, depth)) = self.key_of(wish) {
+        for interest_entry in interest_entries {
+            if let Some(FilterKey::Prefix(_, depth)) = self.key_of(interest_entry) {
                 depths.insert(depth);
             }
         }
@@ -244,8 +254,8 @@ impl Interest {
     }
 }
 
-pub(super) fn pattern(filter: &str, group: &str) -> Wish {
-    Wish::Pattern(Pattern {
+pub(super) fn pattern(filter: &str, group: &str) -> InterestEntry {
+    InterestEntry::Pattern(Pattern {
         filter: filter.into(),
         group: group.into(),
     })

@@ -1,7 +1,7 @@
 //! Routing to nodes with replicated sessions: persistence marks, fallback routes and stream positions.
 
 use cluster_link::Peer;
-use cluster_link::interest::Wish;
+use cluster_link::interest::InterestEntry;
 use wire_message::{FilterRef, ShardId, ShardSet};
 
 use super::exact::truncate_hash;
@@ -56,7 +56,7 @@ impl Interest {
                 self.remote_mut().changes.push(InterestChange {
                     is_wanted,
                     key,
-                    wish: Wish::Exact(truncate_hash(hash)).persistence_mark(),
+                    interest_entry: InterestEntry::Exact(truncate_hash(hash)).persistence_mark(),
                     place: ScanPosition::of_exact(hash),
                 });
             }
@@ -66,8 +66,8 @@ impl Interest {
         if let Some(id) = filters.find(filter)
             && filters.get(id).persistent_count() == 1
         {
-            let wish = pattern(filter.as_str(), "").persistence_mark();
-            self.push_change(is_wanted, filter, wish, (false, id));
+            let interest_entry = pattern(filter.as_str(), "").persistence_mark();
+            self.push_change(is_wanted, filter, interest_entry, (false, id));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! An incremental scan of the filters that a shard announces to other nodes.
 
-use cluster_link::interest::Wish;
+use cluster_link::interest::InterestEntry;
 
 use super::Interest;
 use super::nodes::pattern;
@@ -60,11 +60,11 @@ impl Interest {
     pub fn walk(
         &self,
         from: ScanPosition,
-        mut take: impl FnMut(FilterKey, Wish),
+        mut take: impl FnMut(FilterKey, InterestEntry),
     ) -> Option<ScanPosition> {
-        let mut emit = |wish: Wish| {
-            if let Some(key) = self.key_of(&wish) {
-                take(key, wish);
+        let mut emit = |interest_entry: InterestEntry| {
+            if let Some(key) = self.key_of(&interest_entry) {
+                take(key, interest_entry);
             }
         };
         let slice = match from.region {
@@ -74,9 +74,9 @@ impl Interest {
         let has_marks = self.announces_marks();
         let next = match from.region {
             Region::Exact => slice.exact.walk(from.at, |hash| {
-                emit(Wish::Exact(hash));
+                emit(InterestEntry::Exact(hash));
                 if has_marks && slice.exact.persistent_count(hash) > 0 {
-                    emit(Wish::Exact(hash).persistence_mark());
+                    emit(InterestEntry::Exact(hash).persistence_mark());
                 }
             }),
             Region::Wildcards | Region::WildcardsEverywhere => {
@@ -92,7 +92,10 @@ impl Interest {
                 let next = slice.shared.each_from(FilterId(from.at), |text, groups| {
                     for (name, members) in groups.groups() {
                         emit(pattern(text, name));
-                        members.wish(text, name).into_iter().for_each(&mut emit);
+                        members
+                            .interest_entry(text, name)
+                            .into_iter()
+                            .for_each(&mut emit);
                     }
                 });
                 next.map(|id| id.0)

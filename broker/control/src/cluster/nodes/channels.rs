@@ -67,20 +67,20 @@ impl Nodes {
         peer: PeerConnection,
     ) -> io::Result<()> {
         let refused = || io::Error::other("the two nodes are not members of one cluster");
-        let (greeting, is_tls) = (peer.greeting, peer.is_tls());
-        let partner = self.incarnation(&greeting).ok_or_else(refused)?;
+        let (identity, is_tls) = (peer.identity, peer.is_tls());
+        let partner = self.incarnation(&identity).ok_or_else(refused)?;
         let connection = Box::new(peer.into_connection(partner)?);
         let mut table = self.table();
-        let channels = table.channels(greeting.node).filter(|_| !self.has_left());
+        let channels = table.channels(identity.node).filter(|_| !self.has_left());
         let channels = channels.ok_or_else(refused)?;
         let (own, handle) = ChannelHandle::pair();
-        channels.shards = greeting.shards;
+        channels.shards = identity.shards;
         channels
             .handles
             .insert((local, connection.shard), (own, is_tls));
         self.order(
             local,
-            ClusterCommand::Channel(greeting.node, connection, handle),
+            ClusterCommand::Channel(identity.node, connection, handle),
         );
         Ok(())
     }
@@ -161,11 +161,11 @@ async fn connect_missing(
         previous = missing;
         let connecting = async {
             let socket = TcpStream::connect(address).await?;
-            let (greeting, purpose) = (nodes.greeting(local), Purpose::Channel(remote));
-            handshake::initiate(socket, &nodes.own, greeting, purpose).await
+            let (identity, purpose) = (nodes.identity(local), Purpose::Channel(remote));
+            handshake::initiate(socket, &nodes.own, identity, purpose).await
         };
         let peer = timeout(HANDSHAKE_TIMEOUT, Box::pin(connecting)).await??;
-        if peer.greeting.node != node {
+        if peer.identity.node != node {
             return Err(io::Error::other("a different node is at this address"));
         }
         nodes.add_channel(local, peer)?;

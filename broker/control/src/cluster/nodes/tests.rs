@@ -65,7 +65,7 @@ pub(in crate::cluster) fn other(run: u64, weight: u16) -> Member {
 
 /// Whether this incarnation of the other node may connect.
 fn admits(nodes: &Nodes, run: u64) -> bool {
-    nodes.admits(&Greeting {
+    nodes.admits(&LinkIdentity {
         node: OTHER,
         run,
         shard: 0,
@@ -200,13 +200,13 @@ async fn a_full_table_reuses_the_number_of_a_forgotten_node() {
     nodes.table().nodes[7].state = MemberState::Gone;
     while orders.try_recv().is_ok() {}
     // The new node keeps connecting, but gossip raises no second event for it.
-    let greeting = Greeting {
+    let identity = LinkIdentity {
         node: new.node,
         run: new.run,
         shard: 0,
         shards: 1,
     };
-    assert!(nodes.incarnation(&greeting).is_none());
+    assert!(nodes.incarnation(&identity).is_none());
     nodes.add_missing([member(2), new.clone()].into_iter());
     let known = nodes.view().members.remove(7);
     assert_eq!(known.state, MemberState::Up);

@@ -27,7 +27,7 @@ pub(crate) struct Writing {
     /// The offline sessions among the recipients.
     pub(super) waiting: Vec<SessionKey>,
     /// Evidence of deliveries in earlier attempts.
-    pub(crate) witnesses: Vec<StoredReceipt>,
+    pub(crate) earlier_records: Vec<StoredReceipt>,
     /// Entries being redispatched, which their own session must skip when reading.
     pub(crate) moving: BTreeMap<(Number, u64), SessionKey>,
 }
@@ -74,16 +74,18 @@ impl Clients {
         }
     }
 
-    /// Makes the next delivery skip the sessions that `witnesses` cover. Its writes share a batch
+    /// Makes the next delivery skip the sessions that `earlier_records` cover. Its writes share a batch
     /// with its dedup record.
-    pub(crate) fn begin_skipping(&mut self, witnesses: &[StoredReceipt]) {
+    pub(crate) fn begin_skipping(&mut self, earlier_records: &[StoredReceipt]) {
         self.store.journal_mut().begin();
-        self.writing.witnesses.extend_from_slice(witnesses);
+        self.writing
+            .earlier_records
+            .extend_from_slice(earlier_records);
     }
 
     /// Stops skipping sessions.
     pub(crate) fn end_skipping(&mut self) {
-        self.writing.witnesses.clear();
+        self.writing.earlier_records.clear();
     }
 
     /// Allocates the position of the next queue entry.

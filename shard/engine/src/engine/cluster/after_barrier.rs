@@ -1,6 +1,6 @@
 //! The engine's side of barriers (`barrier.rs`): it drives them and runs their continuations.
 
-use cluster_link::link::{Fenced, Letter};
+use cluster_link::link::{BarrierAck, Rpc};
 use wire_message::Instant;
 
 use super::barrier::{AfterBarrier, BarrierContext};
@@ -30,7 +30,7 @@ impl Engine {
     ) {
         self.replicate(now, |it| it.push(out));
         self.cluster.barriers.count_answered();
-        self.send_rpc(to, Letter::Fenced(Fenced { number }), now, out);
+        self.send_rpc(to, Rpc::BarrierAck(BarrierAck { number }), now, out);
     }
 
     pub(super) fn tick_barriers(&mut self, now: Instant, out: &mut Outputs) {

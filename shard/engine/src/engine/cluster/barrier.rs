@@ -9,7 +9,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use cluster_link::Peer;
-use cluster_link::link::{Fence, Letter};
+use cluster_link::link::{BarrierRequest, Rpc};
 use shard_topics::Epochs;
 use store_model::UnixMillis;
 use wire_message::{Instant, ShardId};
@@ -158,7 +158,7 @@ impl Barriers {
         self.since = now;
         let number = self.number;
         for to in &self.missing {
-            outbox.send(*to, Letter::Fence(Fence { number }), out);
+            outbox.send(*to, Rpc::BarrierRequest(BarrierRequest { number }), out);
         }
     }
 }

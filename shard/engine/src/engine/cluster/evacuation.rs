@@ -1,9 +1,9 @@
 //! Evacuation of connections: a node refuses new clients and disconnects those that it accepted, within a rate limit.
-//! It evicts all of them, or only those above its share (`session_count.rs`).
+//! It evicts all of them, or only those above its share (`connection_count.rs`).
 //!
 //! Connections that other nodes proxy to this one are unaffected. Their sessions leave with their partitions.
 
-mod session_count;
+mod connection_count;
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
-use self::session_count::SessionCount;
+use self::connection_count::ConnectionCount;
 use crate::engine::Engine;
 use crate::interface::{Evacuation, Outputs};
 use crate::key::ConnectionKey;
@@ -37,18 +37,18 @@ pub(super) struct Evacuator {
 #[derive(Debug)]
 enum Stage {
     /// Collecting the session counts of the other nodes.
-    Counting(SessionCount),
+    Counting(ConnectionCount),
     /// Scanning from index `next`. Up to `left` more connections may be evicted; `has_sent` is whether
     /// this scan has evicted any.
-    Leaving {
+    Evicting {
         next: u32,
         left: u64,
         has_sent: bool,
     },
     /// This node is within its share, or has no more connections that can move.
-    Over,
+    Done,
     /// Waiting until this time to start the next scan.
-    Resting(Instant),
+    Paused(Instant),
 }
 
 impl Engine {
@@ -62,7 +62,7 @@ impl Engine {
             .set_evacuation(Some(Arc::clone(&terms)));
         self.cluster.evacuation = Some(Box::new(Evacuator {
             terms,
-            stage: Stage::Resting(now),
+            stage: Stage::Paused(now),
             ticked_at: now,
         }));
     }
@@ -81,9 +81,9 @@ impl Engine {
             return Some(self.accepted_connections());
         }
         Some(match progress.stage {
-            Stage::Counting(_) | Stage::Resting(_) => 1,
-            Stage::Leaving { left, .. } => left.max(1),
-            Stage::Over => 0,
+            Stage::Counting(_) | Stage::Paused(_) => 1,
+            Stage::Evicting { left, .. } => left.max(1),
+            Stage::Done => 0,
         })
     }
 
@@ -102,7 +102,7 @@ impl Engine {
         let is_whole = progress.terms.is_whole;
         match progress.stage {
             Stage::Counting(_) => self.count_again(now, out),
-            Stage::Leaving {
+            Stage::Evicting {
                 next,
                 left,
                 has_sent,
@@ -112,16 +112,16 @@ impl Engine {
                     progress.stage = stage;
                 }
             }
-            Stage::Over => {}
-            Stage::Resting(until) if now < until => {}
-            Stage::Resting(_) if is_whole => {
-                progress.stage = Stage::Leaving {
+            Stage::Done => {}
+            Stage::Paused(until) if now < until => {}
+            Stage::Paused(_) if is_whole => {
+                progress.stage = Stage::Evicting {
                     next: 0,
                     left: u64::MAX,
                     has_sent: false,
                 };
             }
-            Stage::Resting(_) => self.begin_count(now, out),
+            Stage::Paused(_) => self.begin_count(now, out),
         }
     }
 
@@ -144,10 +144,10 @@ impl Engine {
             let Some(key) = key.filter(|_| left > 0) else {
                 if !is_whole && !has_sent {
                     // The remaining connections belong here, so clients can be admitted again.
-                    return Stage::Over;
+                    return Stage::Done;
                 }
                 let rest = if is_whole { SCAN_PAUSE } else { RECOUNT_DELAY };
-                return Stage::Resting(now + rest);
+                return Stage::Paused(now + rest);
             };
             next = key.index() + 1;
             if self.evict_connection(key, now, out) {
@@ -156,7 +156,7 @@ impl Engine {
                 has_sent = true;
             }
         }
-        Stage::Leaving {
+        Stage::Evicting {
             next,
             left,
             has_sent,

@@ -129,8 +129,8 @@ impl Engine {
                 is_behind
             }
             Content::Delta(delta) => self.router.interest_mut().apply_delta(peer, shard, &delta),
-            Content::Inquiry(inquiry) => {
-                self.cluster.scans.request(peer, shard, inquiry);
+            Content::RepairRequest(repair_request) => {
+                self.cluster.scans.request(peer, shard, repair_request);
                 false
             }
             Content::Repair(repair) => {
@@ -181,14 +181,14 @@ impl Engine {
     }
 
     fn request_shard_interest(&mut self, peer: Peer, shard: ShardId, out: &mut Outputs) {
-        let Some(inquiry) = self.router.interest().inquiry(peer, shard) else {
+        let Some(repair_request) = self.router.interest().repair_request(peer, shard) else {
             return;
         };
         // A digest comparison may get no reply, so it is not tracked. Unknown parts are requested
         // once.
-        if inquiry.unknown == 0 || self.cluster.asked.insert((peer, shard)) {
+        if repair_request.unknown == 0 || self.cluster.asked.insert((peer, shard)) {
             let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
-            outbox.send_interest(peer, shard, Content::Inquiry(inquiry), out);
+            outbox.send_interest(peer, shard, Content::RepairRequest(repair_request), out);
         }
     }
 }

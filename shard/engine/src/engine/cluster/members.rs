@@ -36,7 +36,7 @@ pub struct MemberSet {
     /// The nodes that are up and their incarnations, as one hash.
     pub(super) digest: u64,
     /// Nodes with a non-zero weight, which accept clients.
-    takers: PeerSet,
+    accepting: PeerSet,
     /// The weight of this node, and of all that are up.
     weights: (u64, u64),
     /// Indexed by peer number.
@@ -48,13 +48,13 @@ impl MemberSet {
     /// whether it is up.
     #[must_use]
     pub fn new(own: MemberInfo, others: &[(MemberInfo, bool)]) -> Self {
-        let (mut up, mut takers, mut live) = (PeerSet::EMPTY, PeerSet::EMPTY, vec![own]);
+        let (mut up, mut accepting, mut live) = (PeerSet::EMPTY, PeerSet::EMPTY, vec![own]);
         for (peer, (other, is_up)) in (0..OWN.0).map(Peer).zip(others) {
             if *is_up {
                 up.insert(peer);
                 live.push(*other);
                 if other.weight > 0 {
-                    takers.insert(peer);
+                    accepting.insert(peer);
                 }
             }
         }
@@ -71,15 +71,15 @@ impl MemberSet {
             own: own.node,
             up,
             digest: Seed(0).hash(&bytes),
-            takers,
+            accepting,
             weights,
             others: others.iter().map(|(other, _)| other.node).collect(),
         }
     }
 
     /// Whether clients may go to another node.
-    pub(super) const fn takes(&self, peer: Peer) -> bool {
-        self.takers.contains(peer)
+    pub(super) const fn accepts_clients(&self, peer: Peer) -> bool {
+        self.accepting.contains(peer)
     }
 
     /// The weight of this node, and of all that are up.

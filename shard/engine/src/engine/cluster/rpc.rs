@@ -1,7 +1,7 @@
 //! RPCs between shards, of one node or of two: sending and dispatch.
 
 use cluster_link::Peer;
-use cluster_link::link::{Content, Letter};
+use cluster_link::link::{Content, Rpc};
 use shard_replication::Stamp;
 use shard_topics::node_shard;
 use wire_message::{Instant, ShardId};
@@ -29,10 +29,10 @@ impl<'a> Outbox<'a> {
     }
 
     /// Sends an RPC to another shard than this one.
-    pub(super) fn send(&mut self, to: Address, letter: Letter, out: &mut Outputs) {
+    pub(super) fn send(&mut self, to: Address, rpc: Rpc, out: &mut Outputs) {
         // The envelope names the receiver on a link, and the sender on a ring.
         let address = to.node.map_or(self.members.own_address(), |_| to);
-        let envelope = Box::new(RpcEnvelope { address, letter });
+        let envelope = Box::new(RpcEnvelope { address, rpc });
         let ring = self.ring(to);
         self.rings.push(ring, RingMessage::Rpc(envelope), out);
     }
@@ -70,7 +70,7 @@ impl Engine {
 
     /// Sends an RPC, behind everything that went the same way before. It may be lost if the node is out of reach.
     /// One to this shard itself is handled before the call returns.
-    pub(crate) fn send_rpc(&mut self, to: Address, rpc: Letter, now: Instant, out: &mut Outputs) {
+    pub(crate) fn send_rpc(&mut self, to: Address, rpc: Rpc, now: Instant, out: &mut Outputs) {
         if to == self.own_address() {
             self.handle_rpc(to, rpc, now, out);
         } else {
@@ -83,7 +83,7 @@ impl Engine {
         &mut self,
         from: InboundLinkKey,
         to: ShardId,
-        letter: Letter,
+        rpc: Rpc,
         now: Instant,
         out: &mut Outputs,
     ) {
@@ -92,44 +92,38 @@ impl Engine {
             shard: from.shard,
         };
         if to == self.info.shard {
-            self.handle_rpc(address, letter, now, out);
+            self.handle_rpc(address, rpc, now, out);
         } else {
-            let envelope = Box::new(RpcEnvelope { address, letter });
+            let envelope = Box::new(RpcEnvelope { address, rpc });
             self.rings.push(to, RingMessage::Rpc(envelope), out);
         }
     }
 
     /// Dispatches an RPC to its handler.
-    pub(crate) fn handle_rpc(
-        &mut self,
-        from: Address,
-        rpc: Letter,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
+    pub(crate) fn handle_rpc(&mut self, from: Address, rpc: Rpc, now: Instant, out: &mut Outputs) {
         match rpc {
-            Letter::Backlog(cursor) => self.handle_backlog(from, cursor, now),
-            Letter::DelayedFull(full) => self.handle_delayed_full(&full, now),
-            Letter::Picked(picked) => self.handle_picked(picked),
-            Letter::Count(count) => self.handle_count(from, &count, now, out),
-            Letter::Counted(counted) => self.handle_counted(from, &counted),
-            Letter::Differing(body) => {
+            Rpc::Backlog(cursor) => self.handle_backlog(from, cursor, now),
+            Rpc::DelayedFull(full) => self.handle_delayed_full(&full, now),
+            Rpc::Picked(picked) => self.handle_picked(picked),
+            Rpc::Count(count) => self.handle_count(from, &count, now, out),
+            Rpc::CountReply(counted) => self.handle_counted(from, &counted),
+            Rpc::Differing(body) => {
                 self.replicate(now, |it| it.handle_differing(from, body, out));
             }
-            Letter::Fence(barrier) => self.answer_barrier(from, barrier.number, now, out),
-            Letter::Fenced(answer) => {
+            Rpc::BarrierRequest(barrier) => self.answer_barrier(from, barrier.number, now, out),
+            Rpc::BarrierAck(answer) => {
                 if self.cluster.barriers.acknowledge(from, answer.number) {
                     self.end_barrier(now, out);
                 }
             }
-            Letter::Lookup(body) => self.replicate(now, |it| it.handle_lookup(from, &body, out)),
-            Letter::Matches(body) => self.replicate(now, |it| it.handle_matches(from, body, out)),
-            Letter::Missing(body) => self.replicate(now, |it| it.handle_missing(from, &body, out)),
-            Letter::Replicas(replicas) => self.handle_replicas(from, &replicas, now, out),
-            Letter::Status(status) => {
+            Rpc::Lookup(body) => self.replicate(now, |it| it.handle_lookup(from, &body, out)),
+            Rpc::Matches(body) => self.replicate(now, |it| it.handle_matches(from, body, out)),
+            Rpc::Missing(body) => self.replicate(now, |it| it.handle_missing(from, &body, out)),
+            Rpc::Replicas(replicas) => self.handle_replicas(from, &replicas, now, out),
+            Rpc::Status(status) => {
                 self.handle_status(from, Stamp::default(), status, out);
             }
-            Letter::Sums(body) => self.replicate(now, |it| it.handle_digests(from, body, out)),
+            Rpc::Digests(body) => self.replicate(now, |it| it.handle_digests(from, body, out)),
         }
     }
 }

@@ -78,14 +78,14 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         let message = *envelope.message();
-        envelope.taking = self.dedup_tag_for(session, publish, now);
+        envelope.dedup = self.dedup_tag_for(session, publish, now);
         envelope.is_urgent = self.clients.is_strict(key);
         let held = self.take_pinned_route(key);
         match self.route(envelope, held.as_deref(), Scope::All, now, out) {
             Routed::Sent(any, mut waits) => {
                 self.count_published(&message, any);
                 waits.join(retained);
-                if let Some(dedup_tag) = &envelope.taking {
+                if let Some(dedup_tag) = &envelope.dedup {
                     self.note_exchange(session, dedup_tag, &waits);
                 }
                 // [v5 3.4.2.1]: tell an MQTT 5 publisher if there are no subscribers.

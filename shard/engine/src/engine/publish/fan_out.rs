@@ -320,7 +320,7 @@ impl Clients {
             replays.supersede(message.topic);
         }
         let own = session.publisher == message.publisher;
-        if !self.writing.witnesses.is_empty() && self.is_witnessed(key) {
+        if !self.writing.earlier_records.is_empty() && self.is_already_stored(key) {
             return None;
         }
         // [v5 3.8.3-3].

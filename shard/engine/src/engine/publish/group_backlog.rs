@@ -10,7 +10,7 @@ use core::ops::Bound;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use cluster_link::link::{Backlog, Letter};
+use cluster_link::link::{Backlog, Rpc};
 use shard_topics::{GroupId, SessionIndex};
 use store_model::{EntryKey, Number};
 use wire_message::{Instant, ShardId};
@@ -61,13 +61,13 @@ impl Pull {
         (self.query.group, self.role)
     }
 
-    fn letter(&self, is_request: bool) -> Letter {
+    fn rpc(&self, is_request: bool) -> Rpc {
         let BacklogQuery {
             group,
             member,
             after,
         } = self.query;
-        Letter::Backlog(Backlog {
+        Rpc::Backlog(Backlog {
             is_request,
             group,
             shard: self.shard.0,
@@ -180,7 +180,7 @@ impl Engine {
         if page.pause
             && let Role::For(member) = pull.role
         {
-            self.send_rpc(member, pull.letter(false), now, out);
+            self.send_rpc(member, pull.rpc(false), now, out);
         } else {
             self.group_backlog.pulls.entry(pull.key()).or_insert(pull);
         }
@@ -228,7 +228,7 @@ impl Engine {
                 continue;
             }
             if let Role::From(node) = pull.role {
-                self.send_rpc(node, pull.letter(true), now, out);
+                self.send_rpc(node, pull.rpc(true), now, out);
                 continue;
             }
             self.group_backlog.asking = Some(pull);

@@ -145,8 +145,8 @@ impl Engine {
             self.clients.counters.ring_full += 1;
             return Routed::NoRoom(full);
         }
-        let any = !targets.is_empty() || !envelope.witnesses().is_empty();
-        if let Some(dedup_tag) = &mut envelope.taking {
+        let any = !targets.is_empty() || !envelope.earlier_records().is_empty();
+        if let Some(dedup_tag) = &mut envelope.dedup {
             dedup_tag.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
         }
         let mut waits = Watermarks::NONE;
@@ -184,11 +184,11 @@ impl Engine {
         out: &mut Outputs,
     ) -> u64 {
         self.clients.counters.messages_forward += 1;
-        let taking = envelope.taking.clone();
+        let dedup = envelope.dedup.clone();
         let publish = Publish {
             message: Arc::clone(envelope.owned()),
             picks: Picks::boxed(picked, envelope.tag),
-            taking: taking.filter(|it| stored || !it.witnesses.is_empty()),
+            dedup: dedup.filter(|it| stored || !it.earlier_records.is_empty()),
             plain,
             stored,
             urgent: envelope.is_urgent,
@@ -213,9 +213,9 @@ impl Engine {
         if envelope.tag.is_some() {
             return self.deliver_tagged(envelope, matches, (plain, stored), picked, now, out);
         }
-        let dedup_tag = envelope.taking.take();
+        let dedup_tag = envelope.dedup.take();
         if let Some(dedup_tag) = &dedup_tag {
-            self.clients.begin_skipping(&dedup_tag.witnesses);
+            self.clients.begin_skipping(&dedup_tag.earlier_records);
         }
         if plain {
             self.deliver_plain(envelope, matches, stored, now, out);
@@ -226,7 +226,7 @@ impl Engine {
         if let Some(dedup_tag) = dedup_tag.as_ref().filter(|_| stored) {
             self.write_dedup_record(dedup_tag, groups);
         }
-        envelope.taking = dedup_tag;
+        envelope.dedup = dedup_tag;
     }
 
     /// Picks a shard for each shared subscription that has not got the message before, into `self.picks`.
@@ -241,7 +241,7 @@ impl Engine {
             return;
         }
         self.budget.charge(groups.len());
-        let served = served(envelope.witnesses(), groups);
+        let served = served(envelope.earlier_records(), groups);
         for group in groups.iter().filter(|group| !served.contains(&group.hash)) {
             if let Scope::Group(only) = scope
                 && only != group.hash
@@ -277,13 +277,13 @@ impl Engine {
         let Publish {
             message,
             picks,
-            taking,
+            dedup,
             plain,
             stored,
             urgent: _,
         } = publish;
         let mut envelope = Envelope::shared(&message, now);
-        envelope.taking = taking;
+        envelope.dedup = dedup;
         envelope.tag = picks.as_ref().and_then(|picks| picks.tag);
         let picks = picks.as_ref().map_or(&[][..], |picks| &picks.groups);
         self.deliver_forwarded(&mut envelope, (plain, stored), picks, now, out);

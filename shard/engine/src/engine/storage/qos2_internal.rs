@@ -111,11 +111,11 @@ impl Engine {
 
 impl InternalDedup {
     /// The dedup tag that accompanies the message.
-    pub(crate) fn taking(&self, engine: &Engine, now: Instant) -> DedupTag {
+    pub(crate) fn dedup(&self, engine: &Engine, now: Instant) -> DedupTag {
         DedupTag {
             origin: self.origin(),
             receipt: Receipt::only(engine.clients.store.clock().at(now)),
-            witnesses: self.receipts.clone(),
+            earlier_records: self.receipts.clone(),
         }
     }
 

@@ -37,7 +37,7 @@ impl Engine {
                 packet_id: Some(id),
             },
             receipt: Receipt::only(taken_at),
-            witnesses: partial.copied().collect(),
+            earlier_records: partial.copied().collect(),
         }))
     }
 

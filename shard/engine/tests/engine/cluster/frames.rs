@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cluster_link::Peer;
 use cluster_link::interest::Delta;
-use cluster_link::link::{Content, Fence, Freight, Letter, Replica, Replicas, Sums};
+use cluster_link::link::{BarrierRequest, Content, Digests, Payload, Replica, Replicas, Rpc};
 use shard_engine::limits::SCANNED_FILTERS_MAX;
 use shard_engine::{
     Address, ConnectionKey, Engine, InboundLinkKey, Input, InterestUpdate, ListenerId, Next,
@@ -47,7 +47,7 @@ struct Node {
     frames: Vec<Vec<u8>>,
     /// Frames that came from there.
     arrived: u64,
-    inlet: Option<InboundLinkKey>,
+    inbound: Option<InboundLinkKey>,
 }
 
 impl Node {
@@ -72,7 +72,7 @@ impl Node {
             received: Vec::new(),
             frames: Vec::new(),
             arrived: 0,
-            inlet: None,
+            inbound: None,
         };
         node.send(CONNECT);
         node.engine.expect_node(OTHER);
@@ -119,7 +119,7 @@ impl Node {
 
     /// Takes what the other node has sent.
     fn take(&mut self, frames: Vec<Vec<u8>>) {
-        let inlet = *self.inlet.get_or_insert_with(|| {
+        let inbound = *self.inbound.get_or_insert_with(|| {
             let hello = cluster_link::link::Hello {
                 node: cluster_link::NodeId([2; 16]),
                 run: PARTNER.run,
@@ -133,15 +133,15 @@ impl Node {
         });
         for frame in frames {
             self.arrived += 1;
-            let taken = self
-                .engine
-                .frame_arrived(inlet, self.arrived, &frame, NOW, &mut self.out);
+            let taken =
+                self.engine
+                    .frame_arrived(inbound, self.arrived, &frame, NOW, &mut self.out);
             taken.expect("the other node makes sense");
         }
         self.engine.handle_timeout(NOW, &mut self.out);
         self.engine.end_turn(NOW, &mut self.out);
         self.perform();
-        assert_eq!(self.engine.settled_frames(inlet), self.arrived);
+        assert_eq!(self.engine.settled_frames(inbound), self.arrived);
     }
 }
 
@@ -191,16 +191,18 @@ fn publishes_of_another_node_go_on_at_once_unless_something_is_before_them() {
     for packet in [PUBLISH, strange, PUBLISH] {
         one.send(packet);
     }
-    let inlet = other.inlet.expect("it is open");
+    let inbound = other.inbound.expect("it is open");
     for frame in core::mem::take(&mut one.frames) {
         other.arrived += 1;
         let (number, out) = (other.arrived, &mut other.out);
-        let taken = other.engine.frame_arrived(inlet, number, &frame, NOW, out);
+        let taken = other
+            .engine
+            .frame_arrived(inbound, number, &frame, NOW, out);
         taken.expect("it makes sense");
         other.perform();
         assert_eq!(other.received, PUBLISH, "frame {number}");
     }
-    assert_eq!(other.engine.settled_frames(inlet), other.arrived - 2);
+    assert_eq!(other.engine.settled_frames(inbound), other.arrived - 2);
     other.take(Vec::new());
     let delivered = b"\x30\x06\x00\x03a/cx";
     assert_eq!(other.received, [PUBLISH, delivered, PUBLISH].concat());
@@ -262,8 +264,8 @@ fn a_node_that_joins_is_told_of_many_filters_a_few_in_each_turn() {
     }
     other.take(Vec::new());
     one.take(core::mem::take(&mut other.frames));
-    let has_filters = |frame: &Vec<u8>| match Freight::read(frame) {
-        Ok(Some(Freight::Interest(_, Content::Repair(repair)))) => !repair.parts.is_empty(),
+    let has_filters = |frame: &Vec<u8>| match Payload::read(frame) {
+        Ok(Some(Payload::Interest(_, Content::Repair(repair)))) => !repair.parts.is_empty(),
         Ok(_) | Err(_) => false,
     };
     let mut turns = 0;
@@ -308,8 +310,8 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
         node: Some(OTHER),
         shard: ShardId(0),
     };
-    let letter = Letter::Fence(Fence { number: 1 });
-    let entry = RingMessage::Rpc(Box::new(RpcEnvelope { address, letter }));
+    let rpc = Rpc::BarrierRequest(BarrierRequest { number: 1 });
+    let entry = RingMessage::Rpc(Box::new(RpcEnvelope { address, rpc }));
     let from = ShardId(0);
     broker.input(1, Input::Entry { from, entry });
     broker.call(1, |engine, now, out| {
@@ -319,8 +321,8 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
     });
     broker.settle();
     let posted = broker.posted.iter();
-    let are_letters = posted.map(|(_, _, entry)| matches!(entry, RingMessage::Rpc(_)));
-    assert_eq!(are_letters.collect::<Vec<_>>(), [true, false]);
+    let are_rpcs = posted.map(|(_, _, entry)| matches!(entry, RingMessage::Rpc(_)));
+    assert_eq!(are_rpcs.collect::<Vec<_>>(), [true, false]);
 }
 
 #[test]
@@ -330,12 +332,12 @@ fn a_forgotten_node_does_not_come_back_by_what_another_shard_has_heard() {
     node.engine.register_node(PARTNER, &mut node.out);
     assert_eq!(unknown(&node), 1);
     node.engine.forget(OTHER);
-    let tidings = Box::new(InterestUpdate {
+    let update = Box::new(InterestUpdate {
         partner: PARTNER,
         shard: ShardId(0),
         content: Content::Delta(Delta::default()),
     });
-    let (from, entry) = (ShardId(0), RingMessage::NodeInterest(tidings));
+    let (from, entry) = (ShardId(0), RingMessage::NodeInterest(update));
     let input = Input::Entry { from, entry };
     node.engine.handle_input(input, NOW, &mut node.out);
     assert_eq!(unknown(&node), 0);
@@ -345,9 +347,9 @@ fn a_forgotten_node_does_not_come_back_by_what_another_shard_has_heard() {
 
 #[test]
 fn a_removal_that_is_about_to_be_forgotten_elsewhere_is_not_taken_over() {
-    let frame = |letter: Letter| {
+    let frame = |rpc: Rpc| {
         let mut frame = Vec::new();
-        Freight::Letter(ShardId(0), Cow::Owned(letter)).write(&mut frame);
+        Payload::Rpc(ShardId(0), Cow::Owned(rpc)).write(&mut frame);
         frame
     };
     for (life_ms, is_known) in [(0, false), (1, true)] {
@@ -362,21 +364,21 @@ fn a_removal_that_is_about_to_be_forgotten_elsewhere_is_not_taken_over() {
             time: 1,
             mark: 1,
         };
-        let told = Letter::Replicas(Replicas {
+        let told = Rpc::Replicas(Replicas {
             number: 0,
             replicas: vec![removed],
             after: None,
         });
         // Who knows nothing asks what there is.
-        let asked = Letter::Sums(Sums {
+        let asked = Rpc::Digests(Digests {
             number: 7,
             group: None,
-            sums: Vec::new(),
+            digests: Vec::new(),
         });
         node.take(vec![frame(told), frame(asked)]);
-        let differs = node.frames.iter().any(|frame| match Freight::read(frame) {
-            Ok(Some(Freight::Letter(_, letter))) => {
-                matches!(&*letter, Letter::Differing(differing) if !differing.parts.is_empty())
+        let differs = node.frames.iter().any(|frame| match Payload::read(frame) {
+            Ok(Some(Payload::Rpc(_, rpc))) => {
+                matches!(&*rpc, Rpc::Differing(differing) if !differing.parts.is_empty())
             }
             Ok(_) | Err(_) => false,
         });

@@ -38,7 +38,7 @@ pub(crate) struct Nodes {
 
 /// The link from a shard to a node: both ends, and what is on its way.
 struct Link {
-    outlet: OutboundLink,
+    outbound: OutboundLink,
     receiver: Option<Receiver>,
     /// Frames on their way.
     wire: VecDeque<Vec<u8>>,
@@ -97,9 +97,9 @@ impl Nodes {
             let others = (0..self.brokers.len()).filter(|there| *there != here);
             let is_up = |there| !self.is_cut(here, there) && !self.unheard.contains(&(here, there));
             let others: Vec<_> = others.map(|there| (voter(there), is_up(there))).collect();
-            let roster = Arc::new(MemberSet::new(voter(here), &others));
+            let members = Arc::new(MemberSet::new(voter(here), &others));
             for shard in 0..self.brokers[here].engines.len() {
-                let roster = Arc::clone(&roster);
+                let members = Arc::clone(&members);
                 for there in (0..self.brokers.len()).filter(|there| *there != here) {
                     let partner = self.partner(here, there);
                     let is_cut = self.is_cut(here, there);
@@ -111,7 +111,7 @@ impl Nodes {
                     });
                 }
                 self.brokers[here].call(shard, |engine, now, out| {
-                    engine.set_members(roster, now, out);
+                    engine.set_members(members, now, out);
                 });
             }
         }
@@ -132,7 +132,7 @@ impl Nodes {
                 link.close(now);
                 // The gossip takes the node for dead.
                 self.brokers[*from].call(*shard, |engine, now, _| {
-                    engine.mark_node_away(&mut link.outlet, now);
+                    engine.mark_node_away(&mut link.outbound, now);
                 });
             }
         }
@@ -161,7 +161,7 @@ impl Nodes {
         let now = self.now();
         for (_, link) in self.links.iter_mut().filter(|((.., to), _)| *to == there) {
             if stands {
-                link.outlet.connect(&mut Vec::new());
+                link.outbound.connect(&mut Vec::new());
             } else {
                 link.close(now);
             }
@@ -171,7 +171,7 @@ impl Nodes {
 
     /// Bytes that the first shard of a node keeps because another node has not said to be done with them.
     pub(crate) fn unsettled_bytes(&self, here: usize, there: usize) -> usize {
-        self.links[&(here, 0, there)].outlet.bytes()
+        self.links[&(here, 0, there)].outbound.bytes()
     }
 
     /// A node loses its power, and starts again with what is on its disk.
@@ -270,7 +270,7 @@ impl Nodes {
 
     /// Delivers the next frame of a link; false if there is none.
     fn deliver(&mut self, (from, shard, to): (usize, usize, usize)) -> bool {
-        let key = self.inlet(from, shard, to);
+        let key = self.inbound(from, shard, to);
         let link = self.links.get_mut(&(from, shard, to)).expect("it is there");
         let Some(frame) = link.wire.pop_front() else {
             return false;
@@ -294,7 +294,7 @@ impl Nodes {
     }
 
     /// How a node knows a link that comes to it.
-    fn inlet(&self, from: usize, shard: usize, to: usize) -> InboundLinkKey {
+    fn inbound(&self, from: usize, shard: usize, to: usize) -> InboundLinkKey {
         InboundLinkKey {
             peer: self.partner(to, from).peer,
             shard: ShardId(u8::try_from(shard).expect("few shards")),
@@ -313,7 +313,7 @@ impl Nodes {
             shards: u16::try_from(shards).expect("few shards"),
         };
         self.links.entry((from, shard, to)).or_insert_with(|| Link {
-            outlet: OutboundLink::new(origin, peer, now),
+            outbound: OutboundLink::new(origin, peer, now),
             receiver: None,
             wire: VecDeque::new(),
             settled: 0,
@@ -330,7 +330,7 @@ impl Nodes {
                 self.link(from, shard, to);
                 let link = self.links.get_mut(&(from, shard, to)).expect("it is there");
                 self.brokers[from].call(shard, |engine, now, _| {
-                    engine.push_to_node(&mut link.outlet, entry, now);
+                    engine.push_to_node(&mut link.outbound, entry, now);
                 });
             }
         }
@@ -346,14 +346,14 @@ impl Nodes {
 
     /// What both ends of a link do in a turn.
     fn serve(&mut self, from: usize, shard: usize, to: usize) {
-        let (key, partner) = (self.inlet(from, shard, to), self.partner(to, from));
+        let (key, partner) = (self.inbound(from, shard, to), self.partner(to, from));
         let receiver = shard % self.brokers[to].engines.len();
         let is_cut = self.is_cut(from, to) || self.mute.contains(&(from, to));
         let link = self.links.get_mut(&(from, shard, to)).expect("it is there");
         if !link.is_open && !is_cut {
-            let (mut greeting, mut answer) = (Vec::new(), Vec::new());
-            link.outlet.connect(&mut greeting);
-            let hello = Hello::read(&greeting).expect("it is sound");
+            let (mut handshake, mut answer) = (Vec::new(), Vec::new());
+            link.outbound.connect(&mut handshake);
+            let hello = Hello::read(&handshake).expect("it is sound");
             let (hello, _) = hello.expect("it is whole");
             if link.receiver.is_none() {
                 link.receiver = Some(Receiver::new(&hello, WINDOW));
@@ -368,7 +368,7 @@ impl Nodes {
             }
             let receiver = link.receiver.as_mut().expect("it was just made");
             receiver.connect(&hello, &mut answer).expect("they agree");
-            link.outlet.handle_bytes(&answer).expect("they agree");
+            link.outbound.handle_bytes(&answer).expect("they agree");
             link.is_open = true;
         }
         if let Some(ends) = link.receiver.as_mut().filter(|_| link.is_open) {
@@ -379,16 +379,16 @@ impl Nodes {
             }
             let mut answer = Vec::new();
             ends.write(&mut answer);
-            link.outlet.handle_bytes(&answer).expect("they agree");
+            link.outbound.handle_bytes(&answer).expect("they agree");
         }
         self.brokers[from].call(shard, |engine, now, out| {
-            engine.serve_node(&mut link.outlet, now, out);
+            engine.serve_node(&mut link.outbound, now, out);
         });
         self.brokers[from].settle();
         let link = self.links.get_mut(&(from, shard, to)).expect("it is there");
         loop {
             let mut frame = Vec::new();
-            link.outlet.write(1, &mut frame);
+            link.outbound.write(1, &mut frame);
             if frame.is_empty() {
                 return;
             }
@@ -419,7 +419,7 @@ impl Link {
     /// The connection is lost, with all that was on its way.
     fn close(&mut self, now: Instant) {
         self.wire.clear();
-        self.outlet.disconnect(now);
+        self.outbound.disconnect(now);
         self.is_open = false;
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_link::interest::{Announcer, Gathering};
+use cluster_link::interest::{Announcer, FilterScan};
 use wire_message::{Seed, ShardSet, ShareGroup, TopicRef};
 
 use super::*;
@@ -76,13 +76,13 @@ fn announce_all(from: &Node, to: &mut Node) {
                 let owner = key.owner(receivers);
                 owner.is_none_or(|owner| owner == receiver.shard())
             };
-            let (mut announcer, mut filters) = (Announcer::default(), Gathering::new(u64::MAX));
+            let (mut announcer, mut filters) = (Announcer::default(), FilterScan::new(u64::MAX));
             let mut next = Some(ScanPosition::FIRST);
             while let Some(place) = next {
-                next = sender.walk(place, |key, wish| {
+                next = sender.walk(place, |key, interest_entry| {
                     if is_theirs(key) {
-                        announcer.learn(&wish);
-                        filters.take(wish);
+                        announcer.learn(&interest_entry);
+                        filters.take(interest_entry);
                     }
                 });
             }
@@ -198,7 +198,7 @@ fn a_change_on_another_node_makes_routes_stale() {
     let owner = topic.owner(2).index();
     let before = node.epochs.load(topic.bucket());
     let mut announcer = Announcer::default();
-    announcer.change(true, Wish::Exact(truncate_hash(topic.hash())));
+    announcer.change(true, InterestEntry::Exact(truncate_hash(topic.hash())));
     let delta = announcer.flush().expect("something changed");
     assert!(!node.shards[owner].apply_delta(PEER, ShardId(0), &delta));
     assert_ne!(node.epochs.load(topic.bucket()), before);
@@ -227,8 +227,12 @@ fn a_node_announces_its_member_counts() {
             from.shards[0].present(group, parsed, ShardId(0), Presence::Offline);
             let changes = from.shards[0].take_changes();
             assert_eq!(changes.len(), count, "{filter}: {changes:?}");
-            let version = to.shards[0].inquiry(PEER, ShardId(0)).map(|it| it.version);
-            let changes = changes.into_iter().map(|it| (it.is_wanted, it.wish));
+            let version = to.shards[0]
+                .repair_request(PEER, ShardId(0))
+                .map(|it| it.version);
+            let changes = changes
+                .into_iter()
+                .map(|it| (it.is_wanted, it.interest_entry));
             let delta = Delta {
                 version: version.unwrap_or_default() + 1,
                 changes: changes.collect(),
@@ -291,7 +295,7 @@ fn deltas_mark_a_filter_from_its_first_persistent_session_to_its_last() {
                 sender.remove(parsed, ShardId(shard), mark);
             }
             for change in sender.take_changes() {
-                announcer.change(change.is_wanted, change.wish);
+                announcer.change(change.is_wanted, change.interest_entry);
             }
             if let Some(delta) = announcer.flush() {
                 assert!(!to.shards[0].apply_delta(PEER, ShardId(0), &delta));
@@ -300,9 +304,13 @@ fn deltas_mark_a_filter_from_its_first_persistent_session_to_its_last() {
             assert_eq!((route.shards.len(), route.persistent.len()), expected);
             let (mut scanned, mut next) = (Announcer::default(), Some(ScanPosition::FIRST));
             while let Some(place) = next {
-                next = sender.walk(place, |_, wish| scanned.learn(&wish));
+                next = sender.walk(place, |_, interest_entry| scanned.learn(&interest_entry));
             }
-            assert_eq!(scanned.summary().sums, announcer.summary().sums, "{filter}");
+            assert_eq!(
+                scanned.summary().digests,
+                announcer.summary().digests,
+                "{filter}"
+            );
         }
     }
 }
@@ -336,11 +344,11 @@ fn a_position_is_covered_only_after_a_lost_delta_or_a_reset_is_repaired() {
         announce_all(&Node::with_marks(1), &mut node);
         let (receiver, mut announcer) = (&mut node.shards[0], Announcer::default());
         let add = |announcer: &mut Announcer, hash| {
-            announcer.change(true, Wish::Exact(hash));
+            announcer.change(true, InterestEntry::Exact(hash));
             announcer.flush().expect("something changed")
         };
         if is_reset {
-            announcer.learn(&Wish::Exact(1));
+            announcer.learn(&InterestEntry::Exact(1));
             announcer.skip_past(0);
         } else {
             add(&mut announcer, 1);
@@ -350,7 +358,7 @@ fn a_position_is_covered_only_after_a_lost_delta_or_a_reset_is_repaired() {
         assert!(receiver.apply_delta(PEER, ShardId(0), &add(&mut announcer, 2)));
         assert!(!receiver.covers(PEER, ShardId(0), position));
         let repair = Repair {
-            parts: vec![(0, vec![Wish::Exact(1), Wish::Exact(2)])],
+            parts: vec![(0, vec![InterestEntry::Exact(1), InterestEntry::Exact(2)])],
             ..announcer.summary()
         };
         receiver.apply_repair(PEER, ShardId(0), &repair);

@@ -8,8 +8,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use cluster_link::Peer;
-use cluster_link::interest::limits::GATHERED_FILTERS_MAX;
-use cluster_link::interest::{Announcer, Gathering, Inquiry, Repair};
+use cluster_link::interest::limits::SCAN_FILTERS_MAX;
+use cluster_link::interest::{Announcer, FilterScan, Repair, RepairRequest};
 use cluster_link::link::Content;
 use shard_topics::{FilterKey, Interest, InterestChange, ScanPosition};
 use wire_message::{Instant, ShardId};
@@ -29,7 +29,7 @@ type Requester = (Peer, ShardId);
 pub(crate) struct InterestScans {
     nodes: BTreeMap<Peer, Announced>,
     /// The latest unanswered request of each remote shard.
-    requests: BTreeMap<Requester, Inquiry>,
+    requests: BTreeMap<Requester, RepairRequest>,
     scans: BTreeMap<Requester, Scan>,
     /// The highest version of any dropped announcer.
     retired_version: u64,
@@ -49,7 +49,7 @@ struct Announced {
 /// A scan for the filters that a shard of another node lacks.
 #[derive(Debug)]
 struct Scan {
-    filters: Gathering,
+    filters: FilterScan,
     /// The scan cursor. `None` when done.
     next: Option<ScanPosition>,
     /// When the scan last advanced or was read.
@@ -100,12 +100,12 @@ impl InterestScans {
     }
 
     /// Queues the repair request of a shard of another node.
-    pub(super) fn request(&mut self, peer: Peer, shard: ShardId, inquiry: Inquiry) {
+    pub(super) fn request(&mut self, peer: Peer, shard: ShardId, repair_request: RepairRequest) {
         let node = self.nodes.get_mut(&peer);
         if let Some(announcer) = node.and_then(|node| node.announcers.get_mut(shard.index())) {
-            announcer.catch_up(&inquiry);
+            announcer.catch_up(&repair_request);
         }
-        self.requests.insert((peer, shard), inquiry);
+        self.requests.insert((peer, shard), repair_request);
     }
 
     /// Drops the requests and scans of a node that is gone or has restarted.
@@ -135,7 +135,8 @@ impl InterestScans {
                 |change: &&InterestChange| uncounted.is_none_or(|next| change.place < next);
             for change in changes.iter().filter(is_counted) {
                 for receiver in receivers(change.key, node.announcers.len()) {
-                    node.announcers[receiver].change(change.is_wanted, change.wish.clone());
+                    node.announcers[receiver]
+                        .change(change.is_wanted, change.interest_entry.clone());
                 }
             }
             for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&mut node.announcers) {
@@ -154,7 +155,8 @@ impl InterestScans {
             let is_passed = |change: &&InterestChange| next.is_none_or(|next| change.place < next);
             for change in changes.iter().filter(is_passed) {
                 if receivers(change.key, shards).contains(&shard.index()) {
-                    scan.filters.change(change.is_wanted, &change.wish);
+                    scan.filters
+                        .change(change.is_wanted, &change.interest_entry);
                 }
             }
         }
@@ -237,10 +239,10 @@ impl InterestScans {
         };
         let announcers = &mut node.announcers;
         node.uncounted = node.uncounted.and_then(|from| {
-            interest.walk(from, |key, wish| {
+            interest.walk(from, |key, interest_entry| {
                 count += 1;
                 for receiver in receivers(key, announcers.len()) {
-                    announcers[receiver].learn(&wish);
+                    announcers[receiver].learn(&interest_entry);
                 }
             })
         });
@@ -279,10 +281,10 @@ impl InterestScans {
         if let Some(scan) = self.scans.get_mut(&requester) {
             scan.used_at = now;
             scan.next = scan.next.and_then(|from| {
-                interest.walk(from, |key, wish| {
+                interest.walk(from, |key, interest_entry| {
                     count += 1;
                     if receivers(key, shards).contains(&shard.index()) {
-                        scan.filters.take(wish);
+                        scan.filters.take(interest_entry);
                     }
                 })
             });
@@ -324,9 +326,9 @@ impl InterestScans {
                 {
                     self.scans.remove(&idlest);
                 }
-                let chosen = announcer.choose(due, GATHERED_FILTERS_MAX);
+                let chosen = announcer.choose(due, SCAN_FILTERS_MAX);
                 let scan = Scan {
-                    filters: Gathering::new(chosen),
+                    filters: FilterScan::new(chosen),
                     next: Some(ScanPosition::FIRST),
                     used_at: now,
                 };

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use cluster_link::link::{DeliveryTag, Freight, Letter, LinkError, MessageFreight, PacketsFreight};
+use cluster_link::link::{DeliveryTag, LinkError, MessagePayload, PacketsPayload, Payload, Rpc};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::{PlainPublish, Version};
@@ -20,14 +20,14 @@ impl RingMessage {
     ///
     /// If the entry is of a kind that never leaves the process.
     pub fn write_frame(&self, clock: WallClock, now: Instant, out: &mut Vec<u8>) {
-        let freight = match self {
-            Self::NodeInterest(update) => Freight::Interest(update.shard, update.content.clone()),
-            Self::Rpc(post) => Freight::Letter(post.address.shard, Cow::Borrowed(&post.letter)),
-            Self::Packets(packets) => Freight::Packets(packets.freight(clock)),
+        let payload = match self {
+            Self::NodeInterest(update) => Payload::Interest(update.shard, update.content.clone()),
+            Self::Rpc(post) => Payload::Rpc(post.address.shard, Cow::Borrowed(&post.rpc)),
+            Self::Packets(packets) => Payload::Packets(packets.payload(clock)),
             Self::Publish(publish) => {
                 let message = &publish.message;
                 let groups = publish.picks.iter().flat_map(|picks| &picks.groups);
-                Freight::Message(MessageFreight {
+                Payload::Message(MessagePayload {
                     topic: message.topic().as_str().as_bytes(),
                     properties: message.properties(),
                     payload: message.payload(),
@@ -41,7 +41,7 @@ impl RingMessage {
                     tag: publish.tag(),
                     // Group messages need a prompt acknowledgement: until then they may be
                     // redispatched.
-                    is_patient: publish.picks.as_ref().map_or(!publish.stored, |it| {
+                    is_lazy_ack: publish.picks.as_ref().map_or(!publish.stored, |it| {
                         it.tag.is_some() && it.groups.is_empty()
                     }),
                 })
@@ -65,7 +65,7 @@ impl RingMessage {
             | Self::Stream(_)
             | Self::StoreBehind(_) => unreachable!("{self:?} stays in its process"),
         };
-        freight.write(out);
+        payload.write(out);
     }
 
     /// Estimates the size that [`Self::write_frame`] appends for a message. Not an upper bound.
@@ -85,7 +85,7 @@ impl RingMessage {
     #[must_use]
     pub fn is_relied_on(&self) -> bool {
         if let Self::Rpc(post) = self {
-            return matches!(post.letter, Letter::Fenced(_));
+            return matches!(post.rpc, Rpc::BarrierAck(_));
         }
         self.qos() != Qos::AtMostOnce
     }
@@ -112,24 +112,24 @@ impl RingMessage {
 }
 
 impl PublishBatch {
-    fn freight(&self, clock: WallClock) -> PacketsFreight<'_> {
-        PacketsFreight {
+    fn payload(&self, clock: WallClock) -> PacketsPayload<'_> {
+        PacketsPayload {
             publisher: self.publisher.0,
             is_v5: self.version == Version::V5,
             bytes: self.buffer.packets(),
             received_at: Some(clock.at(self.received_at).0),
-            is_patient: !self.is_awaited,
+            is_lazy_ack: !self.is_awaited,
         }
     }
 
     /// Builds the same frame as [`RingMessage::write_frame`] in place, without copying the packets.
     pub(crate) fn into_frame(mut self, clock: WallClock) -> Vec<u8> {
         let buffer = core::mem::take(&mut self.buffer);
-        buffer.into_frame(&self.freight(clock))
+        buffer.into_frame(&self.payload(clock))
     }
 }
 
-fn publishes<'a>(packets: &PacketsFreight<'a>) -> impl Iterator<Item = PlainPublish<'a>> + use<'a> {
+fn publishes<'a>(packets: &PacketsPayload<'a>) -> impl Iterator<Item = PlainPublish<'a>> + use<'a> {
     let (version, mut rest) = (version(packets), packets.bytes);
     core::iter::from_fn(move || {
         let (plain, size) = PlainPublish::parse(rest, version)?;
@@ -144,8 +144,8 @@ fn publishes<'a>(packets: &PacketsFreight<'a>) -> impl Iterator<Item = PlainPubl
 /// Dedup keys depend on packet offsets, so nothing is removed: the topic is zeroed, and the
 /// receiver skips the packet as invalid.
 pub(super) fn void_qos0_publishes(content: &mut [u8]) -> u64 {
-    match Freight::read(content) {
-        Ok(Some(Freight::Message(message))) if message.qos == 0 => {
+    match Payload::read(content) {
+        Ok(Some(Payload::Message(message))) if message.qos == 0 => {
             let is_wanted = message.plain || message.groups.iter().any(|hash| *hash != 0);
             change_message(content, |message| {
                 message.plain = false;
@@ -153,7 +153,7 @@ pub(super) fn void_qos0_publishes(content: &mut [u8]) -> u64 {
             });
             u64::from(is_wanted)
         }
-        Ok(Some(Freight::Packets(packets))) => {
+        Ok(Some(Payload::Packets(packets))) => {
             let wanted = publishes(&packets)
                 .filter(|plain| plain.qos == Qos::AtMostOnce && !plain.topic.starts_with(&[0]));
             let start = |topic: &[u8]| topic.as_ptr().addr() - content.as_ptr().addr();
@@ -168,13 +168,13 @@ pub(super) fn void_qos0_publishes(content: &mut [u8]) -> u64 {
 }
 
 /// Edits a frame's message in place. Does nothing if the encoded length would change.
-pub(super) fn change_message(content: &mut [u8], change: impl FnOnce(&mut MessageFreight<'_>)) {
-    let Ok(Some(Freight::Message(mut message))) = Freight::read(content) else {
+pub(super) fn change_message(content: &mut [u8], change: impl FnOnce(&mut MessagePayload<'_>)) {
+    let Ok(Some(Payload::Message(mut message))) = Payload::read(content) else {
         return;
     };
     change(&mut message);
     let mut changed = Vec::with_capacity(content.len());
-    Freight::Message(message).write(&mut changed);
+    Payload::Message(message).write(&mut changed);
     if changed.len() == content.len() {
         content.copy_from_slice(&changed);
     }
@@ -185,7 +185,7 @@ fn origin_received_at(at: Option<u64>, clock: WallClock, now: Instant) -> Instan
     at.map_or(now, |at| clock.instant(UnixMillis(at)))
 }
 
-const fn version(packets: &PacketsFreight<'_>) -> Version {
+const fn version(packets: &PacketsPayload<'_>) -> Version {
     if packets.is_v5 {
         Version::V5
     } else {
@@ -197,7 +197,7 @@ const fn version(packets: &PacketsFreight<'_>) -> Version {
 #[derive(Debug)]
 pub(crate) enum DecodedPayload {
     /// An RPC, which must stay in order with the messages.
-    Letter(ShardId, Option<Box<Letter>>),
+    Rpc(ShardId, Option<Box<Rpc>>),
     Message {
         message: Arc<Message>,
         /// Whether ordinary subscriptions get it.
@@ -218,27 +218,27 @@ pub(crate) enum DecodedPayload {
 
 impl DecodedPayload {
     pub(crate) fn message(
-        freight: MessageFreight<'_>,
+        payload: MessagePayload<'_>,
         clock: WallClock,
         now: Instant,
     ) -> Result<Self, LinkError> {
-        let topic = TopicRef::from_bytes(freight.topic).map_err(|_| LinkError::Malformed)?;
+        let topic = TopicRef::from_bytes(payload.topic).map_err(|_| LinkError::Malformed)?;
         let message = MessageRef {
             topic,
-            payload: freight.payload,
-            properties: freight.properties,
-            qos: Qos::from_bits(freight.qos).ok_or(LinkError::Malformed)?,
-            retain: freight.retain,
-            expiry: Expiry::after(freight.expiry_s, now),
-            received_at: origin_received_at(freight.received_at, clock, now),
-            publisher: PublisherId(freight.publisher),
+            payload: payload.payload,
+            properties: payload.properties,
+            qos: Qos::from_bits(payload.qos).ok_or(LinkError::Malformed)?,
+            retain: payload.retain,
+            expiry: Expiry::after(payload.expiry_s, now),
+            received_at: origin_received_at(payload.received_at, clock, now),
+            publisher: PublisherId(payload.publisher),
         };
         Ok(Self::Message {
             message: Arc::new(message.to_message().with_arrival(now)),
-            plain: freight.plain,
+            plain: payload.plain,
             // Zero marks a group whose copy was redispatched.
-            groups: freight.groups.into_iter().filter(|it| *it != 0).collect(),
-            tag: freight.tag,
+            groups: payload.groups.into_iter().filter(|it| *it != 0).collect(),
+            tag: payload.tag,
         })
     }
 
@@ -266,7 +266,7 @@ impl DecodedPayload {
 
 /// Borrows the packets of a frame as a batch.
 pub(super) fn packets<'a>(
-    payload: &PacketsFreight<'a>,
+    payload: &PacketsPayload<'a>,
     clock: WallClock,
     now: Instant,
 ) -> PublishBatchRef<'a> {

@@ -1,6 +1,6 @@
 //! Delivery of frames from other nodes to the sessions of this one.
 
-use cluster_link::link::{DeliveryTag, Freight, LinkError, Target};
+use cluster_link::link::{DeliveryTag, LinkError, Payload, Target};
 use shard_topics::Pending;
 use wire_message::{Instant, Qos};
 
@@ -44,17 +44,17 @@ impl Engine {
         let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
             return Ok(());
         };
-        let (partner, payload) = (inbound_link.partner, Freight::read(content)?);
+        let (partner, payload) = (inbound_link.partner, Payload::read(content)?);
         let has_ticks = self.cluster.members.is_joined();
-        let is_lazy_ack = has_ticks && payload.as_ref().is_some_and(Freight::is_patient);
+        let is_lazy_ack = has_ticks && payload.as_ref().is_some_and(Payload::is_lazy_ack);
         let progress = &mut inbound_link.progress;
         progress.record(number, content.len(), is_lazy_ack);
         let decoded = match payload {
-            Some(Freight::Interest(to, _) | Freight::Letter(to, _)) if self.is_node(to) => {
+            Some(Payload::Interest(to, _) | Payload::Rpc(to, _)) if self.is_node(to) => {
                 // It was meant for an earlier incarnation with more shards.
                 DecodedPayload::Nothing
             }
-            Some(Freight::Interest(to, content)) => {
+            Some(Payload::Interest(to, content)) => {
                 let update = InterestUpdate {
                     partner,
                     shard: key.shard,
@@ -68,14 +68,14 @@ impl Engine {
                 }
                 DecodedPayload::Nothing
             }
-            Some(Freight::Letter(to, rpc)) => {
-                DecodedPayload::Letter(to, Some(Box::new(rpc.into_owned())))
+            Some(Payload::Rpc(to, rpc)) => {
+                DecodedPayload::Rpc(to, Some(Box::new(rpc.into_owned())))
             }
-            Some(Freight::Message(payload)) => {
+            Some(Payload::Message(payload)) => {
                 DecodedPayload::message(payload, self.info.clock, now)?
             }
 
-            Some(Freight::Packets(payload)) => {
+            Some(Payload::Packets(payload)) => {
                 let packets = super::codec::packets(&payload, self.info.clock, now);
                 let Some(done) = self.deliver_frame_fast(key, number, &packets, now, out) else {
                     return Ok(());
@@ -182,7 +182,7 @@ impl Engine {
             waits: &mut arrival.waits,
         };
         match &mut arrival.decoded {
-            DecodedPayload::Letter(to, rpc) => {
+            DecodedPayload::Rpc(to, rpc) => {
                 if let Some(rpc) = rpc.take() {
                     self.route_rpc(key, *to, *rpc, now, out);
                 }

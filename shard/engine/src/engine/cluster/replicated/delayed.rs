@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_link::link::{DelayedFull, Letter, Purpose};
+use cluster_link::link::{DelayedFull, Purpose, Rpc};
 use shard_replication::PartitionId;
 use store_model::{DelayedKey, Operation, StoredDelayed, UnixMillis};
 use wire_message::{Instant, Message, Qos};
@@ -166,7 +166,7 @@ impl Engine {
             partitions: led.collect(),
         };
         for to in self.cluster.members.others() {
-            self.send_rpc(to, Letter::DelayedFull(notice.clone()), now, out);
+            self.send_rpc(to, Rpc::DelayedFull(notice.clone()), now, out);
         }
     }
 

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use cluster_link::link::{Letter, Picked, PickedMember, Purpose, Target};
+use cluster_link::link::{Picked, PickedMember, Purpose, Rpc, Target};
 use shard_replication::{PartitionId, PartitionMap};
 use shard_topics::{GroupId, GroupRoute, GroupShard, Member, Route};
 use store_model::{Number, Operation};
@@ -92,7 +92,7 @@ impl Engine {
                 answer.is_done = answer.member.is_none()
                     && self.deliver_to_member(envelope, pick.hash, (id, member), now, out);
             }
-            self.send_rpc(from, Letter::Picked(answer), now, out);
+            self.send_rpc(from, Rpc::Picked(answer), now, out);
         }
     }
 

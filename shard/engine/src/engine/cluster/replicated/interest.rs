@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use cluster_link::Peer;
-use cluster_link::link::{Content, Letter, Status};
+use cluster_link::link::{Content, Rpc, Status};
 use shard_replication::{PartitionId, Stamp};
 use store_model::Number;
 use wire_message::{Instant, ShardId};
@@ -100,7 +100,7 @@ impl Engine {
     /// Stamps an interest update for another node. Returns whether the entry must be kept even if the link is full.
     pub(crate) fn stamp_entry(&mut self, entry: &mut RingMessage) -> bool {
         if let RingMessage::Rpc(rpc) = entry {
-            return matches!(rpc.letter, Letter::Picked(_));
+            return matches!(rpc.rpc, Rpc::Picked(_));
         }
         let RingMessage::NodeInterest(update) = entry else {
             return matches!(entry, RingMessage::Publish(publish) if publish.tag().is_some_and(|it| it.sequence > 0));
@@ -155,7 +155,7 @@ impl Engine {
         let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
         match to.node {
             Some(peer) => outbox.send_interest(peer, to.shard, Content::Status(status), out),
-            None => outbox.send(to, Letter::Status(status), out),
+            None => outbox.send(to, Rpc::Status(status), out),
         }
     }
 

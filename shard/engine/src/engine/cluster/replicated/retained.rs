@@ -1,11 +1,11 @@
 //! Gets a retained QoS 1 or 2 write onto a second node's disk before its journal batch counts as durable.
 //!
-//! A request is [`Letter::Replicas`] on a channel, and its answer [`Letter::Fenced`] with the same number.
+//! A request is [`Rpc::Replicas`] on a channel, and its answer [`Rpc::BarrierAck`] with the same number.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use cluster_link::link::{self, Fenced, Letter};
+use cluster_link::link::{self, BarrierAck, Rpc};
 use shard_replication::{
     Channels, Endpoint, MalformedFrame, Member, PartitionId, PartitionMap, ReplicatedStore, Service,
 };
@@ -67,7 +67,7 @@ impl CopyRequests {
             let Some(&to) = to.filter(|it| channels.has_room(**it)) else {
                 return;
             };
-            let request = Letter::Replicas(link::Replicas {
+            let request = Rpc::Replicas(link::Replicas {
                 number,
                 replicas: vec![replica],
                 after: None,
@@ -129,7 +129,7 @@ impl CopyAnswers {
         {
             self.bytes -= bytes;
             if let Some(to) = to {
-                let answer = Letter::Fenced(Fenced { number });
+                let answer = Rpc::BarrierAck(BarrierAck { number });
                 channels.send(to, Service::Retained, |frame| answer.write(frame));
             }
         }
@@ -180,12 +180,12 @@ impl Engine {
         now: Instant,
     ) -> Result<(), MalformedFrame> {
         let state = self.cluster.replication();
-        match Letter::read(frame) {
-            Ok(Some(Letter::Fenced(answer))) => {
+        match Rpc::read(frame) {
+            Ok(Some(Rpc::BarrierAck(answer))) => {
                 state.copy_requests.by_number.remove(&answer.number);
                 state.store.hold(state.copy_requests.first_batch());
             }
-            Ok(Some(Letter::Replicas(request))) => {
+            Ok(Some(Rpc::Replicas(request))) => {
                 let CopyAnswers { queue, bytes } = &mut state.copy_answers;
                 if queue.len() < RETAINED_UNSYNCED_MAX && *bytes < RETAINED_UNSYNCED_BYTES_MAX {
                     *bytes += frame.len();

@@ -86,7 +86,7 @@ impl Engine {
             None => (0, 0),
         };
         let tag = state.producer.tag(0, identity, !picks.is_empty());
-        envelope.taking = None;
+        envelope.dedup = None;
         let waits = self.transmit(envelope, &targets, tag, now, out);
         let (message, is_plain) = (Arc::clone(envelope.owned()), !targets.plain.is_empty());
         let producer = &mut self.cluster.replication().producer;

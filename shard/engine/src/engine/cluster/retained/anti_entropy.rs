@@ -8,7 +8,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_link::link::{Differing, Letter, Missing, Sums};
+use cluster_link::link::{Differing, Digests, Missing, Rpc};
 use cluster_link::{Peer, link};
 use store_model::LwwTimestamp;
 use wire_message::Instant;
@@ -198,10 +198,10 @@ impl Replicator<'_> {
     /// Asks which slices of a group differ, or which groups.
     fn send_digests(&mut self, to: Address, share: Share, group: Option<u8>, out: &mut Outputs) {
         self.replicas.anti_entropy.number += 1;
-        let rpc = Letter::Sums(Sums {
+        let rpc = Rpc::Digests(Digests {
             number: self.replicas.anti_entropy.number,
             group,
-            sums: self.replicas.digests(group, share).into_iter().collect(),
+            digests: self.replicas.digests(group, share).into_iter().collect(),
         });
         self.outbox.send(to, rpc, out);
     }
@@ -226,7 +226,7 @@ impl Replicator<'_> {
             repair.asked_at = self.now;
             self.replicas.anti_entropy.number += 1;
             if let Some(missing) = self.replicas.missing(self.now) {
-                self.outbox.send(from, Letter::Missing(missing), out);
+                self.outbox.send(from, Rpc::Missing(missing), out);
             }
         } else if let Some((group, share)) = repair.groups.pop().zip(share) {
             (repair.group, repair.asked_at) = (Some(group), self.now);
@@ -241,16 +241,16 @@ impl Replicator<'_> {
     }
 
     /// Tells another shard which of its digests differ.
-    pub(crate) fn handle_digests(&mut self, from: Address, theirs: Sums, out: &mut Outputs) {
+    pub(crate) fn handle_digests(&mut self, from: Address, theirs: Digests, out: &mut Outputs) {
         let Some(share) = self.share_of(from) else {
             return;
         };
         let (own, number) = (self.replicas.digests(theirs.group, share), theirs.number);
-        let theirs: BTreeMap<u8, u64> = theirs.sums.into_iter().collect();
+        let theirs: BTreeMap<u8, u64> = theirs.digests.into_iter().collect();
         // Parts that only the requester has need no repair in this direction.
         let differ = own.iter().filter(|(part, it)| theirs.get(part) != Some(it));
         let parts = differ.map(|(part, _)| *part).collect();
-        let rpc = Letter::Differing(Differing { number, parts });
+        let rpc = Rpc::Differing(Differing { number, parts });
         self.outbox.send(from, rpc, out);
     }
 
@@ -278,7 +278,7 @@ impl Replicator<'_> {
 
     /// Sends another shard a page of what it has missed.
     pub(crate) fn handle_missing(&mut self, from: Address, missing: &Missing, out: &mut Outputs) {
-        let rpc = Letter::Replicas(self.replicas.later(missing, self.now));
+        let rpc = Rpc::Replicas(self.replicas.later(missing, self.now));
         self.outbox.send(from, rpc, out);
     }
 

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use cluster_link::link;
-use cluster_link::link::Letter;
+use cluster_link::link::Rpc;
 use wire_message::{Instant, TopicRef};
 
 use super::{Replica, Replicas, Replicator, Share, slice_of};
@@ -87,7 +87,7 @@ impl Replicator<'_> {
                 }
                 let replicas = page.share(share);
                 if !replicas.is_empty() {
-                    let rpc = Letter::Replicas(link::Replicas {
+                    let rpc = Rpc::Replicas(link::Replicas {
                         number: 0,
                         replicas,
                         after: None,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_link::link;
-use cluster_link::link::{Letter, Matches};
+use cluster_link::link::{Matches, Rpc};
 use shard_topics::RetainedCursor;
 use wire_message::{FilterRef, Instant, TopicFilter, TopicRef};
 
@@ -153,7 +153,7 @@ impl Replicator<'_> {
         }
         lookups.number += 1;
         lookup.asked = Some((lookups.number, now));
-        let rpc = Letter::Lookup(link::Lookup {
+        let rpc = Rpc::Lookup(link::Lookup {
             number: lookups.number,
             filter: lookup.filter.as_str().into(),
             from: lookup.from.clone(),
@@ -218,7 +218,7 @@ impl Replicator<'_> {
                 break;
             }
         }
-        let rpc = Letter::Matches(Matches {
+        let rpc = Rpc::Matches(Matches {
             number: lookup.number,
             replicas: page.into_replicas(),
             next,

@@ -102,7 +102,7 @@ impl Engine {
         let mut envelope = Envelope::shared(&message, now);
         (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record.map(|it| it.key.number));
         let once = self.internal.once(key).cloned();
-        envelope.taking = once.as_ref().map(|once| Box::new(once.taking(self, now)));
+        envelope.dedup = once.as_ref().map(|once| Box::new(once.dedup(self, now)));
         // The removal of the old copy must be in the same batch as the new one.
         self.clients.store.journal_mut().begin();
         match self.route(&mut envelope, route.as_deref(), scope, now, out) {

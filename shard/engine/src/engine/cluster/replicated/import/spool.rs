@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_link::link::Freight;
+use cluster_link::link::Payload;
 use wire_message::{Message, MessageRef, PublisherId, Qos, TopicRef};
 use wire_mqtt::{RawPublish, Version};
 
@@ -25,8 +25,8 @@ pub(super) fn messages(entry: &Message) -> Vec<(Arc<Message>, Option<u64>)> {
             all.push((Arc::new(message.to_message()), group));
         }
     };
-    match Freight::read(entry.payload()) {
-        Ok(Some(Freight::Message(frame))) => {
+    match Payload::read(entry.payload()) {
+        Ok(Some(Payload::Message(frame))) => {
             let publish = RawPublish {
                 topic: frame.topic,
                 properties: frame.properties,
@@ -44,7 +44,7 @@ pub(super) fn messages(entry: &Message) -> Vec<(Arc<Message>, Option<u64>)> {
                 }
             }
         }
-        Ok(Some(Freight::Packets(frame))) => {
+        Ok(Some(Payload::Packets(frame))) => {
             let version = if frame.is_v5 {
                 Version::V5
             } else {

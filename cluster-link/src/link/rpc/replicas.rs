@@ -21,16 +21,16 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 /// Digests of the topics that both sender and receiver own.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Sums {
+pub struct Digests {
     /// Request ID, echoed in the reply.
     pub number: u64,
     /// By slice of this group; `None`: by group.
     pub group: Option<u8>,
     /// The digest of each slice or group that is not empty.
-    pub sums: Vec<(u8, u64)>,
+    pub digests: Vec<(u8, u64)>,
 }
 
-/// The answer to [`Sums`].
+/// The answer to [`Digests`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Differing {
     /// Copied from the request.

@@ -2,14 +2,17 @@
 
 use super::*;
 use crate::interest::Delta;
-use crate::link::Fence;
+use crate::link::BarrierRequest;
 
 #[test]
 fn payloads_round_trip_and_truncated_ones_are_rejected() {
-    let freights = [
-        Freight::Interest(ShardId(3), Content::Delta(Delta::default())),
-        Freight::Letter(ShardId(3), Cow::Owned(Letter::Fence(Fence { number: 1 }))),
-        Freight::Message(MessageFreight {
+    let payloads = [
+        Payload::Interest(ShardId(3), Content::Delta(Delta::default())),
+        Payload::Rpc(
+            ShardId(3),
+            Cow::Owned(Rpc::BarrierRequest(BarrierRequest { number: 1 })),
+        ),
+        Payload::Message(MessagePayload {
             topic: b"a/b",
             properties: &[1, 1],
             payload: b"payload",
@@ -21,65 +24,65 @@ fn payloads_round_trip_and_truncated_ones_are_rejected() {
             groups: vec![1, 2],
             received_at: None,
             tag: None,
-            is_patient: false,
+            is_lazy_ack: false,
         }),
-        Freight::Packets(PacketsFreight {
+        Payload::Packets(PacketsPayload {
             publisher: 8,
             is_v5: true,
             bytes: b"packets",
             received_at: None,
-            is_patient: false,
+            is_lazy_ack: false,
         }),
     ];
-    for freight in freights {
+    for payload in payloads {
         let mut bytes = Vec::new();
-        freight.write(&mut bytes);
-        assert_eq!(Freight::read(&bytes), Ok(Some(freight.clone())));
+        payload.write(&mut bytes);
+        assert_eq!(Payload::read(&bytes), Ok(Some(payload.clone())));
         for end in 0..bytes.len() {
-            assert_eq!(Freight::read(&bytes[..end]), Err(LinkError::Malformed));
+            assert_eq!(Payload::read(&bytes[..end]), Err(LinkError::Malformed));
         }
         bytes.push(9);
         assert_eq!(
-            Freight::read(&bytes),
-            Ok(Some(freight)),
+            Payload::read(&bytes),
+            Ok(Some(payload)),
             "of a later version"
         );
     }
-    assert_eq!(Freight::read(&[99]), Ok(None), "of a later version");
+    assert_eq!(Payload::read(&[99]), Ok(None), "of a later version");
 }
 
 #[test]
 fn packets_are_framed_in_place() {
-    let mut packets = PacketsFreight {
+    let mut packets = PacketsPayload {
         publisher: 8,
         is_v5: true,
         bytes: b"packets",
         received_at: Some(9),
-        is_patient: false,
+        is_lazy_ack: false,
     };
-    let mut frame = vec![7; PacketsFreight::ROOM];
+    let mut frame = vec![7; PacketsPayload::ROOM];
     frame.extend(packets.bytes);
     packets.bytes = &[];
     packets.frame(&mut frame);
     packets.bytes = b"packets";
     let content = &frame[FRAME_ROOM..];
-    assert_eq!(Freight::read(content), Ok(Some(Freight::Packets(packets))));
+    assert_eq!(Payload::read(content), Ok(Some(Payload::Packets(packets))));
     let mut written = Vec::new();
-    Freight::Packets(packets).write(&mut written);
+    Payload::Packets(packets).write(&mut written);
     assert_eq!(content, written);
 }
 
 #[test]
 fn packets_are_written_as_earlier_versions_read_them() {
     let mut bytes = Vec::new();
-    let packets = PacketsFreight {
+    let packets = PacketsPayload {
         publisher: 0x0102,
         is_v5: true,
         bytes: b"packets",
         received_at: Some(9),
-        is_patient: false,
+        is_lazy_ack: false,
     };
-    Freight::Packets(packets).write(&mut bytes);
+    Payload::Packets(packets).write(&mut bytes);
     let archive = [2, 1, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 1];
     let end = 9_u64.to_le_bytes();
     assert_eq!(
@@ -90,7 +93,7 @@ fn packets_are_written_as_earlier_versions_read_them() {
 
 #[test]
 fn the_receive_time_is_an_optional_trailer() {
-    let message = MessageFreight {
+    let message = MessagePayload {
         topic: b"a/b",
         properties: &[],
         payload: b"payload",
@@ -102,30 +105,30 @@ fn the_receive_time_is_an_optional_trailer() {
         groups: Vec::new(),
         received_at: Some(1_700_000_000_000),
         tag: None,
-        is_patient: false,
+        is_lazy_ack: false,
     };
     let mut bytes = Vec::new();
-    Freight::Message(message.clone()).write(&mut bytes);
+    Payload::Message(message.clone()).write(&mut bytes);
     assert_eq!(
-        Freight::read(&bytes),
-        Ok(Some(Freight::Message(message.clone())))
+        Payload::read(&bytes),
+        Ok(Some(Payload::Message(message.clone())))
     );
-    let earlier = MessageFreight {
+    let earlier = MessagePayload {
         received_at: None,
         ..message
     };
     bytes.truncate(bytes.len() - 8);
-    assert_eq!(Freight::read(&bytes), Ok(Some(Freight::Message(earlier))));
-    let packets = PacketsFreight {
+    assert_eq!(Payload::read(&bytes), Ok(Some(Payload::Message(earlier))));
+    let packets = PacketsPayload {
         publisher: 8,
         is_v5: true,
         bytes: b"packets",
         received_at: Some(9),
-        is_patient: false,
+        is_lazy_ack: false,
     };
     let mut bytes = Vec::new();
-    Freight::Packets(packets).write(&mut bytes);
-    assert_eq!(Freight::read(&bytes), Ok(Some(Freight::Packets(packets))));
+    Payload::Packets(packets).write(&mut bytes);
+    assert_eq!(Payload::read(&bytes), Ok(Some(Payload::Packets(packets))));
 }
 
 #[test]
@@ -133,6 +136,6 @@ fn a_truncated_tagged_message_is_rejected() {
     let mut bytes = vec![TAGGED_MESSAGE];
     DeliveryTag::default().write(&mut bytes);
     for end in 0..=bytes.len() {
-        assert_eq!(Freight::read(&bytes[..end]), Err(LinkError::Malformed));
+        assert_eq!(Payload::read(&bytes[..end]), Err(LinkError::Malformed));
     }
 }

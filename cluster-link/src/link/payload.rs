@@ -10,24 +10,24 @@ use rkyv::{Archive, Serialize};
 use wire_message::{ShardId, append};
 
 use super::frame::{self, FRAME_ROOM};
-use super::{Content, DeliveryTag, Letter, LinkError};
+use super::{Content, DeliveryTag, LinkError, Rpc};
 
 /// The content of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Freight<'a> {
+pub enum Payload<'a> {
     /// Interest, for one shard of the receiver.
     Interest(ShardId, Content),
     /// An RPC for one shard of the receiver.
-    Letter(ShardId, Cow<'a, Letter>),
+    Rpc(ShardId, Cow<'a, Rpc>),
     /// A message.
-    Message(MessageFreight<'a>),
+    Message(MessagePayload<'a>),
     /// A batch of fast-path PUBLISH packets from one client.
-    Packets(PacketsFreight<'a>),
+    Packets(PacketsPayload<'a>),
 }
 
 /// A message for the sessions of the receiving node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MessageFreight<'a> {
+pub struct MessagePayload<'a> {
     /// The topic name.
     pub topic: &'a [u8],
     /// Encoded properties.
@@ -52,25 +52,25 @@ pub struct MessageFreight<'a> {
     /// Requests a [`Content::Confirm`]. Encoded first, under a separate kind.
     pub tag: Option<DeliveryTag>,
     /// Whether the receiver may delay and batch the acknowledgement, because nothing waits for it.
-    pub is_patient: bool,
+    pub is_lazy_ack: bool,
 }
 
 /// Raw PUBLISH packets of one client, in arrival order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PacketsFreight<'a> {
+pub struct PacketsPayload<'a> {
     /// The publisher's ID.
     pub publisher: u64,
     /// Whether they are packets of MQTT 5.0.
     pub is_v5: bool,
     /// The packets.
     pub bytes: &'a [u8],
-    /// See [`MessageFreight::received_at`].
+    /// See [`MessagePayload::received_at`].
     pub received_at: Option<u64>,
-    /// See [`MessageFreight::is_patient`].
-    pub is_patient: bool,
+    /// See [`MessagePayload::is_lazy_ack`].
+    pub is_lazy_ack: bool,
 }
 
-impl PacketsFreight<'_> {
+impl PacketsPayload<'_> {
     /// Headroom needed before the packets to build a frame in place.
     pub const ROOM: usize = FRAME_ROOM + PACKETS_HEAD;
 
@@ -99,7 +99,7 @@ impl PacketsFreight<'_> {
         begin[0] = PACKETS;
         begin[1..].copy_from_slice(&length(archive).to_le_bytes());
         frame::put_into(&metadata, archive);
-        write_trailer(self.received_at, self.is_patient, out);
+        write_trailer(self.received_at, self.is_lazy_ack, out);
     }
 }
 
@@ -135,20 +135,20 @@ const LAZY_ACK: u8 = 1;
 const INTEREST: u8 = 0;
 const MESSAGE: u8 = 1;
 const PACKETS: u8 = 2;
-const LETTER: u8 = 3;
+const RPC: u8 = 3;
 /// Never sent. Spools of store formats 1 and 2 have it: a message behind a header that is ignored.
 const RELAYED_MESSAGE: u8 = 4;
 const RELAY_HEADER_BYTES: usize = 24;
 const TAGGED_MESSAGE: u8 = 5;
 
-impl<'a> Freight<'a> {
+impl<'a> Payload<'a> {
     /// Whether the receiver may delay the acknowledgement.
     #[must_use]
-    pub const fn is_patient(&self) -> bool {
+    pub const fn is_lazy_ack(&self) -> bool {
         match self {
-            Self::Interest(..) | Self::Letter(..) => false,
-            Self::Message(message) => message.is_patient,
-            Self::Packets(packets) => packets.is_patient,
+            Self::Interest(..) | Self::Rpc(..) => false,
+            Self::Message(message) => message.is_lazy_ack,
+            Self::Packets(packets) => packets.is_lazy_ack,
         }
     }
 
@@ -163,9 +163,9 @@ impl<'a> Freight<'a> {
                 out.extend([INTEREST, shard.0]);
                 content.write(out);
             }
-            Self::Letter(shard, letter) => {
-                out.extend([LETTER, shard.0]);
-                letter.write(out);
+            Self::Rpc(shard, rpc) => {
+                out.extend([RPC, shard.0]);
+                rpc.write(out);
             }
             Self::Message(message) => {
                 let metadata = MessageV1 {
@@ -189,7 +189,7 @@ impl<'a> Freight<'a> {
                 for part in [message.topic, message.properties, message.payload] {
                     append(out, part);
                 }
-                write_trailer(message.received_at, message.is_patient, out);
+                write_trailer(message.received_at, message.is_lazy_ack, out);
             }
             Self::Packets(packets) => {
                 let start = out.len();
@@ -213,10 +213,10 @@ impl<'a> Freight<'a> {
                 let content = Content::read(body)?;
                 Ok(content.map(|content| Self::Interest(ShardId(*shard), content)))
             }
-            LETTER => {
+            RPC => {
                 let (shard, body) = body.split_first().ok_or(LinkError::Malformed)?;
-                let letter = Letter::read(body)?.map(Cow::Owned);
-                Ok(letter.map(|letter| Self::Letter(ShardId(*shard), letter)))
+                let rpc = Rpc::read(body)?.map(Cow::Owned);
+                Ok(rpc.map(|rpc| Self::Rpc(ShardId(*shard), rpc)))
             }
             MESSAGE => read_message(body).map(|message| Some(Self::Message(message))),
             RELAYED_MESSAGE => {
@@ -233,12 +233,12 @@ impl<'a> Freight<'a> {
             PACKETS => {
                 let metadata = frame::read::<ArchivedPacketsV1>(body)?;
                 let mut rest = after_archive(body)?;
-                Ok(Some(Self::Packets(PacketsFreight {
+                Ok(Some(Self::Packets(PacketsPayload {
                     publisher: metadata.publisher.to_native(),
                     is_v5: metadata.is_v5,
                     bytes: part(&mut rest, metadata.bytes.to_native())?,
                     received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
-                    is_patient: rest.get(8..) == Some(&[LAZY_ACK]),
+                    is_lazy_ack: rest.get(8..) == Some(&[LAZY_ACK]),
                 })))
             }
             _ => Ok(None),
@@ -246,11 +246,11 @@ impl<'a> Freight<'a> {
     }
 }
 
-fn read_message(body: &[u8]) -> Result<MessageFreight<'_>, LinkError> {
+fn read_message(body: &[u8]) -> Result<MessagePayload<'_>, LinkError> {
     let metadata = frame::read::<ArchivedMessageV1>(body)?;
     let mut rest = after_archive(body)?;
     let expiry_s = metadata.expiry_s.to_native();
-    Ok(MessageFreight {
+    Ok(MessagePayload {
         topic: part(&mut rest, metadata.topic_bytes.to_native())?,
         properties: part(&mut rest, metadata.properties_bytes.to_native())?,
         payload: part(&mut rest, metadata.payload_bytes.to_native())?,
@@ -266,15 +266,15 @@ fn read_message(body: &[u8]) -> Result<MessageFreight<'_>, LinkError> {
             .collect(),
         received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
         tag: None,
-        is_patient: rest.get(8..) == Some(&[LAZY_ACK]),
+        is_lazy_ack: rest.get(8..) == Some(&[LAZY_ACK]),
     })
 }
 
 /// Appends the optional trailer, which the first protocol version lacks.
-fn write_trailer(received_at: Option<u64>, is_patient: bool, out: &mut Vec<u8>) {
+fn write_trailer(received_at: Option<u64>, is_lazy_ack: bool, out: &mut Vec<u8>) {
     let Some(at) = received_at else { return };
     out.extend(at.to_le_bytes());
-    if is_patient {
+    if is_lazy_ack {
         out.push(LAZY_ACK);
     }
 }

@@ -19,31 +19,31 @@ use super::frame;
 
 /// A message of the map replication protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RegisterWord {
+pub enum LwwMessage {
     /// The available change logs.
-    Feeds(Feeds),
+    ChangeLogs(ChangeLogs),
     /// The reader's resume positions.
-    Places(Places),
+    Positions(Positions),
     /// A batch of change log entries.
     Changes(Changes),
     /// A node was permanently removed.
     Removed(Removed),
     /// Invalidates cached authorization decisions.
-    Clearance(Clearance),
+    CacheInvalidation(CacheInvalidation),
     /// The reader has all that the sender had, and the sender is not waiting for the cluster's settings itself. Sent once.
     CaughtUp,
 }
 
 /// The sender's change logs, one per map, in the order in which the maps were introduced.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Feeds {
+pub struct ChangeLogs {
     /// The random ID of each log. A log with a new ID must be read from its start.
     pub feeds: Vec<[u8; 16]>,
 }
 
-/// The answer to [`Feeds`], for as many kinds as both know.
+/// The answer to [`ChangeLogs`], for as many kinds as both know.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Places {
+pub struct Positions {
     /// The last position read in each log; 0: none.
     pub places: Vec<u64>,
     /// The IDs of the reader's own logs, whose entries need not be sent back.
@@ -53,7 +53,7 @@ pub struct Places {
 /// A batch of change log entries.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Changes {
-    /// Index into [`Feeds::feeds`].
+    /// Index into [`ChangeLogs::feeds`].
     pub kind: u8,
     /// The reader's position after this batch.
     pub place: u64,
@@ -63,7 +63,7 @@ pub struct Changes {
 
 /// Invalidates cached decisions of authorization backends on all nodes. A later invalidation subsumes it.
 #[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Clearance {
+pub struct CacheInvalidation {
     /// Unix time of the operator's request in milliseconds, strictly increasing.
     pub time: u64,
 }
@@ -92,15 +92,15 @@ pub struct Removed {
     pub at: u64,
 }
 
-impl RegisterWord {
+impl LwwMessage {
     /// Appends the encoded message.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Feeds(word) => frame::write(0, word, out),
-            Self::Places(word) => frame::write(1, word, out),
-            Self::Changes(word) => frame::write(2, word, out),
-            Self::Removed(word) => frame::write(3, word, out),
-            Self::Clearance(word) => frame::write(4, word, out),
+            Self::ChangeLogs(message) => frame::write(0, message, out),
+            Self::Positions(message) => frame::write(1, message, out),
+            Self::Changes(message) => frame::write(2, message, out),
+            Self::Removed(message) => frame::write(3, message, out),
+            Self::CacheInvalidation(message) => frame::write(4, message, out),
             Self::CaughtUp => frame::enclose(5, out, |_| {}),
         }
     }
@@ -115,16 +115,16 @@ impl RegisterWord {
         let Some((kind, body, length)) = frame::split(bytes)? else {
             return Ok(None);
         };
-        let word = match kind {
-            0 => Some(Self::Feeds(owned(body)?)),
-            1 => Some(Self::Places(owned(body)?)),
+        let message = match kind {
+            0 => Some(Self::ChangeLogs(owned(body)?)),
+            1 => Some(Self::Positions(owned(body)?)),
             2 => Some(Self::Changes(owned(body)?)),
             3 => Some(Self::Removed(owned(body)?)),
-            4 => Some(Self::Clearance(owned(body)?)),
+            4 => Some(Self::CacheInvalidation(owned(body)?)),
             5 => Some(Self::CaughtUp),
             _ => None,
         };
-        Ok(Some((word, length)))
+        Ok(Some((message, length)))
     }
 }
 
@@ -140,39 +140,39 @@ mod tests {
             time: 5,
             mark: 6,
         };
-        let words = [
-            RegisterWord::Feeds(Feeds {
+        let integers = [
+            LwwMessage::ChangeLogs(ChangeLogs {
                 feeds: vec![[1; 16], [2; 16]],
             }),
-            RegisterWord::Places(Places {
+            LwwMessage::Positions(Positions {
                 places: vec![0, 7],
                 own: vec![[3; 16]],
             }),
-            RegisterWord::Changes(Changes {
+            LwwMessage::Changes(Changes {
                 kind: 1,
                 place: 9,
                 changes: vec![change],
             }),
-            RegisterWord::Removed(Removed {
+            LwwMessage::Removed(Removed {
                 node: [4; 16],
                 run: 5,
                 at: 6,
             }),
-            RegisterWord::Clearance(Clearance { time: 8 }),
-            RegisterWord::CaughtUp,
+            LwwMessage::CacheInvalidation(CacheInvalidation { time: 8 }),
+            LwwMessage::CaughtUp,
         ];
-        for word in words {
+        for message in integers {
             let mut bytes = Vec::new();
-            word.write(&mut bytes);
+            message.write(&mut bytes);
             for end in 0..bytes.len() {
-                assert_eq!(RegisterWord::read(&bytes[..end]), Ok(None));
+                assert_eq!(LwwMessage::read(&bytes[..end]), Ok(None));
             }
             let length = bytes.len();
             bytes.push(1);
-            assert_eq!(RegisterWord::read(&bytes), Ok(Some((Some(word), length))));
+            assert_eq!(LwwMessage::read(&bytes), Ok(Some((Some(message), length))));
             bytes[4] = 99;
-            assert_eq!(RegisterWord::read(&bytes), Ok(Some((None, length))));
+            assert_eq!(LwwMessage::read(&bytes), Ok(Some((None, length))));
         }
-        assert_eq!(RegisterWord::read(&[0; 4]), Err(LinkError::Malformed));
+        assert_eq!(LwwMessage::read(&[0; 4]), Err(LinkError::Malformed));
     }
 }

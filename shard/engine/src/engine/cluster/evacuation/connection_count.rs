@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use cluster_link::link::{Count, Counted, Letter};
+use cluster_link::link::{Count, CountReply, Rpc};
 use wire_message::Instant;
 
 use super::{RETRY_INTERVAL, Stage};
@@ -11,11 +11,11 @@ use crate::engine::Engine;
 use crate::interface::{Address, Outputs};
 
 /// How long answers are awaited. Nodes of earlier versions give none, and then nobody knows what this node's share is.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sessions by the answers that have come.
 #[derive(Debug)]
-pub(super) struct SessionCount {
+pub(super) struct ConnectionCount {
     number: u64,
     since: Instant,
     /// Who has not answered.
@@ -30,16 +30,16 @@ pub(super) struct SessionCount {
 impl Engine {
     /// Begins to ask all shards of nodes that take clients, and those of this one.
     pub(super) fn begin_count(&mut self, now: Instant, out: &mut Outputs) {
-        let session_count = SessionCount {
+        let connection_count = ConnectionCount {
             number: now.as_nanos(),
             since: now,
-            missing: self.session_count_peers(),
+            missing: self.count_peers(),
             asked_at: now,
             here: self.accepted_connections(),
             there: 0,
         };
         if let Some(progress) = self.evacuation_progress() {
-            progress.stage = Stage::Counting(session_count);
+            progress.stage = Stage::Counting(connection_count);
         }
         self.ask_counts(now, out);
         self.end_count();
@@ -49,41 +49,44 @@ impl Engine {
         Some(&mut self.evacuation_progress()?.stage)
     }
 
-    fn session_count_peers(&self) -> BTreeSet<Address> {
+    fn count_peers(&self) -> BTreeSet<Address> {
         let Some(members) = self.cluster.members.set() else {
             return BTreeSet::new();
         };
         let others = self.cluster.members.others().into_iter();
-        let takes = |to: &Address| to.node.is_none_or(|peer| members.takes(peer));
-        others.filter(takes).collect()
+        let accepts_clients =
+            |to: &Address| to.node.is_none_or(|peer| members.accepts_clients(peer));
+        others.filter(accepts_clients).collect()
     }
 
     fn ask_counts(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(Stage::Counting(session_count)) = self.evacuation_stage() else {
+        let Some(Stage::Counting(connection_count)) = self.evacuation_stage() else {
             return;
         };
-        session_count.asked_at = now;
-        let number = session_count.number;
-        for to in session_count.missing.clone() {
-            self.send_rpc(to, Letter::Count(Count { number }), now, out);
+        connection_count.asked_at = now;
+        let number = connection_count.number;
+        for to in connection_count.missing.clone() {
+            self.send_rpc(to, Rpc::Count(Count { number }), now, out);
         }
     }
 
     /// Asks again where no answer came, and no longer where none will.
     pub(super) fn count_again(&mut self, now: Instant, out: &mut Outputs) {
-        let takers = self.session_count_peers();
+        let accepting = self.count_peers();
         let Some(progress) = self.evacuation_progress() else {
             return;
         };
-        let Stage::Counting(session_count) = &mut progress.stage else {
+        let Stage::Counting(connection_count) = &mut progress.stage else {
             return;
         };
-        session_count.missing.retain(|one| takers.contains(one));
-        if !session_count.missing.is_empty() && now.since(session_count.since) >= PATIENCE {
-            progress.stage = Stage::Over;
+        connection_count
+            .missing
+            .retain(|one| accepting.contains(one));
+        if !connection_count.missing.is_empty() && now.since(connection_count.since) >= TIMEOUT {
+            progress.stage = Stage::Done;
             return;
         }
-        if now.since(session_count.asked_at) >= RETRY_INTERVAL {
+        if now.since(connection_count.asked_at) >= RETRY_INTERVAL {
             self.ask_counts(now, out);
         }
         self.end_count();
@@ -97,23 +100,23 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let counted = Counted {
+        let counted = CountReply {
             number: count.number,
             sessions: self.accepted_connections(),
         };
-        self.send_rpc(from, Letter::Counted(counted), now, out);
+        self.send_rpc(from, Rpc::CountReply(counted), now, out);
     }
 
     /// Another shard has answered.
-    pub(crate) fn handle_counted(&mut self, from: Address, counted: &Counted) {
-        if let Some(Stage::Counting(session_count)) = self.evacuation_stage()
-            && session_count.number == counted.number
-            && session_count.missing.remove(&from)
+    pub(crate) fn handle_counted(&mut self, from: Address, counted: &CountReply) {
+        if let Some(Stage::Counting(connection_count)) = self.evacuation_stage()
+            && connection_count.number == counted.number
+            && connection_count.missing.remove(&from)
         {
             let side = if from.node.is_some() {
-                &mut session_count.there
+                &mut connection_count.there
             } else {
-                &mut session_count.here
+                &mut connection_count.here
             };
             *side = side.saturating_add(counted.sessions);
             self.end_count();
@@ -130,13 +133,13 @@ impl Engine {
         let Some(progress) = self.cluster.evacuation.as_deref_mut() else {
             return;
         };
-        if let Stage::Counting(session_count) = &progress.stage
-            && session_count.missing.is_empty()
+        if let Stage::Counting(connection_count) = &progress.stage
+            && connection_count.missing.is_empty()
         {
-            let surplus = surplus(session_count.here, session_count.there, weights);
-            progress.stage = match surplus * mine / session_count.here.max(1) {
-                0 => Stage::Over,
-                left => Stage::Leaving {
+            let surplus = surplus(connection_count.here, connection_count.there, weights);
+            progress.stage = match surplus * mine / connection_count.here.max(1) {
+                0 => Stage::Done,
+                left => Stage::Evicting {
                     next: 0,
                     left,
                     has_sent: false,

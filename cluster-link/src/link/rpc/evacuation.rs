@@ -11,7 +11,7 @@ pub struct Count {
 
 /// The answer to [`Count`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Counted {
+pub struct CountReply {
     /// That of the question.
     pub number: u64,
     /// Sessions, with and without a client.

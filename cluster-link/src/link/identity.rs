@@ -5,7 +5,7 @@ use crate::membership::Reader;
 
 /// The identity of one end of a connection, authenticated by its encryption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Greeting {
+pub struct LinkIdentity {
     /// The node.
     pub node: NodeId,
     /// The node's incarnation.
@@ -16,7 +16,7 @@ pub struct Greeting {
     pub shards: u16,
 }
 
-impl Greeting {
+impl LinkIdentity {
     /// Appends the greeting.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend(self.node.0);
@@ -29,14 +29,14 @@ impl Greeting {
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader(bytes);
-        let greeting = Self {
+        let identity = Self {
             node: NodeId(reader.array()?),
             run: u64::from_be_bytes(reader.array()?),
             shard: reader.byte()?,
             shards: u16::from_be_bytes(reader.array()?),
         };
-        let is_sound = u16::from(greeting.shard) < greeting.shards && greeting.shards <= 256;
-        is_sound.then_some(greeting)
+        let is_sound = u16::from(identity.shard) < identity.shards && identity.shards <= 256;
+        is_sound.then_some(identity)
     }
 }
 
@@ -46,20 +46,20 @@ mod tests {
 
     #[test]
     fn a_greeting_round_trips_and_an_invalid_one_is_rejected() {
-        let greeting = Greeting {
+        let identity = LinkIdentity {
             node: NodeId([7; 16]),
             run: 9,
             shard: 3,
             shards: 4,
         };
         let mut bytes = Vec::new();
-        greeting.write(&mut bytes);
+        identity.write(&mut bytes);
         for end in 0..bytes.len() {
-            assert_eq!(Greeting::read(&bytes[..end]), None);
+            assert_eq!(LinkIdentity::read(&bytes[..end]), None);
         }
         bytes.push(1);
-        assert_eq!(Greeting::read(&bytes), Some(greeting));
+        assert_eq!(LinkIdentity::read(&bytes), Some(identity));
         bytes[24] = 4;
-        assert_eq!(Greeting::read(&bytes), None, "shard 4 of 4");
+        assert_eq!(LinkIdentity::read(&bytes), None, "shard 4 of 4");
     }
 }

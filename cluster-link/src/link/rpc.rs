@@ -12,25 +12,25 @@ use super::content::owned;
 use super::frame;
 use super::{LinkError, Status};
 
-pub use self::evacuation::{Count, Counted};
+pub use self::evacuation::{Count, CountReply};
 pub use self::messages::{Backlog, DelayedFull, Picked, PickedMember};
-pub use self::replicas::{Differing, Lookup, Matches, Missing, Replica, Replicas, Sums};
+pub use self::replicas::{Differing, Digests, Lookup, Matches, Missing, Replica, Replicas};
 
-macro_rules! letters {
+macro_rules! rpcs {
     ($($(#[doc = $what:literal])+ $name:ident = $kind:literal,)+) => {
         /// A shard-to-shard RPC, encoded as a kind byte and a length-prefixed `rkyv` archive.
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum Letter {
+        pub enum Rpc {
             $($(#[doc = $what])+ $name($name),)+
         }
 
-        impl Letter {
+        impl Rpc {
             /// Appends the encoded RPC.
             pub fn write(&self, out: &mut Vec<u8>) {
                 match self {
-                    $(Self::$name(letter) => {
+                    $(Self::$name(rpc) => {
                         out.push($kind);
-                        frame::put(letter, out);
+                        frame::put(rpc, out);
                     })+
                 }
             }
@@ -51,14 +51,14 @@ macro_rules! letters {
     };
 }
 
-letters! {
+rpcs! {
     /// A flush barrier, answered immediately.
-    Fence = 7,
-    /// The reply to [`Fence`].
-    Fenced = 8,
+    BarrierRequest = 7,
+    /// The reply to [`BarrierRequest`].
+    BarrierAck = 8,
     /// Digests of the sender's retained messages.
-    Sums = 9,
-    /// The reply to [`Sums`].
+    Digests = 9,
+    /// The reply to [`Digests`].
     Differing = 10,
     /// Requests retained messages that the sender has missed.
     Missing = 11,
@@ -67,7 +67,7 @@ letters! {
     /// Requests the session count.
     Count = 14,
     /// The reply to [`Count`].
-    Counted = 15,
+    CountReply = 15,
     /// The sender has not caught up, and wants the retained messages of a filter.
     Lookup = 18,
     /// The reply to [`Lookup`].
@@ -84,14 +84,14 @@ letters! {
 
 /// A flush barrier, answered immediately. The reply proves that earlier frames in both directions have arrived.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Fence {
+pub struct BarrierRequest {
     /// Request ID, echoed in the reply.
     pub number: u64,
 }
 
-/// The answer to a [`Fence`].
+/// The answer to a [`BarrierRequest`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Fenced {
+pub struct BarrierAck {
     /// Copied from the request.
     pub number: u64,
 }
@@ -115,14 +115,14 @@ mod tests {
 
     #[test]
     fn rpcs_round_trip_and_corrupt_ones_are_rejected() {
-        let letters = [
-            Letter::Fence(Fence { number: 7 }),
-            Letter::Sums(Sums {
+        let rpcs = [
+            Rpc::BarrierRequest(BarrierRequest { number: 7 }),
+            Rpc::Digests(Digests {
                 number: 1,
                 group: Some(2),
-                sums: vec![(3, 4)],
+                digests: vec![(3, 4)],
             }),
-            Letter::Missing(Missing {
+            Rpc::Missing(Missing {
                 number: 1,
                 slices: vec![2],
                 after: Some(3),
@@ -130,21 +130,21 @@ mod tests {
                 takes_messages: true,
                 takes_removals: false,
             }),
-            Letter::Replicas(Replicas {
+            Rpc::Replicas(Replicas {
                 number: 0,
                 replicas: vec![replica()],
                 after: None,
             }),
         ];
-        for letter in letters {
+        for rpc in rpcs {
             let mut bytes = Vec::new();
-            letter.write(&mut bytes);
-            assert_eq!(Letter::read(&bytes), Ok(Some(letter)));
+            rpc.write(&mut bytes);
+            assert_eq!(Rpc::read(&bytes), Ok(Some(rpc)));
             for end in 0..bytes.len() {
-                assert_eq!(Letter::read(&bytes[..end]), Err(LinkError::Malformed));
+                assert_eq!(Rpc::read(&bytes[..end]), Err(LinkError::Malformed));
             }
             bytes[0] = 99;
-            assert_eq!(Letter::read(&bytes), Ok(None), "of a later version");
+            assert_eq!(Rpc::read(&bytes), Ok(None), "of a later version");
         }
     }
 }
