@@ -128,6 +128,6 @@ mod tests {
             assert_eq!(Family::from_tag(family.tag()), Some(family));
             assert!(names.insert(family.name()), "{}", family.name());
         }
-        assert_eq!(Family::from_tag(15), None);
+        assert_eq!(Family::from_tag(17), None);
     }
 }

@@ -65,7 +65,7 @@ impl ImportSource {
                     (ImportPhase::Sessions, Some(head)) => walk.stream(session, head)?,
                     (ImportPhase::Sessions, None) if !is_internal => walk.session(session)?,
                     (ImportPhase::Messages, None) if is_internal => {
-                        walk.internal_queue(&session)?
+                        walk.internal_queue(&session)?;
                     }
                     _ => {}
                 }

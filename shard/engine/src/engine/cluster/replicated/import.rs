@@ -144,10 +144,10 @@ impl Engine {
         match record {
             ImportRecord::Buffered(append) => self.store_entry(partition, *append),
             ImportRecord::Entry(client, entry) => {
-                self.import_entry(&client, entry, *created, now, out)
+                self.import_entry(&client, entry, *created, now, out);
             }
             ImportRecord::Group(group, message) => {
-                self.write_for_group(partition.0, group, None, &message)
+                self.write_for_group(partition.0, group, None, &message);
             }
             ImportRecord::Outbox(GROUP_DUE, message) => {
                 // Its member was picked under another map.
@@ -158,11 +158,11 @@ impl Engine {
                 }
             }
             ImportRecord::Outbox(due, message) if due < FIRST_DUE => {
-                _ = self.write_outbox(partition.0, due, &message, None)
+                _ = self.write_outbox(partition.0, due, &message, None);
             }
             ImportRecord::Outbox(due, message) => self.store_delayed(partition, due, message, now),
             ImportRecord::Session(imported) => {
-                *created = self.import_session(partition, *imported, now, out)
+                *created = self.import_session(partition, *imported, now, out);
             }
             ImportRecord::Spooled(frame) => {
                 for (message, group) in spool::messages(&frame) {
