@@ -9,9 +9,9 @@ use crate::history::{ClientId, Event, History, Kind, MessageId};
 /// Maximum latencies over all clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Delays {
-    /// From CONNECT to CONNACK.
+    /// From the first CONNECT to the CONNACK that accepts the client.
     pub(crate) connected: Duration,
-    /// From PUBLISH to its acknowledgement.
+    /// From the first PUBLISH to its acknowledgement.
     pub(crate) acknowledged: Duration,
     /// From PUBLISH to delivery, for subscribers that stayed connected.
     pub(crate) delivered: Duration,
@@ -19,8 +19,8 @@ pub(crate) struct Delays {
     pub(crate) slowest: Option<(ClientId, MessageId)>,
 }
 
-/// Measures messages that were sent once: acknowledgements on nodes for which `is_unaffected`
-/// holds, and deliveries on paths for which `is_reachable` holds.
+/// Measures answers on nodes for which `is_unaffected` holds, including retries, and deliveries of
+/// messages that were sent once on paths for which `is_reachable` holds.
 pub(crate) fn delays(
     history: &History,
     is_unaffected: impl Fn(usize) -> bool,
@@ -39,7 +39,7 @@ pub(crate) fn delays(
     let mut connecting = BTreeMap::new();
     for (now, event) in &history.events {
         if let Event::Connecting { client, .. } = event {
-            connecting.insert(*client, *now);
+            connecting.entry(*client).or_insert(*now);
         } else if let Event::Connected { client, .. } = event
             && let Some(since) = connecting.remove(client)
             && is_unaffected(history.client(*client).node)
@@ -49,7 +49,7 @@ pub(crate) fn delays(
     }
     for (_, message, lifecycle) in index.messages() {
         let node = history.client(message.publisher).node;
-        if let (&[sent], Some(taken)) = (&lifecycle.sent[..], lifecycle.taken)
+        if let (&[sent, ..], Some(taken)) = (&lifecycle.sent[..], lifecycle.taken)
             && is_unaffected(node)
         {
             delays.acknowledged = delays.acknowledged.max(between(sent, taken));

@@ -530,3 +530,20 @@ fn delays_are_those_of_messages_that_nothing_was_in_the_way_of() {
         Delays::default()
     );
 }
+
+#[test]
+fn a_retry_does_not_hide_a_delay() {
+    let mut fixture = Fixture::subscribed(ONE);
+    let id = fixture.send(ONE, Kind::Plain);
+    fixture.tell(Event::Connecting {
+        client: PUBLISHER,
+        clean: false,
+    });
+    fixture.now += Duration::from_secs(5);
+    fixture.reconnect(PUBLISHER);
+    fixture.tell(Event::Sent(id));
+    fixture.tell(Event::Taken(id));
+    let found = delays(&fixture.history, |_| true, |_, _| true);
+    assert_eq!(found.connected.as_secs(), 5);
+    assert_eq!(found.acknowledged.as_secs(), 5);
+}

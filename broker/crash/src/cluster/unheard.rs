@@ -40,8 +40,12 @@ const UNHEARD: Duration = Duration::from_millis(2_900);
 ///
 /// If the publisher is held for too long, or refused.
 pub(super) fn play(cluster: &mut Cluster) -> Result<(), String> {
-    let mut subscriber = connect(cluster.nodes[0].address(), SUBSCRIBER)?;
-    ask(&mut subscriber, SUBSCRIBE, SUBACK)?;
+    // Many client IDs, so that the first node leads some of the sessions.
+    for last in b'A'..=b'Z' {
+        let packet = [&SUBSCRIBER[..SUBSCRIBER.len() - 1], &[last]].concat();
+        let mut subscriber = connect(cluster.nodes[0].address(), &packet)?;
+        ask(&mut subscriber, SUBSCRIBE, SUBACK)?;
+    }
     let mut publisher = connect(cluster.nodes[1].address(), PUBLISHER)?;
     ask(&mut publisher, PUBLISHES[0], PUBACKS[0])?;
     cluster.nodes[0].signal(Signal::SIGSTOP)?;

@@ -137,6 +137,7 @@ def test_a_node_that_dies_and_comes_back(nodes):
     publisher.publish_many([("kept/x", payload) for payload in early], 1)
     until(lambda: connected(one) == NODES - 2, "the death is noticed", 30)
     publisher.publish_many([("kept/x", payload) for payload in late], 1)
+    until(lambda: one.counter("session.moved_in") + other.counter("session.moved_in") > 0, "the failover is counted")
     victim.start()
     assert collect(victim, far, 400) == early + late
     assert [payload.decode() for payload in near.payloads(400)] == early + late
