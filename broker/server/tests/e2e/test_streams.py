@@ -154,6 +154,23 @@ def test_the_acl_applies_to_the_underlying_topics(start, tmp_path, kind, source)
     await_stats(files.broker, f"/{kind}/s", readers=0)
 
 
+def test_a_resumed_session_loses_a_denied_reader_and_keeps_an_automatic_one(start, tmp_path):
+    automatic = {"auto_subscribe.topics": [{"topic": "$stream/s/t/1", "qos": 1}]}
+    files = Files(start, tmp_path, "allow user alice subscribe t/0\n", **automatic)
+    publisher = files.client("op")
+    declare(files.broker)
+    alice = files.client("alice", "a", **kept(wire.V5))
+    assert alice.subscribe(("$stream/s/t/0", 1)).code == 1
+    alice.disconnect()
+    files.rules.write_text("allow user alice subscribe other\n")
+    files.reload()
+    publisher.publish_many([("t/0", "denied"), ("t/1", "automatic")])
+    alice = files.client("alice", "a", **kept(wire.V5))
+    assert received(alice) == ("t/1", "automatic")
+    await_stats(files.broker, readers=1, lag=0)
+    alice.quiet()
+
+
 @pytest.mark.parametrize("kind, source", [("stream", "$stream/s@earliest"), ("queue", "$queue/s")])
 def test_tenants_read_only_below_their_mount_points(isolated, kind, source):  # noqa: F811
     broker = isolated({"listeners.tcp.default.mountpoint": "site/"})

@@ -43,6 +43,14 @@ def test_an_existing_worker_and_an_undeclared_queue_keep_working(broker):
     assert worker.payloads(1) == [b"100"]
 
 
+def test_a_filter_outside_the_queue_remains_an_ordinary_shared_subscription(broker):
+    declare(broker, "queue", "t")
+    worker = subscriber(broker, "$queue/t/1")
+    fill(broker, 4)
+    assert worker.payloads(2) == [b"1", b"3"]
+    await_stats(broker, "/queue/t", messages=4, readers=0)
+
+
 def test_a_failed_delivery_goes_to_another_consumer_and_then_to_the_dead_letter_topic(broker):
     declare(broker, "queue", max_deliveries=3, dead_letter_topic="dead")
     declare(broker, name="letters", topic_filter="dead")

@@ -45,6 +45,13 @@ impl Catalog {
         };
         let own = || unmounted(self.find(name)?.filter.as_str(), mount);
         let filter = parts.next().or_else(own).unwrap_or("#");
+        if prefix.is_empty() {
+            // With a filter outside the queue, it remains the ordinary `$queue/<filter>`.
+            let (stored, mounted) = (&self.find(name)?.filter, [mount, filter].concat());
+            if !overlap(stored.as_ref(), FilterRef::new(&mounted).ok()?) {
+                return None;
+            }
+        }
         Some(format!("$share/{prefix}{name}/{filter}"))
     }
 

@@ -361,7 +361,9 @@ impl Engine {
         let action = RewriteAction::Subscribe;
         let filters = settings.auto_subscribe.iter().map(|automatic| {
             let filter = holder.fill(&automatic.filter);
-            named(&settings.rewrite, mount, &filter, action, names).into_owned()
+            let canonical = self.clients.streams.catalog.canonical(&filter, mount);
+            let filter = canonical.as_deref().unwrap_or(&filter);
+            named(&settings.rewrite, mount, filter, action, names).into_owned()
         });
         filters.collect()
     }
