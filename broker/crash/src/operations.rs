@@ -212,13 +212,11 @@ impl Round<'_> {
     /// Stops or kills a node whose data will be deleted, sometimes after an evacuation.
     fn take_out(&mut self, node: usize) -> Result<(), String> {
         self.until_replicated()?;
-        let is_drained = self.rng.once_in(3);
-        if is_drained {
+        // Without an evacuation, the other of two nodes would wait for `cluster.recover_after`.
+        if self.rng.once_in(3) || self.nodes.len() == 2 {
             evacuate(&self.nodes[node])?;
         }
-        // After a crash of one of two nodes, the other would wait for `cluster.recover_after`.
-        let may_crash = is_drained || self.nodes.len() > 2;
-        self.nodes[node].stop(!may_crash || self.rng.once_in(2))
+        self.nodes[node].stop(self.rng.once_in(2))
     }
 
     fn scale_down(&mut self) -> Result<(), String> {
