@@ -67,7 +67,7 @@ pub struct Hello {
     pub versions: (u16, u16),
 }
 
-/// Why a connection must be closed. The stream itself is unharmed, and goes on with the next one.
+/// Why a connection must be closed. The stream resumes on the next connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum LinkError {
     /// The peer refers to a frame out of sequence.

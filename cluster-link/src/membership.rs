@@ -45,7 +45,7 @@ pub struct Refusals {
     pub malformed: u64,
     /// From a superseded incarnation of a node.
     pub outdated: u64,
-    /// From a node that was removed for good.
+    /// From a permanently removed node.
     pub removed: u64,
     /// A duplicate, or older than the replay window.
     pub replayed: u64,
@@ -129,7 +129,7 @@ impl Membership {
         self.refusals
     }
 
-    /// Takes a datagram that came from `from`.
+    /// Processes a datagram received from `from`.
     pub fn handle_datagram(
         &mut self,
         from: SocketAddr,

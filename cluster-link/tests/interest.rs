@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    fn inquire(&mut self, at: usize) {
+    fn request_repair(&mut self, at: usize) {
         let (peer, shard, receiver) = endpoints(at);
         let repair_request = self.receivers[receiver]
             .repair_request(peer, shard)
@@ -202,7 +202,7 @@ impl World {
             }
         };
         if asks && self.random.random_bool(0.5) {
-            self.inquire(at);
+            self.request_repair(at);
         }
     }
 
@@ -212,7 +212,7 @@ impl World {
         match self.random.random_range(0..10) {
             0..4 => self.change(),
             4 => self.flush(at),
-            5 if self.random.random_bool(0.2) => self.inquire(at),
+            5 if self.random.random_bool(0.2) => self.request_repair(at),
             _ => {
                 let count = self.streams[at].in_flight.len();
                 if count == 0 {
@@ -286,7 +286,7 @@ impl World {
         for at in 0..self.streams.len() {
             self.flush(at);
             for _ in 0..4 {
-                self.inquire(at);
+                self.request_repair(at);
                 while !self.streams[at].in_flight.is_empty() {
                     let frame = self.streams[at].in_flight.remove(0);
                     self.arrive(at, &frame);

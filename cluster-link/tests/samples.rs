@@ -117,7 +117,7 @@ fn all_kinds_have_a_sample() {
     for kind in kinds(|kind| LwwMessage::read(&[1, 0, 0, 0, kind]).is_err()) {
         assert!(
             lww_messages.contains(&kind),
-            "no sample of a word of kind {kind}"
+            "no sample of an LWW message of kind {kind}"
         );
     }
 }

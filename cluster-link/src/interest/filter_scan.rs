@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::limits::{PARTS, REPAIR_FILTERS_MAX};
 use super::message::{InterestEntry, part};
 
-/// Collects the filters that answer an [`RepairRequest`](super::RepairRequest) while subscriptions keep changing.
+/// Collects the filters that answer a [`RepairRequest`](super::RepairRequest) while subscriptions keep changing.
 ///
 /// The caller scans the stream's filters, passes in each one, and reports changes in the range already scanned. The
 /// scan itself picks up changes ahead of its cursor.

@@ -27,7 +27,7 @@ impl Members {
     /// The counts as announced. From 32 up they are rounded to five significant bits, so that a large group does not
     /// announce every change.
     #[must_use]
-    pub const fn told(self) -> Self {
+    pub const fn announced(self) -> Self {
         if self.online > 0 {
             return Self {
                 online: rounded(self.online),
@@ -43,7 +43,7 @@ impl Members {
     /// Encodes the counts as a pseudo-filter; `None` if none is needed.
     #[must_use]
     pub fn interest_entry(self, filter: &str, group: &str) -> Option<InterestEntry> {
-        let Self { online, offline } = self.told();
+        let Self { online, offline } = self.announced();
         let count = match (online, offline) {
             (0, 0) | (1, _) => return None,
             (0, offline) => format!("-{offline}"),
@@ -106,12 +106,12 @@ mod tests {
         for silent in [members(0, 0), members(1, 0), members(1, 9)] {
             assert_eq!(silent.interest_entry("a/+", "g"), None);
         }
-        for (told, known) in [
+        for (announced, known) in [
             (members(9, 3), members(9, 0)),
             (members(0, 1), members(0, 1)),
         ] {
-            let Some(InterestEntry::Pattern(pattern)) = told.interest_entry("a/+", "g") else {
-                unreachable!("{told:?} is said");
+            let Some(InterestEntry::Pattern(pattern)) = announced.interest_entry("a/+", "g") else {
+                unreachable!("{announced:?} is said");
             };
             assert_eq!(pattern.subject(), "a/+");
             let mut text = Vec::new();

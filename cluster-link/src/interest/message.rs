@@ -21,13 +21,13 @@ pub struct Pattern {
     pub group: Box<str>,
 }
 
-/// A filter that a node wants.
+/// A filter that a node subscribes to.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InterestEntry {
     /// A filter without wildcards, by the hash of its text: [`Seed::hash`] with a seed that all nodes
     /// of the cluster share.
     Exact(u64),
-    /// Any other one, by its text.
+    /// A wildcard filter or a shared subscription.
     Pattern(Pattern),
 }
 
@@ -51,7 +51,7 @@ pub struct RepairRequest {
     pub digests: Box<[u64; PARTS]>,
 }
 
-/// An answer to an [`RepairRequest`].
+/// The reply to a [`RepairRequest`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
     /// The stream version of the checksums and filters.

@@ -169,7 +169,7 @@ impl RemoteInterest {
         wanted.peers = wanted.peers.union(earlier);
     }
 
-    /// The peers in the result of [`Self::lookup`] that have announced a [`InterestEntry::persistence_mark`] for the topic, or
+    /// The peers in the result of [`Self::lookup`] that have announced an [`InterestEntry::persistence_mark`] for the topic, or
     /// are not in sync.
     #[must_use]
     pub fn persistent(&self, hash: u64, wanted: &Wanted) -> PeerSet {
@@ -239,7 +239,7 @@ impl RemoteInterest {
         })
     }
 
-    /// Applies a delta. Returns true if the peer's shard must be sent an [`Self::repair_request`].
+    /// Applies a delta. Returns true if the peer's shard must be sent a [`Self::repair_request`].
     ///
     /// Invalidates cached routes for the filters in the delta.
     pub fn handle_delta(&mut self, peer: Peer, shard: ShardId, delta: &Delta) -> bool {

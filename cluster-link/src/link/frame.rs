@@ -28,7 +28,7 @@ pub const FRAME_ROOM: usize = HEAD + 8;
 /// Frame kinds from sender to receiver.
 pub(super) const HELLO: u8 = 0;
 pub(super) const CONTENT: u8 = 1;
-/// Frames with content, compressed; from version 2 on. See [`super::packed`].
+/// Compressed data frames. See [`super::packed`].
 pub(super) const PACKED: u8 = 2;
 
 /// Frame kinds from receiver to sender.

@@ -17,7 +17,7 @@ pub struct LinkIdentity {
 }
 
 impl LinkIdentity {
-    /// Appends the greeting.
+    /// Appends the encoded identity.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend(self.node.0);
         out.extend(self.run.to_be_bytes());
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_greeting_round_trips_and_an_invalid_one_is_rejected() {
+    fn an_identity_round_trips_and_an_invalid_one_is_rejected() {
         let identity = LinkIdentity {
             node: NodeId([7; 16]),
             run: 9,

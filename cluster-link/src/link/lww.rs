@@ -1,14 +1,14 @@
 //! Replication protocol for the last-writer-wins maps of users, bans and ACL rules.
 //!
-//! Each node has a change log (feed) per map, which lists each key once, at its latest change. Every peer follows it
+//! Each node has a change log per map, which lists each key once, at its latest change. Every peer follows it
 //! over its own connection, resuming from its last position. Peers add received changes to their own logs, so a change
 //! also reaches nodes that never connect to its writer. The same connections propagate node removals.
 //!
 //! ```text
 //! reader                            source
-//!                                <- Feeds: available logs
-//!   Places: resume positions     ->
-//!                                <- Changes, Removed, Clearance and CaughtUp, then further updates
+//!                                <- ChangeLogs: available logs
+//!   Positions: where to resume   ->
+//!                                <- Changes, Removed, CacheInvalidation and CaughtUp, then further updates
 //! ```
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -38,14 +38,14 @@ pub enum LwwMessage {
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct ChangeLogs {
     /// The random ID of each log. A log with a new ID must be read from its start.
-    pub feeds: Vec<[u8; 16]>,
+    pub ids: Vec<[u8; 16]>,
 }
 
-/// The answer to [`ChangeLogs`], for as many kinds as both know.
+/// The reply to [`ChangeLogs`], for the maps that both nodes know.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Positions {
     /// The last position read in each log; 0: none.
-    pub places: Vec<u64>,
+    pub positions: Vec<u64>,
     /// The IDs of the reader's own logs, whose entries need not be sent back.
     pub own: Vec<[u8; 16]>,
 }
@@ -53,10 +53,10 @@ pub struct Positions {
 /// A batch of change log entries.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Changes {
-    /// Index into [`ChangeLogs::feeds`].
+    /// Index into [`ChangeLogs::ids`].
     pub kind: u8,
     /// The reader's position after this batch.
-    pub place: u64,
+    pub position: u64,
     /// The changes, in log order.
     pub changes: Vec<Change>,
 }
@@ -140,17 +140,17 @@ mod tests {
             time: 5,
             mark: 6,
         };
-        let integers = [
+        let messages = [
             LwwMessage::ChangeLogs(ChangeLogs {
-                feeds: vec![[1; 16], [2; 16]],
+                ids: vec![[1; 16], [2; 16]],
             }),
             LwwMessage::Positions(Positions {
-                places: vec![0, 7],
+                positions: vec![0, 7],
                 own: vec![[3; 16]],
             }),
             LwwMessage::Changes(Changes {
                 kind: 1,
-                place: 9,
+                position: 9,
                 changes: vec![change],
             }),
             LwwMessage::Removed(Removed {
@@ -161,7 +161,7 @@ mod tests {
             LwwMessage::CacheInvalidation(CacheInvalidation { time: 8 }),
             LwwMessage::CaughtUp,
         ];
-        for message in integers {
+        for message in messages {
             let mut bytes = Vec::new();
             message.write(&mut bytes);
             for end in 0..bytes.len() {

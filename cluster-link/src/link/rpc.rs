@@ -64,7 +64,7 @@ rpcs! {
     Missing = 11,
     /// Retained messages.
     Replicas = 12,
-    /// Requests the session count.
+    /// Requests the connection count.
     Count = 14,
     /// The reply to [`Count`].
     CountReply = 15,
@@ -127,8 +127,8 @@ mod tests {
                 slices: vec![2],
                 after: Some(3),
                 known: vec![(4, 5, 6)],
-                takes_messages: true,
-                takes_removals: false,
+                accepts_messages: true,
+                accepts_tombstones: false,
             }),
             Rpc::Replicas(Replicas {
                 number: 0,

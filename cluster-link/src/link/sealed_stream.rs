@@ -274,7 +274,7 @@ mod tests {
         assert_eq!(
             one.open(&sealed, &mut plain),
             Err(Unsealed),
-            "its own words"
+            "a reflected record"
         );
         for at in 0..sealed.len() {
             let (_, mut fresh) = ends([1, 1], [b"s", b"s"]);

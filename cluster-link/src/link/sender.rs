@@ -154,7 +154,7 @@ impl Sender {
         self.window = 0;
     }
 
-    /// Takes bytes that the receiver sent.
+    /// Processes bytes from the receiver.
     ///
     /// # Errors
     ///
@@ -221,23 +221,6 @@ impl Sender {
     #[must_use]
     pub const fn written(&self) -> u64 {
         self.written
-    }
-
-    /// The payloads of the buffered frames, in order.
-    pub fn contents(&self) -> impl Iterator<Item = &[u8]> {
-        self.frames.iter().map(|frame| &frame[FRAME_ROOM..])
-    }
-
-    /// The payload at an index into the buffer.
-    #[must_use]
-    pub fn content(&self, index: usize) -> Option<&[u8]> {
-        self.frames.get(index).map(|frame| &frame[FRAME_ROOM..])
-    }
-
-    /// Mutable access to one payload. Changes do not affect bytes already written to this connection.
-    pub fn content_mut(&mut self, index: usize) -> Option<&mut [u8]> {
-        let frame = self.frames.get_mut(index);
-        frame.map(|frame| &mut frame[FRAME_ROOM..])
     }
 
     /// Mutable access to all payloads. Changes do not affect bytes already written to this connection.

@@ -19,7 +19,7 @@ pub(crate) enum CodecError {
     Malformed,
 }
 
-/// Writes and reads for one node.
+/// The gossip codec of one node.
 pub(crate) struct Codec {
     /// The local identity as last sent. Its profile is the placeholder for identities encoded without one.
     own: Identity,

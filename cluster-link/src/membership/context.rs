@@ -17,9 +17,9 @@ use crate::NodeId;
 /// The first byte of a datagram's content. Then follows the identity of its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A message of the gossip.
+    /// A SWIM message.
     Swim = 0,
-    /// Nodes that were removed for good.
+    /// Permanently removed nodes.
     Removed = 1,
     /// The receiver's incarnation is superseded.
     Superseded = 2,

@@ -10,7 +10,7 @@ use crate::NodeId;
 /// Another node, as this one knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Which node.
+    /// The node's ID.
     pub node: NodeId,
     /// Its incarnation, which increases with every restart.
     pub run: u64,
@@ -25,7 +25,7 @@ pub enum Event {
     Changed(Member),
     /// The node left or died.
     Down(NodeId),
-    /// This node was removed from the cluster for good. It takes no further part.
+    /// This node was permanently removed from the cluster, and stops gossiping.
     Removed,
     /// Another process runs a later incarnation of this node, so this one stops gossiping.
     ///
@@ -49,7 +49,7 @@ pub struct Outputs {
 }
 
 impl Outputs {
-    /// The datagrams, each with where it goes.
+    /// The datagrams and their destinations.
     pub fn datagrams(&self) -> impl Iterator<Item = (SocketAddr, &[u8])> {
         let datagrams = self.datagrams.iter();
         datagrams.map(|(to, range)| (*to, &self.bytes[range.clone()]))

@@ -22,7 +22,7 @@ impl Membership {
         known.filter(|id| id.run == REMOVED).map(|id| id.node)
     }
 
-    /// Removes another node for good: all forget it, and refuse it if it comes back.
+    /// Removes another node permanently: all members forget it, and reject it if it returns.
     ///
     /// A machine that is to come back needs another id. This node's own id is not removed.
     pub fn remove(&mut self, node: NodeId, now: Instant, out: &mut Outputs) {
@@ -60,7 +60,7 @@ impl Membership {
     }
 
     /// Announces this node to `address`. No error is reported if nothing listens there.
-    pub fn greet(&mut self, address: SocketAddr, now: Instant, out: &mut Outputs) {
+    pub fn announce_to(&mut self, address: SocketAddr, now: Instant, out: &mut Outputs) {
         if self.is_stopped {
             return;
         }
@@ -93,7 +93,7 @@ impl Membership {
         // An isolated node tries more addresses, because no other member shares the search.
         let count = if up.is_empty() { 3 } else { 1 };
         for address in wanted.partial_shuffle(&mut self.rng, count).0 {
-            self.greet(*address, now, out);
+            self.announce_to(*address, now, out);
         }
         // Repeat the removals for members that joined later or missed them.
         let removed = self.removed().collect::<Vec<_>>();

@@ -54,7 +54,7 @@ impl Sample {
 pub(crate) fn all() -> Vec<(&'static str, Sample)> {
     let mut all = vec![
         (
-            "greeting",
+            "identity",
             Sample::LinkIdentity(LinkIdentity {
                 node: NodeId([1; 16]),
                 run: 0x0102_0304,
@@ -128,9 +128,9 @@ fn addressing() -> [(&'static str, Payload<'static>); 5] {
     [
         ("message-offered", tagged(offer)),
         ("message-addressed", tagged(delay)),
-        ("letter-picked", rpc(Rpc::Picked(picked))),
-        ("letter-backlog", rpc(Rpc::Backlog(backlog))),
-        ("letter-delayed-full", rpc(Rpc::DelayedFull(full))),
+        ("picked", rpc(Rpc::Picked(picked))),
+        ("backlog", rpc(Rpc::Backlog(backlog))),
+        ("delayed-full", rpc(Rpc::DelayedFull(full))),
     ]
 }
 
@@ -204,14 +204,14 @@ fn messages() -> Vec<(&'static str, Payload<'static>)> {
     let packets = packets();
     vec![
         (
-            "message-patient",
+            "message-lazy-ack",
             Payload::Message(MessagePayload {
                 is_lazy_ack: true,
                 ..message.clone()
             }),
         ),
         (
-            "packets-patient",
+            "packets-lazy-ack",
             Payload::Packets(PacketsPayload {
                 is_lazy_ack: true,
                 ..packets
@@ -237,7 +237,7 @@ fn interest() -> [(&'static str, Payload<'static>); 3] {
             }),
         ),
         (
-            "interest-inquiry",
+            "interest-repair-request",
             Content::RepairRequest(RepairRequest {
                 version: 4,
                 unknown: 5,
@@ -281,8 +281,8 @@ fn retained() -> Vec<(&'static str, Rpc)> {
         slices: vec![2, 3],
         after: Some(4),
         known: vec![(5, 6, 7)],
-        takes_messages: true,
-        takes_removals: false,
+        accepts_messages: true,
+        accepts_tombstones: false,
     };
     let lookup = Lookup {
         number: 1,
@@ -293,7 +293,7 @@ fn retained() -> Vec<(&'static str, Rpc)> {
         number: 1,
         replicas: vec![replica.clone()],
         next: Some("site/8".into()),
-        is_whole: true,
+        is_complete: true,
     };
     let replicas = Replicas {
         number: 1,
@@ -301,7 +301,7 @@ fn retained() -> Vec<(&'static str, Rpc)> {
         after: Some(2),
     };
     vec![
-        ("sums", Rpc::Digests(digests)),
+        ("digests", Rpc::Digests(digests)),
         ("differing", Rpc::Differing(differing)),
         ("missing", Rpc::Missing(missing)),
         ("replicas", Rpc::Replicas(replicas)),
@@ -312,14 +312,17 @@ fn retained() -> Vec<(&'static str, Rpc)> {
 
 fn barriers_and_counts() -> Vec<(&'static str, Rpc)> {
     vec![
-        ("fence", Rpc::BarrierRequest(BarrierRequest { number: 1 })),
-        ("fenced", Rpc::BarrierAck(BarrierAck { number: 1 })),
+        (
+            "barrier-request",
+            Rpc::BarrierRequest(BarrierRequest { number: 1 }),
+        ),
+        ("barrier-ack", Rpc::BarrierAck(BarrierAck { number: 1 })),
         ("count", Rpc::Count(Count { number: 1 })),
         (
-            "counted",
+            "count-reply",
             Rpc::CountReply(CountReply {
                 number: 1,
-                sessions: 2,
+                connections: 2,
             }),
         ),
     ]
@@ -338,11 +341,11 @@ fn lww_messages() -> impl Iterator<Item = (&'static str, LwwMessage)> {
     };
     let changes = Changes {
         kind: 1,
-        place: 2,
+        position: 2,
         changes: vec![change, deletion],
     };
-    let places = Positions {
-        places: vec![1, 2],
+    let positions = Positions {
+        positions: vec![1, 2],
         own: vec![[3; 16]],
     };
     let removed = Removed {
@@ -350,16 +353,16 @@ fn lww_messages() -> impl Iterator<Item = (&'static str, LwwMessage)> {
         run: 2,
         at: 1_700_000_000_000,
     };
-    let feeds = ChangeLogs {
-        feeds: vec![[1; 16], [2; 16]],
+    let ids = ChangeLogs {
+        ids: vec![[1; 16], [2; 16]],
     };
     let lww_messages = [
-        ("feeds", LwwMessage::ChangeLogs(feeds)),
-        ("places", LwwMessage::Positions(places)),
+        ("change-logs", LwwMessage::ChangeLogs(ids)),
+        ("positions", LwwMessage::Positions(positions)),
         ("changes", LwwMessage::Changes(changes)),
         ("removed", LwwMessage::Removed(removed)),
         (
-            "clearance",
+            "cache-invalidation",
             LwwMessage::CacheInvalidation(CacheInvalidation { time: 1 }),
         ),
         ("caught_up", LwwMessage::CaughtUp),

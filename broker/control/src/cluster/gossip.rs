@@ -130,7 +130,7 @@ impl Gossip {
             return false;
         }
         if let Some(GossipCommand::Greet(address)) = command {
-            self.membership.greet(address, now, &mut self.out);
+            self.membership.announce_to(address, now, &mut self.out);
             return false;
         }
         self.membership.leave(now, &mut self.out);

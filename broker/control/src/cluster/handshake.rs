@@ -4,12 +4,12 @@
 //! initiator                             responder
 //! magic 8 | public key 32          ->
 //!                                  <- magic 8 | public key 32
-//! sealed: Greeting                 ->
-//!                                  <- sealed: Greeting
+//! sealed: LinkIdentity             ->
+//!                                  <- sealed: LinkIdentity
 //! ```
 //!
 //! If the nodes have certificates, this runs inside TLS, and the channel binding is mixed into the keys that seal the
-//! greetings. Each side thus proves to the certificate's holder that it has the cluster key. After the greetings, traffic is
+//! identities. Each side thus proves to the certificate's holder that it has the cluster key. After the identities, traffic is
 //! encrypted only once: by TLS, or with the cluster key.
 
 use core::time::Duration;
@@ -34,7 +34,7 @@ use super::tls::{Tls, TlsFailure};
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// A replication channel with this shard of the responder. The number precedes the initiator's sealed greeting.
+    /// A replication channel with this shard of the responder. The number precedes the initiator's sealed identity.
     Channel(ShardId),
     /// Identifying a node. The cluster names are exchanged, and may differ.
     Introduction,
@@ -80,8 +80,8 @@ const USER_TIMEOUT: Duration = Duration::from_secs(3);
 /// wait forever for acknowledgements.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Maximum size of a sealed greeting. A larger one fails the handshake.
-const GREETING_BYTES_MAX: usize = 1024;
+/// Maximum size of a sealed identity. A larger one fails the handshake.
+const IDENTITY_BYTES_MAX: usize = 1024;
 
 /// A connection that has completed the handshake.
 #[derive(Debug)]
@@ -355,7 +355,7 @@ async fn receive(transport: &mut PeerStream) -> io::Result<Vec<u8>> {
     let mut head = [0; 4];
     transport.receive(&mut head).await?;
     let length = usize::try_from(u32::from_le_bytes(head)).map_err(|_| invalid_peer())?;
-    if length > GREETING_BYTES_MAX {
+    if length > IDENTITY_BYTES_MAX {
         return Err(invalid_peer());
     }
     let mut record = head.to_vec();

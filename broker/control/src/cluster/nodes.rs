@@ -130,7 +130,7 @@ impl Nodes {
         }
     }
 
-    /// This node's greeting on a connection of `shard`.
+    /// This node's identity on a connection of `shard`.
     pub(super) fn identity(&self, shard: ShardId) -> LinkIdentity {
         LinkIdentity {
             node: self.own.node,

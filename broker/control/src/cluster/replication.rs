@@ -103,24 +103,24 @@ async fn apply_changes(
     (node, mut stream): (NodeId, ReplicationStream),
     upgrade: impl Future<Output = ()>,
 ) -> io::Result<Infallible> {
-    let LwwMessage::ChangeLogs(ChangeLogs { feeds: logs }) = stream.receive().await? else {
+    let LwwMessage::ChangeLogs(ChangeLogs { ids: logs }) = stream.receive().await? else {
         return Err(out_of_order());
     };
     let maps = access.dynamic.maps()?;
     let own = maps.map(LwwMap::log);
     let dynamic = access.dynamic.clone();
-    let (places, logs) = blocking(move || {
+    let (positions, logs) = blocking(move || {
         let maps = dynamic.maps()?.into_iter();
-        let places = maps.zip(&logs);
-        let places = places.map(|(map, log)| map.read_position(log));
-        Ok((places.collect::<io::Result<_>>()?, logs))
+        let positions = maps.zip(&logs);
+        let positions = positions.map(|(map, log)| map.read_position(log));
+        Ok((positions.collect::<io::Result<_>>()?, logs))
     })
     .await?;
-    let places = Positions {
-        places,
+    let positions = Positions {
+        positions,
         own: own.to_vec(),
     };
-    stream.send(&LwwMessage::Positions(places)).await?;
+    stream.send(&LwwMessage::Positions(positions)).await?;
     let (mut closed, mut upgrade) = (pin!(until_closed(nodes, maps, own)), pin!(upgrade));
     loop {
         let message = tokio::select! {
@@ -134,7 +134,7 @@ async fn apply_changes(
                 let (log, own) = logs.get(kind).zip(own.get(kind)).ok_or_else(out_of_order)?;
                 let remote = RemoteChanges {
                     log: *log,
-                    position: message.place,
+                    position: message.position,
                     own: *own,
                     changes: message.changes,
                 };
@@ -162,14 +162,12 @@ async fn serve(
     let (mut removals, mut removed) = (nodes.removals(), Vec::new());
     let mut closed = pin!(until_closed(nodes, maps, logs));
     stream
-        .send(&LwwMessage::ChangeLogs(ChangeLogs {
-            feeds: logs.to_vec(),
-        }))
+        .send(&LwwMessage::ChangeLogs(ChangeLogs { ids: logs.to_vec() }))
         .await?;
-    let LwwMessage::Positions(Positions { mut places, own }) = stream.receive().await? else {
+    let LwwMessage::Positions(Positions { mut positions, own }) = stream.receive().await? else {
         return Err(out_of_order());
     };
-    detect_rollback(access, logs, places.clone()).await?;
+    detect_rollback(access, logs, positions.clone()).await?;
     let own: Arc<[ChangeLogId]> = own.into();
     let (mut invalidations, mut last_sent) = (access.invalidations(), 0);
     let (gate, mut is_caught_up) = (&access.dynamic.gate, false);
@@ -192,7 +190,7 @@ async fn serve(
             stream.send(&LwwMessage::Removed(*message)).await?;
         }
         removed = current;
-        if send_changes(access, &own, &mut places, &mut stream).await? {
+        if send_changes(access, &own, &mut positions, &mut stream).await? {
             continue;
         }
         if is_complete && !is_caught_up {
@@ -214,24 +212,24 @@ async fn serve(
     }
 }
 
-/// Sends the next changes after `places`, except those from the reader's logs `own`. Returns true if there may be more.
+/// Sends the next changes after `positions`, except those from the reader's logs `own`. Returns true if there may be more.
 async fn send_changes(
     access: &LiveAccess,
     own: &Arc<[ChangeLogId]>,
-    places: &mut [u64],
+    positions: &mut [u64],
     stream: &mut ReplicationStream,
 ) -> io::Result<bool> {
     let (kinds, mut has_advanced) = (access.dynamic.maps()?.len(), false);
-    for (kind, place) in (0..).zip(places).take(kinds) {
-        let (dynamic, own, after) = (access.dynamic.clone(), Arc::clone(own), *place);
+    for (kind, position) in (0..).zip(positions).take(kinds) {
+        let (dynamic, own, after) = (access.dynamic.clone(), Arc::clone(own), *position);
         let since = move || dynamic.maps()?[usize::from(kind)].changes_since(after, &own);
         let (reached, changes) = blocking(since).await?;
         has_advanced |= reached != after;
-        *place = reached;
+        *position = reached;
         if !changes.is_empty() {
             let changes = Changes {
                 kind,
-                place: reached,
+                position: reached,
                 changes,
             };
             stream.send(&LwwMessage::Changes(changes)).await?;
@@ -257,7 +255,7 @@ async fn detect_rollback(
     let check = move || {
         let maps = dynamic.maps()?.into_iter().zip(logs);
         let mut maps = maps.zip(read);
-        maps.try_for_each(|((map, log), place)| map.reset_if_rolled_back(&log, place))
+        maps.try_for_each(|((map, log), position)| map.reset_if_rolled_back(&log, position))
     };
     blocking(check).await
 }

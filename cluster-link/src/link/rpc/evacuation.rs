@@ -2,18 +2,18 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// Asks how many sessions the receiver has.
+/// Requests the number of connections that the receiving shard has accepted.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Count {
-    /// Given back with the answer.
+    /// Request ID, echoed in the reply.
     pub number: u64,
 }
 
-/// The answer to [`Count`].
+/// The reply to [`Count`].
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct CountReply {
-    /// That of the question.
+    /// Copied from the request.
     pub number: u64,
-    /// Sessions, with and without a client.
-    pub sessions: u64,
+    /// Connections whose sockets are on the shard.
+    pub connections: u64,
 }

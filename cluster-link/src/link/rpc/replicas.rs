@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! requester                      responder
-//!   Sums of all topics        ->
+//!   Digests of all topics     ->
 //!                             <- Differing: which groups of slices
-//!   Sums of such a group      ->
+//!   Digests of such a group   ->
 //!                             <- Differing: which slices
 //!   Missing: its own entries  ->
 //!                             <- Replicas: newer entries
@@ -51,9 +51,9 @@ pub struct Missing {
     /// The sender's entries in order, as position, timestamp and tie-breaker.
     pub known: Vec<(u64, u64, u64)>,
     /// Whether the sender has room for messages on topics that it does not know.
-    pub takes_messages: bool,
-    /// Whether it has room for removals on topics that it does not know.
-    pub takes_removals: bool,
+    pub accepts_messages: bool,
+    /// Whether it has room for tombstones on topics that it does not know.
+    pub accepts_tombstones: bool,
 }
 
 /// Retained entries, sent as a reply or pushed by the node that received them from a client.
@@ -85,10 +85,10 @@ pub struct Matches {
     pub number: u64,
     /// The entries, ordered by topic. May be empty even if more follow.
     pub replicas: Vec<Replica>,
-    /// From where to ask again; `None`: there are no more.
+    /// The cursor for the next request; `None` on the last page.
     pub next: Option<Box<str>>,
     /// Whether the sender has caught up since its own start.
-    pub is_whole: bool,
+    pub is_complete: bool,
 }
 
 /// A topic's retained message or tombstone.

@@ -73,16 +73,16 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(place: &ShardInfo) -> Self {
+    pub(crate) fn new(info: &ShardInfo) -> Self {
         Self {
-            members: Members::new(place),
+            members: Members::new(info),
             asked: BTreeSet::new(),
             scans: InterestScans::default(),
             barriers: Barriers::default(),
             inbound_links: BTreeMap::new(),
             evacuation: None,
             away: PeerSet::EMPTY,
-            replicas: Replicas::new(place),
+            replicas: Replicas::new(info),
             replicated: None,
         }
     }

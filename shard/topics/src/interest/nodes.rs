@@ -180,7 +180,7 @@ impl Interest {
         (before, now): (Members, Members),
         id: FilterId,
     ) {
-        if before.told() == now.told() {
+        if before.announced() == now.announced() {
             return;
         }
         for (is_wanted, members) in [(false, before), (true, now)] {

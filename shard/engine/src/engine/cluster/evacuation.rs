@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Pause between scans of all connections.
 const SCAN_PAUSE: Duration = Duration::from_secs(1);
 
-/// How far the evacuation of a shard has come.
+/// The evacuation state of a shard.
 #[derive(Debug)]
 pub(super) struct Evacuator {
     terms: Arc<Evacuation>,
@@ -36,7 +36,7 @@ pub(super) struct Evacuator {
 
 #[derive(Debug)]
 enum Stage {
-    /// Collecting the session counts of the other nodes.
+    /// Collecting the connection counts of the other shards.
     Counting(ConnectionCount),
     /// Scanning from index `next`. Up to `left` more connections may be evicted; `has_sent` is whether
     /// this scan has evicted any.
@@ -143,7 +143,7 @@ impl Engine {
             let key = self.clients.connections.key_from(next);
             let Some(key) = key.filter(|_| left > 0) else {
                 if !is_whole && !has_sent {
-                    // The remaining connections belong here, so clients can be admitted again.
+                    // No connection can be evicted.
                     return Stage::Done;
                 }
                 let rest = if is_whole { SCAN_PAUSE } else { RECOUNT_DELAY };

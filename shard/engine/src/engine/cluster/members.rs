@@ -16,7 +16,7 @@ const GRACE: Duration = Duration::from_secs(1);
 /// The peer number reserved for this node.
 pub(super) const OWN: Peer = Peer(127);
 
-/// A cluster member, as input to the choice of client ID coordinators.
+/// A cluster member, as reported by gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberInfo {
     /// Its id.
@@ -27,8 +27,7 @@ pub struct MemberInfo {
     pub weight: u16,
 }
 
-/// The nodes of the cluster, those included that are down: the same on all shards, and on all nodes once the gossip has
-/// converged.
+/// The nodes of the cluster, including those that are down. Identical on all shards, and on all nodes once gossip has converged.
 #[derive(Clone, Debug)]
 pub struct MemberSet {
     pub(super) own: NodeId,
@@ -89,8 +88,8 @@ impl MemberSet {
 
     /// The number of another node.
     pub(super) fn peer(&self, node: NodeId) -> Option<Peer> {
-        let place = self.others.iter().position(|other| *other == node)?;
-        u8::try_from(place).ok().map(Peer)
+        let index = self.others.iter().position(|other| *other == node)?;
+        u8::try_from(index).ok().map(Peer)
     }
 
     /// The node of a number; [`OWN`] is this one.
@@ -119,16 +118,16 @@ pub(super) struct Members {
     /// are ignored.
     forgotten: PeerSet,
     joined_at: Instant,
-    /// When interest and session reports began to converge. `None` once they have.
+    /// When interest began to converge. `None` once it has.
     unsettled_since: Option<Instant>,
     /// Whether the broker's own publishes were resumed since the last change.
     has_resumed: bool,
 }
 
 impl Members {
-    pub(super) fn new(place: &ShardInfo) -> Self {
+    pub(super) fn new(info: &ShardInfo) -> Self {
         Self {
-            own: (place.shard.0, place.shards),
+            own: (info.shard.0, info.shards),
             ..Self::default()
         }
     }
@@ -138,7 +137,7 @@ impl Members {
         self.is_joining = true;
     }
 
-    /// Takes a new member set, and returns the connections that waited for it.
+    /// Replaces the member set.
     pub(super) fn update(&mut self, set: Arc<MemberSet>, now: Instant) {
         match &self.set {
             Some(before) if before.digest != set.digest => self.unsettled_since = Some(now),

@@ -112,7 +112,7 @@ impl Replicator<'_> {
     fn share_of(&self, address: Address) -> Option<Share> {
         let node = self.members.incarnation(address.node?)?;
         let share = Share::new(address.shard.index(), node.shards.into())?;
-        self.replicas.own.meets(share).then_some(share)
+        self.replicas.own.overlaps(share).then_some(share)
     }
 }
 
@@ -127,7 +127,7 @@ impl Share {
     }
 
     /// Whether there are slices that both own.
-    const fn meets(self, other: Self) -> bool {
+    const fn overlaps(self, other: Self) -> bool {
         let (mut common, mut rest) = (self.shards, other.shards);
         while rest > 0 {
             (common, rest) = (rest, common % rest);
@@ -150,19 +150,19 @@ impl Replica {
     }
 
     /// Whether this is an expired tombstone, which must not be replicated.
-    fn is_over(&self, now: Instant) -> bool {
+    fn is_expired_tombstone(&self, now: Instant) -> bool {
         self.is_tombstone() && self.message.expiry().is_past(now)
     }
 }
 
 impl Replicas {
     /// Creates the empty state, or returns `None` on a standalone broker.
-    pub(super) fn new(place: &ShardInfo) -> Option<Box<Self>> {
-        let own = Share::new(place.shard.index(), place.shards)?;
-        place.epochs.is_in_cluster().then(|| {
+    pub(super) fn new(info: &ShardInfo) -> Option<Box<Self>> {
+        let own = Share::new(info.shard.index(), info.shards)?;
+        info.epochs.is_in_cluster().then(|| {
             Box::new(Self {
                 own,
-                seed: place.seed,
+                seed: info.seed,
                 entries: BTreeMap::new(),
                 tombstones: BTreeSet::new(),
                 digests: Vec::new(),

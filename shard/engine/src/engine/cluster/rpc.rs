@@ -106,7 +106,7 @@ impl Engine {
             Rpc::DelayedFull(full) => self.handle_delayed_full(&full, now),
             Rpc::Picked(picked) => self.handle_picked(picked),
             Rpc::Count(count) => self.handle_count(from, &count, now, out),
-            Rpc::CountReply(counted) => self.handle_counted(from, &counted),
+            Rpc::CountReply(reply) => self.handle_count_reply(from, &reply),
             Rpc::Differing(body) => {
                 self.replicate(now, |it| it.handle_differing(from, body, out));
             }

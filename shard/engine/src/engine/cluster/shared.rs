@@ -67,7 +67,7 @@ impl Engine {
             let node = known.node(Peer(peer));
             nodes.push((node, *members));
         }
-        let Members { online, offline } = own.told();
+        let Members { online, offline } = own.announced();
         if online + offline > 0 {
             let shard = self.info.shard;
             let node = known.node(OWN);

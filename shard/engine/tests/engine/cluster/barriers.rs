@@ -9,13 +9,13 @@ use super::nodes::Nodes;
 use crate::engine_stored::clients::subscribe_packet;
 use crate::engine_stored::harness::Client;
 
-/// A SUBSCRIBE, for those who look at all that follows it.
+/// Builds a SUBSCRIBE packet.
 pub(crate) fn subscribe<'a>(requests: &'a [FilterRequest<'a>]) -> Packet<'a> {
     Packet::Subscribe(subscribe_packet(5, requests))
 }
 
 impl Nodes {
-    /// Whether a client was told that its subscriptions hold.
+    /// Whether a client has received a SUBACK.
     fn is_subscribed(&mut self, node: usize, client: Client) -> bool {
         let mut is_subscribed = false;
         self.brokers[node].peek(client, |packet| {

@@ -10,7 +10,7 @@ use super::nodes::Nodes;
 use crate::engine_stored::harness::Client;
 
 impl Nodes {
-    /// Has a node give its clients away.
+    /// Starts an evacuation, or a rebalancing unless `is_whole`.
     fn evacuate(&mut self, node: usize, rate: u32, is_whole: bool) {
         if is_whole {
             self.weights[node] = 0;
@@ -42,7 +42,7 @@ impl Nodes {
     }
 }
 
-/// The last that a client was told: reason and server reference.
+/// The reason code and server reference of a client's last CONNACK or DISCONNECT.
 fn told(nodes: &mut Nodes, node: usize, client: Client) -> Option<(ReasonCode, Option<String>)> {
     let mut told = None;
     nodes.brokers[node].take_with(client, |packet| {

@@ -182,7 +182,7 @@ fn publishes_of_another_node_go_on_at_once_unless_something_is_before_them() {
     let (mut one, mut other) = (Node::new(), Node::new());
     other.send(SUBSCRIBE);
     exchange(&mut one, &mut other);
-    // Both look up the way of the first one.
+    // The first message fills both route caches.
     one.send(PUBLISH);
     exchange(&mut one, &mut other);
     other.received.clear();
@@ -272,7 +272,7 @@ fn a_node_that_joins_is_told_of_many_filters_a_few_in_each_turn() {
     while !one.frames.iter().any(has_filters) {
         one.take(Vec::new());
         turns += 1;
-        // Meanwhile filters come where it has looked, and where it has not.
+        // Add filters on both sides of the scan cursor.
         one.send(&subscribe(filters + turns * 64..filters + (turns + 1) * 64));
     }
     // They are counted first, and then looked for.
@@ -296,7 +296,7 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
         ..Settings::default()
     };
     let mut broker = Broker::with(settings, 2);
-    // The other shard knows already, and tells of it by routes and letters.
+    // The other shard knows the node already, and names it in routes and RPCs.
     broker.call(0, |engine, _, out| engine.register_node(PARTNER, out));
     let mut names = (0..100).map(|number| format!("c{number}"));
     let name = names.find(|name| broker.home(name) == 1);
@@ -369,7 +369,7 @@ fn a_removal_that_is_about_to_be_forgotten_elsewhere_is_not_taken_over() {
             replicas: vec![removed],
             after: None,
         });
-        // Who knows nothing asks what there is.
+        // Empty digests request all entries.
         let asked = Rpc::Digests(Digests {
             number: 7,
             group: None,

@@ -21,7 +21,7 @@ fn with_pair(filter: &str) -> (Nodes, Client, Client) {
     let (client, _) = nodes.connect_clean(1, "s");
     nodes.subscribe(1, client, filter, Qos::AtLeastOnce);
     let publisher = nodes.publisher(0);
-    // Both look up the way of the first one.
+    // The first message fills both route caches.
     assert!(nodes.publish(0, publisher, "t", "first"));
     assert_eq!(nodes.receive(1, client), ["first"]);
     nodes.pass(2 * SECOND);
@@ -29,7 +29,7 @@ fn with_pair(filter: &str) -> (Nodes, Client, Client) {
 }
 
 impl Nodes {
-    /// Publishes of these qualities of service in one piece; the payload of each says which it has.
+    /// Sends publishes in one read. Each payload is its QoS.
     fn publish_together(&mut self, publisher: Client, qualities: &[Qos]) {
         let mut bytes = Vec::new();
         for (number, qos) in (1..).zip(qualities) {
@@ -47,7 +47,7 @@ impl Nodes {
 }
 
 #[test]
-fn what_was_on_its_way_when_a_connection_was_lost_comes_on_the_next() {
+fn frames_in_flight_are_resent_on_the_next_connection() {
     let (mut nodes, publisher, client) = with_pair("t");
     nodes.slow.insert((0, 0, 1));
     nodes.publish_together(publisher, &[Qos::AtMostOnce]);
@@ -58,7 +58,7 @@ fn what_was_on_its_way_when_a_connection_was_lost_comes_on_the_next() {
 }
 
 #[test]
-fn what_was_on_its_way_to_a_node_that_is_given_up_is_dropped_and_counted_once() {
+fn qos_0_in_flight_to_an_unreachable_node_is_dropped_and_counted_once() {
     let (mut nodes, publisher, client) = with_pair("t");
     nodes.slow.insert((0, 0, 1));
     nodes.publish_together(
@@ -76,7 +76,7 @@ fn what_was_on_its_way_to_a_node_that_is_given_up_is_dropped_and_counted_once() 
 }
 
 #[test]
-fn a_node_says_at_once_what_somebody_waits_for_and_the_rest_a_little_later() {
+fn only_awaited_frames_are_acknowledged_immediately() {
     for (filter, qos, is_awaited) in [
         ("t", Qos::AtMostOnce, false),
         ("t", Qos::AtLeastOnce, false),
@@ -93,7 +93,7 @@ fn a_node_says_at_once_what_somebody_waits_for_and_the_rest_a_little_later() {
 }
 
 #[test]
-fn much_that_nobody_waits_for_is_spoken_of_as_it_comes() {
+fn lazy_acknowledgements_are_bounded_by_bytes() {
     let (mut nodes, publisher, _) = with_pair("t");
     let payload = "x".repeat(1000);
     for _ in 0..200 {
@@ -139,7 +139,7 @@ fn what_expires_on_its_way_to_a_node_that_is_away_does_not_come() {
         publish.properties.expiry_interval_s = Some(expiry_s);
         nodes.brokers[0].send(publisher, &Packet::Publish(publish));
     }
-    // The others are in memory, and have been sent in vain.
+    // Only the first frame arrives before the cut.
     assert!(nodes.step(0));
     nodes.cut(0, 1, true);
     nodes.pass(Duration::from_secs(3));
@@ -149,7 +149,7 @@ fn what_expires_on_its_way_to_a_node_that_is_away_does_not_come() {
 }
 
 #[test]
-fn a_node_that_has_left_and_still_takes_a_connection_holds_nobody() {
+fn an_exiting_node_that_accepts_a_connection_blocks_no_publisher() {
     let mut nodes = Nodes::new(&[1, 1]);
     let [near, far] = [(0, "near"), (1, "far")].map(|(node, name)| {
         let (client, _) = nodes.connect_clean(node, name);
@@ -182,7 +182,7 @@ fn a_frame_of_another_node_that_yields_is_delivered_whole_and_in_order() {
 }
 
 #[test]
-fn what_another_node_has_sent_waits_since_it_came_whatever_the_clock_there_says() {
+fn delivery_latency_counts_from_the_arrival_on_this_node() {
     let mut nodes = Nodes::new(&[1, 1]);
     let (client, _) = nodes.connect_clean(0, "slow");
     nodes.subscribe(0, client, "t", Qos::AtLeastOnce);

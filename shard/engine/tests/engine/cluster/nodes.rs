@@ -30,7 +30,7 @@ pub(crate) struct Nodes {
     cut: BTreeSet<(usize, usize)>,
     /// Links from a node to another that are not made again.
     pub(crate) mute: BTreeSet<(usize, usize)>,
-    /// A node, and another one that its gossip takes for dead whatever links there are.
+    /// Pairs of a node and a peer that its gossip reports as down, regardless of links.
     pub(crate) unheard: BTreeSet<(usize, usize)>,
     /// Links from a shard of a node to a node on which a frame comes only every 20 ms.
     pub(crate) slow: BTreeSet<(usize, usize, usize)>,
@@ -42,12 +42,12 @@ struct Link {
     receiver: Option<Receiver>,
     /// Frames on their way.
     wire: VecDeque<Vec<u8>>,
-    /// Frames that the receiver knows to be done with.
+    /// The last frame that the receiver has settled.
     settled: u64,
     is_open: bool,
 }
 
-/// Bytes that a node takes before it is done with some.
+/// The flow control window, in bytes.
 const WINDOW: u64 = 1 << 20;
 
 impl Nodes {
@@ -130,7 +130,7 @@ impl Nodes {
         for ((from, shard, to), link) in &mut self.links {
             if is_cut && (*from.min(to), *from.max(to)) == pair {
                 link.close(now);
-                // The gossip takes the node for dead.
+                // Gossip reports the node as down.
                 self.brokers[*from].call(*shard, |engine, now, _| {
                     engine.mark_node_away(&mut link.outbound, now);
                 });
@@ -169,20 +169,20 @@ impl Nodes {
         self.settle();
     }
 
-    /// Bytes that the first shard of a node keeps because another node has not said to be done with them.
+    /// Unacknowledged bytes on the link from a node's first shard to another node.
     pub(crate) fn unsettled_bytes(&self, here: usize, there: usize) -> usize {
         self.links[&(here, 0, there)].outbound.bytes()
     }
 
     /// A node loses its power, and starts again with what is on its disk.
     pub(crate) fn restart(&mut self, node: usize) {
-        // Claims to client ids are in the order of wall time if those are forgotten that were before.
+        // Claim numbers are based on wall time, so a restart must take some.
         for broker in &mut self.brokers {
             broker.now = broker.now + Duration::from_millis(100);
         }
         self.start_again(node);
         for other in (0..self.brokers.len()).filter(|other| *other != node) {
-            // It remembers who is there, not what they want.
+            // It remembers its peers, but not their interest.
             let peer = self.partner(node, other).peer;
             for shard in 0..self.brokers[node].engines.len() {
                 self.brokers[node].call(shard, |engine, _, _| engine.recall_node(peer));
@@ -207,7 +207,7 @@ impl Nodes {
         let now = self.now();
         for ((_, _, to), link) in &mut self.links {
             if *to == node_index {
-                // What it was not done with comes again.
+                // Unacknowledged frames are sent again.
                 link.receiver = None;
                 link.close(now);
             }
@@ -248,7 +248,7 @@ impl Nodes {
 
     /// Lets everything happen that is on its way.
     pub(crate) fn settle(&mut self) {
-        // What has waited on a disk takes a few rounds.
+        // Commits take a few rounds without frames.
         let mut idle = 0;
         while idle < 4 {
             idle = if self.step(0) { 0 } else { idle + 1 };
@@ -321,7 +321,7 @@ impl Nodes {
         })
     }
 
-    /// Puts what nodes have for each other on its way, and tells them how far others are.
+    /// Moves ring entries to their links, and serves all links.
     fn collect(&mut self) {
         let nodes = self.brokers.len();
         for from in 0..nodes {
@@ -432,7 +432,7 @@ fn node(settings: Settings, shards: usize, disk: Disk, member: Member) -> Broker
     };
     let replication = partitions::settings(member);
     let mut broker = Broker::boot(settings, shards, disk, |engine| {
-        engine.enable_replication(replication.clone())
+        engine.enable_replication(replication.clone());
     });
     for shard in 0..shards {
         broker.engines[shard].await_members();

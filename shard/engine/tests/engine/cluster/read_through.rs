@@ -71,7 +71,7 @@ fn a_subscriber_gets_what_has_not_come_yet() {
 }
 
 #[test]
-fn large_messages_come_in_several_letters() {
+fn large_messages_come_in_several_pages() {
     let (mut nodes, client) = apart(&[1, 1], &"x".repeat(1_200));
     nodes.cut(OLD, NEW, false);
     assert_eq!(brought(&mut nodes, client, "t/4/+", 2 * SECOND).len(), 600);

@@ -49,7 +49,7 @@ impl Nodes {
         self.brokers[node].gauge(|it| it.retained)
     }
 
-    /// What the gossip has nodes do from time to time.
+    /// Runs one round of anti-entropy.
     fn compare(&mut self) {
         for node in 0..self.brokers.len() {
             for shard in 0..self.brokers[node].engines.len() {

@@ -1,4 +1,4 @@
-//! The cluster-wide session count, from which each shard derives its part of this node's surplus.
+//! The cluster-wide connection count, from which each shard derives its part of this node's surplus.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -10,25 +10,25 @@ use super::{RETRY_INTERVAL, Stage};
 use crate::engine::Engine;
 use crate::interface::{Address, Outputs};
 
-/// How long answers are awaited. Nodes of earlier versions give none, and then nobody knows what this node's share is.
+/// How long to wait for replies. Without all of them this node's share is unknown, and rebalancing ends.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sessions by the answers that have come.
+/// The sums of the replies received so far.
 #[derive(Debug)]
 pub(super) struct ConnectionCount {
     number: u64,
     since: Instant,
-    /// Who has not answered.
+    /// Shards that have not replied.
     missing: BTreeSet<Address>,
     asked_at: Instant,
-    /// On this node.
+    /// Connections on this node.
     here: u64,
-    /// On others that take clients.
+    /// Connections on other nodes that accept clients.
     there: u64,
 }
 
 impl Engine {
-    /// Begins to ask all shards of nodes that take clients, and those of this one.
+    /// Requests the counts of all shards of this node, and of the nodes that accept clients.
     pub(super) fn begin_count(&mut self, now: Instant, out: &mut Outputs) {
         let connection_count = ConnectionCount {
             number: now.as_nanos(),
@@ -70,7 +70,7 @@ impl Engine {
         }
     }
 
-    /// Asks again where no answer came, and no longer where none will.
+    /// Repeats unanswered requests, except to nodes that no longer accept clients.
     pub(super) fn count_again(&mut self, now: Instant, out: &mut Outputs) {
         let accepting = self.count_peers();
         let Some(progress) = self.evacuation_progress() else {
@@ -92,7 +92,7 @@ impl Engine {
         self.end_count();
     }
 
-    /// Another shard asks how many sessions there are.
+    /// Replies with this shard's connection count.
     pub(crate) fn handle_count(
         &mut self,
         from: Address,
@@ -100,17 +100,17 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let counted = CountReply {
+        let reply = CountReply {
             number: count.number,
-            sessions: self.accepted_connections(),
+            connections: self.accepted_connections(),
         };
-        self.send_rpc(from, Rpc::CountReply(counted), now, out);
+        self.send_rpc(from, Rpc::CountReply(reply), now, out);
     }
 
-    /// Another shard has answered.
-    pub(crate) fn handle_counted(&mut self, from: Address, counted: &CountReply) {
+    /// Adds another shard's count.
+    pub(crate) fn handle_count_reply(&mut self, from: Address, reply: &CountReply) {
         if let Some(Stage::Counting(connection_count)) = self.evacuation_stage()
-            && connection_count.number == counted.number
+            && connection_count.number == reply.number
             && connection_count.missing.remove(&from)
         {
             let side = if from.node.is_some() {
@@ -118,12 +118,12 @@ impl Engine {
             } else {
                 &mut connection_count.here
             };
-            *side = side.saturating_add(counted.sessions);
+            *side = side.saturating_add(reply.connections);
             self.end_count();
         }
     }
 
-    /// Has as many sessions leave as this shard has of the surplus, if all have answered.
+    /// Starts evicting this shard's part of the surplus, once all shards have replied.
     fn end_count(&mut self) {
         let mine = self.accepted_connections();
         let Some(members) = self.cluster.members.set() else {
@@ -149,7 +149,7 @@ impl Engine {
     }
 }
 
-/// Sessions that a node has above its share of all. A fiftieth more or less is none: clients come and go all the time.
+/// The connections above a node's share. A surplus below 2% is ignored, because the counts fluctuate.
 fn surplus(here: u64, there: u64, (own, all): (u64, u64)) -> u64 {
     let share = here.saturating_add(there).saturating_mul(own) / all.max(1);
     let surplus = here.saturating_sub(share);

@@ -39,8 +39,7 @@ impl RingMessage {
                     groups: groups.map(|group| group.hash).collect(),
                     received_at: Some(clock.at(message.received_at()).0),
                     tag: publish.tag(),
-                    // Group messages need a prompt acknowledgement: until then they may be
-                    // redispatched.
+                    // Only untagged stored messages and group messages need a prompt acknowledgement.
                     is_lazy_ack: publish.picks.as_ref().map_or(!publish.stored, |it| {
                         it.tag.is_some() && it.groups.is_empty()
                     }),
@@ -83,7 +82,7 @@ impl RingMessage {
 
     /// Whether the entry is buffered for an unreachable node: a QoS 1 or 2 message, or the reply to a barrier.
     #[must_use]
-    pub fn is_relied_on(&self) -> bool {
+    pub fn is_reliable(&self) -> bool {
         if let Self::Rpc(post) = self {
             return matches!(post.rpc, Rpc::BarrierAck(_));
         }
@@ -138,10 +137,9 @@ fn publishes<'a>(packets: &PacketsPayload<'a>) -> impl Iterator<Item = PlainPubl
     })
 }
 
-/// Voids the QoS 0 publishes in a frame, because they may have been delivered already,
-/// \[v5 4.3.1\]. Returns their number.
+/// Voids the QoS 0 publishes in a frame, because they may have been delivered already, \[v5 4.3.1\]. Returns their number.
 ///
-/// Dedup keys depend on packet offsets, so nothing is removed: the topic is zeroed, and the
+/// A buffered frame must keep its length, so nothing is removed: the topic is zeroed, and the
 /// receiver skips the packet as invalid.
 pub(super) fn void_qos0_publishes(content: &mut [u8]) -> u64 {
     match Payload::read(content) {
@@ -180,7 +178,7 @@ pub(super) fn change_message(content: &mut [u8], change: impl FnOnce(&mut Messag
     }
 }
 
-/// When the sending node received a message. Deduplication matches copies by this time.
+/// When the sending node received a message.
 fn origin_received_at(at: Option<u64>, clock: WallClock, now: Instant) -> Instant {
     at.map_or(now, |at| clock.instant(UnixMillis(at)))
 }
@@ -236,7 +234,7 @@ impl DecodedPayload {
         Ok(Self::Message {
             message: Arc::new(message.to_message().with_arrival(now)),
             plain: payload.plain,
-            // Zero marks a group whose copy was redispatched.
+            // Zero marks the group of a voided message.
             groups: payload.groups.into_iter().filter(|it| *it != 0).collect(),
             tag: payload.tag,
         })

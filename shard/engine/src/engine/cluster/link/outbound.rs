@@ -217,9 +217,9 @@ impl Engine {
     ) -> Placed {
         link.pushed += 1;
         link.room_known = link.room_known.saturating_sub(1);
-        let is_relied_on = entry.is_relied_on();
+        let is_reliable = entry.is_reliable();
         let is_kept = self.stamp_entry(&mut entry);
-        let has_room = is_relied_on && link.sender.bytes() < NODE_BYTES_MAX;
+        let has_room = is_reliable && link.sender.bytes() < NODE_BYTES_MAX;
         if link.is_away() && !has_room && !is_kept {
             return Placed::Dropped;
         }
@@ -247,9 +247,8 @@ impl Engine {
         }
         self.cluster.away.insert(link.peer);
         link.release_frames();
-        link.age(now);
-        // A session that received these QoS 0 messages elsewhere may move to the node before it
-        // returns.
+        link.update_expiry(now);
+        // A client that received these QoS 0 messages elsewhere may reconnect to that node before the link resumes.
         let dropped = link.sender.contents_mut().map(void_qos0_publishes);
         self.clients.counters.messages_nodes_dropped += dropped.sum::<u64>();
     }
@@ -259,9 +258,9 @@ impl Engine {
         link.release_frames();
         if link.is_stale {
             // Frames can still be edited: none is written before the handshake completes.
-            link.age(now);
+            link.update_expiry(now);
             let node = self.cluster.members.incarnation(link.peer);
-            link.reach(node.map(|node| node.run));
+            link.set_peer_incarnation(node.map(|node| node.run));
         }
         let peer = link.peer;
         let is_in_doubt = link.status == PeerStatus::InDoubt;

@@ -124,7 +124,7 @@ impl Engine {
         match purpose {
             Purpose::Buffer(order_key) => self.receive_entry(partition, order_key, message),
             Purpose::Delay(due) => {
-                self.accept_delayed(partition, UnixMillis(due), Arc::clone(message), now, out)
+                self.accept_delayed(partition, UnixMillis(due), Arc::clone(message), now, out);
             }
             Purpose::Group => self.apply_assignments(partition, message, now, out),
         }

@@ -69,7 +69,7 @@ impl Engine {
         let to = to.or_else(|| state.leader(partition, self.info.shard))?;
         if state.channels.has_room(to) || !matches!(rpc.body, StreamBody::Page(_)) {
             state.channels.send(to, Service::Stream, |frame| {
-                rpc.encode(self.info.clock, frame)
+                rpc.encode(self.info.clock, frame);
             });
         }
         Some(())

@@ -18,7 +18,7 @@ use super::{Replicas, Replicator, Share, slice_of};
 use crate::interface::{Address, Outputs};
 use crate::limits::{KNOWN_PER_RPC_MAX, REPLICA_SCAN_MAX};
 
-/// Request timeout. The node is tried again in the next round; older versions never reply.
+/// Request timeout. The node is tried again in the next round.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a full node stops requesting entries that it cannot store.
@@ -108,8 +108,8 @@ impl Replicas {
             slices,
             after,
             known,
-            takes_messages: now >= self.anti_entropy.messages_paused_until,
-            takes_removals: now >= self.anti_entropy.tombstones_paused_until,
+            accepts_messages: now >= self.anti_entropy.messages_paused_until,
+            accepts_tombstones: now >= self.anti_entropy.tombstones_paused_until,
         })
     }
 
@@ -117,7 +117,7 @@ impl Replicas {
     pub(super) fn later(&self, missing: &Missing, now: Instant) -> link::Replicas {
         let (mut page, mut visited) = (Page::default(), 0);
         let mut after = missing.after;
-        let mut is_whole = true;
+        let mut is_complete = true;
         'slices: for slice in &missing.slices {
             for (position, replica) in self.slice(*slice, missing.after) {
                 visited += 1;
@@ -126,12 +126,13 @@ impl Replicas {
                     .binary_search_by_key(&position, |known| known.0);
                 let is_wanted = match known.map(|at| missing.known[at]) {
                     Ok((_, time, mark)) => replica.stamp > LwwTimestamp { time, mark },
-                    Err(_) if replica.is_tombstone() => missing.takes_removals,
-                    Err(_) => missing.takes_messages,
+                    Err(_) if replica.is_tombstone() => missing.accepts_tombstones,
+                    Err(_) => missing.accepts_messages,
                 };
-                let is_included = is_wanted && !replica.is_refused && !replica.is_over(now);
+                let is_included =
+                    is_wanted && !replica.is_refused && !replica.is_expired_tombstone(now);
                 if visited > REPLICA_SCAN_MAX || is_included && !page.add(position, replica, now) {
-                    is_whole = false;
+                    is_complete = false;
                     break 'slices;
                 }
                 after = Some(position);
@@ -140,7 +141,7 @@ impl Replicas {
         link::Replicas {
             number: missing.number,
             replicas: page.into_replicas(),
-            after: after.filter(|_| !is_whole),
+            after: after.filter(|_| !is_complete),
         }
     }
 }

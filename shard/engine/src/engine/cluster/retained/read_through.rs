@@ -57,10 +57,10 @@ struct Lookup {
 
 impl Lookup {
     /// Advances to the next source. Stops after a node that gave a complete result.
-    fn pass(&mut self, is_whole: bool) {
+    fn pass(&mut self, is_complete: bool) {
         let node = self.sources.pop().map(|source| source.node);
         self.from = Box::default();
-        self.has_gap |= !is_whole;
+        self.has_gap |= !is_complete;
         let is_node_over = self.sources.last().map(|next| next.node) != node;
         if is_node_over && !core::mem::take(&mut self.has_gap) {
             self.sources.clear();
@@ -212,8 +212,8 @@ impl Replicator<'_> {
         for message in &messages {
             let position = replicas.position_of(message.topic());
             let known = replicas.entries.get(&position);
-            let told = known.filter(|known| share.has(slice_of(position)) && !known.is_refused);
-            if told.is_some_and(|told| !page.add(position, told, now)) {
+            let replica = known.filter(|known| share.has(slice_of(position)) && !known.is_refused);
+            if replica.is_some_and(|replica| !page.add(position, replica, now)) {
                 next = Some(message.topic().as_str().into());
                 break;
             }
@@ -222,12 +222,12 @@ impl Replicator<'_> {
             number: lookup.number,
             replicas: page.into_replicas(),
             next,
-            is_whole: replicas.read_through.is_none(),
+            is_complete: replicas.read_through.is_none(),
         });
         self.outbox.send(to, rpc, out);
     }
 
-    /// A shard has answered a lookup.
+    /// Applies the reply to a lookup, and requests the next page.
     pub(crate) fn handle_matches(&mut self, from: Address, matches: Matches, out: &mut Outputs) {
         for replica in &matches.replicas {
             self.apply(replica);
@@ -241,7 +241,7 @@ impl Replicator<'_> {
         };
         match matches.next {
             Some(next) => lookup.from = next,
-            None => lookup.pass(matches.is_whole),
+            None => lookup.pass(matches.is_complete),
         }
         self.look_up(key, out);
     }

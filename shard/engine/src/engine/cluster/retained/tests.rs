@@ -116,7 +116,7 @@ fn shares_overlap_if_a_slice_belongs_to_both() {
                 let theirs = Share::new(other, others).expect("the shard index is in range");
                 let mut slices = 0..=u16::MAX;
                 let common = slices.any(|slice| share.has(slice) && theirs.has(slice));
-                assert_eq!(share.meets(theirs), common, "{share:?} {theirs:?}");
+                assert_eq!(share.overlaps(theirs), common, "{share:?} {theirs:?}");
             }
         }
     }
@@ -147,8 +147,8 @@ fn expired_tombstones_are_not_replicated() {
         slices: vec![slice_of(position)],
         after: None,
         known: Vec::new(),
-        takes_messages: true,
-        takes_removals: true,
+        accepts_messages: true,
+        accepts_tombstones: true,
     };
     let told = |at| replicas.later(&missing, Instant::from_secs(at)).replicas;
     assert_eq!((told(8).len(), told(9).len()), (1, 0));

@@ -16,15 +16,15 @@ pub(super) struct Frame {
 
 impl OutboundLink {
     /// Updates the remaining expiry interval in all frames.
-    pub(crate) fn age(&mut self, now: Instant) {
+    pub(crate) fn update_expiry(&mut self, now: Instant) {
         let frames = self.frames.iter().zip(self.sender.contents_mut());
-        frames.for_each(|(frame, content)| frame.age(content, now));
+        frames.for_each(|(frame, content)| frame.update_expiry(content, now));
         self.is_stale = false;
     }
 
     /// Records the peer's incarnation. After a restart, voids the QoS 0 messages already sent,
     /// which it may have delivered.
-    pub(crate) fn reach(&mut self, run: Option<u64>) {
+    pub(crate) fn set_peer_incarnation(&mut self, run: Option<u64>) {
         if core::mem::replace(&mut self.peer_incarnation, run) != run {
             let sent = self.sender.settled()..self.sender.written();
             for (content, _) in self.sender.contents_mut().zip(sent) {
@@ -36,7 +36,7 @@ impl OutboundLink {
 
 impl Frame {
     /// Updates the remaining expiry interval in `content`.
-    fn age(&self, content: &mut [u8], now: Instant) {
+    fn update_expiry(&self, content: &mut [u8], now: Instant) {
         if let Some(left_s) = self.expiry.remaining_s(now) {
             change_message(content, |message| message.expiry_s = Some(left_s));
         }
