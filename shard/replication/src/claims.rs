@@ -26,6 +26,8 @@ pub enum ClaimMessage {
     Release,
     /// From the leader: the CONNECT may proceed.
     Granted,
+    /// From the leader: the CONNECT may proceed once another node has had time to publish the will of the evicted connection.
+    GrantedAfterEviction,
     /// From the leader: it hosts a session of the client, which only a CONNECT there can replace.
     Hosted,
     /// From the leader: a later connection has the client ID.
@@ -42,6 +44,7 @@ impl ClaimMessage {
             Self::Granted => (3, ""),
             Self::Hosted => (4, ""),
             Self::Evicted => (5, ""),
+            Self::GrantedAfterEviction => (6, ""),
         };
         out.put_u64(claim.client);
         out.put_u64(claim.number);
@@ -63,6 +66,7 @@ impl ClaimMessage {
             (3, _) => Self::Granted,
             (4, _) => Self::Hosted,
             (5, _) => Self::Evicted,
+            (6, _) => Self::GrantedAfterEviction,
             _ => return Err(MalformedFrame),
         };
         Ok((Claim { client, number }, message))

@@ -303,6 +303,7 @@ impl Engine {
             self.announce_delayed_limit(now, out);
             self.exchange_levels();
         }
+        self.resume_deferred_claims(now, out);
         self.report_claims(out);
     }
 }

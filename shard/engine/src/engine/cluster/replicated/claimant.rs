@@ -1,11 +1,12 @@
 //! The claims of a shard's clean connections, until their sessions exist.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use shard_replication::Claim;
 use store_model::UnixMillis;
 use wire_message::{ClientId, Instant};
 
+use super::limits::EVICTED_WILL_WAIT;
 use crate::key::ConnectionKey;
 
 #[derive(Debug, Default)]
@@ -13,6 +14,8 @@ pub(super) struct Claimant {
     /// By the hash of the client ID.
     requests: BTreeMap<u64, ClaimRequest>,
     last_number: u64,
+    /// The grants of the last [`EVICTED_WILL_WAIT`] that have evicted a remote connection, by due time.
+    deferred: VecDeque<(Instant, Claim)>,
     /// The index of the next session to report to its leader.
     unreported: Option<u32>,
 }
@@ -52,6 +55,20 @@ impl Claimant {
 
     pub(super) fn requests(&self) -> Vec<ClaimRequest> {
         self.requests.values().cloned().collect()
+    }
+
+    pub(super) fn defer(&mut self, claim: Claim, now: Instant) {
+        self.deferred.push_back((now + EVICTED_WILL_WAIT, claim));
+    }
+
+    /// Takes the next deferred CONNECT that is due and still has its claim.
+    pub(super) fn pop_due(&mut self, now: Instant) -> Option<ConnectionKey> {
+        loop {
+            let (_, claim) = self.deferred.pop_front_if(|(due, _)| *due <= now)?;
+            if let Some(request) = self.request(claim.client).filter(|it| it.claim == claim) {
+                return Some(request.connection);
+            }
+        }
     }
 
     /// Has all claims reported again, because a leader may lack them.

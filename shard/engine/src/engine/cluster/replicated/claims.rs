@@ -72,6 +72,12 @@ impl Engine {
         }
     }
 
+    pub(super) fn resume_deferred_claims(&mut self, now: Instant, out: &mut Outputs) {
+        while let Some(key) = self.cluster.replication().claimant.pop_due(now) {
+            self.resume(key, Wait::Claimed, out);
+        }
+    }
+
     pub(super) fn retry_claims(&mut self, now: Instant, out: &mut Outputs) {
         for request in self.cluster.replication().claimant.requests() {
             let ClaimRequest {
@@ -159,7 +165,10 @@ impl Engine {
             ClaimMessage::Request(client) => (client, true),
             ClaimMessage::Report(client) => (client, false),
             ClaimMessage::Release => return state.claims.release(from, claim),
-            ClaimMessage::Granted | ClaimMessage::Hosted | ClaimMessage::Evicted => {
+            ClaimMessage::Granted
+            | ClaimMessage::GrantedAfterEviction
+            | ClaimMessage::Hosted
+            | ClaimMessage::Evicted => {
                 return self.handle_claim_answer(from, claim, &message, out);
             }
         };
@@ -180,7 +189,12 @@ impl Engine {
             self.send_claim_message(holder, (lost, ClaimMessage::Evicted), out);
         }
         if is_request {
-            self.send_claim_message(from, (claim, ClaimMessage::Granted), out);
+            let answer = if loser.is_some_and(|(holder, _)| holder != from) {
+                ClaimMessage::GrantedAfterEviction
+            } else {
+                ClaimMessage::Granted
+            };
+            self.send_claim_message(from, (claim, answer), out);
         }
     }
 
@@ -192,6 +206,8 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let state = self.cluster.replication();
+        let is_deferred = *answer == ClaimMessage::GrantedAfterEviction;
+        let is_granted = is_deferred || *answer == ClaimMessage::Granted;
         let Some(request) = state
             .claimant
             .request(claim.client)
@@ -200,7 +216,7 @@ impl Engine {
             let session = self.clients.find_hashed(claim.client);
             let session =
                 session.filter(|key| self.clients.cluster.epoch(*key) == claim.number.max(1));
-            if *answer != ClaimMessage::Granted
+            if !is_granted
                 && let Some(session) = session.and_then(|key| self.clients.sessions.get(key))
             {
                 self.take_over(session.client.clone().as_str(), true, self.clients.now, out);
@@ -217,8 +233,11 @@ impl Engine {
             // The request is repeated to the current leader.
             return;
         }
-        request.is_granted = *answer == ClaimMessage::Granted;
-        if !request.is_granted {
+        request.is_granted = is_granted;
+        if is_deferred {
+            return state.claimant.defer(claim, self.clients.now);
+        }
+        if !is_granted {
             state.claimant.remove(claim.client);
             if *answer == ClaimMessage::Evicted {
                 return self.close_claimant(key, out);

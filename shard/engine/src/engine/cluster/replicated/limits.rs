@@ -15,6 +15,9 @@ pub(crate) const UNCONFIRMED_BYTES_MAX: usize = 16 << 20;
 /// Messages retransmitted to new leaders in a turn. Full: the next turn continues.
 pub(crate) const RETRANSMISSIONS_PER_TURN_MAX: usize = 1024;
 
+/// How long a clean CONNECT waits for the will of the connection that it evicts on another node. Full: it proceeds at the next tick.
+pub(crate) const EVICTED_WILL_WAIT: Duration = Duration::from_millis(20);
+
 /// Sessions whose claims are reported to their leaders in a tick. Full: the next tick continues.
 pub(crate) const CLAIM_REPORTS_PER_TICK_MAX: usize = 4096;
 
