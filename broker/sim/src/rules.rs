@@ -46,11 +46,3 @@ pub(crate) fn chain() -> Arc<RuleSet> {
     ];
     Arc::new(RuleSet::new(entries, RuleOptions::default()))
 }
-
-/// One rule that only counts the messages of `filter`.
-pub(crate) fn counting(filter: &str) -> Arc<RuleSet> {
-    Arc::new(RuleSet::new(
-        vec![entry("count", filter, Vec::new())],
-        RuleOptions::default(),
-    ))
-}

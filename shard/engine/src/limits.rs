@@ -69,10 +69,10 @@ pub const RECHECKS_PER_TURN_MAX: usize = 1024;
 /// The retry interval for subscriptions that an ACL recheck left undecided.
 pub const RECHECK_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Sessions scanned per tick during an evacuation. Full: continues at the next tick, 20 ms later.
+/// Connections scanned per tick during an evacuation. Full: continues at the next tick, 20 ms later.
 pub const EVACUATION_SCAN_MAX: usize = 1024;
 
-/// Sessions evacuated per shard and tick, regardless of the configured rate. Full: as above.
+/// Connections evicted per shard and tick, regardless of the configured rate. Full: as above.
 pub const EVACUATIONS_PER_TICK_MAX: u64 = 256;
 
 /// Retained messages pushed to other nodes per tick. Full: continues at the next tick, 20 ms later.
@@ -306,10 +306,6 @@ const _: () = assert!(
     RING_RESERVE * 4 <= RING_ENTRIES_MIN,
     "most of a ring is for publishes"
 );
-
-/// Packet IDs that a client can release on its new node before it retransmits a QoS 2 message
-/// there. Full: that message may be duplicated.
-pub const RELEASED_MAX: usize = 256;
 
 /// Shared subscriptions per topic that deduplication can distinguish when one location has served
 /// several. Full: further ones may get a retransmitted QoS 2 message twice.

@@ -65,8 +65,7 @@ impl DepthSet {
 /// This is the only routing state that several shards write. Each word has a single writer: the
 /// bucket's owner, or the shard whose depths it holds. The exceptions are two counters, which are
 /// only incremented and decremented, and the bitmap words, in which each bit has a single writer.
-/// In a cluster, shards also publish here when they last heard from each node, and when sessions
-/// migrated without that node's knowledge.
+/// In a cluster, shards also publish here when they last heard from each node.
 ///
 /// # Memory order
 ///
@@ -93,10 +92,6 @@ pub struct Epochs {
     shards: usize,
     /// Per shard and node: when the shard last heard from the node.
     heard: Box<[AtomicU64]>,
-    /// Per shard and node: the first and last migration that the node does not know of, or 0.
-    left: Box<[[AtomicU64; 2]]>,
-    /// The number of non-zero spans in `left`.
-    left_count: AtomicU32,
     /// Whether other nodes may want topics too.
     in_cluster: bool,
 }
@@ -126,8 +121,6 @@ impl Epochs {
             system: (0..shards).map(|_| AtomicU32::new(0)).collect(),
             shards,
             heard: Box::default(),
-            left: Box::default(),
-            left_count: AtomicU32::new(0),
             in_cluster: false,
         }
     }
@@ -141,8 +134,7 @@ impl Epochs {
     pub fn in_cluster(shards: usize) -> Self {
         let pairs = 0..shards * PEERS_MAX;
         Self {
-            heard: pairs.clone().map(|_| AtomicU64::new(0)).collect(),
-            left: pairs.map(|_| Default::default()).collect(),
+            heard: pairs.map(|_| AtomicU64::new(0)).collect(),
             in_cluster: true,
             summaries: Box::default(),
             ..Self::new(shards)
@@ -278,40 +270,6 @@ impl Epochs {
         last.map_or(Instant::ZERO, Instant::from_nanos)
     }
 
-    /// Publishes the first and last time, in Unix milliseconds, that a session left `shard` without
-    /// the node's knowledge. `None` means that the node is up to date. The span only grows until
-    /// then, so a torn read still yields a span that existed.
-    pub fn set_left(&self, shard: ShardId, node: Peer, span: Option<(u64, u64)>) {
-        let place = shard.index() * PEERS_MAX + usize::from(node.0);
-        let Some([first, last]) = self.left.get(place) else {
-            return;
-        };
-        if let Some((from, until)) = span {
-            first.store(from, Ordering::Release);
-            if last.swap(until, Ordering::AcqRel) == 0 {
-                self.left_count.fetch_add(1, Ordering::AcqRel);
-            }
-        } else if last.swap(0, Ordering::AcqRel) != 0 {
-            self.left_count.fetch_sub(1, Ordering::AcqRel);
-        }
-    }
-
-    /// The union of all shards' spans: see [`Self::set_left`].
-    #[must_use]
-    #[inline]
-    pub fn left(&self, node: Peer) -> Option<(u64, u64)> {
-        if self.left_count.load(Ordering::Acquire) == 0 {
-            return None;
-        }
-        let shards = self.left.chunks_exact(PEERS_MAX);
-        let spans = shards.filter_map(|nodes| {
-            let [first, last] = nodes.get(usize::from(node.0))?;
-            let until = last.load(Ordering::Acquire);
-            (until != 0).then(|| (first.load(Ordering::Acquire), until))
-        });
-        spans.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))
-    }
-
     /// Publishes the depths in use among the filters that `owner` owns.
     pub fn set_depths(&self, owner: ShardId, depths: DepthSet) {
         let [low, high] = &self.depths[owner.index()];
@@ -359,24 +317,6 @@ mod tests {
             (epochs.heard_at(node), epochs.heard_at(other)),
             (at(7), at(9))
         );
-    }
-
-    #[test]
-    fn sessions_have_left_from_the_first_to_the_last_of_any_shard() {
-        let epochs = Epochs::in_cluster(2);
-        let (node, other) = (Peer(3), Peer(4));
-        epochs.set_left(ShardId(0), node, Some((5, 5)));
-        epochs.set_left(ShardId(0), node, Some((5, 7)));
-        epochs.set_left(ShardId(1), node, Some((6, 9)));
-        assert_eq!(
-            (epochs.left(node), epochs.left(other)),
-            (Some((5, 9)), None)
-        );
-        epochs.set_left(ShardId(0), node, None);
-        epochs.set_left(ShardId(0), other, None);
-        assert_eq!(epochs.left(node), Some((6, 9)));
-        epochs.set_left(ShardId(1), node, None);
-        assert_eq!(epochs.left(node), None);
     }
 
     #[test]

@@ -91,15 +91,15 @@ pub struct StoredSession {
     pub expiry_s: u32,
     /// The time of disconnection; `None` if the client was connected when the broker stopped.
     pub detached_at: Option<UnixMillis>,
-    /// The epoch of this node's claim to the session; 0 if none.
+    /// The claim epoch in a cluster of version 0.1 or 0.2; otherwise 0.
     pub epoch: u64,
-    /// Whether an inbound migration was incomplete, so that the source node still owns the session.
+    /// Whether the session is only partly written. Startup does not restore it.
     pub is_arriving: bool,
     /// The zone whose limits apply; empty if none.
     pub zone: Box<str>,
-    /// The packet ID range, if it differs from the one derived from the session number.
+    /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
     pub lane: Option<u8>,
-    /// The residency history, if the session was recently on other nodes.
+    /// The residency history in a cluster of version 0.1 or 0.2. Unused.
     pub stays: Option<Stays>,
     /// Its will, unless that was published or withdrawn.
     pub will: Option<StoredWill>,

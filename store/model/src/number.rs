@@ -113,14 +113,6 @@ impl Numbers {
             self.0 += (first.0 - self.0).div_ceil(STEP) * STEP;
         }
     }
-
-    /// Reserves the next `count` numbers and returns an allocator for them. This allocator continues above them.
-    #[must_use]
-    pub const fn reserve(&mut self, count: u64) -> Self {
-        let reserved = *self;
-        self.0 += count * STEP;
-        reserved
-    }
 }
 
 #[cfg(test)]

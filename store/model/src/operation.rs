@@ -272,15 +272,15 @@ pub struct PutSession {
     pub expiry_s: u32,
     /// When the connection was lost; `None` while there is one.
     pub detached_at: Option<UnixMillis>,
-    /// The epoch of this node's claim to the session; 0 if none.
+    /// The claim epoch in a cluster of version 0.1 or 0.2; otherwise 0.
     pub epoch: u64,
-    /// Whether an inbound migration is incomplete. Startup does not restore such a session.
+    /// Whether the session is only partly written. Startup does not restore it.
     pub is_arriving: bool,
     /// The zone whose limits apply; empty if none.
     pub zone: Box<str>,
-    /// The packet ID range, if it differs from the one derived from the session number.
+    /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
     pub lane: Option<u8>,
-    /// The residency history, if the session was recently on other nodes.
+    /// The residency history in a cluster of version 0.1 or 0.2. Unused.
     pub stays: Option<Stays>,
 }
 

@@ -38,7 +38,7 @@ section! {
         /// one topic, so this bounds the work that one client adds to a publish. A resumed session keeps its subscriptions.
         max_wildcard_subscriptions: Limit<u32> = "10000"; in "1..infinity",
         /// In-flight window: the maximum number of unacknowledged QoS 1 and 2 messages to one client, even if its Receive Maximum is
-        /// higher. At most 4,000 in a cluster. The window is also full when it holds 16MB.
+        /// higher. The window is also full when it holds 16MB.
         max_inflight: u16 = "1024"; in "1..65535",
         /// The broker's Receive Maximum: the maximum number of unacknowledged QoS 1 and 2 messages from one client. Exceeding it gets 0x93,
         /// Receive Maximum exceeded.

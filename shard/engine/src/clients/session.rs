@@ -38,7 +38,7 @@ pub(crate) struct Session {
     pub(crate) number: Number,
     /// When the next timer of the session fires, if one is armed.
     pub(crate) armed: Instant,
-    /// When it began, or was loaded after a restart or a migration.
+    /// When it began, or was loaded after a restart or a leader change.
     pub(crate) created_at: Instant,
     /// When the connection was lost; meaningless while there is one.
     pub(crate) detached_at: Instant,

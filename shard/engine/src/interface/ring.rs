@@ -78,7 +78,7 @@ pub enum RingMessage {
     InterestAdd(RequestId, Box<Interested>),
     /// A session on the sender has unsubscribed from the filter.
     InterestRemove(Box<Interested>),
-    /// An RPC about sessions, from or to another node or shard.
+    /// An RPC from or to another node or shard.
     Rpc(Box<RpcEnvelope>),
     /// A node is reachable again. The receiver's earlier requests to it may be lost.
     NodeBack(Peer),

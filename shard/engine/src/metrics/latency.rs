@@ -102,7 +102,7 @@ pub struct Latencies {
     pub ring: Durations,
     /// From announcing interest to the last node's confirmation.
     pub known: Durations,
-    /// From a membership change until this shard knows the other nodes' interest and sessions.
+    /// From a membership change until this shard knows the other nodes' interest.
     pub settled: Durations,
 }
 

@@ -19,8 +19,7 @@ use crate::limits::{JOURNAL_BYTES_MAX, TRANSACTION_OPERATIONS_MAX};
 const SUBMITTED_MAX: u64 = (REQUESTS_MAX - PENDING_READS_MAX) as u64;
 
 /// The sequence numbers skipped at startup, because an earlier incarnation may have allocated them
-/// without storing anything. Other nodes may know such numbers, and use them to request the tail of
-/// a migrating session.
+/// without storing anything.
 const RESTART_GAP: u64 = 1 << 36;
 
 /// The estimated size of an operation without a message.

@@ -44,7 +44,7 @@ pub enum ClusterCommand {
     Connected(Box<NodeConnection>),
     /// The node is considered dead: stop waiting for it.
     Down(Peer),
-    /// Start migrating this node's clients to other nodes.
+    /// Start evicting this node's connections.
     Evacuate(Arc<Evacuation>),
     /// Register a node to which a connection will be opened.
     Expect(Peer),

@@ -263,7 +263,7 @@ impl Dispatcher<'_> {
         for delayed in chunk.messages {
             self.counts.delayed += 1;
             self.records += 1;
-            // Use the original shard, because other nodes detect a duplicate only if it comes from the same one.
+            // Use the original shard, which keeps each publisher's messages in order.
             let owner = delayed.key.number.shard().index() % self.round.len();
             self.round[owner].delayed.push(delayed);
         }

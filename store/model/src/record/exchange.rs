@@ -92,7 +92,7 @@ pub struct Receipt {
     pub parts: u16,
     /// When the message was received.
     pub taken_at: UnixMillis,
-    /// The cluster-wide dedup key, if the message may be forwarded between nodes.
+    /// The cluster-wide dedup key, in records of versions 0.1 and 0.2.
     pub ticket: Option<Ticket>,
     /// XOR of the hashes of the shared subscriptions that delivered the message to a member on this shard.
     pub groups: u64,

@@ -24,13 +24,13 @@ pub struct Session<'a> {
     /// The time of disconnection; `None` while connected. If it is `None` at startup, the expiry interval counts
     /// from startup, because the time of shutdown is unknown.
     pub detached_at: Option<UnixMillis>,
-    /// The epoch of this node's claim to the session; 0 if none.
+    /// The claim epoch in a cluster of version 0.1 or 0.2; otherwise 0.
     pub epoch: u64,
-    /// Whether an inbound migration is incomplete, so that the source node still owns the session.
+    /// Whether the session is only partly written. Startup does not restore it.
     pub is_arriving: bool,
     /// The zone whose limits apply; empty for the global limits.
     pub zone: &'a str,
-    /// The packet ID range, if it differs from the one derived from the session number.
+    /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
     pub lane: Option<u8>,
     /// The residency history, for [`super::Stays::from_bytes`]; empty if none.
     pub stays: &'a [u8],

@@ -1,4 +1,4 @@
-//! The residency history of a session in a cluster.
+//! The residency history of a session, which only clusters of versions 0.1 and 0.2 have used.
 
 use rkyv::{Archive, Serialize};
 use wire_mqtt::PacketId;
@@ -6,7 +6,7 @@ use wire_mqtt::PacketId;
 use super::{RecordError, archive};
 use crate::{Number, UnixMillis};
 
-/// The nodes that recently hosted a session. Part of the session record, it migrates with the session.
+/// The nodes that recently hosted a session. Part of the session record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stays {
     /// When the session began to receive messages on its current node.
@@ -60,7 +60,7 @@ struct StayV1 {
 }
 
 impl Stays {
-    /// The bytes for [`super::Session::stays`], and for another node.
+    /// The bytes for [`super::Session::stays`].
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let former = self.former.iter().map(|stay| StayV1 {
