@@ -38,9 +38,17 @@ test("authentication is turned on, and a new user can connect to another node of
     await expect.poll(() => client.publishAsync("far", "1").then(() => button(page, "far").count())).toBe(1);
   });
 
+  const replicas = page.locator(".card", { hasText: "In-sync replicas" });
+  await page.goto(`${first.url}/nodes`);
+  await expect(replicas.getByText("In sync", { exact: true })).toHaveCount(3);
+  await expect(page.getByText("Balanced", { exact: true })).toBeVisible();
+
   await test.step("with that node down, its clients are unknown and not absent", async () => {
     await third.kill();
     await expect.poll(async () => (await first.api("GET", "/cluster")).nodes.length).toBe(2);
+    await expect(replicas.getByRole("row", { name: /^n2/ })).toContainText("Unreachable");
+    await expect(page.getByText("Not balanced")).toBeVisible();
+    await expectAccessible(page);
     await page.goto(first.url);
     await expect(page.getByText("2 of 3 nodes are up")).toBeVisible();
     await expect(page.getByRole("row", { name: /^n2/ })).toContainText("Unreachable");
