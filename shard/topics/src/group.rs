@@ -46,6 +46,8 @@ pub struct Group {
     pub(crate) online: u32,
     pub(crate) turn: u32,
     pub(crate) sticky: Option<SessionIndex>,
+    /// See [`crate::Index::set_routed`].
+    pub(crate) is_routed: bool,
 }
 
 impl Group {
@@ -58,6 +60,7 @@ impl Group {
             online: 0,
             turn: 0,
             sticky: None,
+            is_routed: true,
         }
     }
 

@@ -265,6 +265,15 @@ impl Index {
         self.groups.get_mut(id.0)
     }
 
+    /// Sets whether a group is part of the routes that a sole shard derives from its index, as a new group is.
+    pub fn set_routed(&mut self, id: GroupId, is_routed: bool) {
+        let group = self.groups.get_mut(id.0);
+        if core::mem::replace(&mut group.is_routed, is_routed) != is_routed {
+            let filter = group.filter;
+            self.changed(filter);
+        }
+    }
+
     /// The versions that validate cached lists of matches.
     pub(crate) const fn versions(&self) -> &Versions {
         &self.versions

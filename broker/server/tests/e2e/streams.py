@@ -2,9 +2,17 @@
 
 import base64
 
+import pytest
+
 import wire
 from bridges import ok
 from broker import until
+
+
+@pytest.fixture(autouse=True, params=["1", "2"])
+def shard_count(request, monkeypatch):
+    """Runs the tests of an importing module twice, because a sole shard finds its routes differently."""
+    monkeypatch.setenv("E2E_SHARDS", request.param)
 
 
 def declare(broker, kind="stream", name="s", topic_filter="t/#", **more) -> dict:

@@ -9,13 +9,13 @@ import pytest
 import wire
 from bridges import ok, republish, rule
 from broker import until
-from streams import await_stats, declare, fill, numbers, stored, subscriber, user
+from streams import await_stats, declare, fill, numbers, shard_count, stored, subscriber, user  # noqa: F401
 from test_access import NOT_AUTHORIZED, Files
 from test_persistence import again
 from test_session import kept
 from test_tenant_isolation import isolated, of, received  # noqa: F401
 
-pytestmark = [pytest.mark.skein, pytest.mark.config({"node.shards": 2})]
+pytestmark = pytest.mark.skein
 TOPIC_FILTER_INVALID = 0x8F
 
 
@@ -73,12 +73,12 @@ def test_messages_of_every_origin_are_stored_once(broker):
 def test_history_turns_into_live_messages_while_another_reader_is_stalled(broker):
     declare(broker)
     fill(broker, 2000)
-    stalled = subscriber(broker, "$stream/s@earliest")
+    stalled = subscriber(broker, "$stream/s@earliest", props={"receive_maximum": 100})
     with ThreadPoolExecutor() as pool:
         publishing = pool.submit(fill, broker, 2000, 5000)
         assert subscriber(broker, "$stream/s@earliest").payloads(5000) == numbers(5000)
         publishing.result()
-    assert await_stats(broker, readers=2)["lag"] > 4000
+    await_stats(broker, readers=2, lag=4900)
     assert stalled.payloads(5000) == numbers(5000)
     await_stats(broker, lag=0)
 

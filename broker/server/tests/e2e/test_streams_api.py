@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 from datetime import datetime
+from urllib.error import HTTPError
 
 import pytest
 
@@ -88,7 +89,7 @@ def test_a_file_is_checked(idle):
     for text, problem in [
         (queue + "store.enabled = false", "requires `store.enabled = true`"),
         (queue + "streams.declared.s0.topic_filter = t", "has the name of a stream"),
-        (queue + "".join(f"streams.declared.n{n}.topic_filter = t\n" for n in range(1000)), "more than 1000"),
+        (queue + "streams.declared = " + json.dumps({f"n{n}": {"topic_filter": "t"} for n in range(1000)}), "more than 1000"),
     ]:
         idle.text = text
         ran = idle.cli("config", "check", str(idle.config_file()))
@@ -99,15 +100,18 @@ def test_the_file_of_the_guide_is_followed_and_reloaded(start):
     broker = start(text=re.search(r"```hocon\n(.*?)```", GUIDE.read_text(), re.DOTALL)[1])
     fill(broker, 3, prefix="sensors")
     broker.text += "streams.declared.telemetry.limits.max_shard_message_count = 2\n"
-    run(broker, "config", "reload")
+    broker.config_file()
+    broker.ask("PUT", "/config/reload", "", timeout=30)
     await_stats(broker, "/stream/telemetry", messages=2, next_offset=3)
     ok(broker, "DELETE", "/queue/jobs")
     again(broker, False)
     assert ok(broker, "GET", "/queues")["data"] == []
     broker.text += "streams.declared.telemetry.topic_filter = other\n"
-    ran = broker.cli("config", "reload", "--config", str(broker.config_file()))
+    broker.config_file()
+    with pytest.raises(HTTPError) as refused:
+        broker.ask("PUT", "/config/reload", "", timeout=30)
     broker.expect_log("can't be applied")
-    assert "can't be changed" in ran.stderr and stored(broker, "/stream/telemetry") == numbers(1, 3)
+    assert b"can't be changed" in refused.value.read() and stored(broker, "/stream/telemetry") == numbers(1, 3)
 
 
 def test_roles_and_scopes_apply_and_changes_are_audited(broker):
@@ -159,7 +163,7 @@ def test_a_replay_waits_for_a_full_buffer_and_keeps_the_original_times(broker, t
     assert [row["payload"].encode() for row in rows] == numbers(1, 200, 2)
     published = ok(broker, "GET", "/stream/s/messages?start=199")["data"][0]["publish_at"]
     assert rows[-1]["timestamp"] == round(datetime.fromisoformat(published).timestamp() * 1000)
-    ok(broker, "POST", "/actions/http:a/enable/false")
+    ok(broker, "PUT", "/actions/http:a/enable/false")
     assert "must be enabled" in refusal(broker, "POST", "/rules/r/replay", {"stream": "s"})
 
 

@@ -3,11 +3,11 @@
 import pytest
 
 import wire
-from streams import await_stats, declare, fill, numbers, stored, subscriber, user
+from streams import await_stats, declare, fill, numbers, shard_count, stored, subscriber, user  # noqa: F401
 from test_persistence import again
 from test_session import kept
 
-pytestmark = [pytest.mark.skein, pytest.mark.config({"node.shards": 2})]
+pytestmark = pytest.mark.skein
 QUEUE = "/queue/s"
 
 

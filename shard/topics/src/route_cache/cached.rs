@@ -126,6 +126,9 @@ pub(super) fn route_from(matches: &[FilterId], index: &Index, shard: ShardId) ->
             route.persistent.insert(shard);
         }
         for group in entry.groups().iter().map(|group| index.group(*group)) {
+            if !group.is_routed {
+                continue;
+            }
             let count = |count: usize| u32::try_from(count).expect("fewer than 2^32 members");
             let online = count(group.online());
             let offline = count(group.members().len()) - online;

@@ -28,12 +28,13 @@ impl Engine {
         position: StreamPosition,
     ) -> bool {
         let streams = &mut *self.clients.streams;
-        let Some(source) = id
-            .group()
-            .and_then(|_| streams.catalog.source(self.router.index().target(id)))
-        else {
+        let Some(group) = id.group() else {
             return false;
         };
+        let Some(source) = streams.catalog.source(self.router.index().target(id)) else {
+            return false;
+        };
+        self.router.index_mut().set_routed(group, false);
         streams.readers.insert((key, id), source, position);
         true
     }
@@ -148,6 +149,9 @@ impl Engine {
                     self.add_reader(key, id, StreamPosition::default());
                     self.start_reader(key, id, None);
                 }
+            }
+            if !has_source {
+                self.router.index_mut().set_routed(group, true);
             }
         }
     }
