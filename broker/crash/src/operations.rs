@@ -1,7 +1,7 @@
 //! A cluster goes through what operators do every week, in a seeded random order.
 //!
 //! The configuration changes before every operation. Afterwards all nodes must have exactly the confirmed rules and be the voters,
-//! and a cluster of three or more must accept a change while one more node is stopped. No operation may need `evacuate` or
+//! and a cluster of three or more must accept a change while one more node is stopped. No operation may need
 //! `recover`, or lose a queued message.
 
 mod node;
