@@ -120,11 +120,11 @@ impl Dial {
     async fn connect(&self, nodes: &Arc<Nodes>, address: SocketAddr) -> io::Result<NodeConnection> {
         let socket = TcpStream::connect(address).await?;
         let identity = nodes.identity(self.shard);
-        let peer = handshake::initiate(socket, &nodes.own, identity, Purpose::Link).await?;
-        let is_expected = peer.identity.node == self.node;
-        let partner = nodes.incarnation(&peer.identity).filter(|_| is_expected);
-        let partner =
-            partner.ok_or_else(|| io::Error::other("a different node is at this address"))?;
+        let peer =
+            handshake::initiate(socket, &nodes.own, self.node, identity, Purpose::Link).await?;
+        let partner = nodes.incarnation(&peer.identity);
+        let partner = partner
+            .ok_or_else(|| io::Error::other("the node can't be added to the member table"))?;
         peer.into_connection(partner)
     }
 }

@@ -4,7 +4,7 @@
 //! initiator                             responder
 //! magic 8 | public key 32          ->
 //!                                  <- magic 8 | public key 32
-//! sealed: LinkIdentity             ->
+//! sealed: responder, LinkIdentity  ->
 //!                                  <- sealed: LinkIdentity
 //! ```
 //!
@@ -16,6 +16,7 @@ use core::time::Duration;
 use std::io;
 use std::os::fd::OwnedFd;
 
+use cluster_link::NodeId;
 use cluster_link::link::{End, Exchange, Introduction, LinkIdentity, SealedStream};
 use cluster_link::membership::ClusterKey;
 use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
@@ -139,10 +140,11 @@ impl PeerConnection {
     }
 }
 
-/// Runs the initiator's side of the handshake. If TLS fails and is not required, reconnects without it.
+/// Runs the initiator's side of the handshake with the node `to`. If TLS fails and is not required, reconnects without it.
 pub(super) async fn initiate(
     mut socket: TcpStream,
     own: &LocalNode,
+    to: NodeId,
     identity: LinkIdentity,
     purpose: Purpose,
 ) -> io::Result<PeerConnection> {
@@ -150,7 +152,7 @@ pub(super) async fn initiate(
     if let Some(tls) = own.tls.current() {
         let address = socket.peer_addr()?;
         let attempt = match PeerStream::secure(socket, &tls, Side::Connected).await {
-            Ok(transport) => initiate_on(transport, own, identity, purpose).await,
+            Ok(transport) => initiate_on(transport, own, to, identity, purpose).await,
             Err(error) => Err(error),
         };
         if !own.tls.should_fall_back(&tls, address, &attempt) {
@@ -159,12 +161,13 @@ pub(super) async fn initiate(
         socket = TcpStream::connect(address).await?;
         set_socket_options(&socket)?;
     }
-    initiate_on(PeerStream::plain(socket), own, identity, purpose).await
+    initiate_on(PeerStream::plain(socket), own, to, identity, purpose).await
 }
 
 async fn initiate_on(
     mut transport: PeerStream,
     own: &LocalNode,
+    to: NodeId,
     identity: LinkIdentity,
     purpose: Purpose,
 ) -> io::Result<PeerConnection> {
@@ -176,6 +179,7 @@ async fn initiate_on(
     };
     let mut stream = SealedStream::new(&own.keys.sending, &exchange, End::Connected);
     let write = |out: &mut Vec<u8>| {
+        out.extend_from_slice(&to.0);
         if let Purpose::Channel(shard) = purpose {
             out.push(shard.0);
         }
@@ -184,7 +188,9 @@ async fn initiate_on(
     send(&mut transport, &mut stream, write).await?;
     let sealed = receive(&mut transport).await?;
     let plain = open(&mut stream, &sealed).ok_or_else(invalid_peer)?;
-    let identity = LinkIdentity::read(&plain).ok_or_else(invalid_peer)?;
+    let identity = LinkIdentity::read(&plain)
+        .filter(|it| it.node == to)
+        .ok_or_else(invalid_peer)?;
     Ok(PeerConnection::new(identity, purpose, transport, stream))
 }
 
@@ -270,7 +276,11 @@ pub(super) async fn respond(
         send(&mut transport, &mut stream, |out| introduction.write(out)).await?;
         return Ok(None);
     }
-    let (purpose, plain) = match (agreement.purpose, plain.as_slice()) {
+    // A connection to a former node at this address must not replace the peer's connection to this one.
+    let plain = plain
+        .strip_prefix(own.node.0.as_slice())
+        .ok_or_else(|| io::Error::other("the peer expects another node at this address"))?;
+    let (purpose, plain) = match (agreement.purpose, plain) {
         (Purpose::Channel(_), [shard, rest @ ..]) => (Purpose::Channel(ShardId(*shard)), rest),
         unchanged => unchanged,
     };

@@ -88,12 +88,9 @@ async fn connect(
 ) -> io::Result<ReplicationStream> {
     let socket = TcpStream::connect(address).await?;
     let identity = nodes.identity(ShardId(0));
-    let peer = handshake::initiate(socket, &nodes.own, identity, Purpose::Replication).await?;
-    if peer.identity.node == node {
-        Ok(ReplicationStream::new(peer))
-    } else {
-        Err(io::Error::other("a different node is at this address"))
-    }
+    let peer =
+        handshake::initiate(socket, &nodes.own, node, identity, Purpose::Replication).await?;
+    Ok(ReplicationStream::new(peer))
 }
 
 /// Applies another node's changes as they arrive, until the connection ends or `upgrade` asks to reopen it with TLS.

@@ -102,21 +102,19 @@ impl Rpc {
             .and_then(|member| member.address);
         let socket = TcpStream::connect(address.ok_or(io::ErrorKind::HostUnreachable)?).await?;
         let identity = self.nodes.identity(ShardId(0));
-        let peer = handshake::initiate(socket, &self.nodes.own, identity, Purpose::Requests).await;
+        let peer =
+            handshake::initiate(socket, &self.nodes.own, node, identity, Purpose::Requests).await;
         let peer = peer.map_err(|error| {
             if matches!(
                 error.kind(),
                 io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
             ) {
                 return io::Error::other(
-                    "it refuses the connection; it may run an earlier version",
+                    "it refuses the connection; it may run an earlier version, or be replaced",
                 );
             }
             error
         })?;
-        if peer.identity.node != node {
-            return Err(io::Error::other("another node is at its address"));
-        }
         let is_tls = peer.is_tls();
         let stream = TokioIo::new(plaintext(peer, Arc::clone(&self.nodes)));
         let (mut sender, connection) = client::handshake(stream).await.map_err(io::Error::other)?;

@@ -233,7 +233,9 @@ impl<'a> Phase<'a> {
             let quiet = stage.log.quiet();
             quiet > LOST_AFTER || quiet > QUIET && missing(&stage.log.history).is_empty()
         });
-        drained.map(|_| ())
+        drained?
+            .then_some(())
+            .ok_or_else(|| "connections keep ending, or messages keep arriving".to_owned())
     }
 
     /// Probes the retained messages on each node until they converge.

@@ -162,12 +162,9 @@ async fn connect_missing(
         let connecting = async {
             let socket = TcpStream::connect(address).await?;
             let (identity, purpose) = (nodes.identity(local), Purpose::Channel(remote));
-            handshake::initiate(socket, &nodes.own, identity, purpose).await
+            handshake::initiate(socket, &nodes.own, node, identity, purpose).await
         };
         let peer = timeout(HANDSHAKE_TIMEOUT, Box::pin(connecting)).await??;
-        if peer.identity.node != node {
-            return Err(io::Error::other("a different node is at this address"));
-        }
         nodes.add_channel(local, peer)?;
     }
 }
