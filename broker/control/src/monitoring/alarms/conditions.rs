@@ -336,7 +336,7 @@ fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
         .cluster
         .iter()
         .flat_map(|cluster| &cluster.members);
-    let nodes = members.map(|member| {
+    let nodes = members.filter(|member| !member.is_replaced).map(|member| {
         let message = format!("the node {} is unreachable", member.name);
         let name = format!("node_down/{}", member.name);
         Condition::new(name, State::of(member.state == MemberState::Down), message)
