@@ -55,7 +55,8 @@ impl Disk for Arc<Database> {
     }
 
     fn sync(&mut self) -> Result<(), DiskError> {
-        let synced = self.rocks().flush_wal(true);
+        // `RocksDB` refuses to sync a WAL that is in memory.
+        let synced = self.rocks().flush_wal(!self.is_volatile);
         self.has_unsynced
             .fetch_and(synced.is_err(), Ordering::Relaxed);
         synced.map_err(|error| {
