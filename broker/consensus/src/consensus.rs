@@ -8,7 +8,7 @@ mod running;
 use core::fmt;
 use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
-use futures_util::future::join;
+use futures_util::future::{BoxFuture, join};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -119,11 +119,16 @@ impl Consensus {
     /// # Errors
     ///
     /// If the folder can't be used. Damaged files are replaced.
-    pub async fn start(
+    pub fn start(
         settings: Settings,
         host: Arc<dyn Host>,
-        mut initial: State,
-    ) -> io::Result<Self> {
+        initial: State,
+    ) -> BoxFuture<'static, io::Result<Self>> {
+        // A future is compiled where it is boxed. This keeps Raft out of the build of every caller.
+        Box::pin(Self::open(settings, host, initial))
+    }
+
+    async fn open(settings: Settings, host: Arc<dyn Host>, mut initial: State) -> io::Result<Self> {
         let consensus = Self(Arc::new(Shared {
             folder: Folder::new(settings.folder.clone()),
             settings,
@@ -186,7 +191,11 @@ impl Consensus {
     }
 
     /// Answers a request that another node passed to [`Host::call`].
-    pub async fn handle(&self, request: &[u8]) -> Vec<u8> {
+    pub fn handle<'a>(&'a self, request: &'a [u8]) -> BoxFuture<'a, Vec<u8>> {
+        Box::pin(self.respond(request))
+    }
+
+    async fn respond(&self, request: &[u8]) -> Vec<u8> {
         let response = match (serde_json::from_slice(request), self.running()) {
             (Err(error), _) => Err(error.to_string()),
             (Ok(Request::Status), _) if !self.0.is_retired.load(Ordering::Relaxed) => {

@@ -58,7 +58,7 @@ def start_all(nodes):
     """Starts stopped nodes that need each other for a majority, and waits until they are ready."""
     for node in nodes:
         node.spawn()
-    until(lambda: all(node.ready() for node in nodes), "the nodes are ready", 40, 0.05)
+    until(lambda: all(node.ready() for node in nodes), "the nodes are ready", 40, 0.2)
 
 
 def status(node):
@@ -80,7 +80,7 @@ def wait_for_partitions(nodes, condition, what, timeout):
         return condition(partitions) and connected(node) == len(nodes) - 1
 
     try:
-        until(lambda: all(map(holds, nodes)), what, timeout, 0.05)
+        until(lambda: all(map(holds, nodes)), what, timeout, 0.2)
     except AssertionError as error:
         error.add_note(str([(node.ready(), status(node)) for node in nodes]))
         raise

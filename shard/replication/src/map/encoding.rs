@@ -6,7 +6,7 @@ pub(crate) mod node_id {
     use serde::{Deserialize as _, Deserializer, Serializer};
 
     pub(crate) fn serialize<S: Serializer>(id: &NodeId, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(id)
+        to.serialize_str(&format!("{:032x}", u128::from_be_bytes(id.0)))
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<NodeId, D::Error> {
