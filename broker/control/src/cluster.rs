@@ -191,12 +191,8 @@ impl Cluster {
         nodes.restore_peers(previous.unwrap_or_default());
         tokio::spawn(known_peers::persist(start.known_peers, Arc::clone(&nodes)));
         let rpc = Rpc::new(Arc::clone(&nodes));
-        let consensus = replica::start(
-            &rpc,
-            (start.consensus, start.is_core, start.recover_after),
-            initial,
-        )
-        .await;
+        let member = (start.consensus, start.is_core, start.recover_after);
+        let consensus = replica::start(&rpc, member, initial).await;
         let consensus = consensus.map_err(ClusterError::Consensus)?;
         if let Some(partitions) = partitions {
             routes = partitions

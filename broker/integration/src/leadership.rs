@@ -34,7 +34,7 @@ async fn begin_term(shared: &Arc<Shared>, term: Number) {
         match shared.buffers.begin_term(term).await {
             Ok(names) => break names,
             Err(error) => {
-                warn!(code = "buffer_unreadable", %error, "The action buffers of a partition cannot be read")
+                warn!(code = "buffer_unreadable", %error, "The action buffers of a partition cannot be read");
             }
         }
         sleep(RETRY).await;

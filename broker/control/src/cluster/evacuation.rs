@@ -201,10 +201,10 @@ impl Evacuations {
                 voter.until_complete().await;
             }
             let own = self.nodes.own.node.to_string();
-            let votes = voter
+            let has_vote = voter
                 .as_ref()
                 .is_some_and(|it| it.overview().voters.contains(&own));
-            if self.poll_progress(number, votes) {
+            if self.poll_progress(number, has_vote) {
                 return;
             }
         }
@@ -240,7 +240,7 @@ impl Evacuations {
     }
 
     /// Updates the state from the shards' progress. Returns true when polling can stop.
-    fn poll_progress(&self, number: u64, votes: bool) -> bool {
+    fn poll_progress(&self, number: u64, has_vote: bool) -> bool {
         let mut guard = locked(&self.current);
         let current = guard.1.as_mut();
         let Some(current) = current.filter(|current| current.number == number) else {
@@ -248,7 +248,7 @@ impl Evacuations {
         };
         let is_empty = self.left(&current.order) == Some(0);
         if current.order.is_whole {
-            let is_done = is_empty && !votes && self.nodes.kept_bytes() == 0;
+            let is_done = is_empty && !has_vote && self.nodes.kept_bytes() == 0;
             if is_done && current.state != EvacuationState::Done {
                 info!(
                     code = "evacuation_done",

@@ -139,7 +139,7 @@ async fn apply_changes(
             }
             LwwMessage::Removed(removed) => nodes.record_removal(removed),
             LwwMessage::CacheInvalidation(CacheInvalidation { time }) => {
-                access.apply_invalidation(time).await
+                access.apply_invalidation(time).await;
             }
             LwwMessage::CaughtUp => access.dynamic.gate.add_source(node),
             LwwMessage::ChangeLogs(_) | LwwMessage::Positions(_) => return Err(out_of_order()),

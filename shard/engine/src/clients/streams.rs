@@ -90,7 +90,7 @@ impl Clients {
             is_wanted.then(|| delivery(delivery_of(&record, reader.is_consumer, now, scratch)));
         match (delivery, reader.is_consumer) {
             (Some(delivery), true) => {
-                self.send_leased(reader, connection, delivery, record.offset, out)
+                self.send_leased(reader, connection, delivery, record.offset, out);
             }
             (Some(delivery), false) => self.send_delivery(key, connection, delivery, now, out),
             (None, true) => reader.settled.push(record.offset),

@@ -9,8 +9,7 @@ use crate::cluster::{ClusterView, MemberState};
 #[must_use]
 pub fn of_cluster(view: &ClusterView, latencies: &Latencies) -> Vec<Family> {
     let mut all = Families::default();
-    let help = "Other nodes by state";
-    all.family("skein_cluster_nodes", Kind::Gauge, help);
+    all.family("skein_cluster_nodes", Kind::Gauge, "Other nodes by state");
     for state in [MemberState::Up, MemberState::Down, MemberState::Gone] {
         all.sample(&[("state", state.name())], view.count(state) as u64);
     }
