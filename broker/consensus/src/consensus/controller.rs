@@ -71,7 +71,7 @@ pub(super) async fn run(consensus: Consensus) {
     let (start, mut previous) = (TokioInstant::now(), Instant::ZERO);
     let mut controller = Controller::new(settings.failover_timeout, previous);
     let mut balancer = Balancer::new(settings.failover_timeout);
-    let mut founders = Founders::default();
+    let (mut founders, mut previous_map) = (Founders::default(), None);
     loop {
         sleep(INTERVAL).await;
         let (now, reports) = (Instant::ZERO + start.elapsed(), shared.reports.take());
@@ -79,12 +79,14 @@ pub(super) async fn run(consensus: Consensus) {
             .running()
             .filter(|it| it.roster().voters.contains(&it.id));
         let current = voter.as_ref().and_then(|it| it.state().partitions.clone());
+        let map_id = current.as_ref().map(|it| it.id);
+        // The heartbeats for another map would register nodes that do not follow this one.
         // Silence proves nothing about a time in which this node did not listen, or was suspended.
-        if current.is_none() || now.since(previous) > settings.failover_timeout / 2 {
+        if map_id != previous_map || now.since(previous) > settings.failover_timeout / 2 {
             controller = Controller::new(settings.failover_timeout, now);
             balancer = Balancer::new(settings.failover_timeout);
         }
-        previous = now;
+        (previous, previous_map) = (now, map_id);
         let Some(running) = voter else {
             continue;
         };

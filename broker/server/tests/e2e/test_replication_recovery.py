@@ -88,6 +88,7 @@ def test_the_last_of_three_nodes_serves_its_copies_after_recover(start, tmp_path
     publish(survivor, b"before")
     for victim in victims:
         victim.kill()
+        victim.process = None
     survivor.expect_log(RECOVERED)
     recovered = survivor.cli("cluster", "recover")
     assert recovered.returncode == 0, recovered.stderr
@@ -120,6 +121,7 @@ def test_a_running_node_that_joins_another_brings_its_sessions(start, tmp_path, 
 def test_an_empty_node_that_reaches_no_seed_serves_no_empty_sessions(start, tmp_path, idle):
     other, node = form(start, tmp_path, idle, {"cluster.session_wait": "3s"}, shards=(1, 1))
     other.kill()
+    other.process = None
     node.kill()
     shutil.rmtree(node.folder / "data")
     node.settings["cluster.join_wait"] = "100ms"
