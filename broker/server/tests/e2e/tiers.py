@@ -4,6 +4,7 @@ import pytest
 
 # Prefixes of `file::test`.
 SLOW = (
+    "test_containers.py::test_a_rolling_update_with_the_chart_keeps_sessions[2-",
     "test_package.py",
     "test_plugin_examples.py",
     "test_schema.py",
