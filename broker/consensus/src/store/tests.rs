@@ -2,11 +2,12 @@
 
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use openraft::testing::log::{StoreBuilder, Suite};
-use openraft::{StorageError, Vote};
+use openraft::{EntryPayload, RaftLogReader as _, StorageError, Vote};
 use tempfile::TempDir;
 
 use super::*;
 use crate::Types;
+use crate::raft::Change;
 
 struct Builder;
 
@@ -64,6 +65,24 @@ async fn format_1_opens() {
     let state = Arc::clone(&machine.record.borrow().state);
     assert_eq!(state.values["log.level"].value, "\"warning\"");
     assert_eq!(state.values_at(1).unwrap()["log.level"].value, "\"error\"");
+}
+
+#[tokio::test]
+async fn a_log_of_format_1_yields_the_stored_partition_map() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/1/with-map");
+    let (mut log, machine) = Folder::new(sample).open().await.unwrap().unwrap();
+    let mut replayed = None;
+    for entry in log.try_get_log_entries(..).await.unwrap() {
+        if let EntryPayload::Normal(Change::Map(change)) = entry.payload {
+            change.apply(&mut replayed);
+        }
+    }
+    assert_eq!(replayed, machine.record.borrow().state.partitions);
+    let map = replayed.unwrap().map;
+    assert_eq!(
+        (map.partitions().count(), map.live_nodes().count()),
+        (12, 2)
+    );
 }
 
 #[test]

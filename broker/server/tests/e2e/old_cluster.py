@@ -112,6 +112,12 @@ def anonymous(member):
     return None if Path(member.name).name.startswith(LEFT_OUT) else member
 
 
+def pack(version, folder, *files):
+    with tarfile.open(SAMPLES / f"{version}.tar.xz", "w:xz") as archive:
+        for name in ("key", "n0", "n1", "n2", *files):
+            archive.add(folder / name, name, filter=anonymous)
+
+
 def write(version, new_program, folder):
     addresses, nodes = [f"{HOST}:{free_port()}" for _ in range(3)], []
     bridge_url = version != "0.1.0" and f"http://{HOST}:{free_port()}"
@@ -140,9 +146,7 @@ def write(version, new_program, folder):
         # The second node is not stopped in good order.
         for node in nodes:
             node.kill()
-    with tarfile.open(SAMPLES / f"{version}.tar.xz", "w:xz") as archive:
-        for name in ("key", "packet_ids", "n0", "n1", "n2"):
-            archive.add(folder / name, name, filter=anonymous)
+    pack(version, folder, "packet_ids")
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use store_archive::{Attachment, Item, export_with};
 use store_memory::Image;
-use store_model::{BufferEntry, BufferKey, Family, Number, Sink, UnixMillis};
+use store_model::{BufferEntry, BufferKey, Family, Number, Sink, Stored, StreamItem, UnixMillis};
 
 use crate::record::{archive, read, store};
 
@@ -14,6 +14,9 @@ const VERSION_1: &str = include_str!("version_1.txt");
 const VERSION_2: &str = include_str!("version_2.txt");
 
 const VERSION_3: &str = include_str!("version_3.txt");
+
+/// Written by a broker with two messages in a stream that has a reader, in a last-value stream and in a queue.
+const VERSION_4: &str = include_str!("version_4.txt");
 
 fn unhex(line: &str) -> Vec<u8> {
     let digits: Vec<_> = line.chars().map(|digit| digit.to_digit(16)).collect();
@@ -125,4 +128,24 @@ fn an_archive_of_version_3_has_the_action_buffers() {
     })
     .expect("the data is intact");
     assert_eq!(found, [(key, value)]);
+}
+
+#[test]
+fn an_archive_of_version_4_has_the_streams_and_their_readers() {
+    let bytes: Vec<u8> = VERSION_4.lines().flat_map(unhex).collect();
+    let (mut messages, mut heads, mut latest, mut readers) = (0, 0, Vec::new(), Vec::new());
+    read(&bytes, &mut |item| {
+        let Item::Record { stored, .. } = item else {
+            return;
+        };
+        match stored {
+            Stored::Stream(_, StreamItem::Entry(_)) => messages += 1,
+            Stored::Stream(_, StreamItem::Head(_)) => heads += 1,
+            Stored::Stream(_, StreamItem::Latest(summary)) => latest.push(summary.offset),
+            Stored::Subscription(_, _, subscription) => readers.extend(subscription.position),
+            _ => {}
+        }
+    })
+    .expect("the data is intact");
+    assert_eq!((messages, heads, latest, readers.len()), (5, 3, vec![1], 1));
 }
