@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import shutil
 import urllib.error
 from contextlib import suppress
 from urllib.parse import quote
@@ -59,6 +60,14 @@ def start_all(nodes):
     for node in nodes:
         node.spawn()
     until(lambda: all(node.ready() for node in nodes), "the nodes are ready", 40, 0.2)
+
+
+def lose(node):
+    """Kills a node for good, and deletes its data."""
+    node.kill()
+    node.check_log()
+    node.process = None
+    shutil.rmtree(node.folder / "data")
 
 
 def status(node):

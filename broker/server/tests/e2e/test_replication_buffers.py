@@ -1,13 +1,11 @@
 """Action buffers and dead letters of a cluster outlive any one node."""
 
-import shutil
-
 import pytest
 
 import test_bridge_http
 from bridges import action, await_metrics, connector, ok, rule
 from broker import HOST, free_port, until
-from replicated import client_led_by, connect, form
+from replicated import client_led_by, connect, form, lose
 from test_api import run
 from test_bridge_dead_letters import LETTERS, payloads, reject_bad
 from test_bridge_http import ACTION, SELECT, bridge
@@ -46,11 +44,6 @@ def assert_delivered(target, sent):
 
 def share(node, metric):
     return node.metrics()[f'skein_action_{metric}{{id="http:a"}}']
-
-
-def lose(node):
-    node.kill()
-    shutil.rmtree(node.folder / "data")
 
 
 def await_total(nodes, metric, total):
@@ -123,7 +116,10 @@ def test_dead_letters_outlive_their_node_and_requests_cover_all_nodes(nodes, tar
     assert sorted(payloads(spared)) == sorted(kept)
     target.accepted.clear()
     target.status = lambda _: 200
-    assert ok(spared, "POST", f"{LETTERS}/replay") == {"count": len(kept), "remaining": 0}
+    replayed = ok(spared, "POST", f"{LETTERS}/replay")
+    # A failover can be over before gossip declares the node down.
+    assert all(it["node"] == victim.settings["node.name"] for it in replayed.pop("failed_nodes", []))
+    assert replayed == {"count": len(kept), "remaining": 0}
     assert_delivered(target, kept)
 
 

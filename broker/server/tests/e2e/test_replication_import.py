@@ -46,11 +46,13 @@ def start_old(start, settings):
     return node
 
 
-@pytest.mark.parametrize("release", ["0.1.0", "0.2.0"])
-def test_the_directories_of_a_released_cluster_open_whole(start, tmp_path, target, release):
+@pytest.mark.parametrize(
+    ("release", "more"), [("0.1.0", SMALL), ("0.2.0", SMALL), ("0.2.0", {})], ids=["0.1.0", "0.2.0", "defaults"]
+)
+def test_the_directories_of_a_released_cluster_open_whole(start, tmp_path, target, release, more):
     target.start()
     settings = old_cluster.unpack(release, tmp_path, target.url)
-    nodes = [start_old(start, it) for it in settings]
+    nodes = [start_old(start, it | more) for it in settings]
     wait_until_imported(nodes)
     node = nodes[0]
     for device in old_cluster.DEVICES:
@@ -81,7 +83,7 @@ def test_the_directories_of_a_released_cluster_open_whole(start, tmp_path, targe
 
 
 def test_an_interrupted_upgrade_waits_for_every_node_and_repeats_nothing(start, tmp_path):
-    settings = [it | SMALL | {"cluster.session_wait": "1s"} for it in old_cluster.unpack("0.1.0", tmp_path, None)]
+    settings = [it | SMALL | {"cluster.session_wait": "3s"} for it in old_cluster.unpack("0.1.0", tmp_path, None)]
     nodes = [start_old(start, it) for it in settings[:2]]
     until(lambda: ok(nodes[0], "GET", "/clients?clientid=device-0")["data"], "the import is under way", 60, 0.1)
     assert try_connect(nodes[0], "away", **FOREVER) is None
@@ -130,6 +132,7 @@ def test_archives_of_all_replicas_restore_a_cluster_or_a_single_broker(start, tm
         shutil.rmtree(node.folder / "data")
         data(node, 0, "import", "--data-dir", "data", "--from", file)
     # The oldest copy comes first.
+    nodes[0].settings["cluster.join_wait"] = "0s"
     wait_until_imported([nodes[0].start()])
     start_all(nodes[1:])
     wait_until_imported(nodes)

@@ -1,7 +1,6 @@
 """Delayed messages, shared subscriptions and publishes of the REST API, on three real processes."""
 
 import json
-import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor, wait
 
@@ -10,17 +9,12 @@ import pytest
 import wire
 from bridges import republish, rule
 from broker import until
-from replicated import client_led_by, collect, connect, form, store_session, wait_until_serving
+from replicated import client_led_by, collect, connect, form, lose, store_session, wait_until_serving
 
 pytestmark = pytest.mark.skein
 
 DELAYED = "/api/v5/mqtt/delayed/messages"
 QUOTA_EXCEEDED = 0x97
-
-
-def lose(node):
-    node.kill()
-    shutil.rmtree(node.folder / "data")
 
 
 def delayed(node):

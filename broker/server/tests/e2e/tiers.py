@@ -7,6 +7,10 @@ SLOW = (
     "test_containers.py::test_a_rolling_update_with_the_chart_keeps_sessions[2-",
     "test_package.py",
     "test_plugin_examples.py",
+    "test_replication_import.py::test_an_interrupted_upgrade",
+    "test_replication_import.py::test_the_copies_return",
+    "test_replication_import.py::test_the_directories_of_a_released_cluster_open_whole[defaults]",
+    "test_replication_import.py::test_two_recovered_sides",
     "test_schema.py",
 )
 
