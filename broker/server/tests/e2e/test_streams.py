@@ -1,6 +1,7 @@
 """Streams, as MQTT clients see them."""
 
 import json
+import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -17,6 +18,8 @@ from test_tenant_isolation import isolated, of, received  # noqa: F401
 
 pytestmark = pytest.mark.skein
 TOPIC_FILTER_INVALID = 0x8F
+QUOTA_EXCEEDED = 0x97
+SERVER_BUSY = 0x89
 
 
 def test_every_version_reads_from_every_start(broker):
@@ -179,7 +182,30 @@ def test_tenants_read_only_below_their_mount_points(isolated, kind, source):  # 
     for payload in ("1", "2"):
         for tenant, client in clients.items():
             client.publish("t/a", tenant + payload, 1)
-    for suffix, (tenant, client) in zip(("/#", ""), clients.items()):
+    for suffix, (tenant, client) in zip(("/#", ""), clients.items(), strict=True):
         assert client.subscribe((source + suffix, 1)).code == 1
         assert [received(client) for _ in range(2)] == [("t/a", f"{tenant}1"), ("t/a", f"{tenant}2")]
         client.quiet()
+
+
+def test_a_session_has_at_most_64_readers(broker):
+    declare(broker)
+    client = broker.client()
+    assert [client.subscribe((f"$stream/s/t/{n}", 1)).code for n in range(65)] == [1] * 64 + [QUOTA_EXCEEDED]
+    client.unsubscribe("$stream/s/t/0")
+    assert client.subscribe(("$stream/s/t/64", 1)).code == 1
+
+
+def test_a_full_disk_refuses_publishers_and_new_readers(broker):
+    if shutil.disk_usage(broker.folder).free >= 1 << 40:
+        pytest.skip("the largest reserve does not fill this disk")
+    declare(broker)
+    fill(broker, 3)
+    again(broker, False, {"store.wait_max": "200ms", "store.reserve_bytes": "1024GB"})
+    broker.expect_log("writes to the store are paused")
+    assert broker.client().publish("t/0", "refused", 1).code == QUOTA_EXCEEDED
+    reader = broker.client()
+    reader.send(wire.subscribe(1, [("$stream/s@earliest", 1)]))
+    assert reader.expect(wire.DISCONNECT).code == SERVER_BUSY
+    again(broker, True, {"store.reserve_bytes": 0})
+    assert stored(broker) == numbers(3)
