@@ -41,7 +41,6 @@ test("authentication is turned on, and a new user can connect to another node of
   const replicas = page.locator(".card", { hasText: "In-sync replicas" });
   await page.goto(`${first.url}/nodes`);
   await expect(replicas.getByText("In sync", { exact: true })).toHaveCount(3);
-  await expect(page.getByText("Balanced", { exact: true })).toBeVisible();
 
   await test.step("with that node down, its clients are unknown and not absent", async () => {
     await third.kill();

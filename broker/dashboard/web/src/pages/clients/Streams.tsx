@@ -23,9 +23,21 @@ const fields = (kind: Kind, fixed: boolean): Field[] => [
   { name: "name", label: t("Name"), required: true, fixed },
   { name: "topic_filter", label: t("Topic filter"), required: true, fixed },
   { name: "data_retention_period", label: t("Retention period"), required: true, initial: "7d" },
-  { name: "limits.max_shard_message_bytes", label: t("Size limit"), required: true, initial: "infinity", help: t("Such as 10GB. Beyond a limit, the oldest messages are deleted.") },
+  {
+    name: "limits.max_shard_message_bytes",
+    label: t("Size limit"),
+    required: true,
+    initial: "infinity",
+    help: t("Such as 10GB. Beyond a limit, the oldest messages are deleted."),
+  },
   { name: "limits.max_shard_message_count", label: t("Message limit"), required: true, initial: "infinity" },
-  { name: "key_expression", label: t("Key expression"), initial: "message.from", fixed, help: t("message.from is the publisher's client ID, and message.topic the topic.") },
+  {
+    name: "key_expression",
+    label: t("Key expression"),
+    initial: "message.from",
+    fixed,
+    help: t("message.from is the publisher's client ID, and message.topic the topic."),
+  },
   { name: "is_lastvalue", label: t("Keep only the last value per key"), kind: "switch", fixed },
   ...(kind === "queue" ? queueFields() : []),
 ];
@@ -43,7 +55,12 @@ function Messages({ kind, name }: { kind: Kind; name: string }) {
   const { byCursor, pager } = usePaging(range);
   const messages = useGet(`/${kind}/{name}/messages`, { path: { name }, query: { ...range, ...byCursor } });
   const input = (key: keyof typeof inputs, label: string, placeholder: string) => (
-    <TextInput className="grow" label={label} placeholder={placeholder} onChange={(event) => setInputs({ ...inputs, [key]: event.target.value || undefined })} />
+    <TextInput
+      className="grow"
+      label={label}
+      placeholder={placeholder}
+      onChange={(event) => setInputs({ ...inputs, [key]: event.target.value || undefined })}
+    />
   );
   return (
     <>
@@ -53,14 +70,23 @@ function Messages({ kind, name }: { kind: Kind; name: string }) {
       </div>
       <QueryTable
         query={messages}
-        empty={messages.data?.meta.hasnext ? t("No match so far. The search continues on the next page.") : t("No messages.")}
+        empty={
+          messages.data?.meta.hasnext ? t("No match so far. The search continues on the next page.") : t("No messages.")
+        }
         columns={[
           [t("Offset"), (row) => row.offset, "number"],
           [t("Published at"), (row) => time(row.publish_at)],
           [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
-          [t("Payload"), (row) => row.offset === shown ? <Payload base64={row.payload} /> : <Mono>{payloadPreview(row.payload)}</Mono>, "wrap"],
+          [
+            t("Payload"),
+            (row) =>
+              row.offset === shown ? <Payload base64={row.payload} /> : <Mono>{payloadPreview(row.payload)}</Mono>,
+            "wrap",
+          ],
         ]}
-        controls={({ offset }) => <IconCommand label={t("View")} icon={<Eye />} onClick={() => show(offset === shown ? undefined : offset)} />}
+        controls={({ offset }) => (
+          <IconCommand label={t("View")} icon={<Eye />} onClick={() => show(offset === shown ? undefined : offset)} />
+        )}
       />
       {pager(messages)}
     </>
@@ -79,13 +105,23 @@ function Controls({ kind, stream }: { kind: Kind; stream: Stream }) {
       submit: (body) => api.PUT(`/${kind}/{name}`, { params, body: { ...emptied, ...body } }),
     });
   const purge = () =>
-    confirm(t("Purge"), t("Delete all messages of {name}?", { name }), () => api.DELETE(`/${kind}/{name}/messages`, { params }));
+    confirm(t("Purge"), t("Delete all messages of {name}?", { name }), () =>
+      api.DELETE(`/${kind}/{name}/messages`, { params }),
+    );
   return (
     <>
-      <IconCommand label={t("Browse")} icon={<Eye />} onClick={() => openDialog(name, <Messages kind={kind} name={name} />, 960)} />
+      <IconCommand
+        label={t("Browse")}
+        icon={<Eye />}
+        onClick={() => openDialog(name, <Messages kind={kind} name={name} />, 960)}
+      />
       <Edit onClick={edit} />
       <IconCommand label={t("Purge")} icon={<Eraser />} onClick={purge} />
-      <Delete name={name} effect={t("Its messages are deleted too.")} run={() => api.DELETE(`/${kind}/{name}`, { params })} />
+      <Delete
+        name={name}
+        effect={t("Its messages are deleted too.")}
+        run={() => api.DELETE(`/${kind}/{name}`, { params })}
+      />
     </>
   );
 }
@@ -104,11 +140,16 @@ export function Streams() {
   const { byCursor, pager } = usePaging(kind);
   const list = useGet(`/${kind}s`, { query: byCursor }, { every: LIVE });
   const label = isQueue ? t("Add queue") : t("Add stream");
-  const add = () => openForm<Stream>(label, { fields: fields(kind, false), submit: (body) => api.POST(`/${kind}s`, { body }) });
+  const add = () =>
+    openForm<Stream>(label, { fields: fields(kind, false), submit: (body) => api.POST(`/${kind}s`, { body }) });
   return (
     <Page
       title={t("Streams and queues")}
-      about={isQueue ? t("Each stored message goes to one subscriber of $queue/NAME.") : t("Every subscriber of $stream/NAME@earliest can replay the stored messages.")}
+      about={
+        isQueue
+          ? t("Each stored message goes to one subscriber of $queue/NAME.")
+          : t("Every subscriber of $stream/NAME@earliest can replay the stored messages.")
+      }
       actions={<Add label={label} onClick={add} />}
     >
       {tabs}
@@ -117,14 +158,26 @@ export function Streams() {
           query={list}
           empty={t("Nothing is set up yet.")}
           columns={[
-            [t("Name"), (row) => <><b>{row.name}</b> {!row.stats && <Status tone="bad">{t("Unreachable")}</Status>}</>],
+            [
+              t("Name"),
+              (row) => (
+                <>
+                  <b>{row.name}</b> {!row.stats && <Status tone="bad">{t("Unreachable")}</Status>}
+                </>
+              ),
+            ],
             [t("Topic filter"), (row) => <Mono>{row.topic_filter}</Mono>],
             figure(t("Depth"), (it) => count(it.messages)),
             figure(t("Size"), (it) => bytes(it.bytes)),
             figure(t("Oldest age"), (it) => duration(it.oldest_age_ms)),
             figure(isQueue ? t("Consumers") : t("Readers"), (it) => count(it.readers)),
             figure(t("Lag"), (it) => count(it.lag)),
-            ...(isQueue ? [figure(t("Redeliveries"), (it) => count(it.redeliveries)), figure(t("Dead letters"), (it) => count(it.dead_letters))] : []),
+            ...(isQueue
+              ? [
+                  figure(t("Redeliveries"), (it) => count(it.redeliveries)),
+                  figure(t("Dead letters"), (it) => count(it.dead_letters)),
+                ]
+              : []),
             figure(t("Dropped"), (it) => count(it.dropped)),
           ]}
           controls={(row) => <Controls kind={kind} stream={row} />}

@@ -1,0 +1,1 @@
+import "../../assets/index-C0ajsIf_.js";
