@@ -66,7 +66,9 @@ pub(super) fn cast(
                 spec(&format!("{act}/{filter}"), qos, 1)
             });
             let specs = specs.collect();
-            let profile = profile(&format!("{name}-{node}"), place, rng);
+            let mut profile = profile(&format!("{name}-{node}"), place, rng);
+            // A QoS 2 delivery waits for commits, so a small window cannot keep up with all topics.
+            profile.receive_maximum = profile.receive_maximum.filter(|_| name == "exact");
             add(profile, Role::Subscriber(steady(presence, specs)));
         }
         for (name, mut client) in will_clients(WILL_STAGE, rng) {
