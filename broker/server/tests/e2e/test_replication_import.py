@@ -13,7 +13,19 @@ import wire
 from bridges import ok
 from broker import HOST, free_port, until
 from old_cluster import EVE, FOREVER, LONG_QUEUE
-from replicated import PEER_WARNINGS, connect, form, start_all, store_session, try_connect, wait_until_serving, wait_until_settled
+from replicated import (
+    PEER_WARNINGS,
+    client_led_by,
+    collect,
+    connect,
+    form,
+    start_all,
+    store_session,
+    try_connect,
+    wait_until_replicated,
+    wait_until_serving,
+    wait_until_settled,
+)
 from streams import declare, stored
 from test_backup import data
 from test_persistence import end
@@ -182,12 +194,16 @@ def test_a_standalone_broker_becomes_a_node_with_its_data(broker):
 
 
 def test_nodes_without_a_store_replicate_in_memory(start, tmp_path, idle):
-    nodes = form(start, tmp_path, idle, SMALL | {"store.enabled": False})
-    devices = fill(nodes[0])
-    nodes[0].kill()
-    nodes[0].start()
-    wait_until_settled(nodes)
-    assert_state(nodes[0], devices, ["1"])
+    nodes = form(start, tmp_path, idle, SMALL | {"store.enabled": False, "store.memory_bytes": "8MB"})
+    device = store_session(nodes[0], client_led_by(nodes, nodes[0]), ("q", 1))
+    # Enough to flush a memtable.
+    sent = [f"{number:0200000}" for number in range(100)]
+    nodes[0].client("p").publish_many(("q", it) for it in sent)
+    for node in nodes:
+        node.kill()
+        node.start()
+        wait_until_replicated(nodes)
+    assert collect(nodes[0], device, len(sent)) == sent
     assert not any((it.folder / "data" / name).exists() for it in nodes for name in ("store", "CURRENT"))
 
 
