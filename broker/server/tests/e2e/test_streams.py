@@ -205,7 +205,7 @@ def test_a_full_disk_refuses_publishers_and_new_readers(broker):
     broker.expect_log("writes to the store are paused")
     assert broker.client().publish("t/0", "refused", 1).code == QUOTA_EXCEEDED
     reader = broker.client()
-    reader.send(wire.subscribe(1, [("$stream/s@earliest", 1)]))
+    reader.send(wire.subscribe(1, ("$stream/s@earliest", 1)))
     assert reader.expect(wire.DISCONNECT).code == SERVER_BUSY
     again(broker, True, {"store.reserve_bytes": 0})
     assert stored(broker) == numbers(3)

@@ -86,7 +86,7 @@ def test_a_long_stream_replays_in_order_after_kill_9_with_flat_memory(broker):
     reader.quiet()
     for name, samples in (("writing", writing), ("replaying", reading)):
         print(f"\n{name} {MESSAGES:,} messages, MiB:", *(it >> 20 for it in samples[:: len(samples) // 10 or 1]), "peak", max(samples) >> 20)
-        assert max(samples) - idle < MEMORY_GROWTH_MAX
+    assert max(writing + reading) - idle < MEMORY_GROWTH_MAX
 
 
 @contextmanager
