@@ -289,22 +289,6 @@ impl Consensus {
         version.ok_or(ProposeError::Outdated)
     }
 
-    /// Removes this node from the group before it leaves the cluster, so that the others keep their majority.
-    ///
-    /// # Errors
-    ///
-    /// [`Unavailable`].
-    pub async fn retire(&self) -> Result<(), Unavailable> {
-        self.0.is_retired.store(true, Ordering::Relaxed);
-        let id = self.status().id;
-        match self.running().map(|running| running.roster().voters) {
-            Some(voters) if voters.len() > 1 && voters.contains(&id) => {
-                self.ask_leader(|| MemberRequest::Retire(id)).await
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// The leader and the members.
     #[must_use]
     pub fn overview(&self) -> Overview {

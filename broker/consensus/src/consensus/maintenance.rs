@@ -1,17 +1,18 @@
 //! Whether the group can spare a node, and the handover before a node stops.
 
-use cluster_link::NodeId;
+use core::sync::atomic::Ordering;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use cluster_link::NodeId;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::Consensus;
+use super::{Consensus, Unavailable};
 use crate::Peer;
 use crate::discovery::POLL_TIME;
 use crate::group::Status;
-use crate::network::{Request, call};
+use crate::network::{MemberRequest, Request, call};
 
 /// How long a node that is about to go waits for the voters to be complete.
 const COMPLETE_TIME: Duration = Duration::from_secs(5);
@@ -51,6 +52,22 @@ impl Consensus {
             }
         };
         _ = timeout(TRANSFER_TIME, transfer).await;
+    }
+
+    /// Removes this node from the group before it leaves the cluster, so that the others keep their majority.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`].
+    pub async fn retire(&self) -> Result<(), Unavailable> {
+        self.0.is_retired.store(true, Ordering::Relaxed);
+        let id = self.status().id;
+        match self.running().map(|running| running.roster().voters) {
+            Some(voters) if voters.len() > 1 && voters.contains(&id) => {
+                self.ask_leader(|| MemberRequest::Retire(id)).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// A hash of this node's rack, once the partition map has it.

@@ -16,7 +16,7 @@ use self::follower::MapFollower;
 use super::imports::Imports;
 use super::nodes::Nodes;
 use super::{ClusterError, ClusterStart, readiness};
-use crate::JoinGate;
+use crate::access::JoinGate;
 
 /// The pause between two reports to the controller.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);

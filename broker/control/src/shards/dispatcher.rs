@@ -4,6 +4,7 @@
 //! the shard that they name.
 
 mod reports;
+mod rules;
 mod streams;
 
 use core::time::Duration;
@@ -23,7 +24,6 @@ use super::mailbox::Mailboxes;
 use super::packet_trace::{TraceEvents, TraceSubscribers};
 use super::snapshot::ShardMetrics;
 use crate::access::{AccessChain, AuthWorkers, AuthzJob, Denials, ExternalAuthorizer};
-use crate::sync::locked;
 
 pub(crate) use reports::Reports;
 
@@ -106,26 +106,6 @@ impl DispatcherHandle {
     /// Installs a policy and an access chain, and waits until each shard has the policy or has timed out.
     pub(crate) async fn change_access(&self, access: Arc<dyn Access>, access_chain: AccessChain) {
         self.announce(Request::Access(access, access_chain)).await;
-    }
-
-    /// Installs these rules, and waits until each shard has them or has timed out.
-    pub(crate) async fn set_rules(&self, set: Arc<RuleSet>) {
-        self.announce(Request::Rules(set)).await;
-    }
-
-    /// Waits until a shard has applied `effects` durably; false if the dispatcher is gone.
-    pub(crate) async fn apply_effects(&self, shard: ShardId, effects: RuleEffects) -> bool {
-        let response = self.call(|reply| Request::Effects(shard, effects, reply));
-        response.await.is_some()
-    }
-
-    pub(crate) async fn release(&self, shard: ShardId, releases: Vec<(Number, Release)>) {
-        // Without a dispatcher the process is ending, and the entries are sent again after the next start.
-        self.send(Request::Release(shard, releases)).await;
-    }
-
-    pub(crate) fn take_rule_reports(&self) -> Option<mpsc::UnboundedReceiver<RuleReport>> {
-        locked(&self.rule_reports).take()
     }
 
     /// Traces the packets of `target` until the receiver is dropped; `None` if the limit on traces is reached.

@@ -68,7 +68,13 @@ def fill(nodes):
     store(nodes[2], "member", ("$share/g/jobs", 1))
     store(nodes[2], "twice", ("first", 1))
     publisher = nodes[0].client("p", **EVE)
-    for topic, payload, qos in [("all", "1", 1), ("all", "2", 2), ("away", "queued", 1), ("jobs", "queued", 1), ("first", "first", 1)]:
+    for topic, payload, qos in [
+        ("all", "1", 1),
+        ("all", "2", 2),
+        ("away", "queued", 1),
+        ("jobs", "queued", 1),
+        ("first", "first", 1),
+    ]:
         assert publisher.publish(topic, payload, qos).code == 0
     publisher.publish_many(("long", it) for it in LONG_QUEUE)
     publisher.publish("retained", "kept", 1, retain=True)
@@ -92,7 +98,12 @@ def fill_without_last(nodes):
     until(lambda: all(connected(it) == 1 for it in nodes[:2]), "the last node is down", 30)
     store(nodes[0], "twice", ("second", 1))
     publisher = nodes[0].client("p", **EVE)
-    for topic, payload, qos in [("second", "second", 1), ("away", "spooled 1", 1), ("away", "spooled 2", 2), ("jobs", "spooled", 1)]:
+    for topic, payload, qos in [
+        ("second", "second", 1),
+        ("away", "spooled 1", 1),
+        ("away", "spooled 2", 2),
+        ("jobs", "spooled", 1),
+    ]:
         assert publisher.publish(topic, payload, qos).code == 0
     assert publisher.publish("away", "spooled 3", 1, props={"content_type": "text"}).code == 0
     assert publisher.publish("$delayed/20/late", "delayed", 1).code == 0
@@ -103,7 +114,7 @@ def assert_refused(node, program):
         return {it: it.stat().st_mtime_ns for it in Path(node.settings["node.data_dir"]).rglob("*")}
 
     before = files()
-    ran = subprocess.run([program, *node.command()[1:]], capture_output=True, text=True, timeout=30)
+    ran = subprocess.run([program, *node.command()[1:]], capture_output=True, text=True, timeout=30, check=False)
     assert ran.returncode != 0 and "one full restart" in ran.stderr and files() == before, ran
 
 
@@ -133,7 +144,13 @@ def write(version, new_program, folder):
         until(lambda: all(ok(it, "GET", users)["data"] for it in nodes), "all know the user")
         fill(nodes)
         if bridge_url:
-            until(lambda: all(len(json.loads(it.get("/cluster?format=json"))["configuration"]["voters"]) == 3 for it in nodes), "all vote", 60)
+            until(
+                lambda: all(
+                    len(json.loads(it.get("/cluster?format=json"))["configuration"]["voters"]) == 3 for it in nodes
+                ),
+                "all vote",
+                60,
+            )
             rule(nodes[0], 'SELECT payload FROM "bridged"', "http:a")
             for index, node in enumerate(nodes):
                 node.client("p", **EVE).publish("bridged", str(index), 1)

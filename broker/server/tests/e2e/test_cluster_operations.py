@@ -172,7 +172,13 @@ def test_a_cluster_is_restored_as_the_guide_says_with_its_newest_archive(nodes):
     for node in nodes:
         wipe(node)
     for node in nodes:
-        follow("backup.md", "Restore a cluster", node, {"/var/lib/skein": "data"}, {"start": partial(node.start, ready=False)})
+        follow(
+            "backup.md",
+            "Restore a cluster",
+            node,
+            {"/var/lib/skein": "data"},
+            {"start": partial(node.start, ready=False)},
+        )
     settle(*nodes)
     until(lambda: [rules(node) for node in nodes] == [["added"]] * 3, "the newest archive has won")
     assert len(ok(nodes[0], "GET", "/config/history")) == 3

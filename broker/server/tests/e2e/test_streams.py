@@ -32,7 +32,15 @@ def test_every_version_reads_from_every_start(broker):
     assert abs(between / 1e6 - time.time()) < 60
     until(lambda: time.time() > between / 1e6 + 0.05, "the clock advances")
     fill(broker, 4, 6)
-    starts = {"": (6, 8), "@latest": (6, 8), "@earliest": (8,), "@3": (3, 8), "@-1h": (8,), f"@{between}": (4, 8), "@0/t/1": (1, 8, 2)}
+    starts = {
+        "": (6, 8),
+        "@latest": (6, 8),
+        "@earliest": (8,),
+        "@3": (3, 8),
+        "@-1h": (8,),
+        f"@{between}": (4, 8),
+        "@0/t/1": (1, 8, 2),
+    }
     readers = [
         (subscriber(broker, f"$stream/s{start}", f"{version}{start}", version, qos), numbers(*bounds))
         for qos, version in enumerate((wire.V31, wire.V311, wire.V5))
@@ -130,7 +138,9 @@ def test_only_the_last_value_of_each_key_is_kept_across_kill_9(broker):
     }
     for index, key in enumerate(keys):
         assert declare(broker, name=f"s{index}", is_lastvalue=True, key_expression=key)["key_expression"] == key
-    for number, (client_id, topic, value) in enumerate([("p", "t/a", "x"), ("p", "t/b", "y"), ("p", "t/a/c", "y"), ("q", "t/a", "y")]):
+    for number, (client_id, topic, value) in enumerate(
+        [("p", "t/a", "x"), ("p", "t/b", "y"), ("p", "t/a/c", "y"), ("q", "t/a", "y")]
+    ):
         if number == 2:
             again(broker, True)
         broker.client(client_id).publish(topic, str(number), 1, props={"user": [("k", value)]})

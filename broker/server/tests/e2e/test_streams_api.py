@@ -89,7 +89,10 @@ def test_a_file_is_checked(idle):
     for text, problem in [
         (queue + "store.enabled = false", "requires `store.enabled = true`"),
         (queue + "streams.declared.s0.topic_filter = t", "has the name of a stream"),
-        (queue + "streams.declared = " + json.dumps({f"n{n}": {"topic_filter": "t"} for n in range(1000)}), "more than 1000"),
+        (
+            queue + "streams.declared = " + json.dumps({f"n{n}": {"topic_filter": "t"} for n in range(1000)}),
+            "more than 1000",
+        ),
     ]:
         idle.text = text
         ran = idle.cli("config", "check", str(idle.config_file()))
@@ -117,7 +120,12 @@ def test_the_file_of_the_guide_is_followed_and_reloaded(start):
 def test_roles_and_scopes_apply_and_changes_are_audited(broker):
     declare(broker)
     assert ok(broker, "GET", "/audit")["data"][0]["names"] == ["s"]
-    requests = [("GET", "/streams"), ("GET", "/stream/s/messages"), ("DELETE", "/stream/s/messages"), ("GET", "/queue/s/messages")]
+    requests = [
+        ("GET", "/streams"),
+        ("GET", "/stream/s/messages"),
+        ("DELETE", "/stream/s/messages"),
+        ("GET", "/queue/s/messages"),
+    ]
     for name, rights, expected in [
         ("viewer", {"role": "viewer"}, [200, 403, 403, 403]),
         ("monitor", {"scopes": ["monitoring"]}, [403] * 4),

@@ -24,7 +24,13 @@ WINDOWS = range(0, MESSAGES, WINDOW)
 SIZE = 256
 MEMORY_GROWTH_MAX = 128 << 20
 SETTINGS = {"mqtt.max_inflight": WINDOW, "mqtt.max_receive": WINDOW}
-pytestmark = [pytest.mark.skein, pytest.mark.slow, pytest.mark.serial, pytest.mark.config(SETTINGS), pytest.mark.timeout(3600)]
+pytestmark = [
+    pytest.mark.skein,
+    pytest.mark.slow,
+    pytest.mark.serial,
+    pytest.mark.config(SETTINGS),
+    pytest.mark.timeout(3600),
+]
 
 
 def payloads(first):
@@ -85,7 +91,12 @@ def test_a_long_stream_replays_in_order_after_kill_9_with_flat_memory(broker):
         reading.append(memory(broker))
     reader.quiet()
     for name, samples in (("writing", writing), ("replaying", reading)):
-        print(f"\n{name} {MESSAGES:,} messages, MiB:", *(it >> 20 for it in samples[:: len(samples) // 10 or 1]), "peak", max(samples) >> 20)
+        print(
+            f"\n{name} {MESSAGES:,} messages, MiB:",
+            *(it >> 20 for it in samples[:: len(samples) // 10 or 1]),
+            "peak",
+            max(samples) >> 20,
+        )
     assert max(writing + reading) - idle < MEMORY_GROWTH_MAX
 
 
@@ -99,7 +110,10 @@ def measured(title, process):
 
     before, started = cpu(), time.monotonic()
     yield
-    print(f"\n{title:<36} {MESSAGES / (cpu() - before):>11,.0f} per CPU-second {MESSAGES / (time.monotonic() - started):>11,.0f} per second", end="")
+    print(
+        f"\n{title:<36} {MESSAGES / (cpu() - before):>11,.0f} per CPU-second {MESSAGES / (time.monotonic() - started):>11,.0f} per second",
+        end="",
+    )
 
 
 @pytest.mark.parametrize("durability", ["strict", "relaxed"])

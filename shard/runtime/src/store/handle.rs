@@ -60,16 +60,16 @@ impl StoreHandle {
     ///
     /// # Errors
     ///
-    /// Fails if the store is closing or cannot be read.
+    /// Fails if the store cannot be read. A closed store has no entries.
     pub fn measure_buffers(
         &self,
         partition: u16,
         visit: &mut dyn FnMut(BufferKey<'_>, usize),
     ) -> Result<(), String> {
         let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let store = store.as_ref().ok_or("the store is being closed")?;
         store
-            .measure_buffers(partition, visit)
+            .as_ref()
+            .map_or(Ok(()), |store| store.measure_buffers(partition, visit))
             .map_err(|error| error.to_string())
     }
 

@@ -19,6 +19,9 @@ use crate::interface::Outputs;
 use crate::persistence::Watermarks;
 use crate::rules::partition_of_key;
 
+/// The topic of a message that carries a buffer entry. It is never routed.
+const TOPIC: &str = "$buffer";
+
 impl Engine {
     /// Whether a client's message must be parked, because the outputs of the selected rules could not be sent on.
     pub(crate) fn waits_for_leaders(&mut self) -> bool {
@@ -141,7 +144,7 @@ fn encode(append: &Append, now: Instant) -> Arc<Message> {
         &append.output,
     ];
     let message = MessageRef {
-        topic: TopicRef::new("$buffer").expect("the topic is valid"),
+        topic: TopicRef::new(TOPIC).expect("the topic is valid"),
         payload: &parts.concat(),
         properties: &[],
         qos: Qos::AtLeastOnce,
