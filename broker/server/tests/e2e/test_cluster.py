@@ -405,7 +405,7 @@ def test_a_node_that_reaches_no_seed_serves_only_clean_sessions(start, tmp_path,
     assert idle.cli("cluster", "keygen", str(key)).returncode == 2, "a key is never overwritten"
     port = free_port()
     settings = {"cluster.key_file": str(key), "cluster.bind": f"127.0.0.1:{port}", "cluster.seeds": f"127.0.0.9:{port}"}
-    broker = start(settings | {"cluster.join_wait": "200ms", "cluster.session_wait": "200ms"}, ready=False)
+    broker = start(settings | {"cluster.join_wait": "200ms", "cluster.session_wait": "3s"}, ready=False)
     until(lambda: "broker_ready" in broker.log(), "the wait for the cluster is over")
     assert not broker.ready()
     broker.dial().connect("stored", code=0x88, **kept())

@@ -140,7 +140,7 @@ def test_archives_of_all_replicas_restore_a_cluster_or_a_single_broker(start, tm
     archives += map(archive, nodes[1:])
     for node in nodes:
         node.kill()
-    for node, file in zip(nodes, archives, strict=False):
+    for node, file in zip(nodes, archives, strict=True):
         shutil.rmtree(node.folder / "data")
         data(node, 0, "import", "--data-dir", "data", "--from", file)
     # The oldest copy comes first.
