@@ -44,6 +44,8 @@ impl Running {
             election_timeout_max,
             install_snapshot_timeout: 10_000,
             enable_pre_vote: Some(true),
+            // A machine can be started from an older image of its disk.
+            allow_log_reversion: Some(true),
             max_payload_entries: ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES_MAX),
             max_in_snapshot_log_to_keep: 0,

@@ -46,7 +46,9 @@ impl PeerStream {
     /// Wraps an accepted socket, with TLS if the peer starts a TLS handshake.
     pub(super) async fn accept(socket: TcpStream, tls: Option<&ClusterTls>) -> io::Result<Self> {
         let mut first = [0];
-        socket.peek(&mut first).await?;
+        if socket.peek(&mut first).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
         match tls {
             _ if first != [HANDSHAKE] => Ok(Self::plain(socket)),
             Some(tls) => Self::secure(socket, tls, Side::Accepted).await,

@@ -136,7 +136,7 @@ class Broker:
     def start(self, ready=True):
         """With `ready=False`, waits only for the API: a cluster node is not ready without a majority."""
         self.spawn()
-        until(lambda: self.ready("/status" if ready else "/health/live"), "the broker serves", 40)
+        until(lambda: self.ready("/status" if ready else "/cluster"), "the broker serves", 40)
         return self
 
     def ready(self, path="/status"):

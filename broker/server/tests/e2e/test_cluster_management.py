@@ -222,7 +222,7 @@ def test_without_a_majority_changes_stop_until_recovery(nodes):
         node.kill()
         node.process = None
     survivor = nodes[0].start(ready=False)
-    assert value(survivor) == "warning"
+    assert until(lambda: value(survivor), "it shows its configuration") == "warning"
     status, answer = change(survivor, "error")
     assert status == 503 and "majority" in answer["message"]
     ok(survivor, "POST", "/banned", {"as": "clientid", "who": "bad"})

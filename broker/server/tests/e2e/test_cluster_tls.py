@@ -3,6 +3,7 @@
 import datetime
 import json
 import shutil
+import socket
 import subprocess
 
 import pytest
@@ -53,7 +54,7 @@ def pair(start, tmp_path, idle):
         nodes = []
         for number, (address, more) in enumerate(zip(seeds, settings)):
             common = {"node.name": f"n{number}", "cluster.key_file": str(key), "cluster.bind": address, "cluster.seeds": seeds}
-            nodes.append(start(common | {"cluster.join_wait": "0s"} | more))
+            nodes.append(start(common | {"cluster.join_wait": "0s"} | more, ready=False))
             nodes[-1].expect_log("A node is down")
             nodes[-1].expect_log(NO_TLS)
         return nodes
@@ -63,6 +64,8 @@ def pair(start, tmp_path, idle):
 
 def test_nodes_with_certificates_are_one_broker(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, tls())
+    # A connection that sends nothing is no TLS failure, and must not be logged as one.
+    socket.create_connection(tuple(nodes[0].settings["cluster.bind"].split(":"))).close()
     assert [secured(node) for node in nodes] == [NODES - 1] * NODES
     assert nodes[0].metrics()["skein_cluster_tls_links"] == NODES - 1
     assert "2 with TLS" in run(nodes[1], "cluster", "status")
