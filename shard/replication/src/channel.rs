@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn an_unknown_service_or_excessive_length_is_malformed() {
-        for header in [[0, 0, 0, 0, 5], [0xff, 0, 0, 0, 1]] {
+        for header in [[0, 0, 0, 0, 0xff], [0xff, 0, 0, 0, 1]] {
             let mut channels = opened();
             channels.receive(PEER, &header);
             assert_eq!(channels.next_frame(PEER), Err(MalformedFrame));

@@ -59,8 +59,10 @@ fn drops_and_lost_connections_are_told() {
     for _ in 0..5 {
         broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
     }
+    // An entry on disk is evicted without reading its message.
+    let topic = if super::STORED { "" } else { "t" };
     let expected = [
-        (Cause::QueueFull, "t".to_owned(), 3),
+        (Cause::QueueFull, topic.to_owned(), 3),
         (Cause::ConnectionLost, String::new(), 1),
     ];
     assert_eq!(short(&mut broker, "c"), expected);

@@ -51,6 +51,21 @@ pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, Cl
     (Arc::new(nodes), ordered)
 }
 
+/// A partition map whose only node is the local one.
+pub(in crate::cluster) fn map_of(nodes: &Nodes) -> Arc<PartitionMap> {
+    let founder = shard_replication::Registration {
+        member: shard_replication::Member {
+            node: nodes.own.node,
+            incarnation: shard_replication::Incarnation(1),
+        },
+        rack: String::new(),
+        weight: 1,
+        lost_data: false,
+        min_version: shard_replication::Version(0),
+    };
+    Arc::new(PartitionMap::new(8, 3, [founder]).expect("the sizes are valid"))
+}
+
 /// Another node, as gossip reports it.
 pub(in crate::cluster) fn other(run: u64, weight: u16) -> Member {
     let address = "127.0.0.1:1".parse().unwrap_or_else(|_| unreachable!());
@@ -125,7 +140,7 @@ fn forgotten(orders: &mut UnboundedReceiver<(ShardId, ClusterCommand)>) -> usize
 }
 
 #[tokio::test]
-async fn a_node_that_is_removed_is_forgotten_at_once_and_joins_as_a_new_one() {
+async fn a_node_that_is_removed_is_forgotten_once_it_leads_nothing_and_joins_as_a_new_one() {
     let (nodes, mut orders) = nodes();
     nodes.up(&other(5, 100));
     for (name, error) in [
@@ -138,6 +153,8 @@ async fn a_node_that_is_removed_is_forgotten_at_once_and_joins_as_a_new_one() {
     nodes.down(OTHER);
     assert_eq!(forgotten(&mut orders), 0);
     assert_eq!(nodes.remove(&OTHER.to_string(), NOW), Ok(()));
+    assert_eq!(forgotten(&mut orders), 0, "without a map it may lead");
+    nodes.set_map(map_of(&nodes));
     assert_eq!(forgotten(&mut orders), SHARDS);
     assert!(nodes.view().members.is_empty());
     assert_eq!(nodes.remove("other", NOW), Err(DepartureError::Unknown));
@@ -150,6 +167,7 @@ async fn a_node_that_is_removed_is_forgotten_at_once_and_joins_as_a_new_one() {
 #[tokio::test]
 async fn a_node_that_is_removed_elsewhere_is_forgotten_when_it_is_down_here_too() {
     let (nodes, mut orders) = nodes();
+    nodes.set_map(map_of(&nodes));
     let removed = |run, at| Removed {
         node: OTHER.0,
         run,

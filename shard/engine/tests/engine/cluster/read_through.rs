@@ -60,7 +60,7 @@ fn a_subscriber_gets_what_has_not_come_yet() {
         let (mut nodes, client) = apart(&shards, "x");
         nodes.cut(OLD, NEW, false);
         let one = brought(&mut nodes, client, "t/2/2997", SECOND);
-        assert_eq!(one, [("t/2/2997".into(), "x".into())]);
+        assert_eq!(one, [("t/2/2997".into(), "x".into())], "{shards:?}");
         assert_eq!(brought(&mut nodes, client, "t/2/none", SECOND), []);
         let many = brought(&mut nodes, client, "+/3/#", 4 * SECOND);
         let wanted = (3..MESSAGES).step_by(5);

@@ -1,6 +1,6 @@
 //! Tests of restoring the list of peers after a restart.
 
-use super::super::tests::{SHARDS, nodes, other};
+use super::super::tests::{SHARDS, map_of, nodes, other};
 use super::*;
 
 /// Writes the peers to a file and reads them back.
@@ -30,6 +30,7 @@ async fn known_peers_are_restored_as_down() {
 #[tokio::test]
 async fn a_removed_peer_is_not_restored() {
     let (nodes, _orders) = nodes();
+    nodes.set_map(map_of(&nodes));
     nodes.up(&other(5, 100));
     nodes.down(other(5, 100).node);
     assert_eq!(reread(&nodes).len(), 1);
