@@ -9,7 +9,7 @@ const NAME_BYTES_MAX: usize = 64;
 pub(crate) const TYPO_EDITS: usize = 2;
 
 /// The candidate that takes the fewest edits (insert, delete, replace, swap neighbours) from `name`,
-/// and their number.
+/// and their number. A tie goes to one that completes `name`.
 ///
 /// At most one edit in three characters is allowed, so that an unrelated word is not proposed.
 pub(crate) fn nearest<'a>(
@@ -22,7 +22,7 @@ pub(crate) fn nearest<'a>(
         .filter(|_| name.len() <= NAME_BYTES_MAX)
         .map(|candidate| (strsim::osa_distance(name, candidate), candidate))
         .filter(|(edits, _)| *edits <= limit)
-        .min()
+        .min_by_key(|&(edits, candidate)| (edits, !candidate.starts_with(name), candidate))
 }
 
 /// The key called `name` that is closest to `place`, the path at which `name` was written.
