@@ -8,7 +8,12 @@ const PAGE_ENTRIES: usize = 256;
 /// Entries by which a page grows.
 const GROWTH: usize = 16;
 
-/// Maps the hash of a client ID to a holder and a claim number, in sorted pages of 18-byte entries.
+/// The bits of a holder: enough for 128 nodes with 128 shards each.
+const HOLDER_BITS: u32 = 14;
+
+/// Maps the hash of a client ID to a holder and a claim number, in sorted pages of 16-byte entries.
+///
+/// Holders are below 2^14, and numbers below 2^50.
 #[derive(Debug, Default)]
 pub struct ClaimMap {
     /// By the lowest hash that a page may hold. No page is empty.
@@ -16,11 +21,19 @@ pub struct ClaimMap {
 }
 
 #[derive(Clone, Copy, Debug)]
-#[repr(C, packed(2))]
 struct Entry {
     client: u64,
-    number: u64,
-    holder: u16,
+    /// The number, and below it the holder.
+    packed: u64,
+}
+
+impl Entry {
+    const fn claim(self) -> (u16, u64) {
+        (
+            (self.packed & ((1 << HOLDER_BITS) - 1)) as u16,
+            self.packed >> HOLDER_BITS,
+        )
+    }
 }
 
 impl ClaimMap {
@@ -29,15 +42,14 @@ impl ClaimMap {
     pub fn get(&self, client: u64) -> Option<(u16, u64)> {
         let (_, page) = self.pages.range(..=client).next_back()?;
         let entry = page[search(page, client).ok()?];
-        Some((entry.holder, entry.number))
+        Some(entry.claim())
     }
 
     /// Records a claim, and returns the one that it replaces.
     pub fn insert(&mut self, client: u64, holder: u16, number: u64) -> Option<(u16, u64)> {
         let entry = Entry {
             client,
-            number,
-            holder,
+            packed: number << HOLDER_BITS | u64::from(holder),
         };
         let Some((_, page)) = self.pages.range_mut(..=client).next_back() else {
             self.pages.insert(0, vec![entry]);
@@ -46,7 +58,7 @@ impl ClaimMap {
         let index = match search(page, client) {
             Ok(index) => {
                 let old = core::mem::replace(&mut page[index], entry);
-                return Some((old.holder, old.number));
+                return Some(old.claim());
             }
             Err(index) => index,
         };
@@ -70,13 +82,13 @@ impl ClaimMap {
         if page.is_empty() {
             self.pages.remove(&first);
         }
-        Some((entry.holder, entry.number))
+        Some(entry.claim())
     }
 
     /// Removes all claims of a holder.
     pub fn remove_holder(&mut self, holder: u16) {
         self.pages.retain(|_, page| {
-            page.retain(|entry| entry.holder != holder);
+            page.retain(|entry| entry.claim().0 != holder);
             !page.is_empty()
         });
     }
@@ -91,6 +103,13 @@ mod tests {
     use wire_message::Seed;
 
     use super::*;
+
+    #[test]
+    fn the_largest_holder_and_number_are_kept() {
+        let (mut map, holder, number) = (ClaimMap::default(), 128 * 128 - 1, (1 << 50) - 1);
+        map.insert(7, holder, number);
+        assert_eq!(map.get(7), Some((holder, number)));
+    }
 
     #[test]
     fn it_behaves_like_an_ordered_map_while_pages_split_and_vanish() {

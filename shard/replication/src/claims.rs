@@ -11,7 +11,7 @@ use crate::channel::{Endpoint, MalformedFrame};
 pub struct Claim {
     /// The hash of the client ID.
     pub client: u64,
-    /// Derived from the wall time of the CONNECT; unique on its shard, and never zero.
+    /// Derived from the wall time of the CONNECT; unique on its shard, never zero, and below 2^50.
     pub number: u64,
 }
 

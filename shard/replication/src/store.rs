@@ -7,6 +7,7 @@ mod compaction;
 mod discard;
 mod disk;
 mod local;
+mod pending;
 mod recovery;
 mod retention;
 mod snapshots;
@@ -316,12 +317,6 @@ impl ReplicatedStore {
     pub fn poll(&mut self) -> Option<StoreEvent> {
         self.advance();
         self.events.pop_front()
-    }
-
-    /// Whether [`Self::flush`] has left an event.
-    #[must_use]
-    pub fn has_events(&self) -> bool {
-        !self.events.is_empty()
     }
 
     /// Takes the commands for the consensus group.

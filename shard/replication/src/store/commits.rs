@@ -74,4 +74,11 @@ impl Commits {
             .front()
             .map_or(self.last, |(batch, ..)| Sequence(batch.0 - 1))
     }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.held.is_none()
+            && self.entries.is_empty()
+            && self.batches.is_empty()
+            && self.reads.is_empty()
+    }
 }

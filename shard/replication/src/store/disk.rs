@@ -106,4 +106,8 @@ impl<T> Disk<T> {
         self.outstanding.insert(RequestId(self.last_read), purpose);
         Some(StoreRequest::Read(RequestId(self.last_read), read))
     }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.unsubmitted.is_empty() && self.reads.is_empty()
+    }
 }

@@ -102,6 +102,21 @@ impl Replicated {
     pub(crate) fn unconfirmed(&self) -> Watermarks {
         self.producer.watermark()
     }
+
+    /// Whether no component has work for the end of the turn, as with traffic between clean sessions.
+    fn is_idle(&self) -> bool {
+        !self.readiness.is_busy()
+            && self.store.is_idle()
+            && self.producer.is_idle()
+            && self.outbox.is_idle()
+            && self.confirmations.is_idle()
+            && self.withdrawals.is_idle()
+            && self.imports.is_idle()
+            && self.delayed.is_idle()
+            && self.buffer_terms.is_idle()
+            && self.copy_requests.is_idle()
+            && self.copy_answers.is_idle()
+    }
 }
 
 impl Cluster {
@@ -259,6 +274,20 @@ impl Engine {
 
     #[inline(never)]
     pub(crate) fn end_replicated_turn(&mut self, now: Instant, out: &mut Outputs) {
+        self.settle(now, out);
+        let is_busy = !self.cluster.replication().is_idle() || self.has_proxy_work();
+        if is_busy {
+            self.advance_replication(now, out);
+        }
+        let first = out.actions.len();
+        self.commit_turn(out);
+        if is_busy || out.actions.len() > first {
+            self.replicate_turn(first, now, out);
+        }
+    }
+
+    #[inline(never)]
+    fn advance_replication(&mut self, now: Instant, out: &mut Outputs) {
         self.poll_replicas(now, out);
         self.schedule_loaded_delayed(now);
         self.run_proxy(now, out);
@@ -274,9 +303,6 @@ impl Engine {
         self.answer_imports(out);
         self.report_entries(out);
         self.request_copies(now);
-        let first = out.actions.len();
-        self.commit_turn(out);
-        self.replicate_turn(first, now, out);
     }
 
     pub(crate) fn has_replication_work(&self) -> bool {

@@ -33,7 +33,7 @@ pub(super) struct ClaimRequest {
 
 impl Claimant {
     pub(super) fn new_claim(&mut self, client: u64, wall: UnixMillis) -> Claim {
-        self.last_number = (self.last_number + 1).max(wall.0 << 16);
+        self.last_number = (self.last_number + 1).max(wall.0 << 8);
         Claim {
             client,
             number: self.last_number,

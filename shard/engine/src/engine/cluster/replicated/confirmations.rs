@@ -33,6 +33,12 @@ impl Confirmations {
             });
             Some((*link, done.last()?.0))
         });
-        committed.collect()
+        let committed = committed.collect();
+        self.by_link.retain(|_, queue| !queue.is_empty());
+        committed
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.by_link.is_empty()
     }
 }

@@ -31,6 +31,10 @@ impl DelayedPartitions {
     pub(super) fn load(&mut self, partition: PartitionId, record: StoredDelayed) {
         self.loading.entry(partition).or_default().push(record);
     }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.loading.is_empty()
+    }
 }
 
 impl Engine {

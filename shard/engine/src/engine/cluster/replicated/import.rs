@@ -32,6 +32,10 @@ impl PendingImports {
             });
         }
     }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.0.is_empty()
+    }
 }
 
 impl Engine {

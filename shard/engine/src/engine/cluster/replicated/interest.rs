@@ -22,6 +22,12 @@ pub(super) struct Withdrawals {
     by_batch: VecDeque<(u64, (PartitionId, Interested))>,
 }
 
+impl Withdrawals {
+    pub(super) fn is_idle(&self) -> bool {
+        self.of_turn.is_empty() && self.by_batch.is_empty()
+    }
+}
+
 impl Engine {
     /// Withdraws the interest of an ended subscription, after the commit if it is replicated.
     pub(crate) fn withdraw_ended(

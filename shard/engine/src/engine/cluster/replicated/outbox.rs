@@ -121,4 +121,8 @@ impl Outbox {
             }
         }
     }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.is_empty() && !self.has_shrunk
+    }
 }

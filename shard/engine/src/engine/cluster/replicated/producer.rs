@@ -380,4 +380,8 @@ impl Producer {
         let target = Target::Partition(partition, Purpose::Group);
         self.enqueue(add_header(&assignments, &one.message), target, identity);
     }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.messages.is_empty() && self.answers.is_empty() && !self.has_blocked
+    }
 }

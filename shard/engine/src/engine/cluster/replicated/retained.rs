@@ -80,6 +80,10 @@ impl CopyRequests {
     fn first_batch(&self) -> Option<Sequence> {
         self.by_number.values().next().map(|(batch, _)| *batch)
     }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.by_number.is_empty()
+    }
 }
 
 /// Requests of other nodes that wait for the local store.
@@ -133,6 +137,10 @@ impl CopyAnswers {
                 channels.send(to, Service::Retained, |frame| answer.write(frame));
             }
         }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.queue.is_empty()
     }
 }
 

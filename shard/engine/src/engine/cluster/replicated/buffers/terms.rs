@@ -71,6 +71,10 @@ impl Terms {
             report(BufferEvent::Committed(entries), out);
         }
     }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.uncommitted.is_empty()
+    }
 }
 
 fn report(event: BufferEvent, out: &mut Outputs) {
