@@ -151,6 +151,11 @@ impl Engine {
     ///
     /// If this shard was picked for its online members and has none left, the message is
     /// redispatched. Returns the XOR of the hashes of the groups served.
+    #[expect(
+        clippy::inline_always,
+        reason = "every message on the general path passes here"
+    )]
+    #[inline(always)]
     pub(crate) fn deliver_to_groups(
         &mut self,
         envelope: &mut Envelope<'_>,
