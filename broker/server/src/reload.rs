@@ -128,9 +128,9 @@ impl Reload {
                     self.certificates.write_secrets();
                     self.tidy().await;
                 }
-                _ = hangups.recv() => drop(self.serve(ConfigAction::Read, control).await),
+                _ = hangups.recv() => drop(Box::pin(self.serve(ConfigAction::Read, control)).await),
                 // Whoever went away needs no answer.
-                Some(request) = requests.recv() => drop(request.answer.send(self.serve(request.action, control).await)),
+                Some(request) = requests.recv() => drop(request.answer.send(Box::pin(self.serve(request.action, control)).await)),
             }
         }
     }

@@ -10,6 +10,7 @@ impl ReplicatedStore {
     }
 
     /// Whether [`Self::poll`] and [`Self::flush`] would do nothing.
+    #[must_use]
     #[inline]
     pub fn is_idle(&self) -> bool {
         self.events.is_empty()

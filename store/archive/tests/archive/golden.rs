@@ -138,12 +138,12 @@ fn an_archive_of_version_4_has_the_streams_and_their_readers() {
         let Item::Record { stored, .. } = item else {
             return;
         };
-        match stored {
-            Stored::Stream(_, StreamItem::Entry(_)) => messages += 1,
-            Stored::Stream(_, StreamItem::Head(_)) => heads += 1,
-            Stored::Stream(_, StreamItem::Latest(summary)) => latest.push(summary.offset),
-            Stored::Subscription(_, _, subscription) => readers.extend(subscription.position),
-            _ => {}
+        messages += u32::from(matches!(stored, Stored::Stream(_, StreamItem::Entry(_))));
+        heads += u32::from(matches!(stored, Stored::Stream(_, StreamItem::Head(_))));
+        if let Stored::Stream(_, StreamItem::Latest(summary)) = stored {
+            latest.push(summary.offset);
+        } else if let Stored::Subscription(_, _, subscription) = stored {
+            readers.extend(subscription.position);
         }
     })
     .expect("the data is intact");

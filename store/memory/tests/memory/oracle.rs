@@ -44,9 +44,7 @@ impl Oracle {
             | Operation::FinishSnapshot { .. }
             | Operation::TrimLog { .. }
             | Operation::WriteLog(_)
-            | Operation::WriteSnapshot(_) => {
-                unreachable!("the scripts have no action buffers or logs")
-            }
+            | Operation::WriteSnapshot(_) => unreachable!("the scripts have none of these"),
             Operation::DropDelayed { due, number } => _ = self.delayed.remove(&(*due, *number)),
             Operation::DropFlight { session, packet_id } => {
                 let (session, packet_id) = (*session, *packet_id);

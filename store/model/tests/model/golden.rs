@@ -268,9 +268,8 @@ fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
             Family::Sessions
         }
         Stored::Next(number) => {
-            key.extend_from_slice(store_model::MetaKey::Next.as_bytes());
-            value = store_model::MetaKey::Next.value(number.0);
-            Family::Meta
+            let next = store_model::MetaKey::Next;
+            return (Family::Meta, next.as_bytes().into(), next.value(number.0));
         }
         Stored::Dropped(number) => return dropped(*number),
         Stored::Buffered(..)
