@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_link::link::{FRAME_ROOM, Hello, Payload, Receiver};
+use cluster_link::link::{Hello, Receiver};
 use cluster_link::{NodeId, Peer};
 use shard_engine::{
     InboundLinkKey, Input, MemberInfo, MemberSet, Origin, OutboundLink, PeerIncarnation, Settings,
@@ -32,7 +32,7 @@ pub(crate) struct Nodes {
     pub(crate) mute: BTreeSet<(usize, usize)>,
     /// Pairs of a node and a peer that its gossip reports as down, regardless of links.
     pub(crate) unheard: BTreeSet<(usize, usize)>,
-    /// Links from a shard of a node to a node that carry one message or RPC every 20 ms. Interest updates take no time slot.
+    /// Links from a shard of a node to a node on which a frame comes only every 20 ms.
     pub(crate) slow: BTreeSet<(usize, usize, usize)>,
 }
 
@@ -404,9 +404,6 @@ impl Nodes {
                 broker.pass(Duration::from_millis(20));
             }
             for link in self.slow.clone() {
-                while self.links.get(&link).is_some_and(Link::has_interest_next) {
-                    self.deliver(link);
-                }
                 self.deliver(link);
             }
             self.settle();
@@ -419,11 +416,6 @@ impl Nodes {
 }
 
 impl Link {
-    fn has_interest_next(&self) -> bool {
-        let next = self.wire.front().map(|it| Payload::read(&it[FRAME_ROOM..]));
-        matches!(next, Some(Ok(Some(Payload::Interest(..)))))
-    }
-
     /// The connection is lost, with all that was on its way.
     fn close(&mut self, now: Instant) {
         self.wire.clear();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shard_engine::limits::LOOKUPS_MAX;
+use shard_engine::limits::{LOOKUPS_MAX, RING_ENTRIES};
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Version};
 
@@ -29,7 +29,10 @@ fn apart(shards: &[usize], payload: &str) -> (Nodes, Client) {
     for number in 0..MESSAGES {
         let topic = format!("t/{}/{number:04}", number % 5);
         nodes.brokers[OLD].retain(publisher, &topic, payload);
+        // The harness does not report freed ring slots by itself.
+        nodes.brokers[OLD].set_room(RING_ENTRIES);
     }
+    assert_eq!(nodes.count_retained(OLD), MESSAGES);
     let client = nodes.connect(NEW, &Connect::new(Version::V5, "reader")).0;
     // Nobody is told what is new by now.
     nodes.pass(SECOND);
