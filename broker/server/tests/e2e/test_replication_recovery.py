@@ -107,9 +107,11 @@ def test_a_running_node_that_joins_another_brings_its_sessions(start, tmp_path, 
     second = start(settings | {"cluster.key_file": first.settings["cluster.key_file"]})
     second.expect_log(PEER_WARNINGS)
     subscribe(second, DEVICES)
-    publish(second, b"before")
     clean = second.client("clean")
     clean.subscribe(("data", 2))
+    publish(second, b"before")
+    # The outbox forwards a message only after its acknowledgement.
+    assert clean.payloads(1) == [b"before"]
     joined = second.cli("cluster", "join", first.settings["cluster.bind"])
     assert joined.returncode == 0, joined.stderr
     wait_for_imports([first, second])
