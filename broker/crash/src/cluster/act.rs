@@ -35,9 +35,9 @@ const LOST_AFTER: Duration = Duration::from_secs(12);
 /// Time for retained messages to converge without anti-entropy, which runs every 30 s.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Maximum delay of CONNACK, acknowledgements and deliveries from a fault on another node: the
-/// failover target.
-pub(super) const STALL_MAX: Duration = Duration::from_secs(10);
+/// Maximum delay of CONNACK, acknowledgements and deliveries from a fault on another node. A
+/// failover takes 3 s; the rest allows for a loaded machine.
+pub(super) const STALL_MAX: Duration = Duration::from_secs(9);
 
 pub(super) struct Phase<'a> {
     cluster: &'a mut Cluster,
