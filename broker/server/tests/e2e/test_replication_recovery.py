@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from broker import HOST, free_port, until
-from replicated import PEER_WARNINGS, connect, form, start_all, status, try_connect, wait_until_replicated
+from replicated import PEER_WARNINGS, connect, form, lose, start_all, status, try_connect, wait_until_replicated
 
 pytestmark = pytest.mark.skein
 
@@ -87,8 +87,7 @@ def test_the_last_of_three_nodes_serves_its_copies_after_recover(start, tmp_path
     subscribe(survivor, DEVICES)
     publish(survivor, b"before")
     for victim in victims:
-        victim.kill()
-        victim.process = None
+        lose(victim)
     survivor.expect_log(RECOVERED)
     recovered = survivor.cli("cluster", "recover")
     assert recovered.returncode == 0, recovered.stderr
@@ -122,8 +121,7 @@ def test_a_running_node_that_joins_another_brings_its_sessions(start, tmp_path, 
 
 def test_an_empty_node_that_reaches_no_seed_serves_no_empty_sessions(start, tmp_path, idle):
     other, node = form(start, tmp_path, idle, {"cluster.session_wait": "3s"}, shards=(1, 1))
-    other.kill()
-    other.process = None
+    lose(other)
     node.kill()
     shutil.rmtree(node.folder / "data")
     node.settings["cluster.join_wait"] = "100ms"
