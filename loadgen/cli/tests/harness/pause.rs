@@ -68,5 +68,5 @@ fn a_pause_over_the_end_is_no_loss_and_counts_where_messages_were_due() {
     let p90 = latency["intended"]["p90_ns"].as_u64().unwrap();
     assert!(p90 >= 1_500_000_000, "{p90} ns");
     let count = latency["intended"]["count"].as_u64().unwrap();
-    assert!((3_900..=4_100).contains(&count), "{count}");
+    assert_eq!(count, 4_000);
 }

@@ -22,7 +22,7 @@ impl ClientPool {
     pub(super) fn begin(&mut self, stage: usize, now: Instant, out: &mut Out) {
         let plan = Arc::clone(&self.plan);
         let number = u16::try_from(stage).expect("plans have few stages");
-        self.counters.begin(number, now);
+        self.counters.begin(number, plan.stages[stage].until, now);
         let mut watchers = self.audience.will_subscribers().iter();
         self.awaits_wills = watchers.all(|group| plan.stays_until_settled(*group, stage));
         let stage = plan

@@ -1,5 +1,7 @@
 //! Counters and latency histograms of a pool.
 
+use core::ops::Range;
+use loadgen_plan::Until;
 use std::collections::BTreeMap;
 
 use loadgen_report::Tally;
@@ -11,10 +13,10 @@ use crate::Refusal;
 pub(super) struct Counters {
     /// Counts since the last sample, with the latencies of messages due in the current stage.
     pub(super) tally: Tally,
-    /// Latencies of messages that arrived after the stage in which they were due, by stage index.
+    /// Latencies of messages that were due in another stage than the current one, by stage index.
     pub(super) late: BTreeMap<u16, Tally>,
-    /// Start of the current stage.
-    began: Instant,
+    /// The due times that belong to the current stage.
+    current: Range<Instant>,
     /// Start time and index of each stage so far, in order.
     stages: Vec<(Instant, u16)>,
     pub(super) connected: u64,
@@ -38,8 +40,13 @@ pub(super) struct Counters {
 
 impl Counters {
     /// Starts `stage`, attributing the latencies not yet sampled to the previous stage.
-    pub(super) fn begin(&mut self, stage: u16, now: Instant) {
+    ///
+    /// The command to start a stage can be late. Like the report, the latencies of a stage with a
+    /// fixed duration still end on time, and the delay belongs to the next stage.
+    pub(super) fn begin(&mut self, stage: u16, until: Until, now: Instant) {
+        let mut start = now;
         if let Some(&(_, former)) = self.stages.last() {
+            start = now.min(self.current.end);
             let tally = &mut self.tally;
             let measured = [&tally.intended, &tally.sent, &tally.acknowledged];
             if measured.iter().any(|histogram| !histogram.is_empty()) {
@@ -50,15 +57,22 @@ impl Counters {
                 self.late.entry(former).or_default().add(&moved);
             }
         }
-        self.began = now;
-        self.stages.push((now, stage));
+        if let Some(early) = self.late.remove(&stage) {
+            self.tally.add(&early);
+        }
+        let end = match until {
+            Until::Elapsed(duration) => now + duration,
+            Until::Sent { .. } | Until::Settled { .. } => Instant::from_nanos(u64::MAX),
+        };
+        self.current = start..end;
+        self.stages.push((start, stage));
     }
 
     /// The tally of the stage that contains `due`. Attributing by arrival time instead would hide a
     /// broker stall at the end of a stage.
     #[inline]
     pub(super) fn tally_of(&mut self, due: Instant) -> &mut Tally {
-        if due >= self.began {
+        if self.current.contains(&due) {
             return &mut self.tally;
         }
         self.late_tally(due)
@@ -68,7 +82,10 @@ impl Counters {
     fn late_tally(&mut self, due: Instant) -> &mut Tally {
         let after = self.stages.partition_point(|(began, _)| *began <= due);
         match self.stages.get(after.saturating_sub(1)) {
-            Some(&(_, stage)) => self.late.entry(stage).or_default(),
+            Some(&(_, stage)) => {
+                let stage = stage + u16::from(due >= self.current.end);
+                self.late.entry(stage).or_default()
+            }
             None => &mut self.tally,
         }
     }

@@ -105,6 +105,22 @@ fn a_stall_over_the_end_of_the_measured_stage_shows_in_it() {
 }
 
 #[test]
+fn a_late_stage_command_does_not_extend_the_previous_stage() {
+    let plan = scenario::p2p(&options(), 5).expect("the plan is fine");
+    let mut world = World::new(plan, 1);
+    for stage in 0..4 {
+        world.run_stage(stage);
+    }
+    let late = world.now + Duration::from_millis(123);
+    while world.now < late {
+        world.step(late);
+    }
+    world.run_stage(4);
+    assert_eq!(world.by_stage["measure"].intended.len(), 1000);
+    assert_eq!(world.by_stage["drain"].intended.len(), 124);
+}
+
+#[test]
 fn a_closed_loop_does_not_show_it() {
     // Only the messages that were in the windows wait.
     let world = frozen(Load::Window(1), Qos::AtMostOnce);

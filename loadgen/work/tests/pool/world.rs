@@ -168,7 +168,7 @@ impl World {
     }
 
     /// Moves to the next event, at the latest to `end`, and does what is due then.
-    fn step(&mut self, end: Instant) {
+    pub(crate) fn step(&mut self, end: Instant) {
         self.steps += 1;
         assert!(self.steps < STEPS_MAX, "the run does not end");
         let thaw = self
