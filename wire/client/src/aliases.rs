@@ -1,4 +1,4 @@
-//! Topic aliases of one connection, both ways.
+//! Inbound and outbound topic aliases of one connection.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub(crate) struct Inbound {
 }
 
 impl Inbound {
-    /// From now on `alias`, 1 to the client's maximum, stands for `topic`.
+    /// Maps `alias`, from 1 to the client's maximum, to `topic`.
     pub(crate) fn set(&mut self, alias: u16, topic: TopicRef<'_>) {
         let index = usize::from(alias).saturating_sub(1);
         if self.topics.len() <= index {

@@ -1,4 +1,4 @@
-//! The client: its small part that is always there.
+//! Client state and the connection lifecycle.
 
 use wire_message::{Instant, Qos};
 use wire_mqtt::{
@@ -8,37 +8,37 @@ use wire_mqtt::{
 use crate::session::Session;
 use crate::{ClientError, Event, Settings, VerbError};
 
-/// Where the connection of a client is.
+/// The state of a client's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// There is none.
+    /// Not connected.
     Closed,
     /// CONNECT was written, CONNACK is awaited.
     Connecting,
-    /// CONNACK came.
+    /// CONNACK was received.
     Connected,
 }
 
 /// One MQTT client.
 ///
-/// Verbs and [`Self::handle_input`] append to `out` what must be sent, in order.
+/// Operations and [`Self::handle_input`] append the bytes to send to `out`, in order.
 #[derive(Debug)]
 pub struct Client {
-    /// The beginning of a packet whose end has not come; mostly empty and without memory.
+    /// A partially received packet. Usually empty and unallocated.
     pub(crate) pending: Vec<u8>,
-    /// Absent while there is nothing to remember.
+    /// Allocated on demand, so that idle clients stay small.
     pub(crate) session: Option<Box<Session>>,
     pub(crate) last_sent: Instant,
-    /// When the ping was sent that was not answered yet.
+    /// When the outstanding PINGREQ was sent.
     pub(crate) pinged: Option<Instant>,
     pub(crate) settings: Settings,
     /// What the client announced in CONNECT.
     pub(crate) own: Limits,
     /// What the broker announced in CONNACK.
     pub(crate) broker: Limits,
-    /// Messages of the broker that count against the client's window.
+    /// Inbound messages that count against the client's Receive Maximum.
     pub(crate) unacknowledged: u16,
-    /// Messages of the client that count against the broker's window.
+    /// Outbound messages that count against the broker's Receive Maximum.
     pub(crate) in_flight: u16,
     pub(crate) keep_alive_s: u16,
     pub(crate) last_packet_id: u16,
@@ -103,7 +103,7 @@ impl Client {
         self.tolerates_size_refusals = true;
     }
 
-    /// Where the connection is.
+    /// The connection state.
     #[must_use]
     pub const fn state(&self) -> State {
         self.state
@@ -115,7 +115,7 @@ impl Client {
         self.version
     }
 
-    /// Messages of QoS 1 and 2 whose delivery to the broker is not over.
+    /// The number of outbound QoS 1 and 2 messages that are not fully acknowledged.
     #[must_use]
     pub fn unfinished(&self) -> usize {
         self.session
@@ -123,10 +123,9 @@ impl Client {
             .map_or(0, |session| session.outgoing.len())
     }
 
-    /// Opens a connection over a fresh transport: writes `connect`, and keeps what it announces.
+    /// Writes `connect` for a new transport, and records the limits that it announces.
     ///
-    /// What the client remembers of a former connection is kept until CONNACK says whether the
-    /// broker does, too.
+    /// Existing session state is kept until CONNACK says whether the session was resumed.
     ///
     /// # Errors
     ///
@@ -172,7 +171,7 @@ impl Client {
         }
     }
 
-    /// Says goodbye; the caller closes the transport once `out` was sent.
+    /// Writes DISCONNECT. The caller closes the transport after sending `out`.
     ///
     /// # Errors
     ///
@@ -190,7 +189,7 @@ impl Client {
         Ok(())
     }
 
-    /// Takes a step of an extended authentication, during CONNECT or later.
+    /// Writes an AUTH packet for enhanced authentication or re-authentication.
     ///
     /// # Errors
     ///
@@ -209,7 +208,7 @@ impl Client {
         Ok(())
     }
 
-    pub(crate) fn connack(
+    pub(crate) fn handle_connack(
         &mut self,
         connack: Connack<'_>,
         out: &mut Vec<u8>,
@@ -243,20 +242,20 @@ impl Client {
             self.keep_alive_s = keep_alive_s;
         }
         self.state = State::Connected;
-        // 3.1 can't say that a session is present, so its client believes what it asked for.
-        let kept = connack.session_present || self.version == Version::V31 && !self.clean_start;
-        if !kept && let Some(session) = self.session.take() {
+        // MQTT 3.1 has no Session Present flag, so assume that the session was resumed.
+        let resumed = connack.session_present || self.version == Version::V31 && !self.clean_start;
+        if !resumed && let Some(session) = self.session.take() {
             // [v5 3.2.2-5]
             for outgoing in session.outgoing {
                 events(Event::Abandoned(outgoing.packet_id));
             }
         }
         events(Event::Connected(connack));
-        self.send_waiting(out);
+        self.retransmit(out);
         Ok(())
     }
 
-    /// Writes a packet if the broker takes its size.
+    /// Encodes a packet, unless it exceeds the broker's Maximum Packet Size.
     pub(crate) fn write(&self, packet: &Packet<'_>, out: &mut Vec<u8>) -> Result<(), VerbError> {
         let limit = self.broker.packet_size_max;
         // [v5 3.2.2-15]
@@ -271,7 +270,7 @@ impl Client {
         self.session.get_or_insert_default()
     }
 
-    /// A packet id that nothing uses.
+    /// Finds an unused packet id.
     ///
     /// # Specification
     ///

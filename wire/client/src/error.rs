@@ -1,22 +1,22 @@
-//! What can go wrong between a client and its broker.
+//! Client errors.
 
 use thiserror::Error;
 use wire_mqtt::{DecodeError, EncodeError, PacketId, PacketType, ReasonCode};
 
-/// The broker broke the rules, or fell silent; the connection is of no more use.
+/// A protocol violation by the broker or a keep alive timeout. The connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ClientError {
     /// A packet could not be decoded.
     #[error("broker sent a wrong packet: {_0}")]
     Decode(#[from] DecodeError),
-    /// A packet came at a time when it must not, for example a second CONNACK.
+    /// A packet is not allowed in the current state, for example a second CONNACK.
     #[error("broker sent {_0:?} out of turn")]
     OutOfTurn(PacketType),
     /// More unacknowledged messages than the client's Receive Maximum, \[v5 3.3.4-9\].
     #[error("broker exceeded the receive maximum")]
     ReceiveMaximumExceeded,
-    /// An alias that is above the client's maximum, or that stands for nothing yet.
+    /// A topic alias is undefined or above the client's maximum.
     #[error("broker used topic alias {_0}, which is not known or too large")]
     TopicAlias(u16),
     /// A new message under a packet id that is still in use.
@@ -55,26 +55,26 @@ impl ClientError {
     }
 }
 
-/// A verb that could not be carried out; nothing was written, and nothing changed.
+/// An operation failed without writing output or changing state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum VerbError {
-    /// There is no connection in the state that the verb needs.
+    /// The operation needs an open connection.
     #[error("not connected")]
     NotConnected,
-    /// As many messages as allowed are on their way; try again when one was acknowledged.
+    /// The in-flight window is full. Retry after an acknowledgement.
     #[error("window of unacknowledged messages is full")]
     WindowFull,
     /// All 65,535 packet ids are in use.
     #[error("no packet id is free")]
     NoPacketId,
-    /// The broker takes no messages of this QoS, \[v5 3.2.2-11\].
+    /// The QoS exceeds the broker's Maximum QoS. \[v5 3.2.2-11\]
     #[error("broker does not support this QoS")]
     QosNotSupported,
-    /// The broker takes no messages to retain, \[v5 3.2.2-14\].
+    /// The broker does not support retained messages. \[v5 3.2.2-14\]
     #[error("broker does not support retained messages")]
     RetainNotSupported,
-    /// The broker takes no packets of this size, \[v5 3.2.2-15\].
+    /// The packet exceeds the broker's Maximum Packet Size. \[v5 3.2.2-15\]
     #[error("packet exceeds the broker's limit of {limit} bytes")]
     PacketTooLarge {
         /// Bytes allowed.

@@ -1,4 +1,4 @@
-//! What a client tells its caller.
+//! Events that the client reports to its caller.
 
 use wire_message::TopicRef;
 use wire_mqtt::{
@@ -8,40 +8,39 @@ use wire_mqtt::{
 /// Something that the broker sent; borrowed from the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
-    /// A message of the former session will never be acknowledged, as the broker forgot it.
+    /// An in-flight message was dropped because the broker did not resume the session.
     Abandoned(PacketId),
-    /// A step of an extended authentication.
+    /// An AUTH packet of enhanced authentication.
     Auth(Auth<'a>),
     /// The broker accepted the connection.
     Connected(Connack<'a>),
-    /// A message; of QoS 2 each comes once.
+    /// An application message. QoS 2 duplicates are filtered out.
     Delivered(Delivery<'a>),
     /// The broker ends the connection.
     Disconnected(Disconnect<'a>),
     /// The broker answered a ping.
     Pong,
-    /// The delivery of a message to the broker is over, well or not: PUBACK, PUBCOMP, or a PUBREC
-    /// with an error.
+    /// A publish completed or failed: PUBACK, PUBCOMP, or a PUBREC with an error.
     Published(PacketId, ReasonCode),
-    /// The broker has a message of QoS 2; its PUBCOMP is still to come.
+    /// PUBREC for a QoS 2 publish; PUBCOMP is still outstanding.
     Received(PacketId, ReasonCode),
     /// The broker refused the connection.
     Refused(Connack<'a>),
     /// The broker released a message of QoS 2 that it had delivered.
     Released(PacketId),
-    /// An acknowledgement of nothing that the client sent: of the caller's own bytes, perhaps.
+    /// An acknowledgement with an unknown packet id, perhaps for a packet that the caller injected.
     Stray(PacketType, PacketId, ReasonCode),
-    /// The answer to a subscription.
+    /// SUBACK.
     Subscribed(Suback<'a>),
-    /// The answer to an unsubscription.
+    /// UNSUBACK.
     Unsubscribed(Unsuback<'a>),
 }
 
 /// A message from the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivery<'a> {
-    /// The topic, resolved if an alias stood for it.
+    /// The topic, with any alias resolved.
     pub topic: TopicRef<'a>,
-    /// The packet as it came.
+    /// The packet as received.
     pub publish: Publish<'a>,
 }

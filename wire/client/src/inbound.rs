@@ -6,13 +6,13 @@ use wire_mqtt::{Ack, AckKind, PacketId, PacketType, Publish, ReasonCode, encode_
 use crate::{Acknowledge, Client, ClientError, Delivery, Event, State, VerbError};
 
 impl Client {
-    pub(crate) fn delivered(
+    pub(crate) fn handle_publish(
         &mut self,
         publish: Publish<'_>,
         out: &mut Vec<u8>,
         events: &mut impl FnMut(Event<'_>),
     ) -> Result<(), ClientError> {
-        let repeated = self.open(&publish)?;
+        let duplicate = self.admit(&publish)?;
         let alias = publish.properties.topic_alias.map(u16::from);
         if let Some(alias) = alias {
             // [v5 3.3.2-11]
@@ -23,8 +23,8 @@ impl Client {
                 self.session().aliases_in.set(alias, topic);
             }
         }
-        if !repeated {
-            self.tell(publish, alias, events)?;
+        if !duplicate {
+            self.emit_delivery(publish, alias, events)?;
         }
         let Some(packet_id) = publish.packet_id else {
             return Ok(());
@@ -33,9 +33,9 @@ impl Client {
         if exactly_once {
             self.session().unreleased.insert(packet_id);
         }
-        // What was acknowledged before the connection was lost is so again, whoever does it.
-        if self.settings.acknowledge == Acknowledge::AtOnce || repeated {
-            self.answer(packet_id, exactly_once, ReasonCode::Success, out);
+        // A duplicate never reaches the caller, so it is always acknowledged here.
+        if self.settings.acknowledge == Acknowledge::AtOnce || duplicate {
+            self.write_ack(packet_id, exactly_once, ReasonCode::Success, out);
         } else {
             self.session()
                 .unacknowledged
@@ -44,8 +44,8 @@ impl Client {
         Ok(())
     }
 
-    /// Counts a message against the client's window, and says whether it came before.
-    fn open(&mut self, publish: &Publish<'_>) -> Result<bool, ClientError> {
+    /// Counts a message against the Receive Maximum. Returns whether it is a QoS 2 duplicate.
+    fn admit(&mut self, publish: &Publish<'_>) -> Result<bool, ClientError> {
         let Some(packet_id) = publish.packet_id else {
             return Ok(false);
         };
@@ -69,7 +69,7 @@ impl Client {
         Ok(false)
     }
 
-    fn tell(
+    fn emit_delivery(
         &self,
         publish: Publish<'_>,
         alias: Option<u16>,
@@ -88,8 +88,8 @@ impl Client {
         Ok(())
     }
 
-    /// Forgets which QoS 2 messages came and were not released. For a broker that has lost a part of the
-    /// session, and may use their packet ids for other messages; one that it has not lost comes again.
+    /// Discards the packet ids of QoS 2 messages that await PUBREL. Use it when the broker has lost
+    /// session state and may reuse these ids; messages that it still has are redelivered.
     pub fn forget_unreleased(&mut self) {
         if let Some(session) = &mut self.session {
             session.unreleased.clear();
@@ -115,12 +115,12 @@ impl Client {
         let exactly_once = session
             .and_then(|session| session.unacknowledged.remove(&packet_id))
             .ok_or(VerbError::NothingToAcknowledge)?;
-        self.answer(packet_id, exactly_once, reason, out);
+        self.write_ack(packet_id, exactly_once, reason, out);
         self.last_sent = now;
         Ok(())
     }
 
-    fn answer(
+    fn write_ack(
         &mut self,
         packet_id: PacketId,
         exactly_once: bool,
@@ -136,13 +136,13 @@ impl Client {
         if !exactly_once {
             self.unacknowledged = self.unacknowledged.saturating_sub(1);
         } else if reason.is_error() {
-            // A refused message is over: the broker will not release it.
+            // No PUBREL follows a PUBREC with an error.
             self.unacknowledged = self.unacknowledged.saturating_sub(1);
             self.session().unreleased.remove(&packet_id);
         }
     }
 
-    pub(crate) fn released(
+    pub(crate) fn handle_pubrel(
         &mut self,
         ack: Ack<'_>,
         out: &mut Vec<u8>,

@@ -1,4 +1,4 @@
-//! What comes from the broker.
+//! Decodes and dispatches packets from the broker.
 
 use wire_message::Instant;
 use wire_mqtt::{
@@ -9,11 +9,10 @@ use crate::session::WaitsFor;
 use crate::{Client, ClientError, Event, State};
 
 impl Client {
-    /// Takes all of `bytes`, as they came from the transport, cut anywhere.
+    /// Consumes bytes from the transport, which need not end at a packet boundary.
     ///
-    /// Gives `events` what they say, in order, and appends to `out` what must be answered. After
-    /// an error the connection is closed on the client's side, and what is left of `bytes` is
-    /// ignored; events before the fault have been given.
+    /// Calls `events` in packet order and appends responses to `out`. An error closes the
+    /// connection and discards the remaining input; earlier events have already been reported.
     ///
     /// # Errors
     ///
@@ -30,7 +29,7 @@ impl Client {
         }
         let start = out.len();
         let result = if self.pending.is_empty() {
-            let result = self.take_packets(bytes, out, &mut events);
+            let result = self.handle_packets(bytes, out, &mut events);
             if let Ok(rest) = result {
                 self.pending = rest.to_vec();
             }
@@ -39,7 +38,7 @@ impl Client {
             let mut pending = core::mem::take(&mut self.pending);
             pending.extend_from_slice(bytes);
             let rest = self
-                .take_packets(&pending, out, &mut events)
+                .handle_packets(&pending, out, &mut events)
                 .map(<[u8]>::len);
             rest.map(|rest| {
                 let taken = pending.len() - rest;
@@ -56,8 +55,8 @@ impl Client {
         result
     }
 
-    /// Takes the whole packets at the start of `bytes`, and returns what is left.
-    fn take_packets<'a>(
+    /// Handles the complete packets at the start of `bytes`, and returns the rest.
+    fn handle_packets<'a>(
         &mut self,
         mut bytes: &'a [u8],
         out: &mut Vec<u8>,
@@ -78,12 +77,12 @@ impl Client {
                 }
                 Err(error) => return Err(error.into()),
             };
-            self.take(&packet, out, events)?;
+            self.handle_packet(&packet, out, events)?;
         }
         Ok(bytes)
     }
 
-    fn take(
+    fn handle_packet(
         &mut self,
         packet: &Packet<'_>,
         out: &mut Vec<u8>,
@@ -95,25 +94,25 @@ impl Client {
             return Err(ClientError::OutOfTurn(packet.packet_type()));
         }
         match *packet {
-            Packet::Connack(connack) => self.connack(connack, out, events)?,
-            Packet::Publish(publish) => self.delivered(publish, out, events)?,
+            Packet::Connack(connack) => self.handle_connack(connack, out, events)?,
+            Packet::Publish(publish) => self.handle_publish(publish, out, events)?,
             Packet::Puback(ack) => {
-                self.acknowledged(AckKind::Puback, WaitsFor::Puback, ack, out, events);
+                self.handle_final_ack(AckKind::Puback, WaitsFor::Puback, ack, out, events);
             }
-            Packet::Pubrec(ack) => self.received(ack, out, events),
-            Packet::Pubrel(ack) => self.released(ack, out, events),
+            Packet::Pubrec(ack) => self.handle_pubrec(ack, out, events),
+            Packet::Pubrel(ack) => self.handle_pubrel(ack, out, events),
             Packet::Pubcomp(ack) => {
-                self.acknowledged(AckKind::Pubcomp, WaitsFor::Pubcomp, ack, out, events);
+                self.handle_final_ack(AckKind::Pubcomp, WaitsFor::Pubcomp, ack, out, events);
             }
             Packet::Suback(suback) => {
                 let given = suback.codes.len();
-                if self.answered(PacketType::Suback, suback.packet_id, given, events)? {
+                if self.complete_request(PacketType::Suback, suback.packet_id, given, events)? {
                     events(Event::Subscribed(suback));
                 }
             }
             Packet::Unsuback(unsuback) => {
                 let given = unsuback.codes.len();
-                if self.answered(PacketType::Unsuback, unsuback.packet_id, given, events)? {
+                if self.complete_request(PacketType::Unsuback, unsuback.packet_id, given, events)? {
                     events(Event::Unsubscribed(unsuback));
                 }
             }

@@ -18,7 +18,7 @@ impl Client {
         Some(self.pinged.unwrap_or(self.last_sent) + keep_alive)
     }
 
-    /// Does what is due at `now`: writes a PINGREQ, or finds that the last one was not answered.
+    /// Writes a PINGREQ if one is due, or fails if the previous one was not answered.
     ///
     /// Early or repeated calls are harmless.
     ///

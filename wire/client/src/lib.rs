@@ -1,9 +1,8 @@
 //! The client side of MQTT as a state machine: bytes and times in, bytes and events out.
 //!
-//! It speaks 3.1, 3.1.1 and 5.0, keeps packet ids, windows, aliases and keep alive, resumes
-//! sessions, and holds the broker to the rules: what a broker may not send is a [`ClientError`].
-//! It opens no socket and reads no clock. Bridges, load generators, simulators and tests drive it;
-//! whoever wants to misbehave appends bytes of his own to the output.
+//! It supports 3.1, 3.1.1 and 5.0, and handles packet ids, flow control, topic aliases, keep alive
+//! and session resumption. A protocol violation by the broker is a [`ClientError`]. It opens no
+//! socket and reads no clock: bridges, load generators, simulators and tests drive it.
 //!
 //! Start with [`Client::connect`] and [`Client::handle_input`].
 //!

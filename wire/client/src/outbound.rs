@@ -13,10 +13,10 @@ use crate::{Client, Event, State, VerbError};
 const DUP: u8 = 0b1000;
 
 impl Client {
-    /// Publishes a message; `publish.packet_id` and `publish.dup` are the client's business.
+    /// Publishes a message. The client sets `publish.packet_id` and `publish.dup` itself.
     ///
-    /// Returns the packet id with QoS 1 and 2; the delivery is over when [`Event::Published`]
-    /// names it. The message is kept until then, and sent again on a resumed session.
+    /// Returns the packet id for QoS 1 and 2. The message is stored, and retransmitted on a resumed
+    /// session, until [`Event::Published`] reports that id.
     ///
     /// # Errors
     ///
@@ -27,7 +27,7 @@ impl Client {
         now: Instant,
         out: &mut Vec<u8>,
     ) -> Result<Option<PacketId>, VerbError> {
-        self.may_publish(publish)?;
+        self.check_publish(publish)?;
         let mut publish = *publish;
         publish.dup = false;
         publish.packet_id = if publish.qos == Qos::AtMostOnce {
@@ -38,7 +38,7 @@ impl Client {
         let aliased = self.aliased(&publish);
         self.write(&Packet::Publish(aliased.unwrap_or(publish)), out)?;
         if let Some(packet_id) = publish.packet_id {
-            self.keep(publish, packet_id)?;
+            self.store_in_flight(publish, packet_id)?;
         }
         if let (Some(aliased), Some(topic)) = (aliased, publish.topic)
             && aliased.topic.is_some()
@@ -50,7 +50,7 @@ impl Client {
         Ok(publish.packet_id)
     }
 
-    fn may_publish(&self, publish: &Publish<'_>) -> Result<(), VerbError> {
+    fn check_publish(&self, publish: &Publish<'_>) -> Result<(), VerbError> {
         if self.state != State::Connected {
             return Err(VerbError::NotConnected);
         }
@@ -74,7 +74,7 @@ impl Client {
         self.settings.inflight_max.min(self.broker.receive_maximum)
     }
 
-    /// The message with an alias beside or instead of its topic, if there is one for it.
+    /// The message with a topic alias, if one is available. A known alias replaces the topic.
     fn aliased<'a>(&self, publish: &Publish<'a>) -> Option<Publish<'a>> {
         // [v5 3.2.2-17] [v5 3.2.2-18] [v5 3.3.2-9]
         let max = self
@@ -99,8 +99,12 @@ impl Client {
         })
     }
 
-    /// Remembers a message that was sent.
-    fn keep(&mut self, mut publish: Publish<'_>, packet_id: PacketId) -> Result<(), VerbError> {
+    /// Stores a sent message for retransmission.
+    fn store_in_flight(
+        &mut self,
+        mut publish: Publish<'_>,
+        packet_id: PacketId,
+    ) -> Result<(), VerbError> {
         let waits_for = if publish.qos == Qos::ExactlyOnce {
             WaitsFor::Pubrec
         } else {
@@ -123,13 +127,12 @@ impl Client {
         Ok(())
     }
 
-    /// Sends again what a former connection left, oldest first, as far as the window allows.
+    /// Retransmits messages of a previous connection, oldest first, until the window is full.
     ///
     /// # Specification
     ///
     /// \[v5 4.4.0-1\], \[v5 4.4.0-2\], \[v5 4.6.0-1\]; \[v311 4.4.0-1\].
-    pub(crate) fn send_waiting(&mut self, out: &mut Vec<u8>) {
-        // Mostly there is nothing to send again.
+    pub(crate) fn retransmit(&mut self, out: &mut Vec<u8>) {
         if self.unfinished() == usize::from(self.in_flight) {
             return;
         }
@@ -158,8 +161,8 @@ impl Client {
         }
     }
 
-    /// PUBACK and PUBCOMP: the delivery is over.
-    pub(crate) fn acknowledged(
+    /// Handles an acknowledgement that completes a publish.
+    pub(crate) fn handle_final_ack(
         &mut self,
         kind: AckKind,
         waits_for: WaitsFor,
@@ -169,14 +172,14 @@ impl Client {
     ) {
         if self.finish(ack.packet_id, waits_for) {
             events(Event::Published(ack.packet_id, ack.reason));
-            self.send_waiting(out);
+            self.retransmit(out);
         } else {
             events(Event::Stray(kind.packet_type(), ack.packet_id, ack.reason));
         }
     }
 
     /// PUBREC: the broker has the message, or refused it.
-    pub(crate) fn received(
+    pub(crate) fn handle_pubrec(
         &mut self,
         ack: Ack<'_>,
         out: &mut Vec<u8>,
@@ -185,7 +188,7 @@ impl Client {
         let packet_id = ack.packet_id;
         if ack.reason.is_error() {
             let kind = AckKind::Pubrec;
-            self.acknowledged(kind, WaitsFor::Pubrec, ack, out, events);
+            self.handle_final_ack(kind, WaitsFor::Pubrec, ack, out, events);
             return;
         }
         let first = self.find(packet_id, WaitsFor::Pubrec);
@@ -193,7 +196,7 @@ impl Client {
         let outgoing = self.session.as_mut().zip(known);
         let Some(outgoing) = outgoing.and_then(|(session, at)| session.outgoing.get_mut(at)) else {
             events(Event::Stray(PacketType::Pubrec, packet_id, ack.reason));
-            // [v5 4.3.3-4] asks for a PUBREL; without a message it says so.
+            // [v5 4.3.3-4] requires a PUBREL even for an unknown packet id.
             let reason = ReasonCode::PacketIdentifierNotFound;
             encode_ack(AckKind::Pubrel, packet_id, reason, self.version, out);
             return;
@@ -216,7 +219,7 @@ impl Client {
         self.session.as_ref()?.find(packet_id, waits_for)
     }
 
-    /// Forgets a message; whether there was one.
+    /// Removes an in-flight message. Returns whether it existed.
     fn finish(&mut self, packet_id: PacketId, waits_for: WaitsFor) -> bool {
         let Some(at) = self.find(packet_id, waits_for) else {
             return false;

@@ -74,8 +74,8 @@ impl Client {
         Ok(packet_id)
     }
 
-    /// Checks that an answer belongs to a request; whether it does.
-    pub(crate) fn answered(
+    /// Removes the request that a SUBACK or UNSUBACK answers. Returns whether it existed.
+    pub(crate) fn complete_request(
         &mut self,
         kind: PacketType,
         packet_id: PacketId,
@@ -93,7 +93,7 @@ impl Client {
             events(Event::Stray(kind, packet_id, ReasonCode::Success));
             return Ok(false);
         };
-        // Most clients subscribe once and have nothing under way from then on.
+        // Most clients subscribe once and need no session state afterwards.
         if self
             .session
             .as_ref()
@@ -119,7 +119,7 @@ mod tests {
     use crate::Settings;
 
     #[test]
-    fn a_client_that_has_subscribed_remembers_nothing() {
+    fn session_state_is_freed_after_suback() {
         let (now, mut out) = (Instant::ZERO, Vec::new());
         let mut client = Client::new(Settings::default());
         let connect = Connect::new(Version::V5, "me");

@@ -1,4 +1,4 @@
-//! What a client remembers beside its connection; absent while there is nothing to remember.
+//! Client-side session state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -6,12 +6,12 @@ use wire_mqtt::{PacketId, PacketType};
 
 use crate::aliases;
 
-/// State of the session and of requests under way.
+/// In-flight messages, pending requests and topic aliases.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// Messages on their way to the broker, oldest first.
+    /// Outbound in-flight messages, oldest first.
     pub(crate) outgoing: VecDeque<Outgoing>,
-    /// Their packet ids, to find one that is free without a look at all of them.
+    /// The packet ids in `outgoing`, for fast lookup.
     outgoing_ids: BTreeSet<PacketId>,
     /// Messages of QoS 2 that the broker delivered and has not released.
     pub(crate) unreleased: BTreeSet<PacketId>,
@@ -25,7 +25,7 @@ pub(crate) struct Session {
     pub(crate) aliases_out: aliases::Outbound,
 }
 
-/// A message on its way to the broker.
+/// An outbound in-flight message.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     pub(crate) packet_id: PacketId,
@@ -36,7 +36,7 @@ pub(crate) struct Outgoing {
     pub(crate) packet: Box<[u8]>,
 }
 
-/// The packet that takes a message's delivery further.
+/// The acknowledgement that an in-flight message needs next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WaitsFor {
     Puback,
@@ -45,7 +45,7 @@ pub(crate) enum WaitsFor {
 }
 
 impl Session {
-    /// Forgets what ends with a connection.
+    /// Clears the state that does not outlive a connection.
     pub(crate) fn end_connection(&mut self) {
         for outgoing in &mut self.outgoing {
             outgoing.sent = false;
@@ -74,20 +74,20 @@ impl Session {
         self.requests.contains_key(&packet_id) || self.outgoing_ids.contains(&packet_id)
     }
 
-    /// Remembers a message, the latest.
+    /// Appends an in-flight message.
     pub(crate) fn push(&mut self, outgoing: Outgoing) {
         self.outgoing_ids.insert(outgoing.packet_id);
         self.outgoing.push_back(outgoing);
     }
 
-    /// Forgets the message at `at`.
+    /// Removes the message at index `at`.
     pub(crate) fn remove(&mut self, at: usize) -> Option<Outgoing> {
         let outgoing = self.outgoing.remove(at)?;
         self.outgoing_ids.remove(&outgoing.packet_id);
         Some(outgoing)
     }
 
-    /// Where the message is that waits for `waits_for` under `packet_id`; mostly the oldest.
+    /// The index of the message with this packet id and state, which is usually the first.
     pub(crate) fn find(&self, packet_id: PacketId, waits_for: WaitsFor) -> Option<usize> {
         self.outgoing
             .iter()

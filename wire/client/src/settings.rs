@@ -1,24 +1,24 @@
 //! How a client behaves where the standard leaves a choice.
 
-/// Who acknowledges what the broker delivers.
+/// How inbound messages are acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acknowledge {
-    /// The client, at once.
+    /// Automatically, on receipt.
     #[default]
     AtOnce,
     /// The caller, by [`Client::acknowledge`](crate::Client::acknowledge).
     ByCaller,
 }
 
-/// Choices that last for the client's life.
+/// Settings that are fixed for the lifetime of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Who acknowledges deliveries of QoS 1 and 2.
+    /// How QoS 1 and 2 deliveries are acknowledged.
     pub acknowledge: Acknowledge,
-    /// Messages of QoS 1 and 2 on their way to the broker at once, if the broker does not allow
-    /// fewer; more are refused with [`VerbError::WindowFull`](crate::VerbError).
+    /// Maximum outbound in-flight messages, capped by the broker's Receive Maximum. Further
+    /// publishes fail with [`VerbError::WindowFull`](crate::VerbError).
     pub inflight_max: u16,
-    /// Topics that get an alias, first come, first served, if the broker does not allow fewer.
+    /// Maximum outbound topic aliases, capped by the broker's limit. The first topics get them.
     pub aliases_max: u16,
 }
 

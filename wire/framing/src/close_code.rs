@@ -2,7 +2,7 @@
 
 /// A status code that may travel in a close frame.
 ///
-/// Holding one is the proof that the standard lets an endpoint send it.
+/// Only codes that an endpoint may send can be constructed.
 ///
 /// # Specification
 ///
@@ -11,7 +11,7 @@
 pub struct CloseCode(u16);
 
 impl CloseCode {
-    /// The connection has served its purpose.
+    /// Normal closure.
     pub const NORMAL: Self = Self(1000);
     /// The server shuts down, or the page was left.
     pub const GOING_AWAY: Self = Self(1001);
@@ -19,7 +19,7 @@ impl CloseCode {
     pub const PROTOCOL_ERROR: Self = Self(1002);
     /// The peer sent a kind of data that is not accepted, such as text.
     pub const UNSUPPORTED_DATA: Self = Self(1003);
-    /// The peer sent bytes that are not what they claim to be.
+    /// The payload is inconsistent with the message type.
     pub const INVALID_DATA: Self = Self(1007);
     /// The peer broke a rule that no other code names.
     pub const POLICY_VIOLATION: Self = Self(1008);
@@ -27,15 +27,15 @@ impl CloseCode {
     pub const MESSAGE_TOO_BIG: Self = Self(1009);
     /// The server failed.
     pub const INTERNAL_ERROR: Self = Self(1011);
-    /// The server restarts; the client may come back.
+    /// The server is restarting; the client may reconnect.
     pub const SERVICE_RESTART: Self = Self(1012);
-    /// The server has too much to do; the client may come back later.
+    /// The server is overloaded; the client may reconnect later.
     pub const TRY_AGAIN_LATER: Self = Self(1013);
 
     /// The code with this number, unless an endpoint may not send it.
     #[must_use]
     pub const fn new(code: u16) -> Option<Self> {
-        // 1004 to 1006 and 1015 are reserved, what follows 1014 is not given out yet.
+        // 1004 to 1006 and 1015 are reserved, and 1016 to 2999 are unassigned.
         match code {
             1000..=1003 | 1007..=1014 | 3000..=4999 => Some(Self(code)),
             _ => None,

@@ -1,19 +1,19 @@
-//! What can be wrong with what a peer sends around MQTT.
+//! WebSocket and PROXY protocol errors.
 
 use thiserror::Error;
 
 use crate::CloseCode;
 use crate::http::HeadError;
 
-/// Why a WebSocket connection is over, through the peer's fault.
+/// A protocol violation by the peer, which ends a WebSocket connection.
 ///
-/// What tells the peer so was appended to the reply: send that, then close the transport.
+/// The reply buffer holds the error response: send it, then close the transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum WebSocketError {
-    /// The connection never became a WebSocket.
+    /// The opening handshake failed.
     #[error(transparent)]
     Upgrade(#[from] UpgradeError),
-    /// The connection was a WebSocket until this frame.
+    /// An invalid frame arrived after the handshake.
     #[error(transparent)]
     Frame(#[from] FrameError),
 }
@@ -43,7 +43,7 @@ pub enum UpgradeError {
     /// The key is missing, or not one of 16 bytes.
     #[error("Sec-WebSocket-Key is missing or malformed")]
     Key,
-    /// The page may not connect.
+    /// The origin is not allowed.
     #[error("the origin is not allowed")]
     Origin,
     /// The client offers no sub-protocol that is served.
@@ -52,7 +52,7 @@ pub enum UpgradeError {
 }
 
 impl UpgradeError {
-    /// The HTTP status that tells the client.
+    /// The HTTP status of the error response.
     #[must_use]
     pub const fn status(self) -> u16 {
         match self {
@@ -66,23 +66,23 @@ impl UpgradeError {
     }
 }
 
-/// Why a [`WebSocketClient`](crate::WebSocketClient) gives its connection up.
+/// Why a [`WebSocketClient`](crate::WebSocketClient) connection failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// The server's answer is not HTTP.
+    /// The response is not HTTP.
     #[error("server does not answer in HTTP")]
     Malformed,
-    /// The head of the server's answer has more than 16 KiB.
+    /// The response head exceeds 16 KiB.
     #[error("head of the server's answer is too large")]
     TooLarge,
     /// The server does not switch to WebSocket.
     #[error("server refused the upgrade with status {status}")]
     Refused {
-        /// The status code of its answer.
+        /// The HTTP status code.
         status: u16,
     },
-    /// The answer does not belong to the request, so it may be a cache's.
+    /// The upgrade headers are missing, or `Sec-WebSocket-Accept` does not match the key.
     #[error("server accepted another request than was made")]
     Accept,
     /// The server chose no sub-protocol, or one that was not asked for.
@@ -133,10 +133,10 @@ pub enum FrameError {
     /// MQTT travels in binary frames only, \[v5 6.0.0-1\].
     #[error("text frame")]
     Text,
-    /// A frame or message is larger than allowed, as it is or unpacked.
+    /// A frame or message exceeds the limit, before or after decompression.
     #[error("message exceeds the limit")]
     TooLarge,
-    /// A compressed message does not unpack.
+    /// A message cannot be decompressed.
     #[error("compressed message is malformed")]
     Compression,
     /// A close frame with half a code, or with one that may not be sent.
@@ -148,7 +148,7 @@ pub enum FrameError {
 }
 
 impl FrameError {
-    /// The code that tells the peer.
+    /// The close code to send to the peer.
     #[must_use]
     pub const fn close_code(self) -> CloseCode {
         match self {
@@ -166,7 +166,7 @@ impl FrameError {
     }
 }
 
-/// A PROXY protocol header that was refused. There is nobody to answer: close the transport.
+/// An invalid PROXY protocol header. The protocol has no error response: close the transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ProxyError {

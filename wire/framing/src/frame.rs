@@ -1,4 +1,4 @@
-//! The head of a WebSocket frame.
+//! WebSocket frame headers.
 //!
 //! ```text
 //! 1 byte   final, 3 reserved bits, 4 bits of opcode
@@ -19,7 +19,7 @@ pub(crate) const COMPRESSED: u8 = 0x40;
 const RESERVED: u8 = 0x70;
 const MASKED: u8 = 0x80;
 
-/// What a frame is for.
+/// The frame type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Opcode {
     Continuation,
@@ -59,7 +59,7 @@ impl Opcode {
     }
 }
 
-/// The head of a frame that was received.
+/// The header of a received frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) opcode: Opcode,
@@ -70,10 +70,10 @@ pub(crate) struct Head {
     pub(crate) mask: Option<[u8; 4]>,
 }
 
-/// Bytes to have before the frame at the start of `input` can be judged: its head and, of a control
-/// frame, the payload. 2 while even that can't be told.
+/// Bytes to buffer before the frame at the start of `input` can be decoded: its header and, for a
+/// control frame, the payload. 2 if the size is not known yet.
 #[inline]
-pub(crate) fn judged_size(input: &[u8]) -> usize {
+pub(crate) fn prefix_size(input: &[u8]) -> usize {
     let [first, second, ..] = *input else {
         return 2;
     };
@@ -87,13 +87,13 @@ pub(crate) fn judged_size(input: &[u8]) -> usize {
 }
 
 impl Head {
-    /// Splits what [`judged_size`] measured into the head and the payload of a control frame.
+    /// Splits [`prefix_size`] bytes into the header and the payload of a control frame.
     #[inline]
-    pub(crate) fn decode(judged: &[u8]) -> Result<(Self, &[u8]), FrameError> {
-        let (&[first, second], rest) = judged.split_first_chunk().ok_or(FrameError::Length)?;
+    pub(crate) fn decode(prefix: &[u8]) -> Result<(Self, &[u8]), FrameError> {
+        let (&[first, second], rest) = prefix.split_first_chunk().ok_or(FrameError::Length)?;
         let number = first & 0x0f;
         let opcode = Opcode::new(number).ok_or(FrameError::ReservedOpcode { opcode: number })?;
-        // Only the first of the reserved bits has a meaning, which the caller knows.
+        // The caller checks RSV1, which depends on whether compression was negotiated.
         if first & RESERVED & !COMPRESSED != 0 {
             return Err(FrameError::ReservedBits);
         }

@@ -1,23 +1,23 @@
-//! Both sides' frames after the upgrade: what comes in, what must be answered, what goes out.
+//! Frame processing after the handshake, for clients and servers.
 
 use std::borrow::Cow;
 
-use crate::compression::{Compressor, Unpacker};
+use crate::compression::{Compressor, Decompressor};
 use crate::frame::{self, COMPRESSED, FINAL, Head, Opcode};
-use crate::limits::{CONTROL_BYTES_MAX, PACKED_BYTES_AT_ONCE, UNPACKED_BYTES_PER_CALL};
+use crate::limits::{COMPRESSED_CHUNK_BYTES, CONTROL_BYTES_MAX, DECOMPRESSED_BYTES_PER_CALL};
 use crate::mask::{self, Masks};
 use crate::{CloseCode, FrameError, PeerClose};
 
-/// A connection's frames.
+/// The framing state of a connection.
 ///
-/// Whether this is the client's side or the server's is told by each caller: a client has masks.
+/// Clients pass a mask generator to each method; servers pass `None`.
 #[derive(Debug)]
 pub(crate) struct Frames {
-    /// The beginning of a head or control frame; empty while there is none.
+    /// A partially received header or control frame.
     partial: Vec<u8>,
-    /// Payload bytes of the data frame under way that are still to come.
+    /// Payload bytes left in the current data frame.
     remaining: u64,
-    /// Payload bytes that the frames of the message under way announced.
+    /// Total payload length of the current message's frames so far.
     message: u64,
     /// The mask of the next payload byte.
     mask: [u8; 4],
@@ -25,20 +25,20 @@ pub(crate) struct Frames {
     is_fragmented: bool,
     /// Whether a close frame was sent.
     is_closing: bool,
-    /// The window of compressed messages as a power of two, if there may be any.
+    /// Base-2 logarithm of the compression window, if compression was negotiated.
     window_bits: Option<u8>,
-    /// The compressed message under way.
-    unpacker: Option<Box<Unpacker>>,
+    /// Present while a compressed message is being received.
+    decompressor: Option<Box<Decompressor>>,
 }
 
-/// What a side takes.
+/// Limits on received data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// Payload bytes of a frame.
     pub(crate) frame: u64,
     /// Payload bytes of a message.
     pub(crate) message: u64,
-    /// Bytes that a compressed message unpacks to.
+    /// Bytes of a message after decompression.
     pub(crate) unpacked: u64,
     /// Whether text messages count as binary ones.
     pub(crate) text_allowed: bool,
@@ -63,7 +63,7 @@ impl Frames {
             is_fragmented: false,
             is_closing: false,
             window_bits,
-            unpacker: None,
+            decompressor: None,
         }
     }
 
@@ -71,9 +71,9 @@ impl Frames {
         !self.is_closing
     }
 
-    /// Takes bytes: payload goes to `plain`, answers to `reply`. What is left of `bytes` is for the
-    /// next call: this one has unpacked enough. After an error, or once the peer has closed, nothing
-    /// more may be received.
+    /// Appends received payload to `plain` and responses to `reply`. Input remains in `bytes` if
+    /// the decompression budget of this call is used up. Must not be called again after an error or
+    /// the peer's close frame.
     pub(crate) fn receive(
         &mut self,
         bytes: &mut &[u8],
@@ -82,18 +82,20 @@ impl Frames {
         plain: &mut Vec<u8>,
         reply: &mut Vec<u8>,
     ) -> Result<Option<PeerClose>, FrameError> {
-        let enough = plain.len().saturating_add(UNPACKED_BYTES_PER_CALL);
+        let output_limit = plain.len().saturating_add(DECOMPRESSED_BYTES_PER_CALL);
         loop {
-            let result = self.pass_on(bytes, plain, enough).and_then(|()| {
-                if self.remaining > 0 {
-                    return Ok(None);
-                }
-                let judged = self.judged(bytes);
-                let begin = |judged: Cow<'_, [u8]>| {
-                    self.begin(&judged, limits, masks.as_deref_mut(), reply)
-                };
-                judged.map(begin).transpose()
-            });
+            let result = self
+                .read_payload(bytes, plain, output_limit)
+                .and_then(|()| {
+                    if self.remaining > 0 {
+                        return Ok(None);
+                    }
+                    let prefix = self.take_prefix(bytes);
+                    let begin = |prefix: Cow<'_, [u8]>| {
+                        self.begin(&prefix, limits, masks.as_deref_mut(), reply)
+                    };
+                    prefix.map(begin).transpose()
+                });
             match result {
                 Ok(None) => return Ok(None),
                 Ok(Some(None)) => {}
@@ -109,23 +111,23 @@ impl Frames {
         }
     }
 
-    /// Passes on what `bytes` begin with of the payload under way; if that is compressed, until
-    /// `plain` has `enough`.
+    /// Moves payload of the current frame from `bytes` to `plain`. Decompression stops once `plain`
+    /// has `output_limit` bytes.
     #[inline]
-    fn pass_on(
+    fn read_payload(
         &mut self,
         bytes: &mut &[u8],
         plain: &mut Vec<u8>,
-        enough: usize,
+        output_limit: usize,
     ) -> Result<(), FrameError> {
-        if self.unpacker.is_some() && !self.is_closing {
-            return self.unpack(bytes, plain, enough);
+        if self.decompressor.is_some() && !self.is_closing {
+            return self.decompress(bytes, plain, output_limit);
         }
         let size = usize::try_from(self.remaining).unwrap_or(usize::MAX);
         let (payload, rest) = bytes.split_at(size.min(bytes.len()));
         *bytes = rest;
         self.remaining -= payload.len() as u64;
-        // Whoever was told to go has nothing more to say.
+        // Data that arrives after we sent a close frame is discarded.
         if self.is_closing {
             return Ok(());
         }
@@ -137,49 +139,49 @@ impl Frames {
         Ok(())
     }
 
-    /// Passes on what `bytes` begin with of the compressed message under way, which may end there.
-    fn unpack(
+    /// Decompresses payload of the current frame, and finishes the message after its last frame.
+    fn decompress(
         &mut self,
         bytes: &mut &[u8],
         plain: &mut Vec<u8>,
-        enough: usize,
+        output_limit: usize,
     ) -> Result<(), FrameError> {
-        let Some(unpacker) = &mut self.unpacker else {
+        let Some(decompressor) = &mut self.decompressor else {
             return Ok(());
         };
-        let mut buffer = [0; PACKED_BYTES_AT_ONCE];
-        while self.remaining > 0 && !bytes.is_empty() && plain.len() < enough {
+        let mut buffer = [0; COMPRESSED_CHUNK_BYTES];
+        while self.remaining > 0 && !bytes.is_empty() && plain.len() < output_limit {
             let size = usize::try_from(self.remaining).unwrap_or(usize::MAX);
             let (part, rest) = bytes.split_at(size.min(bytes.len()).min(buffer.len()));
             *bytes = rest;
             self.remaining -= part.len() as u64;
-            let packed = buffer.get_mut(..part.len()).unwrap_or_default();
-            packed.copy_from_slice(part);
-            self.mask = mask::apply(packed, self.mask);
-            unpacker.unpack(packed, plain)?;
+            let compressed = buffer.get_mut(..part.len()).unwrap_or_default();
+            compressed.copy_from_slice(part);
+            self.mask = mask::apply(compressed, self.mask);
+            decompressor.decompress(compressed, plain)?;
         }
         if self.remaining == 0 && !self.is_fragmented {
-            unpacker.finish(plain)?;
-            self.unpacker = None;
+            decompressor.finish(plain)?;
+            self.decompressor = None;
         }
         Ok(())
     }
 
-    /// Takes a head off `bytes`, with the payload of a control frame. Keeps what is too short.
+    /// Takes a header, with the payload of a control frame, from `bytes`. Buffers partial input.
     #[inline]
-    fn judged<'a>(&mut self, bytes: &mut &'a [u8]) -> Option<Cow<'a, [u8]>> {
+    fn take_prefix<'a>(&mut self, bytes: &mut &'a [u8]) -> Option<Cow<'a, [u8]>> {
         if self.partial.is_empty()
-            && let Some((judged, rest)) = bytes.split_at_checked(frame::judged_size(bytes))
+            && let Some((prefix, rest)) = bytes.split_at_checked(frame::prefix_size(bytes))
         {
             *bytes = rest;
-            return Some(Cow::Borrowed(judged));
+            return Some(Cow::Borrowed(prefix));
         }
         while !bytes.is_empty() {
-            let missing = frame::judged_size(&self.partial) - self.partial.len();
+            let missing = frame::prefix_size(&self.partial) - self.partial.len();
             let (part, rest) = bytes.split_at(missing.min(bytes.len()));
             self.partial.extend_from_slice(part);
             *bytes = rest;
-            if frame::judged_size(&self.partial) == self.partial.len() {
+            if frame::prefix_size(&self.partial) == self.partial.len() {
                 return Some(Cow::Owned(std::mem::take(&mut self.partial)));
             }
         }
@@ -189,18 +191,18 @@ impl Frames {
     /// Begins a data frame, or deals with a control frame. Returns the peer's close.
     fn begin(
         &mut self,
-        judged: &[u8],
+        prefix: &[u8],
         limits: Limits,
         masks: Option<&mut Masks>,
         reply: &mut Vec<u8>,
     ) -> Result<Option<PeerClose>, FrameError> {
-        let (head, control) = Head::decode(judged)?;
+        let (head, control) = Head::decode(prefix)?;
         // Only the first frame of a message says that it is compressed.
         let begins = matches!(head.opcode, Opcode::Binary | Opcode::Text);
         if head.is_compressed && !(begins && self.window_bits.is_some()) {
             return Err(FrameError::ReservedBits);
         }
-        // A client, which has masks for what it sends, gets none.
+        // Only frames from client to server are masked.
         if head.mask.is_some() == masks.is_some() {
             return Err(FrameError::Masking);
         }
@@ -219,7 +221,7 @@ impl Frames {
                 let mask = masks.map(Masks::next);
                 frame::write(FINAL, Opcode::Pong, payload, mask, reply);
             }
-            // Nobody asked, but it may be a sign of life.
+            // An unsolicited pong is a valid heartbeat.
             Opcode::Pong | Opcode::Continuation | Opcode::Text | Opcode::Binary => {}
         }
         Ok(None)
@@ -241,7 +243,7 @@ impl Frames {
         self.remaining = head.payload;
         self.is_fragmented = !head.is_final;
         if head.is_compressed && !self.is_closing {
-            self.unpacker = Some(Box::new(Unpacker::new(limits.unpacked)));
+            self.decompressor = Some(Box::new(Decompressor::new(limits.unpacked)));
         }
         Ok(())
     }
@@ -254,7 +256,7 @@ impl Frames {
         }
     }
 
-    /// The same with compressed messages, each no longer than the window.
+    /// Like `send`, but compresses, and splits `plain` into messages that fit the window.
     pub(crate) fn send_compressed(
         &mut self,
         plain: &[u8],
@@ -265,9 +267,9 @@ impl Frames {
             return self.send(plain, None, out);
         };
         for part in plain.chunks(1 << window_bits) {
-            match compressor.pack(part) {
-                Some(packed) if !self.is_closing => {
-                    frame::write(FINAL | COMPRESSED, Opcode::Binary, packed, None, out);
+            match compressor.compress(part) {
+                Some(compressed) if !self.is_closing => {
+                    frame::write(FINAL | COMPRESSED, Opcode::Binary, compressed, None, out);
                 }
                 _ => self.send(part, None, out),
             }

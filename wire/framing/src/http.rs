@@ -1,4 +1,4 @@
-//! As much of HTTP as opens a WebSocket: the heads of requests and answers.
+//! The subset of HTTP that the WebSocket opening handshake needs.
 
 pub(crate) mod answer;
 mod extension;
@@ -15,27 +15,27 @@ use sha1::{Digest, Sha1};
 /// The end of a head.
 const END: [u8; 4] = *b"\r\n\r\n";
 
-/// The head of a request or answer on its way in.
+/// A partially received request or response head.
 #[derive(Debug, Default)]
 pub(crate) struct PartialHead(Vec<u8>);
 
-/// Why there will be no head.
+/// Why a head cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeadError {
     /// It does not begin as HTTP does.
     Malformed,
-    /// It has not ended where it must have.
+    /// It exceeds the size limit.
     TooLarge,
 }
 
 impl PartialHead {
-    /// Takes the head off `bytes`, which may begin in the middle of it; `None` if it goes on.
+    /// Consumes `bytes` up to the end of the head, and returns the head once it is complete.
     pub(crate) fn take<'a>(
         &mut self,
         bytes: &mut &'a [u8],
         bytes_max: usize,
     ) -> Result<Option<Cow<'a, [u8]>>, HeadError> {
-        // Who speaks MQTT or TLS here should not wait for an answer until time is up.
+        // Reject raw MQTT or TLS immediately, instead of letting the client time out.
         let first = self.0.first().or(bytes.first());
         if first.is_some_and(|first| !first.is_ascii_alphabetic()) {
             return Err(HeadError::Malformed);
@@ -50,7 +50,7 @@ impl PartialHead {
             return Ok(Some(Cow::Borrowed(head)));
         }
         self.0.extend_from_slice(part);
-        // The end may have begun with what came before.
+        // The terminator may span two reads.
         let searched = before.saturating_sub(END.len() - 1);
         if let Some(end) = end_of_head(self.0.get(searched..).unwrap_or_default()) {
             let end = searched + end;
@@ -71,7 +71,7 @@ fn end_of_head(bytes: &[u8]) -> Option<usize> {
     Some(start + END.len())
 }
 
-/// What a server answers to a key, to show that it speaks WebSocket.
+/// Computes `Sec-WebSocket-Accept` for a client's key.
 ///
 /// # Specification
 ///

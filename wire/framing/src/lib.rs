@@ -1,15 +1,13 @@
-//! What may stand between a byte stream and MQTT: WebSocket and the PROXY protocol.
+//! Framing between a byte stream and MQTT: WebSocket and the PROXY protocol.
 //!
-//! Both are pure: bytes in, bytes out, into the caller's buffers. TLS, sockets and time-outs are the
-//! caller's business, and so is MQTT: its packets may span frames and share them, and pass through
-//! as they come.
+//! Both are sans-I/O and write into the caller's buffers. The caller handles TLS, sockets, timeouts
+//! and MQTT, whose packet boundaries are independent of frame boundaries.
 //!
 //! Start with [`WebSocket::receive`]; [`WebSocketClient`] is the other side of it. A load balancer
 //! may put a header before everything else, which [`ProxyHeader::decode`] reads.
 //!
-//! Invariants: no input panics; how the network cuts a stream never changes the outcome; a
-//! connection owns memory beside its value only while a request, a frame's head or a control frame
-//! is partial, and no more of it than the settings allow.
+//! Invariants: no input panics; the outcome is independent of read boundaries; a connection buffers
+//! only a partial request, frame header or control frame, within the configured limits.
 
 #![warn(clippy::indexing_slicing)]
 

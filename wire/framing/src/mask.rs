@@ -1,8 +1,8 @@
-//! Masking: the XOR that a client puts over its payload.
+//! XOR masking of client payloads.
 
-/// Bytes that are copied before they are masked. More would leave the nearest cache in between, and the C library leaves
-/// copies of more than 2 KiB to an instruction that processors of AMD are slow with if the target stands a few bytes
-/// behind the source in its page, as payload does behind a head.
+/// Bytes to copy before masking them. Small chunks stay in the L1 cache, and avoid libc's
+/// `rep movsb` path above 2 KiB, which is slow on AMD processors when the destination's page offset
+/// is just past the source's.
 const COPIED_AT_ONCE: usize = 2048;
 
 /// Masks `bytes`, or unmasks them, which is the same.
@@ -15,13 +15,13 @@ const COPIED_AT_ONCE: usize = 2048;
 #[inline]
 pub(crate) fn apply(bytes: &mut [u8], mask: [u8; 4]) -> [u8; 4] {
     let key = u32::from_ne_bytes(mask);
-    // The compiler makes vectors of these words.
+    // The compiler vectorizes this loop.
     let (words, rest) = bytes.as_chunks_mut();
     for word in words {
         *word = (u32::from_ne_bytes(*word) ^ key).to_ne_bytes();
     }
     let [a, b, c, d] = mask;
-    // A loop over so few would take longer than all before it in a usual packet.
+    // Unrolled: for a typical packet, a loop here would cost more than the one above.
     match rest {
         [first] => {
             *first ^= a;
@@ -54,10 +54,10 @@ pub(crate) fn append(bytes: &[u8], mut mask: [u8; 4], out: &mut Vec<u8>) -> [u8;
     mask
 }
 
-/// The masks of a client's frames, one after the other.
+/// Generates a client's masking keys.
 ///
-/// Splitmix64: quick, and hard enough to foresee for those whom masking is to confuse, which are
-/// caches and proxies that take payload for HTTP.
+/// Splitmix64 is fast but not cryptographic. Masks only keep caches and proxies from mistaking
+/// payload for HTTP.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Masks(u64);
 
@@ -71,7 +71,7 @@ impl Masks {
         [a, b, c, d]
     }
 
-    /// The 16 bytes that a client's request names itself by.
+    /// The nonce for `Sec-WebSocket-Key`.
     pub(crate) fn nonce(&mut self) -> [u8; 16] {
         let mut nonce = [0; 16];
         for half in nonce.as_chunks_mut::<8>().0 {
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_the_length_and_the_cut_each_byte_gets_its_own_key() {
+    fn masking_continues_across_any_split() {
         let mask = [0x37, 0xfa, 0x21, 0x3d];
         let plain = (0..=255).collect::<Vec<u8>>();
         let keys = mask.iter().cycle();
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_appended_in_pieces_is_masked_as_a_whole() {
+    fn chunked_append_equals_masking_in_place() {
         let mask = [0x37, 0xfa, 0x21, 0x3d];
         for size in [0, 1, COPIED_AT_ONCE, COPIED_AT_ONCE + 1, 10_003] {
             let plain = (0..=250).cycle().take(size).collect::<Vec<u8>>();

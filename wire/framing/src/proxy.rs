@@ -1,4 +1,4 @@
-//! The header by which a load balancer tells whom it serves.
+//! The PROXY protocol, by which a load balancer reports the client's address.
 
 mod binary;
 mod text;
@@ -9,21 +9,20 @@ use crate::ProxyError;
 
 /// A header of the PROXY protocol, version 1 or 2. Everything in it is a view of the input.
 ///
-/// Only a proxy should be able to reach a port that asks for it: whoever else can, may claim to be
-/// anybody.
+/// The header is not authenticated, so only the proxy should be able to reach the port.
 ///
 /// # Specification
 ///
 /// "The PROXY protocol", versions 1 and 2, as published with `HAProxy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProxyHeader<'a> {
-    /// Who speaks to whom.
+    /// Source and destination addresses.
     pub addresses: ProxyAddresses<'a>,
     /// The protocol that the client negotiated by TLS.
     pub alpn: Option<&'a [u8]>,
-    /// The host that the client asked for, mostly by TLS.
+    /// The host name that the client requested, usually by SNI.
     pub authority: Option<&'a str>,
-    /// The name that the proxy gave the connection, at most 128 bytes.
+    /// The proxy's ID for the connection, at most 128 bytes.
     pub unique_id: Option<&'a [u8]>,
     /// The TLS between client and proxy, if there was any.
     pub tls: Option<ProxyTls<'a>>,
@@ -32,10 +31,10 @@ pub struct ProxyHeader<'a> {
 /// The ends of the connection between the client and the proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ProxyAddresses<'a> {
-    /// The proxy speaks for itself, as for a health check: the transport's own addresses count.
+    /// The proxy's own connection, such as a health check: use the transport's addresses.
     #[default]
     Local,
-    /// The proxy does not say: the transport's own addresses count.
+    /// Not specified: use the transport's addresses.
     Unknown,
     /// Over TCP or UDP.
     Internet {
@@ -44,7 +43,7 @@ pub enum ProxyAddresses<'a> {
         /// Where it connected to.
         destination: SocketAddr,
     },
-    /// Over sockets of one machine. Paths end before their first zero.
+    /// Over Unix domain sockets. Paths end before their first NUL byte.
     Unix {
         /// The client's path, mostly empty.
         source: &'a [u8],
@@ -53,12 +52,12 @@ pub enum ProxyAddresses<'a> {
     },
 }
 
-/// The TLS connection that the proxy ended.
+/// The TLS connection that the proxy terminated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProxyTls<'a> {
     /// Whether the client came with a certificate, over this connection or the session it resumes.
     pub certificate_presented: bool,
-    /// Whether the proxy found that certificate good. `false` without one.
+    /// Whether the proxy verified that certificate. `false` without one.
     pub certificate_verified: bool,
     /// The common name in the certificate.
     pub common_name: Option<&'a str>,

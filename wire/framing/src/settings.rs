@@ -1,54 +1,53 @@
-//! What an operator may choose about WebSocket.
+//! WebSocket server settings.
 
-/// How a server treats its WebSocket clients; shared by all connections of a listener.
+/// WebSocket settings shared by all connections of a listener.
 ///
 /// Fill in what differs and take the rest from [`Default`]: there may be more fields later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebSocketSettings {
-    /// The path to ask for; a query behind it is ignored. `/mqtt`.
+    /// The request path; a query string is ignored. Default: `/mqtt`.
     pub path: String,
-    /// The sub-protocols served, the preferred first. `mqtt` and `mqttv3.1`.
+    /// Supported subprotocols in order of preference. Default: `mqtt`, `mqttv3.1`.
     pub subprotocols: Vec<String>,
-    /// Whether clients that name no sub-protocol are refused. `true`.
+    /// Reject clients that offer no subprotocol. Default: `true`.
     pub subprotocol_required: bool,
-    /// Which pages may connect. All.
+    /// Allowed origins. Default: all.
     pub origins: Origins,
-    /// Proxies between clients and this server that can be believed, each of which adds to
-    /// [`Self::address_header`] whom it serves. With 0 the header is ignored, for then anybody may
-    /// have written it. 0.
+    /// The number of trusted proxies that append to [`Self::address_header`]. Default: 0, which
+    /// ignores the header.
     pub proxies_trusted: u8,
-    /// The header with the client's address. `X-Forwarded-For`.
+    /// The header with the client's address. Default: `X-Forwarded-For`.
     pub address_header: String,
-    /// The header with the client's port. `X-Forwarded-Port`.
+    /// The header with the client's port. Default: `X-Forwarded-Port`.
     pub port_header: String,
-    /// Bytes an upgrade request may have. More: answered with 431. 8,192.
+    /// Maximum size of the upgrade request; larger ones get status 431. Default: 8,192.
     pub request_bytes_max: usize,
-    /// Payload bytes a frame may announce. More: closed with 1009. No limit, as payload passes
-    /// through and is never collected.
+    /// Maximum frame payload; larger ones close with 1009. Default: unlimited, because payload is
+    /// streamed.
     pub frame_bytes_max: u64,
-    /// Payload bytes a message may have in all its frames. More: closed with 1009. No limit.
+    /// Maximum message payload; larger ones close with 1009. Default: unlimited.
     pub message_bytes_max: u64,
-    /// Whether clients may compress messages and get compressed ones: less to transmit for much more
-    /// work, and 43 KiB for each connection in the middle of a compressed message. `false`.
+    /// Enable `permessage-deflate`. It costs CPU time, and 43 KiB per connection while a compressed
+    /// message is being received. Default: `false`.
     pub compression: bool,
-    /// Bytes that a compressed message may unpack to. More: closed with 1009. 16 MiB.
+    /// Maximum decompressed message size; larger ones close with 1009. Default: 16 MiB.
     ///
     /// Whatever it is, [`WebSocket::receive`](crate::WebSocket::receive) passes on about 256 KiB at a
     /// time.
     pub unpacked_bytes_max: u64,
-    /// Whether text messages are passed on like binary ones, without UTF-8 validation. MQTT forbids
-    /// them. `false`.
+    /// Treat text messages, which MQTT forbids, as binary, without UTF-8 validation. Default:
+    /// `false`.
     pub text_allowed: bool,
 }
 
-/// The pages that may connect, by the origin that their browser tells.
+/// The policy for the `Origin` header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origins {
-    /// Origins such as `https://example.com:8443`, compared without regard to case. None.
+    /// Origins such as `https://example.com:8443`, compared case-insensitively. Default: none.
     pub allowed: Vec<String>,
-    /// Whether clients that tell no origin are welcome, as those outside browsers are. `true`.
+    /// Accept requests without an origin, as non-browser clients send them. Default: `true`.
     pub absent_allowed: bool,
-    /// Whether pages of all other origins are welcome, too. `true`.
+    /// Accept origins that are not listed. Default: `true`.
     pub others_allowed: bool,
 }
 

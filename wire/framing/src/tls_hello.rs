@@ -1,13 +1,13 @@
-//! What must be known of a client's first message of TLS before a library of TLS gets it.
+//! Inspects a TLS `ClientHello` before the TLS library processes it.
 
-/// The number of the cipher suite that a client wants most; `None` if `hello` ends before its list of suites does.
+/// The client's preferred cipher suite; `None` if `hello` ends before the list of suites does.
 ///
 /// `hello` is the beginning of a `ClientHello` with its type and length, as it stands in a record of TLS or in the first
 /// `CRYPTO` frame of QUIC. Nothing else of it is checked.
 ///
 /// # Specification
 ///
-/// RFC 8446 section 4.1.2; RFC 8701 for the numbers that mean nothing, which are passed over.
+/// RFC 8446 section 4.1.2. GREASE values (RFC 8701) are skipped.
 #[must_use]
 pub fn first_cipher_suite(hello: &[u8]) -> Option<u16> {
     // Type and length of the message, version, random; then the session's id with its length.

@@ -27,34 +27,34 @@ pub struct WebSocket(State);
 enum State {
     Upgrading(PartialHead),
     Open(Frames),
-    Over,
+    Closed,
 }
 
-/// What happened besides the bytes that [`WebSocket::receive`] passed on.
+/// Events from one call of [`WebSocket::receive`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Received {
-    /// The connection became a WebSocket, which happens once.
+    /// The handshake completed.
     pub upgrade: Option<Upgrade>,
     /// The client closed it, or answered our close: send the reply, then close the transport.
     pub close: Option<PeerClose>,
-    /// How many bytes at the end of those received were not taken, because what stands before them
-    /// has unpacked to so much: give them again, before any others. 0 without compression.
+    /// Trailing input bytes that were not consumed because the decompression budget ran out. Pass
+    /// them first in the next call. Always 0 without compression.
     pub left: usize,
 }
 
-/// What the upgrade request told.
+/// Information from the upgrade request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Upgrade {
-    /// The client's address, if a trusted proxy told it.
+    /// The client's address, if a trusted proxy reported it.
     pub address: Option<IpAddr>,
-    /// The client's port, if a trusted proxy told it.
+    /// The client's port, if a trusted proxy reported it.
     pub port: Option<u16>,
-    /// Whether the client is a web page that came from elsewhere than its browser's machine, and is not among
+    /// Whether the request has an origin that is neither local nor in
     /// [`Origins::allowed`](crate::Origins::allowed).
     pub is_foreign: bool,
 }
 
-/// The end of a connection as the peer saw it.
+/// The peer's close frame.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerClose {
     /// Its reason, if it gave one.
@@ -74,17 +74,16 @@ impl WebSocket {
         Self::default()
     }
 
-    /// Takes bytes from the transport, cut anywhere.
+    /// Consumes bytes from the transport, which need not end at a frame boundary.
     ///
-    /// Appends to `plain` what is MQTT, and to `reply` what must be sent: the answer to the upgrade
-    /// request, pongs, a close frame. Together they grow by no more than `bytes` has, but for that
-    /// answer and for what was compressed. Of that a call unpacks about 256 KiB, and tells what is
-    /// [`left`](Received::left).
+    /// Appends payload to `plain`, and the handshake response, pongs and close frames to `reply`.
+    /// Apart from the handshake and decompression, output is never larger than input. One call
+    /// decompresses about 256 KiB and reports the input that is [`left`](Received::left).
     ///
     /// # Errors
     ///
-    /// The connection is over, but for the `reply`; `plain` has what came before the fault. What is
-    /// received after an error, or after [`Received::close`], is ignored.
+    /// On a protocol violation, send `reply` and close the transport; `plain` has the payload
+    /// received before it. Input after an error or [`Received::close`] is ignored.
     pub fn receive(
         &mut self,
         mut bytes: &[u8],
@@ -101,7 +100,7 @@ impl WebSocket {
                     self.0 = State::Open(Frames::new(accepted.window_bits));
                 }
                 Err(error) => {
-                    self.0 = State::Over;
+                    self.0 = State::Closed;
                     return Err(error.into());
                 }
             }
@@ -115,7 +114,7 @@ impl WebSocket {
             };
             let result = frames.receive(&mut bytes, limits, None, plain, reply);
             if result != Ok(None) {
-                self.0 = State::Over;
+                self.0 = State::Closed;
             }
             received.close = result?;
             if received.close.is_none() {
@@ -156,12 +155,12 @@ impl WebSocket {
         matches!(&self.0, State::Open(frames) if frames.is_open())
     }
 
-    /// Says goodbye: appends a close frame to `out`. Before the upgrade an HTTP answer instead: 503
-    /// if `code` says that the server goes away or has too much to do, else that the client took
-    /// too long, 408. Nothing if the connection is over or was told so before.
+    /// Appends a close frame to `out`, unless the connection is already closing. Before the upgrade
+    /// it appends an HTTP response instead: 503 if `code` means shutdown or overload, otherwise
+    /// 408.
     ///
-    /// Then close the transport; or, to be sure that the client has read everything, go on
-    /// receiving for a short time until [`Received::close`]. What the client still says is dropped.
+    /// Then close the transport or, to be sure that the client has read everything, keep receiving
+    /// briefly until [`Received::close`]. Further payload is discarded.
     pub fn close(&mut self, code: CloseCode, out: &mut Vec<u8>) {
         match &mut self.0 {
             State::Upgrading(_) => {
@@ -173,15 +172,15 @@ impl WebSocket {
                     }
                     _ => answer::refuse(408, "no upgrade request in time", false, out),
                 }
-                self.0 = State::Over;
+                self.0 = State::Closed;
             }
             State::Open(frames) => frames.close(Some(code), None, out),
-            State::Over => {}
+            State::Closed => {}
         }
     }
 }
 
-/// Answers the request that `bytes` go on with, once it is whole.
+/// Buffers the upgrade request, and responds once it is complete.
 fn upgrade(
     partial: &mut PartialHead,
     bytes: &mut &[u8],

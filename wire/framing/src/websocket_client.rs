@@ -9,7 +9,7 @@ use crate::limits::HTTP_ANSWER_BYTES_MAX;
 use crate::mask::Masks;
 use crate::{ClientError, CloseCode, PeerClose};
 
-/// The request that opens a WebSocket. Its texts must fit into a line of HTTP: no line breaks.
+/// An upgrade request. Its strings must not contain line breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UpgradeRequest<'a> {
     /// The server's name or address, with its port if that is not the usual one.
@@ -22,7 +22,7 @@ pub struct UpgradeRequest<'a> {
     pub headers: &'a [(&'a str, &'a str)],
 }
 
-/// The names of MQTT among the protocols that WebSocket carries.
+/// WebSocket subprotocols for MQTT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Subprotocol {
     /// `mqtt`, which every server of MQTT 3.1.1 and 5.0 knows, \[v5 6.0.0-3\].
@@ -56,17 +56,16 @@ pub struct WebSocketClient {
 
 #[derive(Debug)]
 enum State {
-    /// The masks still stand where the key of the request came from them.
+    /// The mask generator has not advanced, so it can reproduce the request's key.
     Upgrading(PartialHead, Subprotocol),
     Open(Frames),
-    Over,
+    Closed,
 }
 
 impl WebSocketClient {
     /// Appends the upgrade request to `out`.
     ///
-    /// `seed` should be random. The request's key and the masks of all frames come from it by a
-    /// quick generator: they keep intermediaries from taking payload for HTTP, and hide nothing.
+    /// `seed` should be random. It seeds a non-cryptographic generator for the key and the masks.
     #[must_use]
     pub fn connect(request: &UpgradeRequest<'_>, seed: u64, out: &mut Vec<u8>) -> Self {
         let masks = Masks::new(seed);
@@ -86,16 +85,15 @@ impl WebSocketClient {
         Self { masks, state }
     }
 
-    /// Takes bytes from the transport, cut anywhere.
+    /// Consumes bytes from the transport, which need not end at a frame boundary.
     ///
-    /// Appends to `plain` what is MQTT, and to `reply` what must be sent. Returns how the server
-    /// ended the connection, once it does: send the reply, then wait until the server closes the
-    /// transport.
+    /// Appends payload to `plain` and responses to `reply`. If it returns the server's close frame,
+    /// send the reply and wait for the server to close the transport.
     ///
     /// # Errors
     ///
-    /// The connection is over, but for the `reply`; `plain` has what came before the fault. What is
-    /// received after an error, or after the server's close, is ignored.
+    /// On a protocol violation, send `reply` and close the transport; `plain` has the payload
+    /// received before it. Input after an error or the server's close frame is ignored.
     pub fn receive(
         &mut self,
         mut bytes: &[u8],
@@ -107,7 +105,7 @@ impl WebSocketClient {
                 Ok(false) => return Ok(None),
                 Ok(true) => self.state = State::Open(Frames::new(None)),
                 Err(error) => {
-                    self.state = State::Over;
+                    self.state = State::Closed;
                     return Err(error);
                 }
             }
@@ -118,7 +116,7 @@ impl WebSocketClient {
         let masks = Some(&mut self.masks);
         let result = frames.receive(&mut bytes, Limits::NONE, masks, plain, reply);
         if result != Ok(None) {
-            self.state = State::Over;
+            self.state = State::Closed;
         }
         Ok(result?)
     }
@@ -139,7 +137,7 @@ impl WebSocketClient {
 
     /// Appends a close frame to `out`, unless one was sent before or there is no WebSocket yet.
     ///
-    /// Then go on receiving until the server closes the transport, or for as long as it may take.
+    /// Then keep receiving until the server closes the transport or a timeout expires.
     pub fn close(&mut self, code: CloseCode, out: &mut Vec<u8>) {
         if let State::Open(frames) = &mut self.state {
             frames.close(Some(code), Some(&mut self.masks), out);
@@ -147,12 +145,12 @@ impl WebSocketClient {
     }
 }
 
-/// The key of the request, which is the first thing that is drawn from the masks.
+/// `Sec-WebSocket-Key`, which is the generator's first output.
 fn key(masks: &mut Masks) -> String {
     STANDARD.encode(masks.nonce())
 }
 
-/// Whether the answer that `bytes` go on with is whole, and opens the WebSocket.
+/// Buffers and validates the response. Returns whether the handshake is complete.
 fn upgrade(
     partial: &mut PartialHead,
     subprotocol: Subprotocol,

@@ -1,12 +1,12 @@
 //! Copies that are fast on every processor.
 
-/// Bytes that the C library copies with vectors on every processor; see [`append`].
+/// The largest copy for which libc always uses vector instructions; see [`append`].
 pub const COPIED_AT_ONCE: usize = 2048;
 
-/// Appends `bytes` piece by piece.
+/// Appends `bytes` in chunks.
 ///
-/// The C library leaves larger copies to one instruction, with which processors of AMD are twenty times slower if the
-/// target stands a few bytes behind the source in its page. So it does where a head is put before what is copied.
+/// For larger copies libc uses `rep movsb`, which is twenty times slower on AMD processors when the
+/// destination's page offset is just past the source's, as it is after prepending a header.
 #[inline]
 pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     if bytes.len() <= COPIED_AT_ONCE {
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_appended_however_many_there_are() {
+    fn append_copies_any_length() {
         for length in [0, 1, 2048, 2049, 10_000] {
             let bytes: Vec<u8> = (0..length)
                 .map(|number: u32| number.to_le_bytes()[0])

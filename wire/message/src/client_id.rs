@@ -7,9 +7,9 @@ use crate::{Placement, Seed, ShardId};
 /// How the ID of a tenant's client begins: `tenant:<name>:<its own ID>`.
 const TENANT: &str = "tenant:";
 
-/// The name a client gives itself, or that it was assigned.
+/// A client identifier, chosen by the client or assigned by the broker.
 ///
-/// At most 65,535 bytes of valid MQTT text; limits below that are the session's business.
+/// At most 65,535 bytes of valid MQTT text. The session layer enforces lower limits.
 ///
 /// # Specification
 ///

@@ -1,10 +1,10 @@
-//! When a message stops being worth delivering.
+//! Message expiry.
 
 use core::time::Duration;
 
 use crate::Instant;
 
-/// The end of a message's life, or none.
+/// The time at which a message expires, if any.
 ///
 /// Eight bytes; the largest instant stands for "never".
 ///
@@ -38,15 +38,14 @@ impl Expiry {
         (self != Self::NEVER).then_some(self.0)
     }
 
-    /// Whether the message is not to be delivered any more at `now`.
+    /// Whether the message has expired at `now`.
     #[must_use]
     pub fn is_past(self, now: Instant) -> bool {
         self.0 <= now
     }
 
-    /// Whole seconds left at `now`, rounded up so that a live message never shows zero; what is less
-    /// than a millisecond above a whole second does not count, for times are stored to the
-    /// millisecond.
+    /// Seconds left at `now`, rounded up so that a live message never shows zero. An excess below
+    /// one millisecond is ignored, because times are stored in milliseconds.
     ///
     /// `None` if the message never expires.
     #[must_use]

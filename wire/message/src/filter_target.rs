@@ -32,7 +32,7 @@ impl<'a> ShareGroup<'a> {
     }
 }
 
-/// The text of a subscription, taken apart.
+/// A parsed subscription filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FilterTarget<'a> {
     /// `$exclusive/<topic>`: at most one subscriber at a time.
@@ -44,7 +44,7 @@ pub enum FilterTarget<'a> {
 }
 
 impl<'a> FilterTarget<'a> {
-    /// Takes the text of a subscription apart.
+    /// Parses a filter with its optional prefix.
     ///
     /// # Errors
     ///
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_forms_are_told_apart() {
+    fn prefixes_select_the_subscription_kind() {
         let shared = FilterTarget::parse("$share/g/a/+").expect("valid");
         assert!(matches!(shared, FilterTarget::Shared(group, _) if group.as_str() == "g"));
         assert_eq!(shared.filter().as_str(), "a/+");

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 /// A point on the process's monotonic clock, in nanoseconds since a start that the driver chose.
 ///
-/// Lasts 584 years. Not wall time, and worth nothing after a restart.
+/// The range is 584 years. It is not wall-clock time, and is meaningless after a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 

@@ -1,8 +1,8 @@
-//! The vocabulary that all Skein crates share: messages, topics, identifiers, times.
+//! Types that all Skein crates share: messages, topics, identifiers and times.
 //!
-//! Every type here is a proof or a plain value. A [`TopicRef`] or [`FilterRef`] exists only if its
-//! text obeys MQTT section 4.7; a [`Message`] is immutable once made. Nothing here reads a clock,
-//! does I/O, or knows a packet's layout: that is `wire/mqtt`.
+//! Values are validated on construction: a [`TopicRef`] or [`FilterRef`] always obeys MQTT section
+//! 4.7, and a [`Message`] is immutable. Nothing here reads a clock or does I/O. Packet encoding is
+//! in `wire/mqtt`.
 //!
 //! Start with [`Message`], then [`FilterRef::matches`].
 

@@ -4,7 +4,7 @@ use core::hash::BuildHasher;
 
 use foldhash::fast::{FixedState, FoldHasher};
 
-/// The secret that keys every hash of a process: homes of client ids, slices of topics, tables.
+/// The secret key of all hashes in a process: session placement, topic partitioning and tables.
 ///
 /// Random in production, so that clients can't choose colliding names; fixed in simulation, so
 /// that a run repeats. All shards of a process share one seed.

@@ -3,7 +3,7 @@
 use crate::topic_name::trusted;
 use crate::{Expiry, Instant, Qos, TopicRef, append};
 
-/// Who published a message, as far as the broker needs to know: for No Local and for ordering.
+/// Identifies a message's publisher, for No Local and for ordering.
 ///
 /// A session's number, never reused while the process runs. [`PublisherId::BROKER`] is no client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -22,9 +22,9 @@ impl PublisherId {
 /// subscription identifiers are not among them: each hop writes its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageRef<'a> {
-    /// Where it was published.
+    /// The topic.
     pub topic: TopicRef<'a>,
-    /// The application's bytes.
+    /// The payload.
     pub payload: &'a [u8],
     /// Encoded properties to forward, without their length.
     pub properties: &'a [u8],
@@ -32,16 +32,16 @@ pub struct MessageRef<'a> {
     pub qos: Qos,
     /// The RETAIN flag as published.
     pub retain: bool,
-    /// When it stops being worth delivering.
+    /// When the message expires.
     pub expiry: Expiry,
     /// When the broker received it; in a cluster by the clock of the node that did.
     pub received_at: Instant,
-    /// Who published it.
+    /// The publisher.
     pub publisher: PublisherId,
 }
 
 impl MessageRef<'_> {
-    /// What [`Message::cost_bytes`] says of its owned copy.
+    /// The [`Message::cost_bytes`] of an owned copy.
     #[must_use]
     pub fn cost_bytes(&self) -> usize {
         let body = self.topic.as_str().len() + self.properties.len() + self.payload.len();
@@ -72,7 +72,7 @@ impl MessageRef<'_> {
 
 /// A published message, immutable; shards and queues share it behind an `Arc`.
 ///
-/// Topic, properties and payload stand in one allocation.
+/// Topic, properties and payload share one allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     body: Box<[u8]>,
@@ -106,7 +106,7 @@ impl Message {
         }
     }
 
-    /// Where it was published.
+    /// The topic.
     ///
     /// # Panics
     ///
@@ -124,7 +124,7 @@ impl Message {
         &self.body[start..start + self.properties_bytes as usize]
     }
 
-    /// The application's bytes.
+    /// The payload.
     #[must_use]
     pub fn payload(&self) -> &[u8] {
         &self.body[(self.topic_bytes + self.properties_bytes) as usize..]
@@ -142,7 +142,7 @@ impl Message {
         self.retain
     }
 
-    /// When it stops being worth delivering.
+    /// When the message expires.
     #[must_use]
     pub const fn expiry(&self) -> Expiry {
         self.expiry
@@ -154,20 +154,20 @@ impl Message {
         self.received_at
     }
 
-    /// When it came to this process, by whose clock it is to be told how long it waits.
+    /// When the message reached this node, by the local clock. Queueing time is measured from it.
     #[must_use]
     pub const fn arrived_at(&self) -> Instant {
         self.arrived_at
     }
 
-    /// The message, which another process has received, and which came to this one at `at`.
+    /// Sets the local arrival time of a message forwarded by another node.
     #[must_use]
     pub const fn with_arrival(mut self, at: Instant) -> Self {
         self.arrived_at = at;
         self
     }
 
-    /// Who published it.
+    /// The publisher.
     #[must_use]
     pub const fn publisher(&self) -> PublisherId {
         self.publisher
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_gives_back_what_it_was_made_from() {
+    fn a_message_round_trips_its_parts() {
         let parts = MessageRef {
             topic: TopicRef::new("a/ü").expect("valid"),
             payload: b"payload",

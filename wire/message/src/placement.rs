@@ -5,7 +5,8 @@ use crate::{ClientId, Seed, ShardId};
 /// The bits of a hash that choose the shard under [`Placement::ByOwnId`]. Tables use the lowest and the highest ones.
 const OWN_BITS: u64 = 0xfff << 40;
 
-/// What decides about a session's shard. It is the same on all nodes, which find each other's shards by a client's hash alone.
+/// How a session's shard is chosen. All nodes must agree, because they derive remote shards from
+/// the client's hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Placement {
     /// The whole ID.

@@ -1,6 +1,6 @@
 //! Quality of service.
 
-/// How hard sender and receiver try to deliver a message.
+/// The delivery guarantee of a message.
 ///
 /// # Specification
 ///

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-/// Shards of one process at the most. More cores than that: start a second process.
+/// Maximum number of shards per process.
 pub const SHARDS_MAX: usize = 256;
 
 /// The number of a shard in its process, from 0.
@@ -103,7 +103,7 @@ impl ShardSet {
 
     /// The members in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = ShardId> + use<> {
-        // Simpler to write with `flat_map`, and several times as many instructions.
+        // `flat_map` would be simpler, but takes several times as many instructions.
         let mut words = self.0.into_iter();
         let (mut word, mut end) = (0_u64, 0);
         core::iter::from_fn(move || {

@@ -39,13 +39,13 @@ pub fn check_text(bytes: &[u8]) -> Result<&str, TextError> {
 
 #[cold]
 fn check_characters(text: &str) -> Result<&str, TextError> {
-    match text.chars().find_map(fault) {
+    match text.chars().find_map(character_error) {
         Some(error) => Err(error),
         None => Ok(text),
     }
 }
 
-/// Bytes that are looked at together; compilers make vector instructions of that.
+/// Bytes checked per step, so that the compiler can vectorize the check.
 const CHUNK: usize = 16;
 
 /// Whether there is nothing but printable ASCII, as in nearly all strings.
@@ -84,12 +84,12 @@ fn none(bytes: &[u8], bad: impl Fn(u8) -> bool) -> bool {
     if chunks.iter().any(any) {
         return false;
     }
-    // Looking twice at some bytes is less work than looking at the last ones one by one.
+    // An overlapping last chunk is cheaper than a scalar loop over the remainder.
     let last = bytes.last_chunk().copied().unwrap_or_else(|| pad(bytes));
     !any(&last)
 }
 
-/// A chunk of nothing but `bytes`, which are fewer, and spaces.
+/// Fills a chunk with a shorter input, padded with repeated bytes or spaces.
 fn pad(bytes: &[u8]) -> [u8; CHUNK] {
     const HALF: usize = CHUNK / 2;
     let mut chunk = [b' '; CHUNK];
@@ -105,7 +105,7 @@ fn pad(bytes: &[u8]) -> [u8; CHUNK] {
     chunk
 }
 
-fn fault(character: char) -> Option<TextError> {
+fn character_error(character: char) -> Option<TextError> {
     match character {
         '\0' => Some(TextError::Null),
         '\u{1}'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{fdd0}'..='\u{fdef}' => {
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_special_character_is_found_wherever_it_stands() {
+    fn a_control_character_is_found_at_any_position() {
         for size in 1..40 {
             for at in 0..size {
                 let mut bytes = vec![b'~'; size];

@@ -92,7 +92,7 @@ impl<'a> FilterRef<'a> {
         (self.0, depth)
     }
 
-    /// Whether a message on `topic` is for this filter.
+    /// Whether `topic` matches this filter.
     ///
     /// # Specification
     ///

@@ -25,7 +25,7 @@ pub enum TopicError {
 
 /// A valid topic name, borrowed.
 ///
-/// Invariant: not empty, at most 65,535 bytes, no `+`, no `#`. Holding one is the proof.
+/// Invariant: not empty, at most 65,535 bytes, no `+`, no `#`.
 ///
 /// # Specification
 ///
@@ -80,7 +80,7 @@ impl<'a> TopicRef<'a> {
         self.0.split('/')
     }
 
-    /// Whether wildcards in a filter's first level pass this topic by.
+    /// Whether the topic starts with `$`, so that a leading wildcard does not match it.
     ///
     /// # Specification
     ///

@@ -1,4 +1,4 @@
-//! PUBACK, PUBREC, PUBREL and PUBCOMP, which look alike.
+//! PUBACK, PUBREC, PUBREL and PUBCOMP, which share one layout.
 
 use crate::encode::Body;
 use crate::reader::Reader;
@@ -16,11 +16,11 @@ pub struct Ack<'a> {
     pub packet_id: PacketId,
     /// Success before 5.0.
     pub reason: ReasonCode,
-    /// None before 5.0.
+    /// The properties; empty before 5.0.
     pub properties: ReasonProperties<'a>,
 }
 
-/// Which of the four.
+/// The type of an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the standard names them")]
 pub enum AckKind {

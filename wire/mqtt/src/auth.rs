@@ -7,7 +7,7 @@ use crate::reader::Reader;
 use crate::sink::{Section, Sink};
 use crate::{DecodeError, PacketType, ReasonCode, Side, UserProperties, Version};
 
-/// A step of an extended authentication, 5.0 only.
+/// An enhanced authentication packet, 5.0 only.
 ///
 /// # Specification
 ///
@@ -29,11 +29,11 @@ pub struct Auth<'a> {
 pub struct AuthProperties<'a> {
     /// The method; missing only in the short form.
     pub authentication_method: Option<&'a str>,
-    /// What the method says.
+    /// Data defined by the authentication method.
     pub authentication_data: Option<&'a [u8]>,
-    /// For people to read.
+    /// A human-readable diagnostic.
     pub reason_string: Option<&'a str>,
-    /// Pairs, in order.
+    /// User properties, in order.
     pub user_properties: UserProperties<'a>,
 }
 

@@ -22,7 +22,7 @@ pub struct Connack<'a> {
     pub session_present: bool,
     /// Before 5.0 written as the return code that comes closest.
     pub reason: ReasonCode,
-    /// None before 5.0.
+    /// The properties; empty before 5.0.
     pub properties: ConnackProperties<'a>,
 }
 
@@ -30,7 +30,7 @@ pub struct Connack<'a> {
 ///
 /// # Specification
 ///
-/// MQTT 5.0 section 3.2.2.3; the defaults of what is missing stand there.
+/// MQTT 5.0 section 3.2.2.3, which also gives the defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConnackProperties<'a> {
     /// Seconds that the session lasts without a connection, if not what CONNECT asked for.
@@ -41,15 +41,15 @@ pub struct ConnackProperties<'a> {
     pub maximum_qos: Option<Qos>,
     /// Whether messages may be retained.
     pub retain_available: Option<bool>,
-    /// Bytes of the largest packet that the server takes.
+    /// The largest packet that the server accepts, in bytes.
     pub maximum_packet_size: Option<NonZeroU32>,
     /// The client identifier that the server chose, \[v5 3.2.2-16\].
     pub assigned_client_id: Option<&'a str>,
-    /// The largest topic alias that the server takes.
+    /// The highest topic alias that the server accepts.
     pub topic_alias_maximum: Option<u16>,
-    /// For people to read.
+    /// A human-readable diagnostic.
     pub reason_string: Option<&'a str>,
-    /// Pairs, in order.
+    /// User properties, in order.
     pub user_properties: UserProperties<'a>,
     /// Whether filters may have wildcards.
     pub wildcard_subscription_available: Option<bool>,
@@ -59,13 +59,13 @@ pub struct ConnackProperties<'a> {
     pub shared_subscription_available: Option<bool>,
     /// Seconds of keep alive that the client must use instead of its own, \[v5 3.2.2-21\].
     pub server_keep_alive_s: Option<u16>,
-    /// From what to make response topics.
+    /// The basis for the client's response topics.
     pub response_information: Option<&'a str>,
     /// Another server to use.
     pub server_reference: Option<&'a str>,
     /// The authentication method.
     pub authentication_method: Option<&'a str>,
-    /// What the method says.
+    /// Data defined by the authentication method.
     pub authentication_data: Option<&'a [u8]>,
 }
 

@@ -13,7 +13,7 @@ use crate::{DecodeError, EncodeError, PacketType, Version};
 pub use properties::ConnectProperties;
 pub use will::{Will, WillProperties};
 
-/// Bit of the level by which bridges say what they are; mosquitto and others use it.
+/// The protocol level bit that marks a bridge, as used by Mosquitto.
 const BRIDGE: u8 = 0x80;
 
 const RESERVED: u8 = 0x01;
@@ -35,24 +35,24 @@ pub struct Connect<'a> {
     pub version: Version,
     /// The client is a bridge: level 0x83 or 0x84, an extension to 3.1 and 3.1.1.
     pub is_bridge: bool,
-    /// Start without what a former session left; "clean session" before 5.0.
+    /// Discard any existing session; "clean session" before 5.0.
     pub clean_start: bool,
-    /// Seconds within which the client will send something; zero for no limit.
+    /// The keep alive interval in seconds; zero disables it.
     pub keep_alive_s: u16,
-    /// The client identifier, which may be empty; its length is the session's business.
+    /// The client identifier, which may be empty. The session layer checks its length.
     pub client_id: &'a str,
-    /// What to publish when the client is gone.
+    /// The will message.
     pub will: Option<Will<'a>>,
     /// User name.
     pub username: Option<&'a str>,
     /// Password; any bytes.
     pub password: Option<&'a [u8]>,
-    /// None before 5.0.
+    /// The properties; empty before 5.0.
     pub properties: ConnectProperties<'a>,
 }
 
 impl<'a> Connect<'a> {
-    /// A CONNECT with nothing optional in it.
+    /// A CONNECT without optional fields.
     #[must_use]
     pub fn new(version: Version, client_id: &'a str) -> Self {
         Self {

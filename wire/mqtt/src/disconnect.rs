@@ -14,9 +14,9 @@ use crate::{DecodeError, PacketType, ReasonCode, Side, UserProperties, Version};
 /// MQTT 5.0 section 3.14.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Disconnect<'a> {
-    /// Why; success before 5.0.
+    /// The reason code; success before 5.0.
     pub reason: ReasonCode,
-    /// None before 5.0.
+    /// The properties; empty before 5.0.
     pub properties: DisconnectProperties<'a>,
 }
 
@@ -29,9 +29,9 @@ pub struct Disconnect<'a> {
 pub struct DisconnectProperties<'a> {
     /// A new session expiry interval in seconds, from clients only, \[v5 3.14.2-2\].
     pub session_expiry_interval_s: Option<u32>,
-    /// For people to read.
+    /// A human-readable diagnostic.
     pub reason_string: Option<&'a str>,
-    /// Pairs, in order.
+    /// User properties, in order.
     pub user_properties: UserProperties<'a>,
     /// Another server to use.
     pub server_reference: Option<&'a str>,

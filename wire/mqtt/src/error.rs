@@ -1,4 +1,4 @@
-//! What can be wrong with a packet.
+//! Decoding and encoding errors.
 
 use thiserror::Error;
 use wire_message::TextError;
@@ -121,7 +121,7 @@ pub enum DecodeError {
         /// Its identifier.
         property: u8,
     },
-    /// A property that may stand once stands twice.
+    /// A property that may appear only once is repeated.
     #[error("property {property:#04x} is given twice")]
     PropertyTwice {
         /// Its identifier.
@@ -271,7 +271,7 @@ const fn twice(statement: &'static str) -> (&'static str, &'static str) {
     (statement, statement)
 }
 
-/// A packet that can't be written; nothing was.
+/// A packet cannot be encoded. The output is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EncodeError {

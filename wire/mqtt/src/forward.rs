@@ -5,9 +5,9 @@ use wire_message::{MessageRef, Qos};
 use crate::publish::first_byte;
 use crate::{PacketId, Version, varint, varint_size};
 
-/// In which form a message goes to its receiver.
+/// Per-subscriber options for encoding a message.
 ///
-/// Deliveries of a message in equal forms are equal bytes, but for the packet id.
+/// Equal options produce equal bytes, except for the packet id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Form<'a> {
     /// The receiver's version.
@@ -29,7 +29,7 @@ pub struct Form<'a> {
 }
 
 impl Form<'_> {
-    /// A form with nothing optional in it.
+    /// A form without optional fields.
     #[must_use]
     pub const fn new(version: Version, qos: Qos) -> Self {
         Self {
@@ -50,7 +50,7 @@ impl Form<'_> {
 pub struct Forwarded {
     /// Bytes before the payload.
     pub head: u32,
-    /// Where the two bytes of the packet id stand, high byte first; `None` with QoS 0.
+    /// The offset of the big-endian packet id; `None` with QoS 0.
     pub packet_id_at: Option<u32>,
 }
 
@@ -68,7 +68,7 @@ pub fn encode(out: &mut Vec<u8>, message: &MessageRef<'_>, form: &Form<'_>) -> F
     forwarded
 }
 
-/// Appends all but the payload, for payloads that are sent from where they are.
+/// Appends everything except the payload, so that the payload can be sent without a copy.
 ///
 /// # Panics
 ///
@@ -167,7 +167,7 @@ impl Layout {
         let start = u64::from(first_byte)
             | u64::from(u32::from_le_bytes(varint::encode(remaining))) << 8
             | u64::from(topic.swap_bytes()) << (8 * before_topic);
-        // Eight bytes at once and the surplus cut off is less work than three pieces.
+        // One eight-byte write and a truncation are cheaper than three writes.
         let end = out.len() + before_topic as usize + 2;
         out.extend_from_slice(&start.to_le_bytes());
         out.truncate(end);

@@ -5,7 +5,7 @@ use crate::{DecodeError, PacketType, varint};
 /// The flags of PUBLISH that hold its QoS; as 0b0010, those that some other types must have.
 const QOS: u8 = 0b0110;
 
-/// What stands at the start of the bytes read so far.
+/// Whether the input starts with a complete packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Frame {
     /// A whole packet.
@@ -15,19 +15,17 @@ pub enum Frame {
     },
     /// The beginning of a packet.
     More {
-        /// Bytes that the input must have before it is worth to ask again: the packet's size, or
-        /// one byte more than there are if the size is not known yet.
+        /// The input length at which to retry: the packet's size, or one more byte if the size is
+        /// not known yet.
         wanted: u32,
     },
 }
 
 /// Finds the packet at the start of `input` from its fixed header.
 ///
-/// Takes the same short time however long the packet is, so a part of a large packet may be
-/// offered again with every read. Faults of the fixed header that are faults in every version are
-/// found here, before the body is waited for; [`Packet::decode`](crate::Packet::decode) finds the
-/// others. Padded lengths are accepted here: 5.0 forbids them, \[v5 1.5.5-1\], and decoding by 5.0
-/// refuses them; 3.1 and 3.1.1 (section 2.2.3) do not.
+/// Runs in constant time, so it can be called after every read. It rejects fixed headers that are
+/// invalid in every version without waiting for the body; [`Packet::decode`](crate::Packet::decode)
+/// finds all other errors. Padded lengths pass here, because only 5.0 forbids them, \[v5 1.5.5-1\].
 ///
 /// # Errors
 ///
@@ -71,7 +69,7 @@ pub fn frame(input: &[u8], size_max: u32) -> Result<Frame, DecodeError> {
     Ok(Frame::Whole { size })
 }
 
-/// Finds what no version permits in the first byte of another packet than PUBLISH.
+/// Rejects first bytes, other than those of PUBLISH, that are invalid in every version.
 fn check_first_byte(first_byte: u8) -> Result<(), DecodeError> {
     match PacketType::of(first_byte) {
         None => Err(DecodeError::ReservedType),

@@ -88,14 +88,14 @@ impl PacketType {
         if self == Self::Auth && version != Version::V5 {
             return Err(DecodeError::ReservedType);
         }
-        if self.reads(version, side) {
+        if self.is_received_by(version, side) {
             Ok(())
         } else {
             Err(DecodeError::WrongDirection)
         }
     }
 
-    const fn reads(self, version: Version, side: Side) -> bool {
+    const fn is_received_by(self, version: Version, side: Side) -> bool {
         match self {
             Self::Connect | Self::Subscribe | Self::Unsubscribe | Self::Pingreq => {
                 matches!(side, Side::Server)

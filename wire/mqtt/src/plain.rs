@@ -1,4 +1,4 @@
-//! The packets that most messages come in and are acknowledged with, told apart at little cost.
+//! Fast-path parsers for the most common forms of PUBLISH and its acknowledgements.
 
 use wire_message::Qos;
 
@@ -22,18 +22,18 @@ const RETAIN: u8 = 0x01;
 pub struct PlainPublish<'a> {
     /// The bytes of the topic.
     pub topic: &'a [u8],
-    /// The application's bytes.
+    /// The payload.
     pub payload: &'a [u8],
-    /// As published.
+    /// The QoS as published.
     pub qos: Qos,
-    /// Where in the packet its packet id stands, and the id; `None` with quality of service 0.
+    /// The offset of the packet id in the packet, and the id; `None` with QoS 0.
     pub packet_id: Option<(u32, PacketId)>,
 }
 
 impl<'a> PlainPublish<'a> {
-    /// Takes the packet at the start of `input` apart, and gives its size; `None` if it is of
-    /// another kind, not whole, or malformed: then [`crate::frame`] and [`crate::Publish::decode`]
-    /// tell.
+    /// Parses the packet at the start of `input` and returns it with its size. On `None` (another
+    /// kind, incomplete or malformed), fall back to [`crate::frame`] and
+    /// [`crate::Publish::decode`].
     #[must_use]
     #[expect(
         clippy::inline_always,
@@ -62,9 +62,9 @@ pub struct RawPublish<'a> {
     pub topic: &'a [u8],
     /// The encoded properties, without their length.
     pub properties: &'a [u8],
-    /// The application's bytes.
+    /// The payload.
     pub payload: &'a [u8],
-    /// As published.
+    /// The QoS as published.
     pub qos: Qos,
     /// The RETAIN flag.
     pub retain: bool,
@@ -150,7 +150,7 @@ fn are_forwardable(section: &[u8]) -> bool {
         .is_ok_and(|set| set.expiry_interval_s.is_none() && set.topic_alias.is_none())
 }
 
-/// Splits off the bytes that an unpadded variable byte integer counts: these, the integer's size, and the rest.
+/// Splits off a field with a minimal varint length prefix: the field, the prefix size, the rest.
 #[expect(clippy::inline_always, reason = "as above")]
 #[inline(always)]
 fn split_counted(input: &[u8]) -> Option<(&[u8], u32, &[u8])> {
@@ -194,9 +194,8 @@ mod tests {
     const VERSIONS: [Version; 3] = [Version::V31, Version::V311, Version::V5];
 
     proptest! {
-        /// What is plain decodes to the same, and has nothing but topic and payload.
         #[test]
-        fn a_plain_publish_is_one_that_decodes_alike(
+        fn plain_publish_agrees_with_the_full_decoder(
             flags in prop::sample::select(vec![0x30_u8, 0x30, 0x31, 0x32, 0x34, 0x36, 0x38, 0x3a, 0x20]),
             body in prop::collection::vec(0..4_u8, 0..40),
         ) {
@@ -273,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_a_plain_acknowledgement_is_one_that_decodes_alike() {
+    fn plain_ack_agrees_with_the_full_decoder() {
         let id = PacketId::new(0x0102).expect("not zero");
         for kind in [
             AckKind::Puback,

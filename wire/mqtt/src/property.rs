@@ -1,4 +1,4 @@
-//! Properties: what there is, who may carry it, and the parts that several packets share.
+//! MQTT 5.0 properties and the packets that may carry them.
 
 mod id;
 pub(crate) mod put;

@@ -35,14 +35,14 @@ pub struct Publish<'a> {
     pub topic: Option<TopicRef<'a>>,
     /// Present if and only if the QoS is 1 or 2, \[v5 2.2.1-2\].
     pub packet_id: Option<PacketId>,
-    /// None before 5.0.
+    /// The properties; empty before 5.0.
     pub properties: PublishProperties<'a>,
-    /// The application's bytes.
+    /// The payload.
     pub payload: &'a [u8],
 }
 
 impl<'a> Publish<'a> {
-    /// A message of QoS 0 with nothing optional in it.
+    /// A message of QoS 0 without optional fields.
     #[must_use]
     pub fn new(topic: TopicRef<'a>, payload: &'a [u8]) -> Self {
         Self {
@@ -56,7 +56,7 @@ impl<'a> Publish<'a> {
         }
     }
 
-    /// Decodes a whole PUBLISH packet, fixed header included: the short way around
+    /// Decodes a complete PUBLISH, fixed header included, without the dispatch of
     /// [`Packet::decode`](crate::Packet::decode).
     ///
     /// # Errors

@@ -23,7 +23,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// That all was read.
+    /// Fails if unread bytes remain.
     pub(crate) const fn finish(&self) -> Result<(), DecodeError> {
         if self.rest.is_empty() {
             Ok(())

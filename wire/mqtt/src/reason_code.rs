@@ -36,15 +36,15 @@ macro_rules! reason_codes {
 }
 
 reason_codes! {
-    /// It worked; granted QoS 0; normal disconnection.
+    /// Success; granted QoS 0; normal disconnection.
     Success = 0x00,
     /// The subscription has QoS 1.
     GrantedQos1 = 0x01,
     /// The subscription has QoS 2.
     GrantedQos2 = 0x02,
-    /// The client goes, and wants its will published.
+    /// The client disconnects and wants its will published.
     DisconnectWithWill = 0x04,
-    /// The message was accepted, and nobody subscribes to its topic.
+    /// The message was accepted, but has no subscribers.
     NoMatchingSubscribers = 0x10,
     /// There was nothing to unsubscribe from.
     NoSubscriptionExisted = 0x11,

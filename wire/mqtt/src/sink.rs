@@ -1,4 +1,4 @@
-//! Where encoded bytes go: into a buffer, or only into a sum.
+//! Encoder outputs: a buffer or a byte counter.
 
 use crate::{varint, varint_size};
 
@@ -41,7 +41,7 @@ pub(crate) trait Sink {
         self.binary(text.as_bytes());
     }
 
-    /// A set of properties behind its length.
+    /// Writes a length-prefixed property section.
     fn section(&mut self, set: &impl Section)
     where
         Self: Sized,
@@ -74,7 +74,7 @@ pub(crate) struct Counter {
 }
 
 impl Counter {
-    /// Bytes so far; [`u32::MAX`] for what no packet holds.
+    /// Bytes so far, saturating at [`u32::MAX`].
     pub(crate) fn size(&self) -> u32 {
         u32::try_from(self.size).unwrap_or(u32::MAX)
     }

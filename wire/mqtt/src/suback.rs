@@ -18,7 +18,7 @@ use crate::{
 pub struct Suback<'a> {
     /// The SUBSCRIBE that is answered.
     pub packet_id: PacketId,
-    /// None before 5.0.
+    /// The properties; empty before 5.0.
     pub properties: ReasonProperties<'a>,
     /// One for each entry, in order, \[v5 3.9.3-1\]; before 5.0 every failure is 0x80.
     pub codes: ReasonCodes<'a>,
@@ -33,7 +33,7 @@ pub struct Suback<'a> {
 pub struct Unsuback<'a> {
     /// The UNSUBSCRIBE that is answered.
     pub packet_id: PacketId,
-    /// None before 5.0.
+    /// The properties; empty before 5.0.
     pub properties: ReasonProperties<'a>,
     /// One for each filter, in order, \[v5 3.11.3-1\]; none before 5.0.
     pub codes: ReasonCodes<'a>,
@@ -138,7 +138,7 @@ enum Source<'a> {
 }
 
 impl<'a> ReasonCodes<'a> {
-    /// These codes.
+    /// Borrows a slice of codes.
     #[must_use]
     pub const fn new(codes: &'a [ReasonCode]) -> Self {
         Self(Source::Values(codes))

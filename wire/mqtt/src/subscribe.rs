@@ -17,9 +17,9 @@ pub use requests::{FilterRequest, FilterRequests, FilterRequestsIter, RetainHand
 /// MQTT 5.0 section 3.8.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subscribe<'a> {
-    /// By what to know the answer.
+    /// The packet identifier, which SUBACK repeats.
     pub packet_id: PacketId,
-    /// None before 5.0.
+    /// The properties; empty before 5.0.
     pub properties: SubscribeProperties<'a>,
     /// What is subscribed to; one at least, \[v5 3.8.3-2\].
     pub requests: FilterRequests<'a>,
@@ -34,7 +34,7 @@ pub struct Subscribe<'a> {
 pub struct SubscribeProperties<'a> {
     /// The number that deliveries shall carry, 1 to 268,435,455.
     pub subscription_id: Option<u32>,
-    /// Pairs, in order.
+    /// User properties, in order.
     pub user_properties: UserProperties<'a>,
 }
 

@@ -17,7 +17,7 @@ use crate::{DecodeError, EncodeError, PacketId, UserProperties, Version};
 /// MQTT 5.0 section 3.10.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unsubscribe<'a> {
-    /// By what to know the answer.
+    /// The packet identifier, which UNSUBACK repeats.
     pub packet_id: PacketId,
     /// The only properties of UNSUBSCRIBE; none before 5.0.
     pub user_properties: UserProperties<'a>,
@@ -75,7 +75,7 @@ enum Source<'a> {
 }
 
 impl<'a> Filters<'a> {
-    /// These filters.
+    /// Borrows a slice of filters.
     #[must_use]
     pub const fn new(filters: &'a [&'a str]) -> Self {
         Self(Source::Values(filters))

@@ -18,8 +18,8 @@ pub const fn varint_size(value: u32) -> u32 {
 
 /// Decodes the variable byte integer at the start of `input`: its value and size, 1 to 4 bytes.
 ///
-/// `None` if `input` ends before the integer does. Padded integers are accepted; who must refuse
-/// them compares the size with [`varint_size`].
+/// `None` if `input` is incomplete. Padded integers are accepted; to reject them, compare the size
+/// with [`varint_size`].
 ///
 /// # Errors
 ///
@@ -39,7 +39,7 @@ pub(crate) fn decode(input: &[u8]) -> Result<Option<(u32, u32)>, DecodeError> {
     }
 }
 
-/// The same for integers of any size; apart, because packets are mostly small.
+/// The slow path, for integers of any size.
 fn decode_any(input: &[u8]) -> Result<Option<(u32, u32)>, DecodeError> {
     let mut value = 0;
     for (size, &byte) in (1..=4).zip(input) {

@@ -1,4 +1,4 @@
-//! Tells PEM text from the name of a PEM file.
+//! Distinguishes inline PEM from a file path.
 
 /// Characters of the shortest private key in base64, one for Ed25519.
 const KEY_CHARACTERS_MIN: usize = 64;

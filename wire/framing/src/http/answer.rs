@@ -1,6 +1,6 @@
-//! What a server says to an HTTP request.
+//! Writes the server's handshake responses.
 
-/// Appends the answer that makes the connection a WebSocket.
+/// Appends the `101 Switching Protocols` response.
 ///
 /// # Specification
 ///
@@ -28,9 +28,9 @@ pub(crate) fn accept(
     line(["", ""]);
 }
 
-/// Appends an answer that ends the connection, `text` its only line.
+/// Appends an error response with `text` as its body.
 ///
-/// Without a body for a HEAD request, which wants to know only what a GET would get.
+/// The body is omitted for a HEAD request.
 pub(crate) fn refuse(status: u16, text: &str, is_head: bool, out: &mut Vec<u8>) {
     let (phrase, more) = match status {
         403 => ("Forbidden", ""),

@@ -1,14 +1,14 @@
-//! Agreeing on compression, the extension `permessage-deflate`.
+//! Negotiation of `permessage-deflate`.
 
 use super::headers::Headers;
 
 /// The smallest and largest window of the format, as powers of two.
 const WINDOW_BITS: std::ops::RangeInclusive<u8> = 8..=15;
 
-/// What server and client agree on: no context outlives a message, on either side.
+/// Negotiated compression parameters. Context takeover is always disabled on both sides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Agreement {
-    /// How far back the server's compressed data may refer, if the client has a wish.
+    /// The `server_max_window_bits` that the client requested.
     window_bits: Option<u8>,
 }
 
@@ -26,7 +26,7 @@ impl Agreement {
         self.window_bits.unwrap_or(*WINDOW_BITS.end())
     }
 
-    /// The value of the header that tells the client.
+    /// The value of the `Sec-WebSocket-Extensions` response header.
     pub(crate) fn answer(self) -> String {
         let text = "permessage-deflate; server_no_context_takeover; client_no_context_takeover";
         match self.window_bits {
@@ -49,14 +49,14 @@ fn accept(offer: &str) -> Option<Agreement> {
         };
         let bits = value.and_then(|value| value.parse().ok());
         let bits = bits.filter(|bits| WINDOW_BITS.contains(bits));
-        let right = match name {
+        let valid = match name {
             "server_no_context_takeover" | "client_no_context_takeover" => value.is_none(),
             "server_max_window_bits" => bits.is_some(),
-            // The client may be told to use less, which would save nothing here.
+            // Limiting the client's window would save no memory here.
             "client_max_window_bits" => value.is_none() || bits.is_some(),
             _ => false,
         };
-        if !right || seen.contains(&name) {
+        if !valid || seen.contains(&name) {
             return None;
         }
         seen.push(name);

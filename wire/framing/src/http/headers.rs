@@ -2,7 +2,7 @@
 
 use httparse::Header;
 
-/// The header lines of a request or answer.
+/// The headers of a request or response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Headers<'h>(pub(crate) &'h [Header<'h>]);
 

@@ -1,4 +1,4 @@
-//! A request judged: may it open a WebSocket, and for whom.
+//! Validates upgrade requests.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -12,21 +12,21 @@ use super::headers::Headers;
 use crate::limits::HTTP_HEADERS_MAX;
 use crate::{Origins, Upgrade, UpgradeError, WebSocketSettings};
 
-/// Some clients draw all 22 letters of their key, though the last has four bits too many.
-const KEY_CODE: GeneralPurpose = GeneralPurpose::new(
+/// Lenient base64: some clients pick 22 random characters, which sets the key's trailing bits.
+const KEY_BASE64: GeneralPurpose = GeneralPurpose::new(
     &ALPHABET,
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
 );
 
-/// What an accepted request leads to.
+/// The result of a successful handshake.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Accepted {
     pub(crate) upgrade: Upgrade,
-    /// The window of compressed messages as a power of two, if there may be any.
+    /// Base-2 logarithm of the compression window, if compression was negotiated.
     pub(crate) window_bits: Option<u8>,
 }
 
-/// Answers the request that `head` is.
+/// Validates the request in `head` and, if it is accepted, appends the response to `reply`.
 pub(crate) fn answer(
     head: &[u8],
     settings: &WebSocketSettings,
@@ -37,13 +37,13 @@ pub(crate) fn answer(
     match request.parse(head) {
         Ok(httparse::Status::Complete(size)) if size == head.len() => {}
         Err(httparse::Error::TooManyHeaders) => return Err(UpgradeError::TooLarge),
-        // A head that seems to end earlier has bare line feeds, which others read otherwise.
+        // An early end means bare line feeds, which a proxy might parse differently.
         Ok(_) | Err(_) => return Err(UpgradeError::Malformed),
     }
     let headers = Headers(request.headers);
-    let is_current = request.version == Some(1);
+    let is_http_1_1 = request.version == Some(1);
     // [RFC 9112 3.2]
-    if is_current && headers.only("Host").is_none() {
+    if is_http_1_1 && headers.only("Host").is_none() {
         return Err(UpgradeError::Malformed);
     }
     if path(request.path.unwrap_or_default()) != settings.path {
@@ -54,15 +54,16 @@ pub(crate) fn answer(
         Some("HEAD") => return Err(UpgradeError::NotAnUpgrade),
         _ => return Err(UpgradeError::Method),
     }
-    let asks = headers.lists("Upgrade", "websocket") && headers.lists("Connection", "upgrade");
-    if !is_current || !asks {
+    let is_upgrade =
+        headers.lists("Upgrade", "websocket") && headers.lists("Connection", "upgrade");
+    if !is_http_1_1 || !is_upgrade {
         return Err(UpgradeError::NotAnUpgrade);
     }
     if headers.only("Sec-WebSocket-Version") != Some("13") {
         return Err(UpgradeError::Version);
     }
     let key = headers.only("Sec-WebSocket-Key").unwrap_or_default();
-    if !KEY_CODE.decode(key).is_ok_and(|key| key.len() == 16) {
+    if !KEY_BASE64.decode(key).is_ok_and(|key| key.len() == 16) {
         return Err(UpgradeError::Key);
     }
     let is_foreign = check_origin(headers, &settings.origins)?;
@@ -89,26 +90,28 @@ fn path(target: &str) -> &str {
     target.split_once('?').map_or(target, |(path, _)| path)
 }
 
-/// Whether the client is a page from elsewhere; refused if its kind may not connect.
+/// Applies the origin policy. Returns whether the origin is neither listed nor local.
 fn check_origin(headers: Headers<'_>, origins: &Origins) -> Result<bool, UpgradeError> {
-    let (mut is_page, mut is_known, mut is_foreign) = (false, true, false);
+    let (mut has_origin, mut is_known, mut is_foreign) = (false, true, false);
     for origin in headers.all("Origin") {
         let mut allowed = origins.allowed.iter();
         let is_allowed = allowed.any(|allowed| allowed.eq_ignore_ascii_case(origin));
-        is_page = true;
+        has_origin = true;
         is_known &= is_allowed;
         is_foreign |= !is_allowed && !is_local(origin);
     }
-    let is_welcome = if is_page {
+    let is_accepted = if has_origin {
         is_known || origins.others_allowed
     } else {
         origins.absent_allowed
     };
-    is_welcome.then_some(is_foreign).ok_or(UpgradeError::Origin)
+    is_accepted
+        .then_some(is_foreign)
+        .ok_or(UpgradeError::Origin)
 }
 
-/// Whether a page came from its browser's own machine. No other name counts: a stranger can have his lead there once his page
-/// is loaded.
+/// Whether the origin is `localhost` or a loopback address. Other names that resolve to loopback do
+/// not count, because of DNS rebinding.
 fn is_local(origin: &str) -> bool {
     let authority = origin.split_once("://").map_or("", |(_, rest)| rest);
     let (host, port) = match authority.rsplit_once(':') {
@@ -123,7 +126,7 @@ fn is_local(origin: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|it| it.is_loopback())
 }
 
-/// The sub-protocol to speak: of those in common the one that the settings name first.
+/// Selects the first configured subprotocol that the client offers.
 fn subprotocol<'s>(
     headers: Headers<'_>,
     settings: &'s WebSocketSettings,
@@ -136,7 +139,7 @@ fn subprotocol<'s>(
     if let Some(name) = settings.subprotocols.iter().find(offered) {
         return Ok(Some(name));
     }
-    // A client that asked for something else would not take silence for an answer.
+    // A client that offered subprotocols would reject a response without one.
     let asked = headers.list("Sec-WebSocket-Protocol").next().is_some();
     if asked || settings.subprotocol_required {
         return Err(UpgradeError::Subprotocol);
@@ -144,10 +147,9 @@ fn subprotocol<'s>(
     Ok(None)
 }
 
-/// Whom the proxy in front says that it serves.
+/// The client address that trusted proxies report.
 ///
-/// Each proxy adds to the end of the list, so what stands before the entries of those that are
-/// trusted may be the client's invention.
+/// Each proxy appends to the list, so entries before those of trusted proxies may be forged.
 fn forwarded(headers: Headers<'_>, settings: &WebSocketSettings) -> Upgrade {
     let entries = headers.list(&settings.address_header).rev();
     let Some(entry) = entries.take(settings.proxies_trusted.into()).last() else {

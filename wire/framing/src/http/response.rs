@@ -1,10 +1,10 @@
-//! A server's answer judged: does it open the WebSocket that was asked for.
+//! Validates the server's handshake response.
 
 use super::headers::Headers;
 use crate::limits::HTTP_HEADERS_MAX;
 use crate::{ClientError, Subprotocol};
 
-/// Checks the answer that `head` is, to a request with this key and sub-protocol.
+/// Checks the response in `head` against the key and subprotocol of the request.
 ///
 /// # Specification
 ///

@@ -64,7 +64,7 @@ fn proxied(block: &[u8], kind: u8) -> Result<ProxyHeader<'_>, ProxyError> {
     }
     let unspecified = family == 0 || transport == 0;
     let (addresses, fields) = match family {
-        // How long the addresses are is not known, and so neither where the fields begin.
+        // The address length is unknown, so the fields cannot be located.
         _ if unspecified => (ProxyAddresses::Unknown, &[][..]),
         1 => internet::<4>(rest).ok_or(ProxyError::Address)?,
         2 => internet::<16>(rest).ok_or(ProxyError::Address)?,
@@ -79,7 +79,7 @@ fn proxied(block: &[u8], kind: u8) -> Result<ProxyHeader<'_>, ProxyError> {
         match kind {
             field::ALPN => header.alpn = Some(value),
             field::AUTHORITY => header.authority = Some(text(value)?),
-            field::CRC32C => check_sum(block, value, rest)?,
+            field::CRC32C => verify_checksum(block, value, rest)?,
             field::UNIQUE_ID if value.len() > PROXY_UNIQUE_ID_BYTES_MAX => {
                 return Err(ProxyError::Field);
             }
@@ -142,8 +142,8 @@ fn text(value: &[u8]) -> Result<&str, ProxyError> {
     str::from_utf8(value).map_err(|_| ProxyError::Field)
 }
 
-/// Checks the sum over the whole block, in which `sum` itself, just before `after`, counts as zero.
-fn check_sum(block: &[u8], sum: &[u8], after: &[u8]) -> Result<(), ProxyError> {
+/// Verifies the CRC32C of `block`, with its checksum field, which precedes `after`, zeroed.
+fn verify_checksum(block: &[u8], sum: &[u8], after: &[u8]) -> Result<(), ProxyError> {
     let sum = sum.try_into().map_err(|_| ProxyError::Field)?;
     let before = block.len() - after.len() - size_of::<u32>();
     let found = crc32c::crc32c(block.get(..before).unwrap_or_default());
@@ -154,7 +154,7 @@ fn check_sum(block: &[u8], sum: &[u8], after: &[u8]) -> Result<(), ProxyError> {
     Ok(())
 }
 
-/// What the proxy says of the client's TLS; nothing if the client came without.
+/// Decodes the TLS field. `None` if the client did not use TLS.
 fn tls(value: &[u8]) -> Result<Option<ProxyTls<'_>>, ProxyError> {
     const TLS: u8 = 0x01;
     const CERTIFICATE: u8 = 0x02 | 0x04;

@@ -10,26 +10,26 @@ use crate::{DecodeError, UserProperties};
 ///
 /// # Specification
 ///
-/// MQTT 5.0 section 3.1.2.11; the defaults of what is missing stand there.
+/// MQTT 5.0 section 3.1.2.11, which also gives the defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConnectProperties<'a> {
-    /// Seconds that the session lasts without a connection; all ones for ever.
+    /// The session expiry interval in seconds; `u32::MAX` means never.
     pub session_expiry_interval_s: Option<u32>,
     /// Messages of QoS 1 and 2 that the server may have in flight.
     pub receive_maximum: Option<NonZeroU16>,
-    /// Bytes of the largest packet that the client takes.
+    /// The largest packet that the client accepts, in bytes.
     pub maximum_packet_size: Option<NonZeroU32>,
-    /// The largest topic alias that the client takes.
+    /// The highest topic alias that the client accepts.
     pub topic_alias_maximum: Option<u16>,
     /// Whether the client asks for response information.
     pub request_response_information: Option<bool>,
     /// Whether the client wants reason strings and user properties.
     pub request_problem_information: Option<bool>,
-    /// Pairs, in order.
+    /// User properties, in order.
     pub user_properties: UserProperties<'a>,
     /// The authentication method.
     pub authentication_method: Option<&'a str>,
-    /// What the method says.
+    /// Data defined by the authentication method.
     pub authentication_data: Option<&'a [u8]>,
 }
 

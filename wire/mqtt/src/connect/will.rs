@@ -8,7 +8,7 @@ use crate::reader::Reader;
 use crate::sink::{Section, Sink};
 use crate::{DecodeError, PayloadFormat, UserProperties, Version};
 
-/// A message that the server publishes when the client is gone.
+/// A message that the server publishes when the client disconnects abnormally.
 ///
 /// # Specification
 ///
@@ -17,13 +17,13 @@ use crate::{DecodeError, PayloadFormat, UserProperties, Version};
 pub struct Will<'a> {
     /// Where to publish it.
     pub topic: TopicRef<'a>,
-    /// The application's bytes, at most 65,535.
+    /// The payload, at most 65,535.
     pub payload: &'a [u8],
     /// The quality of service to publish it with.
     pub qos: Qos,
     /// Whether to retain it.
     pub retain: bool,
-    /// None before 5.0.
+    /// The properties; empty before 5.0.
     pub properties: WillProperties<'a>,
 }
 
@@ -34,19 +34,19 @@ pub struct Will<'a> {
 /// MQTT 5.0 section 3.1.3.2.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WillProperties<'a> {
-    /// Seconds to wait for the client to come back.
+    /// The will delay interval in seconds.
     pub delay_interval_s: Option<u32>,
-    /// What the payload is.
+    /// The payload format indicator.
     pub payload_format: Option<PayloadFormat>,
-    /// Seconds that the published will lives.
+    /// The message expiry interval in seconds.
     pub expiry_interval_s: Option<u32>,
-    /// The kind of content, in the application's words.
+    /// The application-defined content type.
     pub content_type: Option<&'a str>,
-    /// Where to answer.
+    /// The topic for a response.
     pub response_topic: Option<TopicRef<'a>>,
-    /// By what to know the answer.
+    /// Correlates a response with its request.
     pub correlation_data: Option<&'a [u8]>,
-    /// Pairs, in order.
+    /// User properties, in order.
     pub user_properties: UserProperties<'a>,
 }
 

@@ -90,7 +90,11 @@ impl<'a> Packet<'a> {
         size_max: u32,
         out: &mut Vec<u8>,
     ) -> Result<(), EncodeError> {
-        for shorter in [*self, self.without(false), self.without(true)] {
+        for shorter in [
+            *self,
+            self.without_diagnostics(false),
+            self.without_diagnostics(true),
+        ] {
             if shorter.encoded_size(version)? <= size_max {
                 return shorter.encode(version, out);
             }
@@ -100,8 +104,8 @@ impl<'a> Packet<'a> {
         })
     }
 
-    /// The packet without user properties that only explain, and perhaps without reason string.
-    fn without(mut self, reason_string: bool) -> Self {
+    /// Removes diagnostic user properties and, optionally, the reason string.
+    fn without_diagnostics(mut self, reason_string: bool) -> Self {
         let (users, reason): (&mut UserProperties<'a>, &mut Option<&'a str>) = match &mut self {
             Self::Connack(Connack { properties, .. }) => (
                 &mut properties.user_properties,

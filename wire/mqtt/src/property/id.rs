@@ -20,7 +20,7 @@ pub(crate) enum Kind {
     VarIntNonZero,
 }
 
-/// Where properties stand: in a packet of this type, or in the will inside a CONNECT.
+/// A set of packet types, plus the will, in which a property may appear.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Carrier(u16);
 

@@ -37,7 +37,7 @@ pub(crate) fn text(out: &mut impl Sink, property: PropertyId, value: Option<&str
 
 pub(crate) fn binary(out: &mut impl Sink, property: PropertyId, value: Option<&[u8]>) {
     match value {
-        // Left out whole, for whoever does not ask for the fault.
+        // Omit the identifier too, so that sinks that ignore the error stay well formed.
         Some(value) if !fits(value) => out.field_too_long(),
         Some(value) => {
             out.u8(property.byte());

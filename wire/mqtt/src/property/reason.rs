@@ -11,9 +11,9 @@ use crate::sink::{Section, Sink};
 /// MQTT 5.0 sections 3.4.2.2, 3.5.2.2, 3.6.2.2, 3.7.2.2, 3.9.2.1 and 3.11.2.1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReasonProperties<'a> {
-    /// For people to read.
+    /// A human-readable diagnostic.
     pub reason_string: Option<&'a str>,
-    /// Pairs, in order.
+    /// User properties, in order.
     pub user_properties: UserProperties<'a>,
 }
 

@@ -21,10 +21,10 @@ enum Source<'a> {
 }
 
 impl<'a> SubscriptionIds<'a> {
-    /// None at all.
+    /// The empty list.
     pub const NONE: Self = Self(Source::Values(&[]));
 
-    /// These identifiers.
+    /// Borrows a slice of identifiers.
     #[must_use]
     pub const fn new(values: &'a [u32]) -> Self {
         Self(Source::Values(values))

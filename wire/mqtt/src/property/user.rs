@@ -23,10 +23,10 @@ enum Source<'a> {
 }
 
 impl<'a> UserProperties<'a> {
-    /// None at all.
+    /// The empty list.
     pub const NONE: Self = Self(Source::Pairs(&[]));
 
-    /// These pairs.
+    /// Borrows a slice of pairs.
     #[must_use]
     pub const fn new(pairs: &'a [(&'a str, &'a str)]) -> Self {
         Self(Source::Pairs(pairs))

@@ -1,4 +1,4 @@
-//! Walking a section of properties, and writing one.
+//! Iterates over and validates a property section.
 
 use super::id::{Carrier, Kind, PropertyId};
 use crate::DecodeError;
@@ -66,10 +66,10 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Passes one property of a section that was checked: which it is, and all its bytes.
+    /// Skips one property of a validated section, and returns its id and encoded bytes.
     ///
-    /// `None` at the end. Text is not looked at, so this is much cheaper than the iterator.
-    pub(crate) fn pass(&mut self) -> Option<(PropertyId, &'a [u8])> {
+    /// `None` at the end. Strings are not validated, so this is much cheaper than the iterator.
+    pub(crate) fn next_encoded(&mut self) -> Option<(PropertyId, &'a [u8])> {
         let start = self.reader.rest();
         let property = PropertyId::from_byte(self.reader.u8().ok()?)?;
         let reader = &mut self.reader;
@@ -94,7 +94,7 @@ impl<'a> Walk<'a> {
     /// The value of the next property `wanted` in a section that was checked.
     pub(crate) fn next_of(&mut self, wanted: PropertyId) -> Option<Value<'a>> {
         loop {
-            let (property, encoded) = self.pass()?;
+            let (property, encoded) = self.next_encoded()?;
             if property == wanted {
                 let (_, value) = Self::new(encoded).step().ok()?;
                 return Some(value);
@@ -149,8 +149,8 @@ impl<'a> Iterator for Walk<'a> {
 ///
 /// # Specification
 ///
-/// MQTT 5.0 section 2.2.2.2: a property that does not belong in the packet makes it malformed, one
-/// that stands twice where it may stand once is a protocol error.
+/// MQTT 5.0 section 2.2.2.2: a misplaced property makes the packet malformed, and a duplicate is a
+/// protocol error.
 pub(crate) fn decode<'a>(
     section: &'a [u8],
     carrier: Carrier,

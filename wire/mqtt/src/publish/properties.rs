@@ -16,21 +16,21 @@ use crate::{DecodeError, PayloadFormat, Side, SubscriptionIds, UserProperties};
 /// MQTT 5.0 section 3.3.2.3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PublishProperties<'a> {
-    /// What the payload is.
+    /// The payload format indicator.
     pub payload_format: Option<PayloadFormat>,
     /// Seconds that the message has left to live.
     pub expiry_interval_s: Option<u32>,
-    /// The number that stands, or from now on stands, for the topic.
+    /// The topic alias to use or define.
     pub topic_alias: Option<NonZeroU16>,
-    /// Where to answer.
+    /// The topic for a response.
     pub response_topic: Option<TopicRef<'a>>,
-    /// By what to know the answer.
+    /// Correlates a response with its request.
     pub correlation_data: Option<&'a [u8]>,
-    /// The kind of content, in the application's words.
+    /// The application-defined content type.
     pub content_type: Option<&'a str>,
     /// In a delivery, the identifiers of the subscriptions that the message matched.
     pub subscription_ids: SubscriptionIds<'a>,
-    /// Pairs, in order.
+    /// User properties, in order.
     pub user_properties: UserProperties<'a>,
 }
 
@@ -78,11 +78,11 @@ impl<'a> PublishProperties<'a> {
         Ok(set)
     }
 
-    /// The properties that travel on with the message, encoded without their length: all but
-    /// expiry interval, topic alias and subscription identifiers.
+    /// The properties to forward to subscribers, encoded without their length: all except expiry
+    /// interval, topic alias and subscription identifiers.
     ///
-    /// As they came, in order, if they were decoded: the very bytes of the packet if none of the
-    /// three is among them, otherwise a copy in `scratch`, whose former contents are lost.
+    /// Decoded properties keep their order. The result borrows from the packet if none of the three
+    /// is present, and otherwise overwrites `scratch`.
     ///
     /// # Specification
     ///
@@ -91,11 +91,11 @@ impl<'a> PublishProperties<'a> {
     where
         'a: 's,
     {
-        let own = self.expiry_interval_s.is_some()
+        let per_hop = self.expiry_interval_s.is_some()
             || self.topic_alias.is_some()
             || !self.subscription_ids.is_empty();
         match self.user_properties.section() {
-            Some(section) if !own => section,
+            Some(section) if !per_hop => section,
             Some(section) => {
                 scratch.clear();
                 copy_forwardable(section, scratch);
@@ -110,7 +110,6 @@ impl<'a> PublishProperties<'a> {
         }
     }
 
-    /// Whether the message has none of the properties that travel on, like most messages.
     fn has_nothing_to_forward(&self) -> bool {
         self.payload_format.is_none()
             && self.response_topic.is_none()
@@ -133,15 +132,15 @@ impl<'a> PublishProperties<'a> {
     }
 }
 
-/// Copies what travels on from a section that was checked.
+/// Copies the forwardable properties of a validated section.
 fn copy_forwardable(section: &[u8], out: &mut Vec<u8>) {
     let mut walk = Walk::new(section);
-    while let Some((property, encoded)) = walk.pass() {
-        let own = matches!(
+    while let Some((property, encoded)) = walk.next_encoded() {
+        let per_hop = matches!(
             property,
             PropertyId::MessageExpiryInterval | PropertyId::TopicAlias | PropertyId::SubscriptionId
         );
-        if !own {
+        if !per_hop {
             out.extend_from_slice(encoded);
         }
     }

@@ -27,11 +27,11 @@ pub enum RetainHandling {
 /// One entry of a SUBSCRIBE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FilterRequest<'a> {
-    /// A valid string; whether it is a valid filter, `wire_message::FilterTarget` tells.
+    /// The filter, validated only as a string; `wire_message::FilterTarget` parses it.
     pub filter: &'a str,
     /// The highest quality of service to deliver with.
     pub qos: Qos,
-    /// Not what the client itself publishes; false before 5.0.
+    /// Do not deliver the client's own messages; false before 5.0.
     pub no_local: bool,
     /// Deliver with the RETAIN flag as published; false before 5.0.
     pub retain_as_published: bool,
@@ -40,7 +40,7 @@ pub struct FilterRequest<'a> {
 }
 
 impl<'a> FilterRequest<'a> {
-    /// A request with nothing optional in it.
+    /// A request without optional fields.
     #[must_use]
     pub const fn new(filter: &'a str, qos: Qos) -> Self {
         Self {
@@ -75,7 +75,7 @@ enum Source<'a> {
 }
 
 impl<'a> FilterRequests<'a> {
-    /// These entries.
+    /// Borrows a slice of entries.
     #[must_use]
     pub const fn new(requests: &'a [FilterRequest<'a>]) -> Self {
         Self(Source::Values(requests))
