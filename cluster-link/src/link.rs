@@ -12,6 +12,7 @@
 //!          <- Progress: done up to 2, window
 //! ```
 
+mod compression;
 mod content;
 mod delivery;
 mod frame;
@@ -20,7 +21,6 @@ mod integers;
 mod introduction;
 pub mod limits;
 mod lww;
-mod packed;
 mod payload;
 mod receiver;
 mod rpc;
@@ -47,7 +47,7 @@ pub use self::rpc::{
     Backlog, BarrierAck, BarrierRequest, Count, CountReply, DelayedFull, Differing, Digests,
     Lookup, Matches, Missing, Picked, PickedMember, Replica, Replicas, Rpc,
 };
-pub use self::sealed_stream::{End, Exchange, SealedStream, Unsealed};
+pub use self::sealed_stream::{DecryptError, End, Exchange, SealedStream};
 pub use self::sender::{Full, Sender};
 
 /// The opening frame of a link, with the sender's identity and resume position.
@@ -72,7 +72,7 @@ pub struct Hello {
 pub enum LinkError {
     /// The peer refers to a frame out of sequence.
     #[error("peer is at frame {next}, which does not exist here")]
-    Disorder {
+    OutOfSequence {
         /// The sequence number that it sent.
         next: u64,
     },

@@ -24,7 +24,7 @@ pub(super) struct ExactTable {
     pages: Vec<Page>,
     entries: usize,
     /// Departed peers, whose entries are removed whenever their page is rewritten.
-    pub(super) gone: PeerSet,
+    pub(super) departed: PeerSet,
     scratch: Vec<u64>,
 }
 
@@ -34,7 +34,7 @@ impl ExactTable {
             bits,
             pages: vec![Page::default()],
             entries: 0,
-            gone: PeerSet::EMPTY,
+            departed: PeerSet::EMPTY,
             scratch: Vec::new(),
         }
     }
@@ -194,8 +194,8 @@ impl ExactTable {
             let peer = *number & ((1 << page.peer_bits) - 1);
             *number = *number >> page.peer_bits << PEER_BITS | peer;
         }
-        if !self.gone.is_empty() {
-            out.retain(|entry| !self.gone.contains(peer_of(entry & PEER_MASK)));
+        if !self.departed.is_empty() {
+            out.retain(|entry| !self.departed.contains(peer_of(entry & PEER_MASK)));
         }
         if peer_bits > page.peer_bits.into() {
             for entry in out.iter_mut() {
@@ -228,16 +228,16 @@ impl ExactTable {
     fn split(&mut self) {
         let level = self.pages.len().ilog2();
         let from = self.pages.len() - (1 << level);
-        let (mut entries, mut go) = (Vec::new(), Vec::new());
+        let (mut entries, mut moved) = (Vec::new(), Vec::new());
         let bits = self.pages[from].peer_bits.into();
         self.take(from, bits, &mut entries);
         entries.retain_mut(|entry| {
-            let goes = *entry >> PEER_BITS & 1 == 1;
+            let moves = *entry >> PEER_BITS & 1 == 1;
             *entry = *entry >> (PEER_BITS + 1) << PEER_BITS | *entry & PEER_MASK;
-            if goes {
-                go.push(*entry);
+            if moves {
+                moved.push(*entry);
             }
-            !goes
+            !moves
         });
         if self.pages.len() == self.pages.capacity() {
             // Doubling the capacity would cost one bit per entry.
@@ -245,7 +245,7 @@ impl ExactTable {
         }
         self.pages.push(Page::default());
         self.put(from, bits, &mut entries);
-        self.put(self.pages.len() - 1, bits, &mut go);
+        self.put(self.pages.len() - 1, bits, &mut moved);
     }
 
     /// The opposite of [`Self::split`].

@@ -124,7 +124,7 @@ impl Patterns {
     }
 
     /// Adds the peers that announced exactly this filter and group.
-    pub(super) fn wanting(&self, pattern: &Pattern, peers: &mut PeerSet) {
+    pub(super) fn subscribed_peers(&self, pattern: &Pattern, peers: &mut PeerSet) {
         let mut text = Vec::new();
         pattern.write(&mut text);
         text.push(0);

@@ -84,7 +84,10 @@ impl RemoteInterest {
     /// If the peer number is out of range, in use, or closed and not yet swept.
     pub fn open(&mut self, peer: Peer, senders: usize) {
         assert!(usize::from(peer.0) < PEERS_MAX, "{peer:?} is out of range");
-        assert!(!self.exact.gone.contains(peer), "{peer:?} was not swept");
+        assert!(
+            !self.exact.departed.contains(peer),
+            "{peer:?} was not swept"
+        );
         let known = self.senders.insert(peer, senders);
         assert!(known.is_none(), "{peer:?} is in use");
         for shard in 0..senders {
@@ -102,7 +105,7 @@ impl RemoteInterest {
     /// Registers an absent peer known from before this process started. It matches every topic until it is opened and
     /// in sync, or closed.
     pub fn recall(&mut self, peer: Peer) {
-        if !self.senders.contains_key(&peer) && !self.exact.gone.contains(peer) {
+        if !self.senders.contains_key(&peer) && !self.exact.departed.contains(peer) {
             self.unknown.insert(peer);
         }
     }
@@ -122,7 +125,7 @@ impl RemoteInterest {
         self.unknown.remove(peer);
         if self.senders.remove(&peer).is_some() {
             self.streams.retain(|source, _| source.peer != peer);
-            self.exact.gone.insert(peer);
+            self.exact.departed.insert(peer);
             self.sweep = Sweep::default();
         }
     }
@@ -130,8 +133,8 @@ impl RemoteInterest {
     /// Removes entries of departed peers from up to `budget` pages of a few hundred filters. Returns true when none
     /// remain.
     pub fn sweep(&mut self, budget: usize) -> bool {
-        let gone = self.exact.gone;
-        if gone.is_empty() {
+        let departed = self.exact.departed;
+        if departed.is_empty() {
             return true;
         }
         let from = self.sweep.page;
@@ -142,12 +145,12 @@ impl RemoteInterest {
             return false;
         }
         let (after, count) = (self.sweep.pattern.take(), budget * 256);
-        let keep = |_: &[u8], source: Source| !gone.contains(source.peer);
+        let keep = |_: &[u8], source: Source| !departed.contains(source.peer);
         self.sweep.pattern = self.patterns.sweep(after.as_deref(), count, keep);
         if self.sweep.pattern.is_none() {
-            self.exact.gone = PeerSet::EMPTY;
+            self.exact.departed = PeerSet::EMPTY;
         }
-        self.exact.gone.is_empty()
+        self.exact.departed.is_empty()
     }
 
     /// Adds the nodes that want a topic; `hash` is that of its text, see [`InterestEntry::Exact`].
@@ -158,11 +161,11 @@ impl RemoteInterest {
         }
         let first = wanted.groups.len();
         self.patterns.lookup(topic, wanted);
-        let gone = self.exact.gone;
-        if !gone.is_empty() {
-            wanted.peers = wanted.peers.without(gone);
+        let departed = self.exact.departed;
+        if !departed.is_empty() {
+            wanted.peers = wanted.peers.without(departed);
             for group in &mut wanted.groups[first..] {
-                group.peers = group.peers.without(gone);
+                group.peers = group.peers.without(departed);
             }
             wanted.groups.retain(|group| !group.peers.is_empty());
         }
@@ -173,7 +176,7 @@ impl RemoteInterest {
     /// are not in sync.
     #[must_use]
     pub fn persistent(&self, hash: u64, wanted: &Wanted) -> PeerSet {
-        let exact = self.wanting(&InterestEntry::Exact(hash).persistence_mark());
+        let exact = self.subscribed_peers(&InterestEntry::Exact(hash).persistence_mark());
         let marked = exact.union(wanted.marked).union(self.unknown);
         let transient = wanted.peers.without(marked);
         wanted.peers.without(transient)

@@ -28,8 +28,8 @@ pub const FRAME_ROOM: usize = HEAD + 8;
 /// Frame kinds from sender to receiver.
 pub(super) const HELLO: u8 = 0;
 pub(super) const CONTENT: u8 = 1;
-/// Compressed data frames. See [`super::packed`].
-pub(super) const PACKED: u8 = 2;
+/// Compressed data frames. See [`super::compression`].
+pub(super) const COMPRESSED: u8 = 2;
 
 /// Frame kinds from receiver to sender.
 pub(super) const WELCOME: u8 = 0;

@@ -35,8 +35,8 @@ impl LinkIdentity {
             shard: reader.byte()?,
             shards: u16::from_be_bytes(reader.array()?),
         };
-        let is_sound = u16::from(identity.shard) < identity.shards && identity.shards <= 256;
-        is_sound.then_some(identity)
+        let is_valid = u16::from(identity.shard) < identity.shards && identity.shards <= 256;
+        is_valid.then_some(identity)
     }
 }
 

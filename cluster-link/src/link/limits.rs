@@ -17,7 +17,7 @@ pub const RECORD_BYTES: usize = 1 << 14;
 /// Bytes of frames that are compressed together.
 ///
 /// Full: they are sent as they are; a peer that announces more loses the connection.
-pub const PACKED_BYTES_MAX: usize = 1 << 20;
+pub const COMPRESSION_BYTES_MAX: usize = 1 << 20;
 
 /// The oldest supported link protocol version.
 pub const VERSION_MIN: u16 = 3;

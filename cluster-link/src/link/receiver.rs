@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::frame::{self, CONTENT, PACKED, ProgressV1, WelcomeV1};
-use super::{Hello, LinkError, packed};
+use super::frame::{self, COMPRESSED, CONTENT, ProgressV1, WelcomeV1};
+use super::{Hello, LinkError, compression};
 use crate::NodeId;
 
 /// Receives the frames from one shard of one incarnation of a remote node.
@@ -56,12 +56,12 @@ impl Receiver {
     ///
     /// # Errors
     ///
-    /// [`LinkError::Version`], or [`LinkError::Disorder`] if the sender has discarded frames that never arrived. Close
+    /// [`LinkError::Version`], or [`LinkError::OutOfSequence`] if the sender has discarded frames that never arrived. Close
     /// the connection.
     pub fn connect(&mut self, hello: &Hello, out: &mut Vec<u8>) -> Result<(), LinkError> {
         let version = hello.version()?;
         if hello.first > self.next {
-            return Err(LinkError::Disorder { next: hello.first });
+            return Err(LinkError::OutOfSequence { next: hello.first });
         }
         self.input.clear();
         self.last_progress = None;
@@ -99,18 +99,18 @@ impl Receiver {
         Ok(())
     }
 
-    /// Processes all complete frames and returns the bytes consumed. `packed` is true inside a compressed frame.
+    /// Processes all complete frames and returns the bytes consumed. `is_compressed` is true inside a compressed frame.
     fn take_frames(
         &mut self,
         bytes: &[u8],
-        packed: bool,
+        is_compressed: bool,
         take: &mut impl FnMut(u64, &[u8]),
     ) -> Result<usize, LinkError> {
         let mut at = 0;
         while let Some((kind, body, length)) = frame::split(&bytes[at..])? {
             at += length;
-            if kind == PACKED && !packed {
-                self.take_packed(body, take)?;
+            if kind == COMPRESSED && !is_compressed {
+                self.take_compressed(body, take)?;
                 continue;
             }
             if kind != CONTENT {
@@ -120,7 +120,7 @@ impl Receiver {
             let (number, content) = body.split_first_chunk().ok_or(LinkError::Malformed)?;
             let number = u64::from_le_bytes(*number);
             if number != self.next {
-                return Err(LinkError::Disorder { next: number });
+                return Err(LinkError::OutOfSequence { next: number });
             }
             self.next += 1;
             self.done.push_back(false);
@@ -129,13 +129,13 @@ impl Receiver {
         Ok(at)
     }
 
-    fn take_packed(
+    fn take_compressed(
         &mut self,
         body: &[u8],
         take: &mut impl FnMut(u64, &[u8]),
     ) -> Result<(), LinkError> {
         let mut buffer = core::mem::take(&mut self.decompression_buffer);
-        let frames = packed::unpack(body, &mut buffer)?;
+        let frames = compression::decompress(body, &mut buffer)?;
         let taken = self.take_frames(frames, true, take)?;
         let are_whole = taken == frames.len();
         self.decompression_buffer = buffer;

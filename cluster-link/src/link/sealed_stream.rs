@@ -47,7 +47,7 @@ pub enum End {
 /// A record failed authentication or is out of sequence. The connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the received data is not from a node of this cluster")]
-pub struct Unsealed;
+pub struct DecryptError;
 
 /// One end of a sealed connection.
 pub struct SealedStream {
@@ -133,8 +133,8 @@ impl SealedStream {
     ///
     /// # Errors
     ///
-    /// [`Unsealed`]; close the connection. Plaintext already appended is authentic.
-    pub fn open(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), Unsealed> {
+    /// [`DecryptError`]; close the connection. Plaintext already appended is authentic.
+    pub fn open(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), DecryptError> {
         self.open_in_place(&mut bytes.to_vec(), |opened| append(plain, opened))
     }
 
@@ -142,12 +142,12 @@ impl SealedStream {
     ///
     /// # Errors
     ///
-    /// [`Unsealed`]; close the connection. Plaintext already passed to `take` is authentic.
+    /// [`DecryptError`]; close the connection. Plaintext already passed to `take` is authentic.
     pub fn open_in_place(
         &mut self,
         bytes: &mut [u8],
         mut take: impl FnMut(&[u8]),
-    ) -> Result<(), Unsealed> {
+    ) -> Result<(), DecryptError> {
         let mut rest = bytes;
         // Only records split across reads are copied.
         while !self.input.is_empty() && !rest.is_empty() {
@@ -172,12 +172,12 @@ impl SealedStream {
 
 impl Direction {
     /// Decrypts a complete record in place.
-    fn open<'a>(&mut self, record: &'a mut [u8]) -> Result<&'a [u8], Unsealed> {
-        let (head, sealed) = record.split_first_chunk_mut::<HEAD>().ok_or(Unsealed)?;
+    fn open<'a>(&mut self, record: &'a mut [u8]) -> Result<&'a [u8], DecryptError> {
+        let (head, sealed) = record.split_first_chunk_mut::<HEAD>().ok_or(DecryptError)?;
         let opened = self
             .key
             .open_in_place(nonce(&mut self.next), Aad::from(*head), sealed);
-        opened.map(|opened| &*opened).map_err(|_| Unsealed)
+        opened.map(|opened| &*opened).map_err(|_| DecryptError)
     }
 }
 
@@ -188,13 +188,13 @@ impl fmt::Debug for SealedStream {
 }
 
 /// The size of the record that starts with `begin`, or of the header while that is incomplete.
-fn record_bytes(begin: &[u8]) -> Result<usize, Unsealed> {
+fn record_bytes(begin: &[u8]) -> Result<usize, DecryptError> {
     let Some((head, _)) = begin.split_first_chunk::<HEAD>() else {
         return Ok(HEAD);
     };
-    let length = usize::try_from(u32::from_le_bytes(*head)).map_err(|_| Unsealed)?;
+    let length = usize::try_from(u32::from_le_bytes(*head)).map_err(|_| DecryptError)?;
     if !(TAG + 1..=TAG + RECORD_BYTES_MAX).contains(&length) {
-        return Err(Unsealed);
+        return Err(DecryptError);
     }
     Ok(HEAD + length)
 }
@@ -261,7 +261,7 @@ mod tests {
             let (mut one, mut other) = ends(keys, secrets);
             let (mut sealed, mut plain) = (Vec::new(), Vec::new());
             one.seal(b"hello", &mut sealed);
-            assert_eq!(other.open(&sealed, &mut plain), Err(Unsealed));
+            assert_eq!(other.open(&sealed, &mut plain), Err(DecryptError));
             assert!(plain.is_empty());
         }
     }
@@ -273,7 +273,7 @@ mod tests {
         one.seal(b"hello", &mut sealed);
         assert_eq!(
             one.open(&sealed, &mut plain),
-            Err(Unsealed),
+            Err(DecryptError),
             "a reflected record"
         );
         for at in 0..sealed.len() {
@@ -284,7 +284,7 @@ mod tests {
             assert!(plain.is_empty(), "byte {at}");
         }
         other.open(&sealed, &mut plain).expect("the first time");
-        assert_eq!(other.open(&sealed, &mut plain), Err(Unsealed), "again");
+        assert_eq!(other.open(&sealed, &mut plain), Err(DecryptError), "again");
         assert_eq!(plain, b"hello");
     }
 }

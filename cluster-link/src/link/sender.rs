@@ -7,7 +7,7 @@ use wire_message::append;
 
 use super::frame::{self, ArchivedProgressV1, ArchivedWelcomeV1, CONTENT, FRAME_ROOM, HEAD};
 use super::limits::{CONTENT_BYTES_MAX, VERSION_MAX, VERSION_MIN};
-use super::{Hello, LinkError, packed};
+use super::{Hello, LinkError, compression};
 use crate::NodeId;
 
 /// There is no room for the frame; nothing has changed.
@@ -188,7 +188,7 @@ impl Sender {
         if let Some(buffer) = &mut self.compression_buffer
             && matches!(self.connection, Connection::Open { .. })
         {
-            packed::pack(out, begin, buffer);
+            compression::compress(out, begin, buffer);
         }
     }
 
@@ -255,7 +255,7 @@ impl Sender {
                     .checked_sub(self.first)
                     .and_then(|ahead| usize::try_from(ahead).ok());
                 let ahead = ahead.filter(|ahead| *ahead <= self.frames.len());
-                self.sent = ahead.ok_or(LinkError::Disorder { next })?;
+                self.sent = ahead.ok_or(LinkError::OutOfSequence { next })?;
                 let received = self.frames.iter().take(self.sent);
                 self.bytes_sent = received.map(Vec::len).sum();
                 self.connection = Connection::Open { version };
@@ -275,7 +275,7 @@ impl Sender {
     /// Frees the acknowledged frames up to `number`.
     fn settle(&mut self, number: u64) -> Result<(), LinkError> {
         if number >= self.first + self.sent as u64 {
-            return Err(LinkError::Disorder { next: number });
+            return Err(LinkError::OutOfSequence { next: number });
         }
         while self.first <= number {
             let frame = self

@@ -64,9 +64,11 @@ impl Membership {
         if self.is_stopped {
             return;
         }
-        let anybody = placeholder(NodeId::UNKNOWN, 0, address);
-        let asked = self.swim.announce(anybody, self.gossip_io.at(now, out));
-        debug_assert!(asked.is_ok(), "{asked:?}");
+        let unknown_node = placeholder(NodeId::UNKNOWN, 0, address);
+        let announced = self
+            .swim
+            .announce(unknown_node, self.gossip_io.at(now, out));
+        debug_assert!(announced.is_ok(), "{announced:?}");
     }
 
     /// Contacts lost nodes and unreached seeds, which heals network partitions.
@@ -83,16 +85,16 @@ impl Membership {
         let lost = known()
             .filter(|known| known.state() == State::Down && known.id().run != REMOVED)
             .map(address);
-        let wanted = lost.chain(self.seeds.iter().copied());
-        let is_here =
+        let candidates = lost.chain(self.seeds.iter().copied());
+        let is_reachable =
             |address: &SocketAddr| up.contains(address) || *address == self.own().profile.address;
-        let wanted = wanted.filter(|address| !is_here(address));
-        let mut wanted = wanted.collect::<Vec<_>>();
+        let candidates = candidates.filter(|address| !is_reachable(address));
+        let mut candidates = candidates.collect::<Vec<_>>();
         self.incarnations.retain(|node| nodes.contains(&node));
 
         // An isolated node tries more addresses, because no other member shares the search.
         let count = if up.is_empty() { 3 } else { 1 };
-        for address in wanted.partial_shuffle(&mut self.rng, count).0 {
+        for address in candidates.partial_shuffle(&mut self.rng, count).0 {
             self.announce_to(*address, now, out);
         }
         // Repeat the removals for members that joined later or missed them.

@@ -214,7 +214,7 @@ impl Engine {
         self.clients.now = now;
         match input {
             Input::Answer { from, answer } => self.handle_ring_reply(from, answer, now, out),
-            Input::Aside { connection, aside } => {
+            Input::StreamReport { connection, aside } => {
                 self.handle_blocked_streams(connection, &aside, now, out);
             }
             Input::Closed { connection } => self.connection_lost(connection, now, out),

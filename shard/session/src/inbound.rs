@@ -13,7 +13,7 @@ use crate::coarse::Coarse;
 
 /// What to do with a PUBLISH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrival {
+pub enum InboundOutcome {
     /// A retransmission of an accepted message: send PUBREC again, but do not route it.
     Duplicate,
     /// It is new: route it, then acknowledge it.
@@ -100,16 +100,16 @@ impl Inbound {
 
     /// Handles a QoS 1 PUBLISH. [`Inbound::acknowledged`] must follow.
     #[must_use]
-    pub fn publish_qos1(&mut self, limits: &InboundLimits) -> Arrival {
+    pub fn publish_qos1(&mut self, limits: &InboundLimits) -> InboundOutcome {
         if !self.allows_qos1(limits) {
-            return Arrival::Violation(ReasonCode::ReceiveMaximumExceeded);
+            return InboundOutcome::Violation(ReasonCode::ReceiveMaximumExceeded);
         }
         self.open += 1;
-        Arrival::New
+        InboundOutcome::New
     }
 
     /// Counts a message whose PUBACK is deferred against the quota. Call [`Inbound::acknowledged`] when that is sent.
-    pub const fn put_off(&mut self) {
+    pub const fn defer_ack(&mut self) {
         self.open = self.open.saturating_add(1);
     }
 
@@ -126,30 +126,35 @@ impl Inbound {
     }
 
     /// Handles a QoS 2 PUBLISH, regardless of its DUP flag. A repeated call returns the same result, except after
-    /// [`Arrival::New`].
+    /// [`InboundOutcome::New`].
     ///
     /// # Specification
     ///
     /// \[v5 4.3.3-10\], \[v311 4.3.3-2\]; quota: MQTT 5.0 section 3.3.4.
     #[must_use]
-    pub fn publish_qos2(&mut self, id: PacketId, limits: &InboundLimits, now: Instant) -> Arrival {
+    pub fn publish_qos2(
+        &mut self,
+        id: PacketId,
+        limits: &InboundLimits,
+        now: Instant,
+    ) -> InboundOutcome {
         let known = self
             .awaited
             .as_mut()
             .and_then(|awaited| awaited.0.get_mut(&id));
         if let Some(Awaited { open: true, .. }) = known {
-            return Arrival::Duplicate;
+            return InboundOutcome::Duplicate;
         }
         if self.open >= limits.receive_max {
-            return Arrival::Violation(ReasonCode::ReceiveMaximumExceeded);
+            return InboundOutcome::Violation(ReasonCode::ReceiveMaximumExceeded);
         }
         if let Some(awaited) = known {
             awaited.open = true;
             self.open += 1;
-            return Arrival::Duplicate;
+            return InboundOutcome::Duplicate;
         }
         if self.awaited() >= limits.awaited_max as usize {
-            return Arrival::TooManyAwaited;
+            return InboundOutcome::TooManyAwaited;
         }
         self.open += 1;
         let awaited = Awaited {
@@ -157,7 +162,7 @@ impl Inbound {
             open: true,
         };
         self.awaited.get_or_insert_default().0.insert(id, awaited);
-        Arrival::New
+        InboundOutcome::New
     }
 
     /// Frees the packet ID of a QoS 2 message that is rejected with a PUBREC of 0x80 or above.

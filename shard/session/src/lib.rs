@@ -24,12 +24,14 @@ mod subscriptions;
 mod will;
 
 pub use delivery::{Delivery, Record};
-pub use inbound::{Arrival, Inbound, InboundLimits};
+pub use inbound::{Inbound, InboundLimits, InboundOutcome};
 pub use inbound_aliases::InboundAliases;
 pub use keep_alive::KeepAlive;
 pub use limiter::{Charge, Limiter, Rate, SharedLimiter};
 pub use negotiate::{ConnectLimits, Negotiated, negotiate};
-pub use outbound::{Acknowledged, Aside, AsideLimits, Outbound, Resend, Sight, Untaken};
+pub use outbound::{
+    Acknowledged, BlockedLimits, InflightMetadata, Outbound, Resend, StreamReport, Unacked,
+};
 pub use outbound_aliases::{AliasUse, OutboundAliases};
 pub use queue::{DropReason, Overflow, Priorities, Pushed, Queue, QueueLimits};
 pub use session_expiry::SessionExpiry;

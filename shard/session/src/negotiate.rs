@@ -160,7 +160,7 @@ pub fn negotiate<'a>(
 impl Negotiated<'_> {
     /// The properties of a successful CONNACK, omitting those that equal the standard's defaults.
     ///
-    /// `asked_expiry_s` is the interval requested in CONNECT. The caller adds any assigned client ID. MQTT 3.x sends no
+    /// `requested_expiry_s` is the interval requested in CONNECT. The caller adds any assigned client ID. MQTT 3.x sends no
     /// properties.
     ///
     /// # Specification
@@ -170,13 +170,13 @@ impl Negotiated<'_> {
     #[must_use]
     pub fn connack_properties<'l>(
         &self,
-        asked_expiry_s: Option<u32>,
+        requested_expiry_s: Option<u32>,
         limits: &'l ConnectLimits,
     ) -> ConnackProperties<'l> {
         let expiry_s = self.session_expiry.interval_s();
-        let asked = self.response_information;
+        let requested = self.response_information;
         ConnackProperties {
-            session_expiry_interval_s: (expiry_s != asked_expiry_s.unwrap_or(0))
+            session_expiry_interval_s: (expiry_s != requested_expiry_s.unwrap_or(0))
                 .then_some(expiry_s),
             receive_maximum: unless(self.receive_max, u16::MAX).and_then(NonZeroU16::new),
             maximum_qos: unless(limits.qos_max, Qos::ExactlyOnce),
@@ -186,14 +186,14 @@ impl Negotiated<'_> {
             wildcard_subscription_available: unless(limits.wildcard_available, true),
             shared_subscription_available: unless(limits.shared_available, true),
             server_keep_alive_s: limits.server_keep_alive_s,
-            response_information: limits.response_information.as_deref().filter(|_| asked),
+            response_information: limits.response_information.as_deref().filter(|_| requested),
             ..ConnackProperties::default()
         }
     }
 }
 
-fn unless<T: Copy + PartialEq>(value: T, presumed: T) -> Option<T> {
-    (value != presumed).then_some(value)
+fn unless<T: Copy + PartialEq>(value: T, default: T) -> Option<T> {
+    (value != default).then_some(value)
 }
 
 /// The client's id, or `None` if one is to be assigned.

@@ -1,6 +1,6 @@
 //! Messages sent to a client and not yet acknowledged.
 
-mod aside;
+mod blocked;
 mod contents;
 mod flight;
 mod stage;
@@ -9,10 +9,10 @@ mod tests;
 
 use core::time::Duration;
 
-pub use aside::{Aside, AsideLimits};
+pub use blocked::{BlockedLimits, StreamReport};
 use flight::Flight;
 use stage::{Awaited, Stage};
-pub use stage::{Sight, Untaken};
+pub use stage::{InflightMetadata, Unacked};
 use wire_message::{Instant, Qos};
 use wire_mqtt::PacketId;
 
@@ -47,7 +47,7 @@ pub enum Resend<'a> {
 /// Holds QoS 1 and 2 deliveries in send order, from PUBLISH to PUBACK or PUBCOMP. Packet IDs cycle through 1 to 65,535,
 /// skipping those in use. After a reconnect, all entries are retransmitted in order and within the new
 /// window, before any new message. A session that ends with its connection need not keep the messages: see
-/// [`Outbound::push_unkept`].
+/// [`Outbound::push_metadata`].
 ///
 /// ```text
 /// push ---> Publish QoS 1 ---PUBACK-----------------------------> gone
@@ -127,7 +127,7 @@ impl Outbound {
     }
 
     /// Continues the packet ID sequence after `id`.
-    pub fn go_on_after(&mut self, id: PacketId) {
+    pub fn continue_after(&mut self, id: PacketId) {
         self.next = flight::following(id);
     }
 
@@ -178,11 +178,11 @@ impl Outbound {
     }
 
     /// Like [`Self::push`], but keeps only metadata, for a message that will never be retransmitted.
-    pub fn push_unkept(&mut self, sight: Sight, now: Instant) -> Option<PacketId> {
-        if sight.qos == Qos::AtMostOnce {
+    pub fn push_metadata(&mut self, metadata: InflightMetadata, now: Instant) -> Option<PacketId> {
+        if metadata.qos == Qos::AtMostOnce {
             return None;
         }
-        self.put(Stage::Unkept(Some(sight)), now)
+        self.put(Stage::MetadataOnly(Some(metadata)), now)
     }
 
     fn put(&mut self, stage: Stage, now: Instant) -> Option<PacketId> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use shard_session::{Aside, AsideLimits};
+use shard_session::{BlockedLimits, StreamReport};
 use wire_message::Instant;
 use wire_mqtt::PacketId;
 
@@ -28,7 +28,7 @@ pub(crate) enum Kind {
 /// In-flight and queued packets of all streams of one client.
 #[derive(Debug)]
 pub(crate) struct Flows {
-    limits: AsideLimits,
+    limits: BlockedLimits,
     streams: BTreeMap<Stream, Flow>,
     /// In-flight deliveries on data streams.
     deliveries: BTreeMap<PacketId, Stream>,
@@ -39,11 +39,11 @@ pub(crate) struct Flows {
     parked: (usize, u64),
     /// Bytes to report to the engine as sent.
     sent: usize,
-    report: Aside,
+    report: StreamReport,
 }
 
 impl Flows {
-    pub(crate) fn new(limits: AsideLimits) -> Self {
+    pub(crate) fn new(limits: BlockedLimits) -> Self {
         Self {
             limits,
             streams: BTreeMap::new(),
@@ -51,7 +51,7 @@ impl Flows {
             recalled: BTreeMap::new(),
             parked: (0, 0),
             sent: 0,
-            report: Aside::default(),
+            report: StreamReport::default(),
         }
     }
 
@@ -104,7 +104,7 @@ impl Flows {
                 flow.bytes() + bytes > max || blocked_bytes + bytes > max * BLOCKED_BYTES_FACTOR;
             match id {
                 None if exceeds_limit => {
-                    self.report.dropped_once += 1;
+                    self.report.dropped_qos0 += 1;
                     return false;
                 }
                 Some(id) if waits || exceeds_limit && recalled.is_none() => {
@@ -170,7 +170,7 @@ impl Flows {
     /// Parks a delivery in the engine. Over the limits, drops either the oldest of the stream that
     /// has most, or the new one.
     fn park(&mut self, stream: Stream, (id, dup): (PacketId, bool), bytes: usize) {
-        self.report.put.push(id);
+        self.report.blocked.push(id);
         self.parked.0 += 1;
         self.parked.1 += bytes as u64;
         let flow = self.streams.entry(stream).or_default();
@@ -221,7 +221,7 @@ impl Flows {
                     return Some((stream, packet));
                 }
                 self.deduct_parked(message.bytes);
-                self.report.put.retain(|put| Some(*put) != id);
+                self.report.blocked.retain(|blocked| Some(*blocked) != id);
                 if let Some(id) = id.filter(|id| recall(*id)) {
                     self.recalled.insert(id, (stream, message.dup));
                     self.report.recalled = true;
@@ -350,8 +350,8 @@ impl Flows {
         core::mem::replace(&mut self.sent, 0)
     }
 
-    pub(crate) fn take_report(&mut self) -> Option<Aside> {
+    pub(crate) fn take_report(&mut self) -> Option<StreamReport> {
         let report = core::mem::take(&mut self.report);
-        (report != Aside::default()).then_some(report)
+        (report != StreamReport::default()).then_some(report)
     }
 }

@@ -10,7 +10,7 @@
 //! broker to open a stream, and the caller decides whether to grant that [`StreamRequest`].
 //!
 //! An unread stream delays the others for at most [`STALL_TIMEOUT`]. It is then *blocked*, and its
-//! deliveries are *parked* in the engine, in order and within [`shard_session::AsideLimits`].
+//! deliveries are *parked* in the engine, in order and within [`shard_session::BlockedLimits`].
 //!
 //! Start with [`Streams::receive`] and [`Streams::route`].
 
@@ -27,6 +27,6 @@ mod subscriptions;
 pub use limits::STALL_TIMEOUT;
 pub use receive::Refused;
 pub use route::Routed;
-pub use shard_session::{Aside, AsideLimits};
+pub use shard_session::{BlockedLimits, StreamReport};
 pub use stream_request::StreamRequest;
 pub use streams::{Stream, Streams};

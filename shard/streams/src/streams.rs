@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use shard_session::{Aside, AsideLimits, InboundAliases};
+use shard_session::{BlockedLimits, InboundAliases, StreamReport};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, Version};
 
@@ -40,7 +40,7 @@ pub struct Streams {
 impl Streams {
     /// Creates the state for a client that has used only the control stream so far.
     #[must_use]
-    pub fn new(version: Version, topic_alias_max: u16, limits: AsideLimits) -> Self {
+    pub fn new(version: Version, topic_alias_max: u16, limits: BlockedLimits) -> Self {
         Self {
             version,
             topic_alias_max,
@@ -134,7 +134,7 @@ impl Streams {
 
     /// Takes the report of parked, recalled and dropped deliveries. Pass it to the engine before
     /// the sent bytes.
-    pub fn take_report(&mut self) -> Option<Aside> {
+    pub fn take_report(&mut self) -> Option<StreamReport> {
         self.flows.take_report()
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use shard_streams::{AsideLimits, STALL_TIMEOUT, Stream, Streams};
+use shard_streams::{BlockedLimits, STALL_TIMEOUT, Stream, Streams};
 use wire_message::{Instant, Qos, TopicRef};
 use wire_mqtt::{
     Ack, FilterRequest, FilterRequests, Packet, PacketId, Publish, ReasonCode, ReasonCodes,
@@ -22,7 +22,7 @@ const UNSENT_MAX: usize = 2_000;
 const TOPICS: [&str; 2] = ["a", "b"];
 const STREAMS: [Stream; 2] = [Stream(4), Stream(8)];
 
-const LIMITS: AsideLimits = AsideLimits {
+const LIMITS: BlockedLimits = BlockedLimits {
     window: 8,
     unsent_bytes_max: 2_000,
     messages_max: 10_000,
@@ -54,7 +54,7 @@ struct World {
     is_read: [bool; 2],
     got: [Vec<(Qos, u32)>; 2],
     dropped: usize,
-    dropped_once: u32,
+    dropped_qos0: u32,
 }
 
 fn encoded(packet: &Packet<'_>) -> Vec<u8> {
@@ -64,7 +64,7 @@ fn encoded(packet: &Packet<'_>) -> Vec<u8> {
 }
 
 impl World {
-    fn new(limits: AsideLimits) -> Self {
+    fn new(limits: BlockedLimits) -> Self {
         let mut streams = Streams::new(Version::V5, 0, limits);
         for (stream, topic) in STREAMS.into_iter().zip(TOPICS) {
             let packet_id = PacketId::new(1).unwrap();
@@ -96,7 +96,7 @@ impl World {
             is_read: [true; 2],
             got: Default::default(),
             dropped: 0,
-            dropped_once: 0,
+            dropped_qos0: 0,
         }
     }
 
@@ -188,7 +188,7 @@ impl World {
             }
         }
         if let Some(report) = self.streams.take_report() {
-            for id in report.put {
+            for id in report.blocked {
                 let (_, state) = self.flight.get_mut(&id).unwrap();
                 assert_eq!(*state, DeliveryState::Open);
                 *state = DeliveryState::Parked;
@@ -197,7 +197,7 @@ impl World {
                 self.flight.remove(&id).unwrap();
                 self.dropped += 1;
             }
-            self.dropped_once += report.dropped_once;
+            self.dropped_qos0 += report.dropped_qos0;
         }
         let sent = self.streams.take_sent();
         self.unsent = self.unsent.checked_sub(sent).unwrap();
@@ -283,14 +283,14 @@ fn messages_of_qos_0_beyond_the_bound_of_an_unread_stream_are_dropped_and_counte
     world.is_read[0] = true;
     world.turn();
     let got = numbers(&world.got[0]);
-    assert_eq!(got.len() + world.dropped_once as usize, 1_000);
+    assert_eq!(got.len() + world.dropped_qos0 as usize, 1_000);
     assert!(got.is_sorted() && world.unsent == 0);
 }
 
 #[test]
 fn parked_messages_over_the_limit_are_dropped_by_policy() {
     for (drops_oldest, last) in [(true, 99), (false, 13)] {
-        let mut world = World::new(AsideLimits {
+        let mut world = World::new(BlockedLimits {
             messages_max: 10,
             drops_oldest,
             ..LIMITS
@@ -334,7 +334,7 @@ proptest! {
     fn a_client_that_reads_again_gets_all_in_order(
         steps in prop::collection::vec((0..8_u8, 0..40_u32), 0..60),
     ) {
-        let mut world = World::new(AsideLimits { unsent_bytes_max: 1 << 20, ..LIMITS });
+        let mut world = World::new(BlockedLimits { unsent_bytes_max: 1 << 20, ..LIMITS });
         let (mut count, mut expected) = (0, [Vec::new(), Vec::new()]);
         for (step, amount) in steps {
             let index = usize::from(step % 2);
@@ -352,6 +352,6 @@ proptest! {
         world.is_read = [true; 2];
         world.pass(Duration::from_mins(2));
         prop_assert_eq!(&world.got, &expected);
-        prop_assert_eq!((world.unsent, world.dropped, world.dropped_once), (0, 0, 0));
+        prop_assert_eq!((world.unsent, world.dropped, world.dropped_qos0), (0, 0, 0));
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use shard_streams::{AsideLimits, Refused, Stream, StreamRequest, Streams};
+use shard_streams::{BlockedLimits, Refused, Stream, StreamRequest, Streams};
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
     Ack, FilterRequest, FilterRequests, Filters, Packet, PacketId, Publish, PublishProperties,
@@ -20,7 +20,7 @@ const FIRST: Stream = Stream::CONTROL;
 const SECOND: Stream = Stream(4);
 const THIRD: Stream = Stream(8);
 
-const LIMITS: AsideLimits = AsideLimits {
+const LIMITS: BlockedLimits = BlockedLimits {
     window: u16::MAX,
     unsent_bytes_max: 1 << 20,
     messages_max: 1000,

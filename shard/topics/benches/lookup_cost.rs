@@ -109,11 +109,11 @@ fn in_cluster<'a>(topics: impl Iterator<Item = &'a str>, nodes: u8, entries_max:
         bytes_max: usize::MAX,
     };
     let mut cache = RouteCache::new(SEED, limits);
-    let wanting = 1 + usize::from(nodes > 0);
+    let subscribed_peers = 1 + usize::from(nodes > 0);
     let found = topics.filter(
         |topic| match cache.lookup(key(topic), &epochs, &interest, &index) {
             Lookup::Known { route, local } => {
-                black_box(local).len() == 1 && black_box(route).shards.len() == wanting
+                black_box(local).len() == 1 && black_box(route).shards.len() == subscribed_peers
             }
             Lookup::Ask(_) => false,
         },

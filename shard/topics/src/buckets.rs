@@ -20,7 +20,7 @@ impl Buckets {
         let mut many = Vec::new();
         for_each_bucket(key, depths, seed, |bucket| {
             match few.get_mut(len) {
-                Some(place) => *place = bucket,
+                Some(slot) => *slot = bucket,
                 None => many.push(bucket),
             }
             len += 1;

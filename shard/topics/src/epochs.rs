@@ -255,8 +255,8 @@ impl Epochs {
     /// Publishes when `shard` last heard from a node, or the maximum time while input from it is
     /// unprocessed. Needs no memory ordering.
     pub fn set_heard(&self, shard: ShardId, node: Peer, at: Instant) {
-        let place = shard.index() * PEERS_MAX + usize::from(node.0);
-        if let Some(heard) = self.heard.get(place) {
+        let position = shard.index() * PEERS_MAX + usize::from(node.0);
+        if let Some(heard) = self.heard.get(position) {
             heard.store(at.as_nanos(), Ordering::Relaxed);
         }
     }

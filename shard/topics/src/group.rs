@@ -67,9 +67,11 @@ impl Group {
     /// Adds or updates a subscriber. Returns its previous options.
     pub(crate) fn insert(&mut self, member: Member) -> Option<Subscription> {
         let session = member.session;
-        if let Some(place) = self.place(session) {
-            let old =
-                core::mem::replace(&mut self.members[place].subscription, member.subscription);
+        if let Some(position) = self.position(session) {
+            let old = core::mem::replace(
+                &mut self.members[position].subscription,
+                member.subscription,
+            );
             self.set_online(session, member.online);
             return Some(old);
         }
@@ -83,10 +85,10 @@ impl Group {
 
     /// Removes a member.
     pub(crate) fn remove(&mut self, session: SessionIndex) -> Option<Member> {
-        let online = self.members.get(self.place(session)?)?.online;
+        let online = self.members.get(self.position(session)?)?.online;
         self.set_online(session, false);
-        let place = self.place(session)?;
-        let member = self.members.swap_remove(place);
+        let position = self.position(session)?;
+        let member = self.members.swap_remove(position);
         if self.sticky == Some(session) {
             self.sticky = None;
         }
@@ -95,25 +97,25 @@ impl Group {
 
     /// Sets whether a member is connected. Returns true if that changed.
     pub fn set_online(&mut self, session: SessionIndex, online: bool) -> bool {
-        let Some(place) = self
-            .place(session)
-            .filter(|place| self.members[*place].online != online)
+        let Some(position) = self
+            .position(session)
+            .filter(|position| self.members[*position].online != online)
         else {
             return false;
         };
-        self.members[place].online = online;
+        self.members[position].online = online;
         // Swap with the first offline or the last online member, to keep the list partitioned.
         if online {
-            self.members.swap(place, self.online as usize);
+            self.members.swap(position, self.online as usize);
             self.online += 1;
         } else {
             self.online -= 1;
-            self.members.swap(place, self.online as usize);
+            self.members.swap(position, self.online as usize);
         }
         true
     }
 
-    fn place(&self, session: SessionIndex) -> Option<usize> {
+    fn position(&self, session: SessionIndex) -> Option<usize> {
         self.members
             .iter()
             .position(|member| member.session == session)

@@ -17,7 +17,7 @@ use wire_message::{FilterRef, Map, Seed, ShardId, ShareGroup};
 use self::remote::RemoteNodes;
 use self::shared::SharedSet;
 use self::slice::Slice;
-use self::wanted::WantedSet;
+use self::wanted::ShardCounts;
 use crate::index::group_hash;
 use crate::summary::{BucketCounts, Summary};
 use crate::versions::DepthCounts;
@@ -279,7 +279,7 @@ impl Interest {
         &mut self,
         (filter, added): (FilterRef<'_>, Option<Summary>),
         exact: impl FnOnce(&mut exact::ExactInterest, u64) -> bool,
-        wildcard: impl FnOnce(&mut WantedSet) -> bool,
+        wildcard: impl FnOnce(&mut ShardCounts) -> bool,
     ) -> bool {
         if self.epochs.is_alone() {
             return false;
@@ -297,7 +297,7 @@ impl Interest {
             self.changed(key, changed);
             return changed;
         }
-        let empty = |set: &WantedSet| set.as_slice().is_empty();
+        let empty = |set: &ShardCounts| set.as_slice().is_empty();
         let filters = &mut self.slice(key).wildcards;
         let (changed, was_added, was_removed, id) = slice::change(filters, filter, wildcard, empty);
         self.count(key, was_added, was_removed);

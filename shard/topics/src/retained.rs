@@ -49,7 +49,7 @@ impl RetainedCursor {
     /// A cursor that resumes after this topic.
     #[must_use]
     pub fn behind(topic: &str) -> Self {
-        Self(Position::Behind(topic.into()))
+        Self(Position::After(topic.into()))
     }
 
     /// A cursor that resumes at the first topic not less than `text`.
@@ -63,7 +63,7 @@ impl RetainedCursor {
     pub fn start(&self) -> Box<str> {
         match &self.0 {
             // The immediate successor in byte order.
-            Position::Behind(text) => format!("{text}\0").into(),
+            Position::After(text) => format!("{text}\0").into(),
             Position::From(text) => text.clone(),
             Position::Start => Box::default(),
         }
@@ -72,7 +72,7 @@ impl RetainedCursor {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Position {
-    Behind(Box<str>),
+    After(Box<str>),
     From(Box<str>),
     #[default]
     Start,
@@ -154,7 +154,7 @@ impl Retained {
         self.bytes = bytes;
         let new = Arc::clone(&message);
         let old = match self.messages.get_mut(message.topic().as_str()) {
-            Some(place) => Some(core::mem::replace(place, new)),
+            Some(slot) => Some(core::mem::replace(slot, new)),
             None => self.messages.insert(message.topic().as_str().into(), new),
         };
         self.forget_expiry(old.as_ref());
@@ -241,7 +241,7 @@ impl Retained {
         let (mut left, mut visits) = (limit, visits_max);
         let is_last = 'seek: loop {
             let start = match &cursor.0 {
-                Position::Behind(text) => Bound::Excluded(&**text),
+                Position::After(text) => Bound::Excluded(&**text),
                 Position::From(text) => Bound::Included(&**text),
                 Position::Start => Bound::Unbounded,
             };
@@ -259,7 +259,7 @@ impl Retained {
                     }
                     continue;
                 }
-                match seek::behind(filter.as_str(), topic) {
+                match seek::next_candidate(filter.as_str(), topic) {
                     Next::End => break 'seek true,
                     Next::Following => {}
                     Next::From(text) => {
@@ -269,7 +269,7 @@ impl Retained {
                 }
             }
             if let Some(last) = last {
-                cursor.0 = Position::Behind(last.clone());
+                cursor.0 = Position::After(last.clone());
             }
             break left > 0 && visits > 0;
         };

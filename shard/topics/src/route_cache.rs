@@ -52,7 +52,7 @@ pub struct Current<'a> {
     pub local: &'a [FilterId],
     /// Whether the route is speculative. It then names the only other shard that can have a
     /// subscriber, but may have none.
-    pub is_guess: bool,
+    pub is_speculative: bool,
 }
 
 /// The tables that routes are built from.
@@ -123,24 +123,26 @@ impl RouteCache {
         interest: &Interest,
         index: &Index,
     ) -> Lookup<'_> {
-        let place = match self.entries.find(key) {
-            Some(place) if self.entries.get(place).is_valid(epochs, interest, index) => Some(place),
+        let position = match self.entries.find(key) {
+            Some(position) if self.entries.get(position).is_valid(epochs, interest, index) => {
+                Some(position)
+            }
             found => {
                 match self.refresh(key, (found, Admission::Eager), (epochs, interest, index)) {
-                    Ok(place) => place,
+                    Ok(position) => position,
                     Err(stamp) => return Lookup::Ask(Pending::begin(key, stamp, epochs, interest)),
                 }
             }
         };
-        if place.is_none() && !epochs.is_alone() {
+        if position.is_none() && !epochs.is_alone() {
             self.match_uncached(key, index);
         }
-        let (route, local) = self.known(place);
+        let (route, local) = self.known(position);
         Lookup::Known { route, local }
     }
 
     /// [`Self::lookup`] for the unchecked bytes of a topic. `None` if it is invalid or tapped, or if other shards must be asked.
-    /// Only a topic that is not cached is checked, and must be `is_allowed`. For `qos` 0 the route may be a [guess](Current::is_guess).
+    /// Only a topic that is not cached is checked, and must be `is_allowed`. For `qos` 0 the route may be a [speculative route](Current::is_speculative).
     #[inline]
     pub fn current<'a>(
         &'a mut self,
@@ -150,22 +152,26 @@ impl RouteCache {
     ) -> Option<Current<'a>> {
         let hash = self.seed.hash(topic);
         let found = self.entries.find_bytes(hash, topic);
-        let is_valid = |place: &usize| self.entries.get(*place).is_valid(epochs, interest, index);
-        let Some(place) = found.filter(is_valid) else {
+        let is_valid = |position: &usize| {
+            self.entries
+                .get(*position)
+                .is_valid(epochs, interest, index)
+        };
+        let Some(position) = found.filter(is_valid) else {
             let key = checked(topic, hash).filter(|key| is_allowed(key.topic()))?;
             return self.refresh_current(key, (found, qos), tables);
         };
-        if self.entries.is_tapped(place) {
+        if self.entries.is_tapped(position) {
             return None;
         }
-        let cached = self.entries.get(place);
+        let cached = self.entries.get(position);
         let (route, local) = cached.known();
         Some(Current {
             topic: cached.topic(),
             hash,
             route,
             local,
-            is_guess: false,
+            is_speculative: false,
         })
     }
 
@@ -179,8 +185,8 @@ impl RouteCache {
     ) -> Option<Local<'a>> {
         let hash = self.seed.hash(topic);
         let (topic, matches) = match self.entries.find_bytes(hash, topic) {
-            Some(place) if self.entries.get(place).is_local_valid(index) => {
-                let cached = self.entries.get(place);
+            Some(position) if self.entries.get(position).is_local_valid(index) => {
+                let cached = self.entries.get(position);
                 (cached.topic(), cached.local())
             }
             found => {
@@ -200,7 +206,10 @@ impl RouteCache {
 
     /// Whether the topic's route is cached and valid.
     pub fn has_route(&mut self, key: TopicKey<'_>, epochs: &Epochs, interest: &Interest) -> bool {
-        let cached = self.entries.find(key).map(|place| self.entries.get(place));
+        let cached = self
+            .entries
+            .find(key)
+            .map(|position| self.entries.get(position));
         cached.is_some_and(|it| it.is_route_valid(epochs, interest.everywhere_version()))
     }
 
@@ -239,16 +248,16 @@ impl RouteCache {
             "a route is stored when every owner has answered"
         );
         let found = self.entries.find(key);
-        let place = self.update(key, found, index, |it| it.set_route(pending));
-        self.entries.get(place).known()
+        let position = self.update(key, found, index, |it| it.set_route(pending));
+        self.entries.get(position).known()
     }
 
     /// The filters of this shard's own sessions that match the topic: for a message that came from
     /// another shard.
     pub fn local_matches(&mut self, key: TopicKey<'_>, index: &Index) -> &[FilterId] {
         match self.entries.find(key) {
-            Some(place) if self.entries.get(place).is_local_valid(index) => {
-                self.entries.get(place).local()
+            Some(position) if self.entries.get(position).is_local_valid(index) => {
+                self.entries.get(position).local()
             }
             found => self.refresh_local(key, (found, Admission::Eager), index),
         }
@@ -256,8 +265,8 @@ impl RouteCache {
 
     /// Evicts a topic on which no more messages are expected.
     pub fn forget(&mut self, key: TopicKey<'_>) {
-        if let Some(place) = self.entries.find(key) {
-            self.entries.remove(place);
+        if let Some(position) = self.entries.find(key) {
+            self.entries.remove(position);
         }
     }
 

@@ -57,8 +57,8 @@ impl Table {
     #[inline]
     pub(crate) fn each(&self, hash: u32, mut take: impl FnMut(u32)) {
         let segment = &self.segments[segment_of(hash)];
-        let mut place = segment.home(hash);
-        while let Some(bucket) = segment.buckets.get(place) {
+        let mut position = segment.home(hash);
+        while let Some(bucket) = segment.buckets.get(position) {
             let mut hits = bucket.hits(hash);
             while hits != 0 {
                 take(bucket.values[hits.trailing_zeros() as usize / 8]);
@@ -67,7 +67,7 @@ impl Table {
             if !bucket.is_full() {
                 return;
             }
-            place += 1;
+            position += 1;
         }
     }
 
@@ -101,14 +101,14 @@ impl Table {
             |rest| segment_start(number) | rest,
         );
         let is_last = next == 0;
-        for (place, bucket) in segment.buckets.iter().enumerate().skip(first) {
+        for (position, bucket) in segment.buckets.iter().enumerate().skip(first) {
             for (hash, value) in bucket.hashes.iter().zip(&bucket.values).take(bucket.used()) {
                 if *hash >= from && (is_last || *hash < next) {
                     take(*hash, *value);
                 }
             }
             // Entries in range may have overflowed past `end`.
-            if place + 1 >= end && !bucket.is_full() {
+            if position + 1 >= end && !bucket.is_full() {
                 break;
             }
         }
@@ -123,8 +123,8 @@ impl Table {
     /// Replaces the value `from`, which must be present, with `to`.
     pub(crate) fn replace(&mut self, hash: u32, from: u32, to: u32) {
         let segment = &mut self.segments[segment_of(hash)];
-        let (place, slot) = segment.find(hash, from);
-        segment.buckets[place].values[slot] = to;
+        let (position, slot) = segment.find(hash, from);
+        segment.buckets[position].values[slot] = to;
     }
 
     /// Removes a value, which must be present.
@@ -183,12 +183,12 @@ impl Segment {
         ((rest * u64::from(self.homes)) >> 32) as usize
     }
 
-    /// The lowest hash, without the segment bits, whose home bucket is at least `place`.
-    fn first_hash(&self, place: usize) -> Option<u32> {
-        if place >= self.homes as usize {
+    /// The lowest hash, without the segment bits, whose home bucket is at least `position`.
+    fn first_hash(&self, position: usize) -> Option<u32> {
+        if position >= self.homes as usize {
             return None;
         }
-        let rest = ((place as u64) << 32).div_ceil(self.homes.into());
+        let rest = ((position as u64) << 32).div_ceil(self.homes.into());
         let hash = u32::try_from(rest.div_ceil(1 << SEGMENT_BITS)).ok()?;
         (hash >> (32 - SEGMENT_BITS) == 0).then_some(hash)
     }
@@ -197,14 +197,14 @@ impl Segment {
         if self.used >= self.homes * 6 {
             self.resize((self.homes + self.homes / 4).max(self.homes + 1));
         }
-        while !self.place(hash, value) {
+        while !self.try_insert(hash, value) {
             self.resize(self.homes + 1);
         }
         self.used += 1;
     }
 
     /// Puts a value into the first bucket with room; false if all are full to the end.
-    fn place(&mut self, hash: u32, value: u32) -> bool {
+    fn try_insert(&mut self, hash: u32, value: u32) -> bool {
         let home = self.home(hash);
         let Some(bucket) = self.buckets[home..]
             .iter_mut()
@@ -218,25 +218,25 @@ impl Segment {
 
     /// The bucket and slot of a value, which must be present.
     fn find(&self, hash: u32, value: u32) -> (usize, usize) {
-        let mut place = self.home(hash);
+        let mut position = self.home(hash);
         loop {
-            let bucket = &self.buckets[place];
+            let bucket = &self.buckets[position];
             let same = |slot: &usize| bucket.hashes[*slot] == hash && bucket.values[*slot] == value;
             if let Some(slot) = (0..WIDTH).find(same) {
-                return (place, slot);
+                return (position, slot);
             }
             assert!(bucket.is_full(), "what is changed was inserted");
-            place += 1;
+            position += 1;
         }
     }
 
     fn remove(&mut self, hash: u32, value: u32) {
-        let (place, slot) = self.find(hash, value);
-        let was_full = self.buckets[place].is_full();
-        self.buckets[place].take(slot, self.vacant);
+        let (position, slot) = self.find(hash, value);
+        let was_full = self.buckets[position].is_full();
+        self.buckets[position].take(slot, self.vacant);
         self.used -= 1;
         if was_full {
-            self.refill(place);
+            self.refill(position);
         }
         if self.used == 0 {
             self.homes = 0;
@@ -249,19 +249,19 @@ impl Segment {
     /// Shifts overflowed entries back into `hole`, so that a bucket with a free slot still ends a
     /// probe.
     fn refill(&mut self, mut hole: usize) {
-        let mut place = hole + 1;
-        while place < self.buckets.len() {
-            let bucket = self.buckets[place];
-            let strayed = |slot: &usize| self.home(bucket.hashes[*slot]) <= hole;
-            if let Some(slot) = (0..bucket.used()).find(strayed) {
-                let (hash, value) = self.buckets[place].take(slot, self.vacant);
+        let mut position = hole + 1;
+        while position < self.buckets.len() {
+            let bucket = self.buckets[position];
+            let overflowed = |slot: &usize| self.home(bucket.hashes[*slot]) <= hole;
+            if let Some(slot) = (0..bucket.used()).find(overflowed) {
+                let (hash, value) = self.buckets[position].take(slot, self.vacant);
                 self.buckets[hole].push(hash, value);
-                hole = place;
+                hole = position;
             }
             if !bucket.is_full() {
                 return;
             }
-            place += 1;
+            position += 1;
         }
     }
 
@@ -281,7 +281,7 @@ impl Segment {
             let slots = bucket.hashes.iter().zip(&bucket.values).take(bucket.used());
             slots
                 .into_iter()
-                .all(|(hash, value)| self.place(*hash, *value))
+                .all(|(hash, value)| self.try_insert(*hash, *value))
         })
     }
 }

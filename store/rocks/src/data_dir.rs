@@ -27,7 +27,7 @@ pub const CLUSTER_STATE: &str = "cluster-state.json";
 /// The store, which is backed up by its records, and other backups.
 const STORES: [&str; 3] = [STORE, "archives", "checkpoints"];
 
-/// Diagnostics, caches, what every start writes anew, and what belongs to the file system.
+/// Diagnostics, caches, what every start rewrites, and what belongs to the file system.
 const LOCAL: [&str; 9] = [
     "alarms.json",
     "api.address",

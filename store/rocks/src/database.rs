@@ -88,7 +88,7 @@ impl Database {
         let answer = reader.answer(read);
         let damaged = reader.take_damaged();
         if !damaged.is_empty() {
-            self.damaged_places().extend(damaged);
+            self.damaged_keys().extend(damaged);
         }
         answer.unwrap_or_else(|error| {
             error!(code = "store_unreadable", %error, "The store can't be read");
@@ -111,7 +111,7 @@ impl Database {
     }
 
     pub(crate) fn take_damaged(&self) -> Vec<(Family, Vec<u8>)> {
-        std::mem::take(&mut self.damaged_places())
+        std::mem::take(&mut self.damaged_keys())
     }
 
     pub(crate) fn family(&self, family: Family) -> &ColumnFamily {
@@ -139,7 +139,7 @@ impl Database {
         self.options.reserve_bytes
     }
 
-    fn damaged_places(&self) -> std::sync::MutexGuard<'_, Vec<(Family, Vec<u8>)>> {
+    fn damaged_keys(&self) -> std::sync::MutexGuard<'_, Vec<(Family, Vec<u8>)>> {
         // The list stays valid even if a thread panicked with the lock held.
         self.damaged.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -39,7 +39,7 @@ pub const LOG_BYTES_MAX: u64 = 256 << 20;
 pub const LOGS_KEPT: usize = 2;
 
 /// Size of a preallocated WAL file. Full: the file grows, and syncs are slower meanwhile.
-pub const LOG_READY_BYTES: usize = 24 << 20;
+pub const WAL_PREALLOCATED_BYTES: usize = 24 << 20;
 
 /// Time allowed for preallocating one megabyte of WAL. Full: preallocation stops, and the files grow on demand.
 pub const LOG_CHUNK_TIME_MAX: Duration = Duration::from_millis(100);

@@ -8,16 +8,16 @@ use std::time::Instant;
 use rocksdb::{Error, FlushOptions, WriteBatch};
 use store_model::{Family, MetaKey, format_bytes};
 
-use crate::limits::{LOG_CHUNK_TIME_MAX, LOG_READY_BYTES, LOGS_KEPT};
+use crate::limits::{LOG_CHUNK_TIME_MAX, LOGS_KEPT, WAL_PREALLOCATED_BYTES};
 use crate::{Database, WriteSync};
 
 /// Bytes written at a time.
 const CHUNK: usize = 1 << 20;
 
 /// Chunks per WAL file.
-const CHUNKS: usize = LOG_READY_BYTES / CHUNK;
+const CHUNKS: usize = WAL_PREALLOCATED_BYTES / CHUNK;
 
-/// Fills WAL files to [`LOG_READY_BYTES`] and retires them for recycling, one chunk at a time while the store is
+/// Fills WAL files to [`WAL_PREALLOCATED_BYTES`] and retires them for recycling, one chunk at a time while the store is
 /// idle.
 #[derive(Debug)]
 pub(crate) struct WalPreallocator {
@@ -29,7 +29,7 @@ impl WalPreallocator {
     /// Preallocates nothing unless it is `wanted` and there is enough free space.
     pub(crate) fn new(database: &Database, wanted: bool) -> Self {
         // These files, plus the space that the database reserves for the next one.
-        let bytes = (LOGS_KEPT + 1) * LOG_READY_BYTES;
+        let bytes = (LOGS_KEPT + 1) * WAL_PREALLOCATED_BYTES;
         let needed = database.reserve_bytes().saturating_add(bytes as u64);
         let has_space = || database.free_bytes().is_none_or(|free| free >= needed);
         let is_done = !wanted || !has_space();
@@ -112,7 +112,7 @@ mod tests {
                 done.expect("it is written out");
             }
         }
-        assert!(bytes_of_last() >= LOG_READY_BYTES as u64);
+        assert!(bytes_of_last() >= WAL_PREALLOCATED_BYTES as u64);
         assert!(WalPreallocator::new(&database, true).step(&database));
     }
 }

@@ -13,7 +13,7 @@ impl Database {
     /// # Errors
     ///
     /// [`ReadError`].
-    pub fn cut_sessions(&self, bytes: u64) -> Result<Vec<Number>, ReadError> {
+    pub fn session_split_points(&self, bytes: u64) -> Result<Vec<Number>, ReadError> {
         let last = View::of(self).last_key(Family::Sessions, &[])?;
         let last = last.and_then(|key| key.first_chunk().copied());
         let last = last.map_or(0, u64::from_be_bytes);

@@ -20,7 +20,7 @@ pub trait Wake: Send + Sync {
 /// A request from a shard. Reads and batches share one ring, which preserves their order.
 #[derive(Debug)]
 pub(crate) enum Request {
-    Ask(RequestId, Read),
+    Read(RequestId, Read),
     Batch(Batch),
 }
 
@@ -89,7 +89,7 @@ impl Port {
                 Ok(())
             }
             Err(PushError::Full(Request::Batch(batch))) => Err(batch),
-            Err(PushError::Full(Request::Ask(..))) => unreachable!("push returns the same batch"),
+            Err(PushError::Full(Request::Read(..))) => unreachable!("push returns the same batch"),
         }
     }
 
@@ -104,13 +104,13 @@ impl Port {
         if self.open == PENDING_READS_MAX {
             return Err(read);
         }
-        match self.requests.push(Request::Ask(request, read)) {
+        match self.requests.push(Request::Read(request, read)) {
             Ok(()) => {
                 self.open += 1;
                 self.writer.unpark();
                 Ok(())
             }
-            Err(PushError::Full(Request::Ask(_, read))) => Err(read),
+            Err(PushError::Full(Request::Read(_, read))) => Err(read),
             Err(PushError::Full(Request::Batch(_))) => unreachable!("push returns the same read"),
         }
     }

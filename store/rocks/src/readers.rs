@@ -173,9 +173,9 @@ impl Reader {
 
     fn notify(&mut self, job: &ReadJob, (answer, damaged): Found, writer: &Thread) {
         if !damaged.is_empty() {
-            for place in damaged {
+            for record_key in damaged {
                 // If the ring is full, the record stays in place until it is read again.
-                _ = self.damaged.push(place);
+                _ = self.damaged.push(record_key);
             }
             writer.unpark();
         }

@@ -246,11 +246,13 @@ fn restore_meta(database: &Database) -> Result<(), RepairError> {
                 Ok(Stored::Body(number, _) | Stored::Next(number) | Stored::Session(number, _)) => {
                     number.0
                 }
-                Ok(Stored::Buffered(place, _)) => place.position.0,
-                Ok(Stored::Delayed(place, _)) => place.number.0,
-                Ok(Stored::Entry(place, _)) => place.number.0,
+                Ok(Stored::Buffered(record_key, _)) => record_key.position.0,
+                Ok(Stored::Delayed(record_key, _)) => record_key.number.0,
+                Ok(Stored::Entry(record_key, _)) => record_key.number.0,
                 Ok(Stored::Flight(_, flight)) => flight.rank.0,
-                Ok(Stored::Receipt(place, _)) if !place.origin.is_of_link() => place.origin.0,
+                Ok(Stored::Receipt(record_key, _)) if !record_key.origin.is_of_link() => {
+                    record_key.origin.0
+                }
                 _ => 0,
             };
             highest = number.max(highest);

@@ -58,10 +58,10 @@ impl ShardState {
                 self.taken = batch.sequence;
                 Dequeued::Batch(batch)
             }
-            Request::Ask(request, read) if self.taken == self.written => {
+            Request::Read(request, read) if self.taken == self.written => {
                 Dequeued::Ready(request, read)
             }
-            Request::Ask(request, read) => {
+            Request::Read(request, read) => {
                 self.waiting.push((request, read));
                 Dequeued::Deferred
             }
@@ -76,7 +76,7 @@ impl ShardState {
         };
         let (first, second) = chunk.as_slices();
         let operations = first.iter().chain(second).map(|request| match request {
-            Request::Ask(..) => 0,
+            Request::Read(..) => 0,
             Request::Batch(batch) => batch.operations.len(),
         });
         operations.sum()
@@ -84,7 +84,7 @@ impl ShardState {
 
     /// Takes the next request only if it is a read that can run now.
     pub(crate) fn take_ready_read(&mut self) -> Option<(RequestId, Read)> {
-        if self.taken != self.written || !matches!(self.requests.peek(), Ok(Request::Ask(..))) {
+        if self.taken != self.written || !matches!(self.requests.peek(), Ok(Request::Read(..))) {
             return None;
         }
         match self.take()? {

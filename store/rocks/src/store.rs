@@ -32,9 +32,9 @@ pub struct Settings {
     pub readers: NonZeroUsize,
     /// Capacity of the reference count cache, see [`store_model::limits::RECENT_BODIES_MAX`].
     pub recent_bodies_max: usize,
-    /// Whether to preallocate two WAL files of [`LOG_READY_BYTES`](crate::limits::LOG_READY_BYTES) while idle, which
+    /// Whether to preallocate two WAL files of [`WAL_PREALLOCATED_BYTES`](crate::limits::WAL_PREALLOCATED_BYTES) while idle, which
     /// speeds up syncs soon after startup.
-    pub long_logs: bool,
+    pub preallocates_wal: bool,
     /// Runs first on the latency-critical writer thread, for example to set its scheduling.
     pub prepare: fn(),
 }
@@ -45,7 +45,7 @@ impl Default for Settings {
             sync_interval: Duration::from_secs(1),
             readers: NonZeroUsize::MIN,
             recent_bodies_max: RECENT_BODIES_MAX,
-            long_logs: false,
+            preallocates_wal: false,
             prepare: || {},
         }
     }

@@ -102,9 +102,9 @@ impl<'a> View<'a> {
             if !key.starts_with(prefix) {
                 break;
             }
-            let shown = last.get_or_insert_default();
-            shown.clear();
-            shown.extend_from_slice(key);
+            let visited = last.get_or_insert_default();
+            visited.clear();
+            visited.extend_from_slice(key);
             if visit(key, value).is_break() {
                 return Ok(());
             }
@@ -161,8 +161,8 @@ impl Source for View<'_> {
         if let Err(error) = &walked
             && self.is_damage(error, family)
         {
-            let shown = last.clone();
-            let from = shown.as_deref().map_or(from, Bound::Excluded);
+            let visited = last.clone();
+            let from = visited.as_deref().map_or(from, Bound::Excluded);
             walked = self.pass(range, from, Blocks::Unchecked, &mut last, visit);
         }
         walked.map_err(|error| ReadError(error.into_string()))

@@ -72,7 +72,7 @@ impl<D: Disk> Writer<D> {
     ) -> Self {
         let mut gc = Gc::new();
         gc.found_damaged(database.take_damaged());
-        let logs = WalPreallocator::new(&database, settings.long_logs);
+        let logs = WalPreallocator::new(&database, settings.preallocates_wal);
         Self {
             database,
             committer: Committer {

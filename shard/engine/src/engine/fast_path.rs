@@ -16,7 +16,7 @@ mod transit;
 use core::ops::Range;
 use std::sync::Arc;
 
-use shard_session::{Delivery, Sight};
+use shard_session::{Delivery, InflightMetadata};
 use shard_topics::Subscriber;
 use wire_message::{Instant, Message, MessageRef, Qos, TopicRef, append};
 use wire_mqtt::{PacketId, RawPublish, Version};
@@ -171,7 +171,7 @@ impl Clients {
                 let delivery = Delivery::new(fast.kept(self.now), qos, false);
                 outbound.push(delivery, self.now)
             } else {
-                outbound.push_unkept(fast.sight(), self.now)
+                outbound.push_metadata(fast.metadata(), self.now)
             };
             let (bytes, count) = (
                 index(fast.packet.len()),
@@ -291,8 +291,8 @@ impl<'m, 'a> FastPublish<'m, 'a> {
         clippy::cast_possible_truncation,
         reason = "the payload of a simple publish is small"
     )]
-    const fn sight(&self) -> Sight {
-        Sight {
+    const fn metadata(&self) -> InflightMetadata {
+        InflightMetadata {
             topic_hash: self.hash,
             received_at: self.arrived_at,
             payload_bytes: self.plain.payload.len() as u32,

@@ -19,7 +19,7 @@ mod rules;
 
 use core::num::NonZeroU16;
 
-use shard_session::Arrival;
+use shard_session::InboundOutcome;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
 use wire_mqtt::{PayloadFormat, Publish, ReasonCode};
 
@@ -72,15 +72,15 @@ impl Engine {
         let is_tapped_again =
             |id| self.clients.rules.is_active() && self.is_recovered_exchange(session, id);
         let is_repeated =
-            arrival == Arrival::Duplicate && publish.packet_id.is_some_and(is_tapped_again);
+            arrival == InboundOutcome::Duplicate && publish.packet_id.is_some_and(is_tapped_again);
         let step = match arrival {
-            Arrival::Duplicate if is_repeated => {
+            InboundOutcome::Duplicate if is_repeated => {
                 self.new_publish((key, session), publish, (topic.as_ref(), true), now, out)
             }
-            Arrival::New => {
+            InboundOutcome::New => {
                 self.new_publish((key, session), publish, (topic.as_ref(), false), now, out)
             }
-            Arrival::Duplicate => {
+            InboundOutcome::Duplicate => {
                 self.clients.counters.packets_publish_inuse += 1;
                 let waits = publish
                     .packet_id
@@ -90,7 +90,7 @@ impl Engine {
                 Step::Done
             }
             // Only a 5.0 client has this limit.
-            Arrival::TooManyAwaited => {
+            InboundOutcome::TooManyAwaited => {
                 let topic = Some(topic.as_ref().as_str());
                 self.clients.note_limit(session, limit::AWAITING_REL, topic);
                 self.clients.counters.packets_publish_quota_exceeded += 1;
@@ -98,7 +98,7 @@ impl Engine {
                 self.acknowledge(key, publish, reason, Watermarks::NONE, out);
                 Step::Done
             }
-            Arrival::Violation(reason) => {
+            InboundOutcome::Violation(reason) => {
                 self.clients.counters.packets_publish_quota_exceeded += 1;
                 self.disconnect(key, reason, now, out)
             }
@@ -109,7 +109,7 @@ impl Engine {
                 .counters
                 .count_publishes_received(publish.qos, 1),
             // Undo the admission: the packet will be retried, possibly on another connection.
-            Step::Parked | Step::Gone | Step::Last if arrival == Arrival::New => {
+            Step::Parked | Step::Gone | Step::Last if arrival == InboundOutcome::New => {
                 self.undo_inbound(session, publish);
             }
             Step::Parked | Step::Gone | Step::Last => {}
@@ -117,18 +117,23 @@ impl Engine {
         step
     }
 
-    fn admit_inbound(&mut self, key: SessionKey, publish: &Publish<'_>, now: Instant) -> Arrival {
+    fn admit_inbound(
+        &mut self,
+        key: SessionKey,
+        publish: &Publish<'_>,
+        now: Instant,
+    ) -> InboundOutcome {
         if publish.qos == Qos::AtMostOnce {
-            return Arrival::New;
+            return InboundOutcome::New;
         }
         let limits = self.clients.inbound_limits(key);
         let Some(session) = self.clients.sessions.get_mut(key) else {
-            return Arrival::New;
+            return InboundOutcome::New;
         };
         match (publish.qos, publish.packet_id) {
             (Qos::AtLeastOnce, _) => session.inbound.publish_qos1(&limits),
             (Qos::ExactlyOnce, Some(id)) => session.inbound.publish_qos2(id, &limits, now),
-            (Qos::AtMostOnce, _) | (Qos::ExactlyOnce, None) => Arrival::New,
+            (Qos::AtMostOnce, _) | (Qos::ExactlyOnce, None) => InboundOutcome::New,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use shard_session::Aside;
+use shard_session::StreamReport;
 use store_model::Event;
 use wire_message::ShardId;
 use wire_mqtt::PacketId;
@@ -23,11 +23,11 @@ pub enum Input {
     },
     /// Some of the client's streams are blocked or unblocked. Must precede [`Self::Sent`] for their
     /// bytes.
-    Aside {
+    StreamReport {
         /// The connection.
         connection: ConnectionKey,
         /// The state change.
-        aside: Box<Aside>,
+        aside: Box<StreamReport>,
     },
     /// The transport is closed and all its bytes are consumed. Must not be sent for a connection
     /// that the engine closed or handed over.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use shard_engine::{Input, StreamInfo};
-use shard_session::Aside;
+use shard_session::StreamReport;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 
@@ -18,9 +18,9 @@ impl Broker {
     }
 
     /// Tells what became of deliveries on the client's streams.
-    fn put_aside(&mut self, client: Client, aside: Aside) {
+    fn mark_blocked(&mut self, client: Client, aside: StreamReport) {
         let ((shard, connection), aside) = (self.place_of(client), Box::new(aside));
-        self.input(shard, Input::Aside { connection, aside });
+        self.input(shard, Input::StreamReport { connection, aside });
     }
 
     /// Has a delivery sent that was put aside.
@@ -54,21 +54,21 @@ fn what_waits_for_a_stream_leaves_the_window_to_others() {
         broker.publish(publisher, "t", payload, Qos::AtLeastOnce);
     }
     assert_eq!(payloads(&mut broker, client), ["1", "2"]);
-    let put = vec![id(1), id(2)];
-    broker.put_aside(
+    let blocked = vec![id(1), id(2)];
+    broker.mark_blocked(
         client,
-        Aside {
-            put,
-            ..Aside::default()
+        StreamReport {
+            blocked,
+            ..StreamReport::default()
         },
     );
     assert_eq!(payloads(&mut broker, client), ["3", "4"]);
     assert!(broker.recall(client, id(1)) && !broker.recall(client, id(1)));
-    let recalled = Aside {
+    let recalled = StreamReport {
         recalled: true,
-        ..Aside::default()
+        ..StreamReport::default()
     };
-    broker.put_aside(client, recalled);
+    broker.mark_blocked(client, recalled);
     assert!(
         payloads(&mut broker, client).is_empty(),
         "the window is full"
@@ -89,13 +89,13 @@ fn what_waits_for_a_stream_is_dropped_when_its_time_is_over_or_its_place_is_full
     publish.properties.expiry_interval_s = Some(1);
     broker.send(publisher, &Packet::Publish(publish));
     broker.publish(publisher, "t", "2", Qos::AtLeastOnce);
-    let aside = Aside {
-        put: vec![id(1), id(2)],
+    let aside = StreamReport {
+        blocked: vec![id(1), id(2)],
         dropped: vec![id(2)],
-        dropped_once: 3,
+        dropped_qos0: 3,
         recalled: false,
     };
-    broker.put_aside(client, aside);
+    broker.mark_blocked(client, aside);
     broker.pass(Duration::from_secs(2));
     assert!(!broker.recall(client, id(1)) && !broker.recall(client, id(2)));
     let counters = broker.engines[0].counters();
@@ -109,12 +109,12 @@ fn by_default_a_client_whose_stream_overflows_is_a_slow_consumer() {
     let mut broker = Broker::new();
     let (client, publisher) = (divided(&mut broker), broker.client(Version::V5, "p"));
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
-    let aside = Aside {
-        put: vec![id(1)],
+    let aside = StreamReport {
+        blocked: vec![id(1)],
         dropped: vec![id(1)],
-        ..Aside::default()
+        ..StreamReport::default()
     };
-    broker.put_aside(client, aside);
+    broker.mark_blocked(client, aside);
     assert!(broker.is_closed(client));
     assert_eq!(broker.count(|it| it.client_slow_consumer), 1);
 }

@@ -2,7 +2,7 @@
 
 use shard_engine::StreamInfo;
 use shard_quic::{Endpoint, QuicKey, StreamId};
-use shard_streams::{Aside, Refused, Stream, StreamRequest, Streams};
+use shard_streams::{Refused, Stream, StreamReport, StreamRequest, Streams};
 use wire_message::Instant;
 use wire_mqtt::{Frame, PacketId, frame};
 
@@ -283,7 +283,7 @@ impl MultiStream {
     }
 
     /// Changes to the blocked deliveries, which the engine must receive before the count of sent bytes.
-    pub(crate) fn take_blocked(&mut self) -> Option<Aside> {
+    pub(crate) fn take_blocked(&mut self) -> Option<StreamReport> {
         self.streams.as_mut().and_then(Streams::take_report)
     }
 

@@ -126,7 +126,7 @@ impl Shard {
                 state.stalled.push_back((now + STALL_TIMEOUT, connection));
             }
             if let Some(aside) = multi_stream.take_blocked().map(Box::new) {
-                self.handle_input(Input::Aside { connection, aside });
+                self.handle_input(Input::StreamReport { connection, aside });
             }
         }
         match written {

@@ -61,7 +61,7 @@ pub(crate) fn open(
     let settings = Settings {
         sync_interval: settings.sync_interval,
         readers: settings.readers,
-        long_logs: !settings.is_volatile,
+        preallocates_wal: !settings.is_volatile,
         prepare: request_short_slices,
         ..Settings::default()
     };

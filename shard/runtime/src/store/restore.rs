@@ -48,7 +48,7 @@ impl Source<'_> {
 
     /// The reads that cover all state. Sessions are numerous, so they are split into ranges.
     fn requests(&self) -> Result<Vec<Read>, StartError> {
-        let boundaries = self.database.cut_sessions(RANGE_BYTES);
+        let boundaries = self.database.session_split_points(RANGE_BYTES);
         let mut boundaries = boundaries.map_err(|error| StartError::Store(error.to_string()))?;
         // The sessions of a partition are loaded when this node becomes its leader.
         let end = Number::FIRST_REPLICATED;

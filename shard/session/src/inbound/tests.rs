@@ -22,7 +22,10 @@ fn id(value: u16) -> PacketId {
 fn sixteen_bytes_while_nothing_is_awaited() {
     assert_eq!(size_of::<Inbound>(), 16);
     let mut inbound = Inbound::new();
-    assert_eq!(inbound.publish_qos2(id(1), &LIMITS, T0), Arrival::New);
+    assert_eq!(
+        inbound.publish_qos2(id(1), &LIMITS, T0),
+        InboundOutcome::New
+    );
     assert_eq!(inbound.pubrel(id(1)), ReasonCode::Success);
     assert!(inbound.awaited.is_none());
 }
@@ -30,12 +33,24 @@ fn sixteen_bytes_while_nothing_is_awaited() {
 #[test]
 fn v5_4_3_3_10_until_pubrel_a_repetition_is_a_duplicate() {
     let mut inbound = Inbound::new();
-    assert_eq!(inbound.publish_qos2(id(7), &LIMITS, T0), Arrival::New);
-    assert_eq!(inbound.publish_qos2(id(7), &LIMITS, T0), Arrival::Duplicate);
+    assert_eq!(
+        inbound.publish_qos2(id(7), &LIMITS, T0),
+        InboundOutcome::New
+    );
+    assert_eq!(
+        inbound.publish_qos2(id(7), &LIMITS, T0),
+        InboundOutcome::Duplicate
+    );
     // Also on another connection.
     inbound.resume(T0);
-    assert_eq!(inbound.publish_qos2(id(7), &LIMITS, T0), Arrival::Duplicate);
-    assert_eq!(inbound.publish_qos2(id(8), &LIMITS, T0), Arrival::New);
+    assert_eq!(
+        inbound.publish_qos2(id(7), &LIMITS, T0),
+        InboundOutcome::Duplicate
+    );
+    assert_eq!(
+        inbound.publish_qos2(id(8), &LIMITS, T0),
+        InboundOutcome::New
+    );
 }
 
 #[test]
@@ -43,9 +58,15 @@ fn v311_4_3_3_2_until_pubrel_a_repetition_is_a_duplicate() {
     let mut inbound = Inbound::new();
     let _ = inbound.publish_qos2(id(7), &LIMITS, T0);
     inbound.resume(T0);
-    assert_eq!(inbound.publish_qos2(id(7), &LIMITS, T0), Arrival::Duplicate);
+    assert_eq!(
+        inbound.publish_qos2(id(7), &LIMITS, T0),
+        InboundOutcome::Duplicate
+    );
     assert_eq!(inbound.pubrel(id(7)), ReasonCode::Success);
-    assert_eq!(inbound.publish_qos2(id(7), &LIMITS, T0), Arrival::New);
+    assert_eq!(
+        inbound.publish_qos2(id(7), &LIMITS, T0),
+        InboundOutcome::New
+    );
 }
 
 #[test]
@@ -61,7 +82,10 @@ fn v5_4_3_3_11_pubrel_gets_its_pubcomp() {
 fn v5_4_3_3_12_after_pubcomp_the_packet_id_means_a_new_message() {
     let mut inbound = Inbound::new();
     for _ in 0..3 {
-        assert_eq!(inbound.publish_qos2(id(7), &LIMITS, T0), Arrival::New);
+        assert_eq!(
+            inbound.publish_qos2(id(7), &LIMITS, T0),
+            InboundOutcome::New
+        );
         assert_eq!(inbound.pubrel(id(7)), ReasonCode::Success);
     }
 }
@@ -69,17 +93,23 @@ fn v5_4_3_3_12_after_pubcomp_the_packet_id_means_a_new_message() {
 #[test]
 fn v5_4_3_3_9_after_a_refusing_pubrec_the_packet_id_means_a_new_message() {
     let mut inbound = Inbound::new();
-    assert_eq!(inbound.publish_qos2(id(7), &LIMITS, T0), Arrival::New);
+    assert_eq!(
+        inbound.publish_qos2(id(7), &LIMITS, T0),
+        InboundOutcome::New
+    );
     inbound.refused(id(7));
     assert_eq!(inbound.open(), 0);
-    assert_eq!(inbound.publish_qos2(id(7), &LIMITS, T0), Arrival::New);
+    assert_eq!(
+        inbound.publish_qos2(id(7), &LIMITS, T0),
+        InboundOutcome::New
+    );
 }
 
 #[test]
 fn v5_4_3_2_5_after_puback_the_packet_id_means_a_new_message() {
     let mut inbound = Inbound::new();
     for _ in 0..100 {
-        assert_eq!(inbound.publish_qos1(&LIMITS), Arrival::New);
+        assert_eq!(inbound.publish_qos1(&LIMITS), InboundOutcome::New);
         inbound.acknowledged();
     }
 }
@@ -87,20 +117,29 @@ fn v5_4_3_2_5_after_puback_the_packet_id_means_a_new_message() {
 /// Section 3.3.4, which has no numbered statement for the receiver.
 #[test]
 fn more_than_the_receive_maximum_is_a_violation() {
-    let violation = Arrival::Violation(ReasonCode::ReceiveMaximumExceeded);
+    let violation = InboundOutcome::Violation(ReasonCode::ReceiveMaximumExceeded);
     let mut inbound = Inbound::new();
     for value in 1..=5 {
-        assert_eq!(inbound.publish_qos1(&LIMITS), Arrival::New);
-        assert_eq!(inbound.publish_qos2(id(value), &LIMITS, T0), Arrival::New);
+        assert_eq!(inbound.publish_qos1(&LIMITS), InboundOutcome::New);
+        assert_eq!(
+            inbound.publish_qos2(id(value), &LIMITS, T0),
+            InboundOutcome::New
+        );
     }
     assert_eq!(inbound.publish_qos1(&LIMITS), violation);
     assert_eq!(inbound.publish_qos2(id(6), &LIMITS, T0), violation);
     // A duplicate on the same connection uses no further quota.
-    assert_eq!(inbound.publish_qos2(id(5), &LIMITS, T0), Arrival::Duplicate);
+    assert_eq!(
+        inbound.publish_qos2(id(5), &LIMITS, T0),
+        InboundOutcome::Duplicate
+    );
     assert_eq!(inbound.pubrel(id(5)), ReasonCode::Success);
-    assert_eq!(inbound.publish_qos2(id(6), &LIMITS, T0), Arrival::New);
+    assert_eq!(
+        inbound.publish_qos2(id(6), &LIMITS, T0),
+        InboundOutcome::New
+    );
     inbound.acknowledged();
-    assert_eq!(inbound.publish_qos1(&LIMITS), Arrival::New);
+    assert_eq!(inbound.publish_qos1(&LIMITS), InboundOutcome::New);
 }
 
 /// Section 4.9: the quota is reset, and retransmissions count against it.
@@ -113,28 +152,37 @@ fn a_new_connection_has_the_whole_receive_maximum() {
     inbound.resume(T0);
     assert_eq!(inbound.open(), 0);
     for value in 11..=15 {
-        assert_eq!(inbound.publish_qos2(id(value), &LIMITS, T0), Arrival::New);
+        assert_eq!(
+            inbound.publish_qos2(id(value), &LIMITS, T0),
+            InboundOutcome::New
+        );
     }
     for value in 1..=5 {
         assert_eq!(
             inbound.publish_qos2(id(value), &LIMITS, T0),
-            Arrival::Duplicate
+            InboundOutcome::Duplicate
         );
     }
-    let violation = Arrival::Violation(ReasonCode::ReceiveMaximumExceeded);
+    let violation = InboundOutcome::Violation(ReasonCode::ReceiveMaximumExceeded);
     assert_eq!(inbound.publish_qos2(id(6), &LIMITS, T0), violation);
     // Completing an exchange from the previous connection also returns quota.
     assert_eq!(inbound.pubrel(id(7)), ReasonCode::Success);
-    assert_eq!(inbound.publish_qos2(id(6), &LIMITS, T0), Arrival::Duplicate);
+    assert_eq!(
+        inbound.publish_qos2(id(6), &LIMITS, T0),
+        InboundOutcome::Duplicate
+    );
     assert_eq!(inbound.publish_qos2(id(8), &LIMITS, T0), violation);
 }
 
 #[test]
 fn an_acknowledgement_left_over_from_an_old_connection_does_no_harm() {
     let mut inbound = Inbound::new();
-    assert_eq!(inbound.publish_qos1(&LIMITS), Arrival::New);
+    assert_eq!(inbound.publish_qos1(&LIMITS), InboundOutcome::New);
     inbound.resume(T0);
-    assert_eq!(inbound.publish_qos2(id(1), &LIMITS, T0), Arrival::New);
+    assert_eq!(
+        inbound.publish_qos2(id(1), &LIMITS, T0),
+        InboundOutcome::New
+    );
     inbound.acknowledged();
     assert_eq!(inbound.pubrel(id(1)), ReasonCode::Success);
     assert_eq!(inbound.open(), 0);
@@ -148,15 +196,24 @@ fn messages_awaiting_pubrel_are_limited() {
     };
     let mut inbound = Inbound::new();
     for value in 1..=2 {
-        assert_eq!(inbound.publish_qos2(id(value), &limits, T0), Arrival::New);
+        assert_eq!(
+            inbound.publish_qos2(id(value), &limits, T0),
+            InboundOutcome::New
+        );
     }
     assert_eq!(
         inbound.publish_qos2(id(3), &limits, T0),
-        Arrival::TooManyAwaited
+        InboundOutcome::TooManyAwaited
     );
-    assert_eq!(inbound.publish_qos2(id(2), &limits, T0), Arrival::Duplicate);
+    assert_eq!(
+        inbound.publish_qos2(id(2), &limits, T0),
+        InboundOutcome::Duplicate
+    );
     let _ = inbound.pubrel(id(1));
-    assert_eq!(inbound.publish_qos2(id(3), &limits, T0), Arrival::New);
+    assert_eq!(
+        inbound.publish_qos2(id(3), &limits, T0),
+        InboundOutcome::New
+    );
 }
 
 #[test]
@@ -221,10 +278,10 @@ proptest! {
         for step in steps {
             let now = Instant::from_secs(now_s);
             let full = open >= receive_max;
-            let violation = Arrival::Violation(ReasonCode::ReceiveMaximumExceeded);
+            let violation = InboundOutcome::Violation(ReasonCode::ReceiveMaximumExceeded);
             match step {
                 Step::Qos1 => {
-                    let expected = if full { violation } else { Arrival::New };
+                    let expected = if full { violation } else { InboundOutcome::New };
                     prop_assert_eq!(inbound.publish_qos1(&limits), expected);
                     qos1 += u16::from(!full);
                     open += u16::from(!full);
@@ -238,20 +295,20 @@ proptest! {
                 Step::Qos2(value) => {
                     let known = awaited.get(&value).copied();
                     let expected = match known {
-                        Some((_, true)) => Arrival::Duplicate,
+                        Some((_, true)) => InboundOutcome::Duplicate,
                         _ if full => violation,
-                        Some(_) => Arrival::Duplicate,
-                        None if awaited.len() >= awaited_max as usize => Arrival::TooManyAwaited,
-                        None => Arrival::New,
+                        Some(_) => InboundOutcome::Duplicate,
+                        None if awaited.len() >= awaited_max as usize => InboundOutcome::TooManyAwaited,
+                        None => InboundOutcome::New,
                     };
                     prop_assert_eq!(inbound.publish_qos2(id(value), &limits, now), expected);
                     let is_counted = matches!(known, Some((_, true)));
-                    let is_taken = matches!(expected, Arrival::New | Arrival::Duplicate);
+                    let is_taken = matches!(expected, InboundOutcome::New | InboundOutcome::Duplicate);
                     open += u16::from(is_taken && !is_counted);
                     match expected {
-                        Arrival::New => { awaited.insert(value, (now_s, true)); }
-                        Arrival::Duplicate => { awaited.entry(value).and_modify(|one| one.1 = true); }
-                        Arrival::TooManyAwaited | Arrival::Violation(_) => {}
+                        InboundOutcome::New => { awaited.insert(value, (now_s, true)); }
+                        InboundOutcome::Duplicate => { awaited.entry(value).and_modify(|one| one.1 = true); }
+                        InboundOutcome::TooManyAwaited | InboundOutcome::Violation(_) => {}
                     }
                 }
                 Step::Refuse(value) => {

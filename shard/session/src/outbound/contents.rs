@@ -5,7 +5,7 @@ use core::time::Duration;
 use wire_message::Instant;
 use wire_mqtt::PacketId;
 
-use super::{Outbound, Untaken};
+use super::{Outbound, Unacked};
 use crate::Delivery;
 
 impl Outbound {
@@ -19,34 +19,34 @@ impl Outbound {
     }
 
     /// The messages awaiting PUBACK or PUBREC, in order. They are lost if the session ends now.
-    pub fn untaken(&self) -> impl Iterator<Item = Untaken<'_>> {
+    pub fn unacked(&self) -> impl Iterator<Item = Unacked<'_>> {
         let flight = self.flight.iter().flat_map(|flight| flight.iter());
-        flight.filter_map(|(_, entry)| entry.stage.untaken())
+        flight.filter_map(|(_, entry)| entry.stage.unacked())
     }
 
     /// The oldest unacknowledged message and the time since it was sent, rounded down by up to 34 ms. The time is
     /// `None` if it was not sent on this connection.
     #[must_use]
-    pub fn oldest_untaken(&self, now: Instant) -> Option<(Untaken<'_>, Option<Duration>)> {
+    pub fn oldest_unacked(&self, now: Instant) -> Option<(Unacked<'_>, Option<Duration>)> {
         let mut flight = self.flight.iter().flat_map(|flight| flight.iter());
-        flight.find_map(|(_, entry)| entry.untaken(now))
+        flight.find_map(|(_, entry)| entry.unacked(now))
     }
 
-    /// Like [`Self::oldest_untaken`], for the message with this ID.
+    /// Like [`Self::oldest_unacked`], for the message with this ID.
     #[must_use]
-    pub fn untaken_under(
+    pub fn unacked_by_id(
         &self,
         id: PacketId,
         now: Instant,
-    ) -> Option<(Untaken<'_>, Option<Duration>)> {
-        self.flight.as_ref()?.entry(id)?.untaken(now)
+    ) -> Option<(Unacked<'_>, Option<Duration>)> {
+        self.flight.as_ref()?.entry(id)?.unacked(now)
     }
 
     /// The unacknowledged deliveries that are kept for retransmission.
     pub fn deliveries(&self) -> impl Iterator<Item = &Delivery> {
-        self.untaken().filter_map(|untaken| match untaken {
-            Untaken::Kept(delivery) => Some(delivery),
-            Untaken::Seen(_) => None,
+        self.unacked().filter_map(|unacked| match unacked {
+            Unacked::Kept(delivery) => Some(delivery),
+            Unacked::Metadata(_) => None,
         })
     }
 

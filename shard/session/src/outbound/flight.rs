@@ -7,7 +7,7 @@ use wire_message::Instant;
 use wire_mqtt::PacketId;
 
 use super::stage::Stage;
-use super::{Resend, Untaken};
+use super::{Resend, Unacked};
 use crate::Delivery;
 use crate::coarse::Coarse;
 
@@ -28,17 +28,17 @@ pub(super) struct Entry {
     pub(super) sent: Coarse,
     /// Sent on the present connection, and so part of its window.
     pub(super) open: bool,
-    /// Unsent and blocked on its stream: see [`super::Outbound::put_aside`].
-    aside: bool,
+    /// Unsent and blocked on its stream: see [`super::Outbound::mark_blocked`].
+    blocked: bool,
 }
 
 const _: () = assert!(size_of::<Option<Entry>>() == 40);
 
 impl Entry {
     /// The message, if unacknowledged, and the time since it was sent on this connection.
-    pub(super) fn untaken(&self, now: Instant) -> Option<(Untaken<'_>, Option<Duration>)> {
+    pub(super) fn unacked(&self, now: Instant) -> Option<(Unacked<'_>, Option<Duration>)> {
         let sent = self.open.then(|| self.sent.elapsed(now));
-        self.stage.untaken().map(|message| (message, sent))
+        self.stage.unacked().map(|message| (message, sent))
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Flight {
     open: usize,
     /// Bytes of the messages that those entries keep.
     open_bytes: usize,
-    /// Entries with neither `open` nor `aside` set.
+    /// Entries with neither `open` nor `blocked` set.
     waiting: usize,
     /// The retransmission queue. It may list IDs that were acknowledged in the meantime.
     resends: VecDeque<PacketId>,
@@ -116,7 +116,7 @@ impl Flight {
             stage,
             sent,
             open: true,
-            aside: false,
+            blocked: false,
         }));
         self.in_ring += 1;
         self.open += 1;
@@ -133,7 +133,7 @@ impl Flight {
             stage,
             sent,
             open: false,
-            aside: false,
+            blocked: false,
         };
         self.stragglers.insert(id, (self.next_rank, entry));
         self.waiting += 1;
@@ -157,13 +157,13 @@ impl Flight {
     }
 
     /// Marks an unsent delivery as blocked; false if the window has no such kept delivery.
-    pub(super) fn put_aside(&mut self, id: PacketId) -> bool {
+    pub(super) fn mark_blocked(&mut self, id: PacketId) -> bool {
         let entry = self.entry_mut(id);
         let Some(entry) = entry.filter(|entry| entry.open && entry.stage.delivery().is_some())
         else {
             return false;
         };
-        (entry.open, entry.aside) = (false, true);
+        (entry.open, entry.blocked) = (false, true);
         let bytes = entry.stage.kept_bytes();
         self.open -= 1;
         self.open_bytes -= bytes;
@@ -173,10 +173,10 @@ impl Flight {
     /// Appends a blocked entry to the retransmission queue; false if it was not blocked.
     pub(super) fn recall(&mut self, id: PacketId) -> bool {
         let entry = self.entry_mut(id);
-        let Some(entry) = entry.filter(|entry| entry.aside) else {
+        let Some(entry) = entry.filter(|entry| entry.blocked) else {
             return false;
         };
-        entry.aside = false;
+        entry.blocked = false;
         self.waiting += 1;
         self.resends.push_back(id);
         true
@@ -195,9 +195,9 @@ impl Flight {
         } else {
             // Acknowledged before it was repeated; PUBREL is sent now.
             entry.open = true;
-            let was_aside = core::mem::take(&mut entry.aside);
+            let was_blocked = core::mem::take(&mut entry.blocked);
             self.open += 1;
-            self.waiting -= usize::from(!was_aside);
+            self.waiting -= usize::from(!was_blocked);
         }
     }
 
@@ -224,7 +224,7 @@ impl Flight {
             self.open -= 1;
             self.open_bytes -= entry.stage.kept_bytes();
         } else {
-            self.waiting -= usize::from(!entry.aside);
+            self.waiting -= usize::from(!entry.blocked);
         }
         self.compact();
         Some(entry)
@@ -240,7 +240,7 @@ impl Flight {
         self.resends = self.iter().map(|(id, _)| id).collect();
         (self.open, self.open_bytes, self.waiting) = (0, 0, self.len());
         for (_, entry) in self.iter_mut() {
-            (entry.open, entry.aside) = (false, false);
+            (entry.open, entry.blocked) = (false, false);
         }
     }
 
@@ -248,7 +248,7 @@ impl Flight {
         let id = loop {
             let id = *self.resends.front()?;
             let entry = self.entry_mut(id);
-            if entry.is_some_and(|entry| !entry.open && !entry.aside) {
+            if entry.is_some_and(|entry| !entry.open && !entry.blocked) {
                 break id;
             }
             self.resends.pop_front();

@@ -8,7 +8,7 @@ use crate::Delivery;
 
 /// Metadata of an in-flight message that is not kept for retransmission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sight {
+pub struct InflightMetadata {
     /// Hash of its topic.
     pub topic_hash: u64,
     /// When the broker received it.
@@ -21,11 +21,11 @@ pub struct Sight {
 
 /// A message that awaits PUBACK or PUBREC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Untaken<'a> {
+pub enum Unacked<'a> {
     /// The delivery is kept for retransmission.
     Kept(&'a Delivery),
     /// Only metadata is kept.
-    Seen(Sight),
+    Metadata(InflightMetadata),
 }
 
 /// The state of an in-flight delivery.
@@ -34,7 +34,7 @@ pub(super) enum Stage {
     /// PUBLISH was sent, and the message is kept to be sent again.
     Kept(Delivery),
     /// PUBLISH was sent, and will not be sent again; `None` once PUBREL was sent. A third variant would cost 8 bytes.
-    Unkept(Option<Sight>),
+    MetadataOnly(Option<InflightMetadata>),
 }
 
 /// The acknowledgement that a packet id waits for.
@@ -48,37 +48,39 @@ pub(super) enum Awaited {
 
 impl Stage {
     /// PUBREL was sent.
-    pub(super) const RELEASED: Self = Self::Unkept(None);
+    pub(super) const RELEASED: Self = Self::MetadataOnly(None);
 
     pub(super) fn awaited(&self) -> Awaited {
         match self {
             Self::Kept(delivery) if delivery.qos() == Qos::AtLeastOnce => Awaited::Puback,
-            Self::Unkept(Some(sight)) if sight.qos == Qos::AtLeastOnce => Awaited::Puback,
-            Self::Kept(_) | Self::Unkept(Some(_)) => Awaited::Pubrec,
-            Self::Unkept(None) => Awaited::Pubcomp,
+            Self::MetadataOnly(Some(metadata)) if metadata.qos == Qos::AtLeastOnce => {
+                Awaited::Puback
+            }
+            Self::Kept(_) | Self::MetadataOnly(Some(_)) => Awaited::Pubrec,
+            Self::MetadataOnly(None) => Awaited::Pubcomp,
         }
     }
 
     /// The message, if it awaits PUBACK or PUBREC.
-    pub(super) const fn untaken(&self) -> Option<Untaken<'_>> {
+    pub(super) const fn unacked(&self) -> Option<Unacked<'_>> {
         match self {
-            Self::Kept(delivery) => Some(Untaken::Kept(delivery)),
-            Self::Unkept(Some(sight)) => Some(Untaken::Seen(*sight)),
-            Self::Unkept(None) => None,
+            Self::Kept(delivery) => Some(Unacked::Kept(delivery)),
+            Self::MetadataOnly(Some(metadata)) => Some(Unacked::Metadata(*metadata)),
+            Self::MetadataOnly(None) => None,
         }
     }
 
     pub(super) fn into_delivery(self) -> Option<Delivery> {
         match self {
             Self::Kept(delivery) => Some(delivery),
-            Self::Unkept(_) => None,
+            Self::MetadataOnly(_) => None,
         }
     }
 
     pub(super) const fn delivery(&self) -> Option<&Delivery> {
         match self {
             Self::Kept(delivery) => Some(delivery),
-            Self::Unkept(_) => None,
+            Self::MetadataOnly(_) => None,
         }
     }
 
@@ -92,8 +94,8 @@ impl Stage {
     pub(super) const fn resend(&self, id: PacketId) -> Option<Resend<'_>> {
         match self {
             Self::Kept(delivery) => Some(Resend::Publish(id, delivery)),
-            Self::Unkept(Some(_)) => None,
-            Self::Unkept(None) => Some(Resend::Pubrel(id)),
+            Self::MetadataOnly(Some(_)) => None,
+            Self::MetadataOnly(None) => Some(Resend::Pubrel(id)),
         }
     }
 }

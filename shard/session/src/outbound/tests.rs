@@ -411,8 +411,8 @@ fn a_message_that_is_taken_back_is_not_sent_again() {
     assert_eq!(outbound.len(), 2);
 }
 
-fn sight(qos: Qos) -> Sight {
-    Sight {
+fn metadata(qos: Qos) -> InflightMetadata {
+    InflightMetadata {
         topic_hash: 7,
         received_at: T0,
         payload_bytes: 1,
@@ -440,14 +440,14 @@ proptest! {
             if step < 2 {
                 let qos = if step == 0 { Qos::AtLeastOnce } else { Qos::ExactlyOnce };
                 let kept = keeping.push(delivery(qos, 0), T0);
-                prop_assert_eq!(other.push_unkept(sight(qos), T0), kept);
+                prop_assert_eq!(other.push_metadata(metadata(qos), T0), kept);
             } else {
                 prop_assert_eq!(act(&mut other), done(act(&mut keeping)));
             }
             prop_assert_eq!(other.len(), keeping.len());
             prop_assert_eq!(other.has_room(), keeping.has_room());
-            let seen = keeping.deliveries().map(|it| Untaken::Seen(sight(it.qos())));
-            prop_assert!(other.untaken().eq(seen));
+            let seen = keeping.deliveries().map(|it| Unacked::Metadata(metadata(it.qos())));
+            prop_assert!(other.unacked().eq(seen));
             prop_assert_eq!(other.deliveries().count(), 0);
         }
     }
@@ -456,7 +456,7 @@ proptest! {
 #[test]
 fn unkept_messages_are_not_retransmitted() {
     let mut outbound = Outbound::new(10);
-    outbound.push_unkept(sight(Qos::AtLeastOnce), T0);
+    outbound.push_metadata(metadata(Qos::AtLeastOnce), T0);
     let (interval, later) = (Duration::from_secs(1), Instant::from_secs(5));
     assert_eq!(outbound.next_retry(interval, later), None);
     outbound.retry(interval, later, |resend| panic!("{resend:?}"));
@@ -467,8 +467,8 @@ fn unkept_messages_are_not_retransmitted() {
 fn a_blocked_delivery_frees_its_window_slot_until_unblocked() {
     let mut outbound = Outbound::new(2);
     let ids = [1, 2].map(|value| outbound.push(qos1(value), T0).expect("room"));
-    assert!(outbound.put_aside(ids[0]) && outbound.put_aside(ids[1]));
-    assert!(!outbound.put_aside(ids[0]) && !outbound.put_aside(id(9)));
+    assert!(outbound.mark_blocked(ids[0]) && outbound.mark_blocked(ids[1]));
+    assert!(!outbound.mark_blocked(ids[0]) && !outbound.mark_blocked(id(9)));
     assert!(outbound.has_room() && !outbound.has_resends());
     let third = outbound.push(qos1(3), T0).expect("room again");
     assert!(outbound.recall(ids[0]) && !outbound.recall(ids[0]));
@@ -479,7 +479,7 @@ fn a_blocked_delivery_frees_its_window_slot_until_unblocked() {
     outbound.puback(third);
     assert_eq!(resent(&mut outbound), [(2, Some(2))]);
     // A reconnect retransmits blocked deliveries too.
-    outbound.put_aside(ids[1]);
+    outbound.mark_blocked(ids[1]);
     outbound.resume(2);
     assert_eq!(resent(&mut outbound), [(1, Some(1)), (2, Some(2))]);
     for id in ids {

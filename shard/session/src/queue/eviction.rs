@@ -29,13 +29,13 @@ impl Queue {
     }
 
     /// The oldest QoS 0 deliveries of the lowest priority that has any, unless that is above `highest`.
-    fn take_qos0(&mut self, highest: u8, must: bool, limits: &QueueLimits) -> Vec<Delivery> {
+    fn take_qos0(&mut self, highest: u8, is_required: bool, limits: &QueueLimits) -> Vec<Delivery> {
         let Some(waiting) = self.0.as_mut().filter(|waiting| waiting.qos0_len > 0) else {
             return Vec::new();
         };
         let batch = (waiting.len as usize).div_ceil(64);
         // Another QoS 0 message does not justify a full scan that would free little.
-        let may_scan = must || waiting.qos0_len as usize >= batch;
+        let may_scan = is_required || waiting.qos0_len as usize >= batch;
         let is_low = |level: &&mut VecDeque<Delivery>| {
             let first = level.front();
             first.is_some_and(|first| limits.priorities.of(first.message().topic()) <= highest)
@@ -78,11 +78,11 @@ fn take_from(level: &mut VecDeque<Delivery>, batch: usize) -> Vec<Delivery> {
     let mut victims = Vec::new();
     if batch > 0 && level.len() > QOS0_SEARCH_MAX {
         level.retain(|delivery| {
-            let goes = victims.len() < batch && is_qos0(delivery);
-            if goes {
+            let is_victim = victims.len() < batch && is_qos0(delivery);
+            if is_victim {
                 victims.push(delivery.clone());
             }
-            !goes
+            !is_victim
         });
     }
     victims

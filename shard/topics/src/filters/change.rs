@@ -72,9 +72,9 @@ impl<V> Filters<V> {
                 self.table.remove(key, Target::Node(empty).pack());
                 self.nodes.remove(empty - 1);
             }
-            let place = self.node_mut(node);
-            place.remove(&run);
-            below = (place.filters == 0 && node != ROOT).then_some(node);
+            let parent = self.node_mut(node);
+            parent.remove(&run);
+            below = (parent.filters == 0 && node != ROOT).then_some(node);
         }
         self.entries.remove(id.0).value
     }
@@ -103,11 +103,11 @@ impl<V> Filters<V> {
 
     /// Counts a filter on the edge for `run` below `node`.
     fn count(&mut self, node: u32, run: &Run) {
-        let place = match node {
+        let parent = match node {
             ROOT => &mut self.root,
             _ => self.nodes.get_mut(node - 1),
         };
-        place.add(node, run, &self.hasher);
+        parent.add(node, run, &self.hasher);
     }
 
     /// Replaces the leaf filters after a `+` of `node` with a child node.

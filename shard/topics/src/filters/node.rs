@@ -58,14 +58,14 @@ impl Node {
     pub(super) fn remove(&mut self, run: &Run) {
         self.filters -= 1;
         let same = |edge: &Edge| edge.levels == run.levels && edge.kind == run.kind;
-        let place = self
+        let position = self
             .edges
             .iter()
             .position(same)
             .expect("the filter's edge was counted");
-        self.edges[place].filters -= 1;
-        if self.edges[place].filters == 0 {
-            self.edges.swap_remove(place);
+        self.edges[position].filters -= 1;
+        if self.edges[position].filters == 0 {
+            self.edges.swap_remove(position);
         }
         if self.edges.is_empty() {
             self.edges = Vec::new();

@@ -93,8 +93,8 @@ impl Hasher {
     /// The salt that distinguishes runs by node, length and terminator.
     #[inline]
     pub(super) fn salt(&self, node: u32, levels: u32, kind: Kind) -> u64 {
-        let place = u64::from(node) << 34 | u64::from(levels) << 2 | kind as u64;
-        place.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ self.mix.rotate_left(32)
+        let slot = u64::from(node) << 34 | u64::from(levels) << 2 | kind as u64;
+        slot.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ self.mix.rotate_left(32)
     }
 
     /// The key of the run with this hash.
@@ -169,13 +169,13 @@ impl Prefixes {
             hash = hasher.append(hash, &topic[start..end]);
             start = end + 1;
             levels += 1;
-            if let Some(place) = self.few.get_mut(levels) {
-                *place = hash;
+            if let Some(slot) = self.few.get_mut(levels) {
+                *slot = hash;
             }
         });
         levels += 1;
-        if let Some(place) = self.few.get_mut(levels) {
-            *place = hasher.append(hash, &topic[start..]);
+        if let Some(slot) = self.few.get_mut(levels) {
+            *slot = hasher.append(hash, &topic[start..]);
         } else {
             self.fill_many(hasher, topic);
         }

@@ -29,10 +29,10 @@ impl Text {
         };
         start.copy_from_slice(text.as_bytes());
         let (mut first, mut tail) = (len, 0);
-        for (place, byte) in (0..len).zip(text.bytes()) {
+        for (position, byte) in (0..len).zip(text.bytes()) {
             if matches!(byte, b'+' | b'#') {
-                first = first.min(place);
-                tail = place + 1;
+                first = first.min(position);
+                tail = position + 1;
             }
         }
         Self::Short(Short {

@@ -106,15 +106,15 @@ impl Local {
 
     pub(super) fn add_group(&mut self, group: GroupId) {
         let groups = &mut self.many().groups;
-        if let Err(place) = groups.binary_search(&group) {
-            groups.insert(place, group);
+        if let Err(position) = groups.binary_search(&group) {
+            groups.insert(position, group);
         }
     }
 
     pub(super) fn remove_group(&mut self, group: GroupId) {
         let groups = &mut self.many().groups;
-        if let Ok(place) = groups.binary_search(&group) {
-            groups.remove(place);
+        if let Ok(position) = groups.binary_search(&group) {
+            groups.remove(position);
         }
         self.shrink();
     }

@@ -3,7 +3,7 @@
 use wire_message::ShardId;
 
 use super::Mark;
-use super::wanted::{Wanted, WantedSet};
+use super::wanted::{ShardCount, ShardCounts};
 use crate::bits::high_32;
 use crate::pool::Pool;
 use crate::table::Table;
@@ -17,7 +17,7 @@ use crate::{Bucket, Route};
 pub(super) struct ExactInterest {
     table: Table,
     /// Sets that don't fit in a slot.
-    sets: Pool<(Bucket, WantedSet)>,
+    sets: Pool<(Bucket, ShardCounts)>,
 }
 
 impl ExactInterest {
@@ -42,8 +42,8 @@ impl ExactInterest {
     pub(super) fn route(&self, hash: u64, route: &mut Route) {
         let bucket = Bucket::of(hash);
         self.table.each(high_32(hash), |slot| match unpack(slot) {
-            Slot::Alone(other, wanted) if other == bucket => WantedSet::One(wanted).route(route),
-            Slot::Alone(..) => {}
+            Slot::Inline(other, wanted) if other == bucket => ShardCounts::One(wanted).route(route),
+            Slot::Inline(..) => {}
             Slot::Set(id) => {
                 let (other, set) = self.sets.get(id);
                 if *other == bucket {
@@ -65,7 +65,7 @@ impl ExactInterest {
         let found = |slot| (self.bucket(slot) == Bucket::of(hash)).then_some(slot);
         match self.table.find(high_32(hash), found).map(unpack) {
             None => 0,
-            Some(Slot::Alone(_, wanted)) => wanted.persistent,
+            Some(Slot::Inline(_, wanted)) => wanted.persistent,
             Some(Slot::Set(id)) => self.sets.get(id).1.persistent_count(),
         }
     }
@@ -78,21 +78,21 @@ impl ExactInterest {
         })
     }
 
-    fn change(&mut self, hash: u64, act: impl FnOnce(&mut WantedSet) -> bool) -> bool {
+    fn change(&mut self, hash: u64, act: impl FnOnce(&mut ShardCounts) -> bool) -> bool {
         let (key, bucket) = (high_32(hash), Bucket::of(hash));
         let old = self
             .table
             .find(key, |slot| (self.bucket(slot) == bucket).then_some(slot));
         let mut set = match old.map(unpack) {
-            None => WantedSet::None,
-            Some(Slot::Alone(_, wanted)) => WantedSet::One(wanted),
+            None => ShardCounts::None,
+            Some(Slot::Inline(_, wanted)) => ShardCounts::One(wanted),
             Some(Slot::Set(id)) => self.sets.remove(id).1,
         };
         let changed = act(&mut set);
         let new = match set {
-            WantedSet::None => None,
-            WantedSet::One(wanted) if fits(&wanted) => Some(pack(bucket, &wanted)),
-            set @ (WantedSet::Many(_) | WantedSet::One(_)) => {
+            ShardCounts::None => None,
+            ShardCounts::One(wanted) if fits(&wanted) => Some(pack(bucket, &wanted)),
+            set @ (ShardCounts::Many(_) | ShardCounts::One(_)) => {
                 Some(self.sets.insert((bucket, set)) << 1 | SET)
             }
         };
@@ -107,7 +107,7 @@ impl ExactInterest {
 
     fn bucket(&self, slot: u32) -> Bucket {
         match unpack(slot) {
-            Slot::Alone(bucket, _) => bucket,
+            Slot::Inline(bucket, _) => bucket,
             Slot::Set(id) => self.sets.get(id).0,
         }
     }
@@ -124,7 +124,7 @@ pub(super) const fn truncate_hash(hash: u64) -> u64 {
 /// What a slot holds: the number of a set, with [`SET`] as the lowest bit; or bucket (16 bits), shard
 /// (8), and two small counts (4 and 3) of which one is not zero, with a zero below.
 enum Slot {
-    Alone(Bucket, Wanted),
+    Inline(Bucket, ShardCount),
     Set(u32),
 }
 
@@ -133,11 +133,11 @@ const SET: u32 = 1;
 const TRANSIENT_MAX: u32 = 0xf;
 const PERSISTENT_MAX: u32 = 0x7;
 
-const fn fits(wanted: &Wanted) -> bool {
+const fn fits(wanted: &ShardCount) -> bool {
     wanted.transient <= TRANSIENT_MAX && wanted.persistent <= PERSISTENT_MAX
 }
 
-fn pack(bucket: Bucket, wanted: &Wanted) -> u32 {
+fn pack(bucket: Bucket, wanted: &ShardCount) -> u32 {
     u32::from(bucket.0) << 16
         | u32::from(wanted.shard.0) << 8
         | wanted.transient << 4
@@ -149,12 +149,12 @@ fn unpack(slot: u32) -> Slot {
         return Slot::Set(slot >> 1);
     }
     let [high, low, shard, _] = slot.to_be_bytes();
-    let wanted = Wanted {
+    let wanted = ShardCount {
         shard: ShardId(shard),
         transient: slot >> 4 & TRANSIENT_MAX,
         persistent: slot >> 1 & PERSISTENT_MAX,
     };
-    Slot::Alone(Bucket(u16::from_be_bytes([high, low])), wanted)
+    Slot::Inline(Bucket(u16::from_be_bytes([high, low])), wanted)
 }
 
 #[cfg(test)]

@@ -133,7 +133,7 @@ impl Interest {
                 InterestEntry::Exact(truncate_hash(self.seed.hash(filter.as_str().as_bytes())))
             }
         };
-        remote.filters.wanting(&interest_entry)
+        remote.filters.subscribed_peers(&interest_entry)
     }
 
     /// The number of nodes that get all messages because their interest is incomplete.

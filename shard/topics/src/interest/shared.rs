@@ -50,19 +50,19 @@ impl SharedSet {
         });
         let shards = &mut group.shards;
         let is_first = shards.is_empty();
-        let place = shards.binary_search_by_key(&shard, |other| other.shard);
-        let place = place.unwrap_or_else(|place| {
+        let position = shards.binary_search_by_key(&shard, |other| other.shard);
+        let position = position.unwrap_or_else(|position| {
             shards.insert(
-                place,
+                position,
                 GroupShard {
                     shard,
                     online: 0,
                     offline: 0,
                 },
             );
-            place
+            position
         });
-        *count(&mut shards[place], presence) += 1;
+        *count(&mut shards[position], presence) += 1;
         is_first
     }
 

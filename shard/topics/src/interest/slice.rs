@@ -6,7 +6,7 @@ use wire_message::{FilterRef, Seed};
 
 use super::exact::ExactInterest;
 use super::shared::SharedSet;
-use super::wanted::WantedSet;
+use super::wanted::ShardCounts;
 use crate::filters::Filters;
 use crate::table::Table;
 use crate::{FilterId, Route, TopicKey};
@@ -15,7 +15,7 @@ use crate::{FilterId, Route, TopicKey};
 #[derive(Debug)]
 pub(super) struct Slice {
     pub(super) exact: ExactInterest,
-    pub(super) wildcards: Filters<WantedSet>,
+    pub(super) wildcards: Filters<ShardCounts>,
     pub(super) shared: Filters<SharedSet>,
     /// Scratch buffer for lookups.
     matches: RefCell<Vec<FilterId>>,

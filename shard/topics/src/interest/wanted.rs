@@ -7,7 +7,7 @@ use crate::Route;
 
 /// One shard's sessions that want a filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct ShardCount {
     pub(super) shard: ShardId,
     pub(super) transient: u32,
     pub(super) persistent: u32,
@@ -15,25 +15,25 @@ pub(super) struct Wanted {
 
 /// A set of shards with counts: 16 bytes if one shard wants the filter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum WantedSet {
+pub(super) enum ShardCounts {
     /// In ascending order of shards.
     #[expect(
         clippy::box_collection,
         reason = "a fat pointer would make the common case larger"
     )]
-    Many(Box<Vec<Wanted>>),
+    Many(Box<Vec<ShardCount>>),
     #[default]
     None,
-    One(Wanted),
+    One(ShardCount),
 }
 
 const _: () = assert!(
-    size_of::<WantedSet>() == 16,
+    size_of::<ShardCounts>() == 16,
     "a filter with its set is a cache line"
 );
 
-impl WantedSet {
-    pub(super) fn as_slice(&self) -> &[Wanted] {
+impl ShardCounts {
+    pub(super) fn as_slice(&self) -> &[ShardCount] {
         match self {
             Self::Many(many) => many,
             Self::None => &[],
@@ -89,8 +89,8 @@ impl WantedSet {
     }
 
     /// The counts of `shard`, zero at first.
-    fn entry(&mut self, shard: ShardId) -> &mut Wanted {
-        let new = Wanted {
+    fn entry(&mut self, shard: ShardId) -> &mut ShardCount {
+        let new = ShardCount {
             shard,
             transient: 0,
             persistent: 0,
@@ -102,12 +102,12 @@ impl WantedSet {
         }
         match self {
             Self::Many(many) => {
-                let place = many.binary_search_by_key(&shard, |wanted| wanted.shard);
-                let place = place.unwrap_or_else(|place| {
-                    many.insert(place, new);
-                    place
+                let position = many.binary_search_by_key(&shard, |wanted| wanted.shard);
+                let position = position.unwrap_or_else(|position| {
+                    many.insert(position, new);
+                    position
                 });
-                &mut many[place]
+                &mut many[position]
             }
             Self::One(one) => one,
             Self::None => unreachable!("just made"),

@@ -12,13 +12,13 @@ pub(super) enum Next {
 }
 
 /// The successor of `/`. Appended to a topic, it sorts after that topic's whole subtree.
-const BEHIND_SEPARATOR: char = '0';
+const AFTER_SEPARATOR: char = '0';
 
 /// The next position at which `filter` can match after the non-matching `topic`.
 ///
 /// In byte order, each subtree is contiguous. If the mismatching level is too small, seek to the
 /// filter's level. If it is too large, seek to the next value of the preceding `+`.
-pub(super) fn behind(filter: &str, topic: &str) -> Next {
+pub(super) fn next_candidate(filter: &str, topic: &str) -> Next {
     if topic.starts_with('$') && filter.starts_with(['+', '#']) {
         // [v5 4.7.2-1]: a leading wildcard does not match topics that start with `$`.
         return Next::From("%".into());
@@ -57,6 +57,6 @@ pub(super) fn behind(filter: &str, topic: &str) -> Next {
 /// The position after the subtree of `topic`.
 fn after(topic: &str) -> Next {
     let mut text = topic.to_owned();
-    text.push(BEHIND_SEPARATOR);
+    text.push(AFTER_SEPARATOR);
     Next::From(text)
 }

@@ -24,12 +24,12 @@ impl RouteCache {
         }
         let here = interest.shard();
         let admission = admission(qos);
-        let may_guess = qos == Qos::AtMostOnce && found.is_none() && !epochs.is_alone();
-        let only = may_guess
+        let may_speculate = qos == Qos::AtMostOnce && found.is_none() && !epochs.is_alone();
+        let only = may_speculate
             .then(|| self.only_shard(key, epochs, interest))
             .flatten();
         let only = only.filter(|_| !self.entries.admits(key.hash(), admission));
-        let mut place = None;
+        let mut position = None;
         match only {
             Some(shard) if shard == here => self.route_uncached(key, index, here),
             Some(shard) => {
@@ -37,8 +37,8 @@ impl RouteCache {
                 self.uncached.1.clear();
             }
             None => {
-                place = self.refresh(key, (found, admission), tables).ok()?;
-                if place.is_none() && !epochs.is_alone() {
+                position = self.refresh(key, (found, admission), tables).ok()?;
+                if position.is_none() && !epochs.is_alone() {
                     self.uncached.1.clear();
                     if self.uncached.0.shards.contains(here) {
                         self.match_uncached(key, index);
@@ -46,13 +46,13 @@ impl RouteCache {
                 }
             }
         }
-        let (route, local) = self.known(place);
+        let (route, local) = self.known(position);
         Some(Current {
             topic: key.topic(),
             hash: key.hash(),
             route,
             local,
-            is_guess: only.is_some_and(|shard| shard != here),
+            is_speculative: only.is_some_and(|shard| shard != here),
         })
     }
 
@@ -78,11 +78,11 @@ impl RouteCache {
         everywhere.is_empty().then_some(shard)
     }
 
-    /// The route and the local matches of the entry at `place`, or else of the uncached topic.
+    /// The route and the local matches of the entry at `position`, or else of the uncached topic.
     #[inline]
-    pub(super) fn known(&self, place: Option<usize>) -> (&Route, &[FilterId]) {
-        match place {
-            Some(place) => self.entries.get(place).known(),
+    pub(super) fn known(&self, position: Option<usize>) -> (&Route, &[FilterId]) {
+        match position {
+            Some(position) => self.entries.get(position).known(),
             None => (&self.uncached.0, &self.uncached.1),
         }
     }
@@ -119,7 +119,8 @@ impl RouteCache {
             return Ok(None);
         }
         let version = interest.everywhere_version();
-        if found.is_some_and(|place| self.entries.get(place).is_route_valid(epochs, version)) {
+        if found.is_some_and(|position| self.entries.get(position).is_route_valid(epochs, version))
+        {
             return Ok(Some(self.update(key, found, index, |_| {})));
         }
         let own;
@@ -154,8 +155,8 @@ impl RouteCache {
         index: &Index,
     ) -> &[FilterId] {
         if found.is_some() || self.entries.admits(key.hash(), admission) {
-            let place = self.update(key, found, index, |_| {});
-            return self.entries.get(place).local();
+            let position = self.update(key, found, index, |_| {});
+            return self.entries.get(position).local();
         }
         self.match_uncached(key, index);
         &self.uncached.1
@@ -172,14 +173,14 @@ impl RouteCache {
         change: impl FnOnce(&mut Cached),
     ) -> usize {
         let seed = self.seed;
-        if let Some(place) = found {
-            self.entries.change(place, |cached| {
+        if let Some(position) = found {
+            self.entries.change(position, |cached| {
                 if !cached.is_local_valid(index) {
                     cached.set_local(key, index, seed);
                 }
                 change(cached);
             });
-            return place;
+            return position;
         }
         let mut cached = Box::new(Cached::new(key));
         cached.set_local(key, index, seed);

@@ -207,9 +207,9 @@ impl World {
         ) else {
             return;
         };
-        let (route, is_guess) = (current.route.clone(), current.is_guess);
+        let (route, is_speculative) = (current.route.clone(), current.is_speculative);
         let (shards, _, groups) = self.expected(topic);
-        if is_guess {
+        if is_speculative {
             assert!(
                 groups.is_empty() && (shards.is_empty() || shards == route.shards),
                 "{topic}"

@@ -57,7 +57,7 @@ pub(crate) struct Staging {
     table: Option<(String, Loader)>,
 }
 
-/// What became of an archive's files and KV tables.
+/// The outcome of restoring the files and KV tables of an archive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoredState {
     /// Files that were written and KV tables that were merged, relative to the data directory.

@@ -70,8 +70,8 @@ impl<'a> Merge<'a> {
         {
             return self.receipt(*key, *receipt, group);
         }
-        if let Stored::Delayed(place, body) = stored
-            && self.has_delayed(*place, body)?
+        if let Stored::Delayed(record_key, body) = stored
+            && self.has_delayed(*record_key, body)?
         {
             self.imported.known += 1;
             return Ok(());
@@ -108,10 +108,10 @@ impl<'a> Merge<'a> {
         };
         group.put(family, key, value);
         // Entries precede bodies and each adds one reference. A sweep deletes a body without any.
-        if let Stored::Entry(place, entry) = stored
+        if let Stored::Entry(record_key, entry) = stored
             && entry.body.is_none()
         {
-            share(Number(place.number.0 + added), Refcount(1), group);
+            share(Number(record_key.number.0 + added), Refcount(1), group);
         }
         if let Stored::Body(number, _) = stored {
             share(Number(number.0 + added), Refcount(0), group);
@@ -155,21 +155,21 @@ impl<'a> Merge<'a> {
 
     /// Whether an equal delayed message exists under any number, to avoid publishing it twice. Each existing message
     /// matches once.
-    fn has_delayed(&mut self, place: DelayedKey, body: &Body<'_>) -> Result<bool, ReadError> {
-        let (due, there) = &mut self.delayed;
+    fn has_delayed(&mut self, record_key: DelayedKey, body: &Body<'_>) -> Result<bool, ReadError> {
+        let (due, counts) = &mut self.delayed;
         // An archive has them in the order in which they are due.
-        if *due != Some(place.due) {
-            (*due, *there) = (Some(place.due), BTreeMap::new());
-            let prefix = place.due.0.to_be_bytes();
+        if *due != Some(record_key.due) {
+            (*due, *counts) = (Some(record_key.due), BTreeMap::new());
+            let prefix = record_key.due.0.to_be_bytes();
             let (family, from) = (Family::Delayed, Bound::Unbounded);
             self.view.walk(family, &prefix, from, &mut |key, value| {
                 if let Ok(Stored::Delayed(_, body)) = Stored::decode(family, key, value) {
-                    *there.entry(bytes_of(&body)).or_default() += 1;
+                    *counts.entry(bytes_of(&body)).or_default() += 1;
                 }
                 ControlFlow::Continue(())
             })?;
         }
-        match there.get_mut(&bytes_of(body)) {
+        match counts.get_mut(&bytes_of(body)) {
             Some(left) if *left > 0 => {
                 *left -= 1;
                 Ok(true)

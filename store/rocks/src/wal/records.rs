@@ -6,7 +6,7 @@
 //! masked CRC-32C 4 | payload length 2 | type 1 | log number 4, in recyclable types only | payload
 //! ```
 //!
-//! A recycled log still holds fragments of its previous life behind its end; their log number tells them apart.
+//! A recycled log still holds fragments of its previous use after its end; their log number identifies them.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write};

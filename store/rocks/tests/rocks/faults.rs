@@ -92,7 +92,7 @@ const SOON: Settings = Settings {
     sync_interval: Duration::from_millis(20),
     readers: std::num::NonZeroUsize::MIN,
     recent_bodies_max: 0,
-    long_logs: false,
+    preallocates_wal: false,
     prepare: || {},
 };
 

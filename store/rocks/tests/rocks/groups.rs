@@ -115,7 +115,7 @@ const LATE: Settings = Settings {
     sync_interval: Duration::MAX,
     readers: NonZeroUsize::MIN,
     recent_bodies_max: 0,
-    long_logs: false,
+    preallocates_wal: false,
     prepare: || {},
 };
 

@@ -116,7 +116,9 @@ fn session_ranges_cover_each_session_once() {
     }
     drop((store, ports));
     let (database, _) = open(folder.path());
-    let cuts = database.cut_sessions(64 << 10).expect("it can be read");
+    let cuts = database
+        .session_split_points(64 << 10)
+        .expect("it can be read");
     assert!(cuts.is_sorted() && cuts.len() > 2, "{cuts:?}");
     let mut found = Vec::new();
     let starts = [Number(1)].into_iter().chain(cuts.iter().copied());
@@ -133,7 +135,7 @@ fn session_ranges_cover_each_session_once() {
         }
     }
     assert!(found.into_iter().eq(1..=SESSIONS));
-    let whole = database.cut_sessions(u64::MAX);
+    let whole = database.session_split_points(u64::MAX);
     assert_eq!(whole.expect("it can be read"), []);
 }
 

@@ -4,7 +4,7 @@
 
 use core::time::Duration;
 
-use shard_session::{Delivery, Untaken};
+use shard_session::{Delivery, Unacked};
 use shard_topics::RouteCache;
 use store_model::WallClock;
 use wire_message::{ClientId, Instant, Qos};
@@ -107,20 +107,20 @@ impl SlowSubscribers {
 }
 
 /// A message's latency, excluding the time that the client was offline.
-pub(crate) fn waited(message: Untaken<'_>, connection: &Connection, now: Instant) -> Duration {
+pub(crate) fn waited(message: Unacked<'_>, connection: &Connection, now: Instant) -> Duration {
     let received_at = match message {
-        Untaken::Kept(delivery) => delivery.message().arrived_at(),
-        Untaken::Seen(sight) => sight.received_at,
+        Unacked::Kept(delivery) => delivery.message().arrived_at(),
+        Unacked::Metadata(metadata) => metadata.received_at,
     };
     now.since(received_at.max(connection.accepted_at))
 }
 
 /// The message's topic, or empty if it has left the route cache.
-pub(crate) fn topic_of<'a>(routes: &'a RouteCache, message: Untaken<'a>) -> &'a str {
+pub(crate) fn topic_of<'a>(routes: &'a RouteCache, message: Unacked<'a>) -> &'a str {
     match message {
-        Untaken::Kept(delivery) => delivery.message().topic().as_str(),
-        Untaken::Seen(sight) => {
-            let topic = routes.topic(sight.topic_hash);
+        Unacked::Kept(delivery) => delivery.message().topic().as_str(),
+        Unacked::Metadata(metadata) => {
+            let topic = routes.topic(metadata.topic_hash);
             topic.map_or("", |topic| topic.as_str())
         }
     }
@@ -139,7 +139,7 @@ impl Clients {
         let slow = self.diagnostics.slow.as_mut()?;
         let connection = self.connections.get(key)?;
         let session = self.sessions.get(connection.session?)?;
-        let (message, sent) = session.outbound.untaken_under(id, now)?;
+        let (message, sent) = session.outbound.unacked_by_id(id, now)?;
         let waits = waited(message, connection, now);
         let latency = slow.settings.kind.measure(waits, sent);
         if slow.wants(latency, now) {

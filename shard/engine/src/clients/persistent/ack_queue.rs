@@ -59,7 +59,7 @@ impl Clients {
         self.counters.packets_puback_sent += 1;
         let session = connection.session;
         if let Some(session) = session.and_then(|session| self.sessions.get_mut(session)) {
-            session.inbound.put_off();
+            session.inbound.defer_ack();
         }
         true
     }
@@ -123,7 +123,7 @@ impl Clients {
             && let Some(session) = connection.session
             && let Some(session) = self.sessions.get_mut(session)
         {
-            session.inbound.put_off();
+            session.inbound.defer_ack();
         }
         if let Some(acks) = connection.acks.as_mut() {
             acks.push(waits, packet, &out.bytes[start..]);

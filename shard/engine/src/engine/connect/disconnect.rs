@@ -254,7 +254,7 @@ impl Engine {
         self.clients.store.quota_mut().change(waiting, 0);
         let queued = session.queue.len() as u64 + on_disk;
         self.clients.queued = self.clients.queued.saturating_sub(queued);
-        queued + flying as u64 + session.outbound.untaken().count() as u64
+        queued + flying as u64 + session.outbound.unacked().count() as u64
     }
 }
 

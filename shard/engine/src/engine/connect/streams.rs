@@ -1,6 +1,6 @@
 //! Clients whose transport has several streams.
 
-use shard_session::{Aside, AsideLimits, DropReason, Overflow};
+use shard_session::{BlockedLimits, DropReason, Overflow, StreamReport};
 use wire_message::Instant;
 use wire_mqtt::{AckKind, PacketId, ReasonCode, Version};
 
@@ -21,7 +21,7 @@ pub struct StreamInfo {
     /// Largest packet that it may send.
     pub packet_bytes_max: u32,
     /// Limits on the deliveries buffered for blocked streams.
-    pub aside: AsideLimits,
+    pub aside: BlockedLimits,
 }
 
 impl Engine {
@@ -46,7 +46,7 @@ impl Engine {
         let (topic_alias_max, packet_bytes_max) = (limits.topic_alias_max, limits.packet_bytes_max);
         let zone = self.clients.connections.get(connection)?.zone;
         let queue = &self.clients.settings.zone(zone).queue;
-        let mut aside = AsideLimits {
+        let mut aside = BlockedLimits {
             window: 1,
             unsent_bytes_max: 0,
             messages_max: queue.messages_max.min(STREAM_BLOCKED_MAX),
@@ -82,7 +82,7 @@ impl Engine {
         session.is_some_and(|session| session.inbound.awaits(id))
     }
 
-    /// Returns a delivery that [`crate::Input::Aside`] reported as blocked to the in-flight window.
+    /// Returns a delivery that [`crate::Input::StreamReport`] reported as blocked to the in-flight window.
     /// False means that it must not be sent, as when it has expired.
     pub fn recall(&mut self, key: ConnectionKey, id: PacketId, now: Instant) -> bool {
         self.clients.now = now;
@@ -96,7 +96,7 @@ impl Engine {
             return false;
         }
         // The recall may arrive before the report that the stream was blocked.
-        session.outbound.put_aside(id);
+        session.outbound.mark_blocked(id);
         session.outbound.recall(id)
     }
 
@@ -104,15 +104,17 @@ impl Engine {
     pub(crate) fn handle_blocked_streams(
         &mut self,
         key: ConnectionKey,
-        aside: &Aside,
+        aside: &StreamReport,
         now: Instant,
         out: &mut Outputs,
     ) {
         let Some((session_key, session)) = self.clients.session_of(key) else {
             return self.forward_aside(key, aside);
         };
-        let put = aside.put.iter().copied();
-        let lost: Vec<_> = put.filter(|id| !session.outbound.put_aside(*id)).collect();
+        let blocked = aside.blocked.iter().copied();
+        let lost: Vec<_> = blocked
+            .filter(|id| !session.outbound.mark_blocked(*id))
+            .collect();
         let overflow = self.clients.mqtt_of(session_key).queue.overflow;
         if overflow == Overflow::Backpressure && lost.len() + aside.dropped.len() > 0 {
             // This policy forbids silent drops. A persistent session keeps the messages in flight.
@@ -122,8 +124,8 @@ impl Engine {
             self.clients
                 .drop_blocked_delivery(session_key, *id, DropReason::Full);
         }
-        if aside.dropped_once > 0 {
-            let count = u64::from(aside.dropped_once);
+        if aside.dropped_qos0 > 0 {
+            let count = u64::from(aside.dropped_qos0);
             self.clients.counters.delivery_dropped += count;
             self.clients.counters.delivery_dropped_queue_full += count;
             self.clients.note(session_key, Cause::QueueFull, None);

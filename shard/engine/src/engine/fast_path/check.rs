@@ -1,6 +1,6 @@
 //! The admission check that all fast paths share: whether the packet is a simple PUBLISH, and the client may send it now.
 
-use shard_session::{Arrival, InboundLimits};
+use shard_session::{InboundLimits, InboundOutcome};
 use shard_topics::{Current, TopicKey};
 use wire_message::{Instant, Qos, TopicRef};
 use wire_mqtt::{RawPublish, Version};
@@ -244,7 +244,7 @@ impl Session {
         } else {
             // That of a replicated session goes through the outbox.
             self.number.partition().is_none()
-                && self.inbound.publish_qos2(id, &limits, now) == Arrival::New
+                && self.inbound.publish_qos2(id, &limits, now) == InboundOutcome::New
         }
     }
 }

@@ -56,7 +56,7 @@ impl Engine {
         if !alone {
             let others = rings.collect_all((&route.shards, here), sender, fast.packet, None, out);
             clients.counters.messages_forward += others * u64::from(fast.count);
-            if current.is_guess {
+            if current.is_speculative {
                 rings.mark_guess(&route.shards);
             }
         }

@@ -287,7 +287,7 @@ impl Engine {
         }
         if unread {
             let base = if flying == 0 { random_id(random) } else { last };
-            outbound.go_on_after(ahead(base, random));
+            outbound.continue_after(ahead(base, random));
         }
         if let Some(session) = self.clients.sessions.get_mut(key) {
             session.outbound = outbound;

@@ -54,7 +54,7 @@ fn resent_messages_count_once() {
 #[test]
 fn a_message_that_waits_for_its_stream_counts_only_when_it_is_sent() {
     let mut outbound = full(Qos::AtLeastOnce);
-    assert!(outbound.put_aside(id(1)) && outbound.has_room());
+    assert!(outbound.mark_blocked(id(1)) && outbound.has_room());
     assert!(outbound.recall(id(1)) && outbound.next_resend(T0).is_some());
     assert!(!outbound.has_room());
 }

@@ -1,6 +1,6 @@
 //! Listing a client's queued and in-flight messages.
 
-use shard_session::Untaken;
+use shard_session::Unacked;
 use store_model::limits::PENDING_READS_MAX;
 use store_model::{Answer, Read};
 
@@ -18,7 +18,7 @@ impl Engine {
         let rows_max = wanted.rows_max.min(ADMIN_ROWS_MAX);
         let view = |message| self.message_view(message);
         let mut rows: Vec<MessageView> = if wanted.are_sent {
-            let sent = session.outbound.untaken().skip(wanted.skip);
+            let sent = session.outbound.unacked().skip(wanted.skip);
             sent.take(rows_max + 1).map(view).collect()
         } else {
             let limits = &self.clients.settings.zone(session.zone).queue;
@@ -26,7 +26,7 @@ impl Engine {
                 .queue
                 .iter(limits)
                 .skip(wanted.skip)
-                .map(Untaken::Kept);
+                .map(Unacked::Kept);
             waiting.take(rows_max + 1).map(view).collect()
         };
         let has_more = rows.len() > rows_max;
@@ -60,16 +60,16 @@ impl Engine {
         None
     }
 
-    fn message_view(&self, message: Untaken<'_>) -> MessageView {
+    fn message_view(&self, message: Unacked<'_>) -> MessageView {
         let clock = self.info.clock;
         match message {
-            Untaken::Kept(delivery) => MessageView::new(delivery.message(), delivery.qos(), clock),
+            Unacked::Kept(delivery) => MessageView::new(delivery.message(), delivery.qos(), clock),
             // A delivery with an expiry always holds its message, so this one has no expiry.
-            Untaken::Seen(sight) => MessageView {
+            Unacked::Metadata(metadata) => MessageView {
                 topic: topic_of(self.router.routes(), message).to_owned(),
-                payload_bytes: sight.payload_bytes as usize,
-                qos: sight.qos,
-                since: clock.at(sight.received_at),
+                payload_bytes: metadata.payload_bytes as usize,
+                qos: metadata.qos,
+                since: clock.at(metadata.received_at),
                 until: None,
                 message: None,
             },

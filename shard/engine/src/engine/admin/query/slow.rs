@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use shard_session::Untaken;
+use shard_session::Unacked;
 use wire_message::Instant;
 
 use super::{FAR, Search};
@@ -60,15 +60,15 @@ impl Engine {
         &self,
         session: &'a Session,
         now: Instant,
-    ) -> Option<(Untaken<'a>, Duration, bool)> {
+    ) -> Option<(Unacked<'a>, Duration, bool)> {
         let connection = self.clients.connections.get(session.connection?)?;
         let limits = &self.clients.settings.zone(session.zone).queue;
         let kept = self.clients.diagnostics.slow();
         let kind = kept.map_or(SlowKind::Whole, |slow| slow.settings().kind);
         let queued = session.queue.peek(limits);
-        let queued = queued.map(|delivery| (Untaken::Kept(delivery), None));
+        let queued = queued.map(|delivery| (Unacked::Kept(delivery), None));
         let both = queued.into_iter();
-        let both = both.chain(session.outbound.oldest_untaken(now));
+        let both = both.chain(session.outbound.oldest_unacked(now));
         let measured = both.map(|(message, sent)| {
             let waits = kind.measure(waited(message, connection, now), sent);
             (message, waits, sent.is_some())

@@ -3,7 +3,7 @@
 use core::net::SocketAddr;
 
 use shard_replication::{Channels, Endpoint, MalformedFrame, PartitionId};
-use shard_session::Aside;
+use shard_session::StreamReport;
 use wire_message::{ClientId, Instant};
 use wire_mqtt::{Frame, PacketId, PacketType, ReasonCode, frame};
 
@@ -158,8 +158,8 @@ impl Engine {
         self.tell_leader(key, &Request::Moved(peer))
     }
 
-    pub(crate) fn forward_aside(&mut self, key: ConnectionKey, aside: &Aside) {
-        self.tell_leader(key, &Request::Aside(Box::new(aside.clone())));
+    pub(crate) fn forward_aside(&mut self, key: ConnectionKey, aside: &StreamReport) {
+        self.tell_leader(key, &Request::StreamReport(Box::new(aside.clone())));
     }
 
     pub(crate) fn forward_recall(&mut self, key: ConnectionKey, id: PacketId) -> bool {

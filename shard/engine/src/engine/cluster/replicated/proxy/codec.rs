@@ -9,7 +9,7 @@ use core::net::SocketAddr;
 
 use bytes::{Buf, Bytes};
 use shard_replication::{Channels, Endpoint, MalformedFrame, PartitionId, Service};
-use shard_session::Aside;
+use shard_session::StreamReport;
 use wire_mqtt::PacketId;
 
 use self::field::{Field, read};
@@ -62,7 +62,7 @@ pub(super) enum Request<'a> {
     Activity,
     Sent(u32),
     Moved(SocketAddr),
-    Aside(Box<Aside>),
+    StreamReport(Box<StreamReport>),
     Recall(PacketId),
     StreamLost(Vec<PacketId>),
     Closed,
@@ -149,7 +149,7 @@ impl<'a> Frame<'a> {
             ACTIVITY => Self::Request(Request::Activity),
             SENT => Self::Request(Request::Sent(read(rest)?)),
             MOVED => Self::Request(Request::Moved(read(rest)?)),
-            ASIDE => Self::Request(Request::Aside(Box::new(read(rest)?))),
+            ASIDE => Self::Request(Request::StreamReport(Box::new(read(rest)?))),
             RECALL => Self::Request(Request::Recall(read(rest)?)),
             STREAM_LOST => Self::Request(Request::StreamLost(read(rest)?)),
             CLOSED => Self::Request(Request::Closed),
@@ -177,7 +177,7 @@ impl Request<'_> {
             Self::Activity => frame.push(ACTIVITY),
             Self::Sent(bytes) => bytes.write(begin(SENT, frame)),
             Self::Moved(peer) => peer.write(begin(MOVED, frame)),
-            Self::Aside(aside) => aside.write(begin(ASIDE, frame)),
+            Self::StreamReport(aside) => aside.write(begin(ASIDE, frame)),
             Self::Recall(id) => id.write(begin(RECALL, frame)),
             Self::StreamLost(ids) => ids.write(begin(STREAM_LOST, frame)),
             Self::Closed => frame.push(CLOSED),

@@ -94,7 +94,9 @@ impl Engine {
                 self.drive(|it| it.handle_input(Input::Sent { connection, bytes }, now, out));
             }
             Request::Moved(peer) => self.handle_address_change(connection, peer, now, out),
-            Request::Aside(aside) => self.handle_blocked_streams(connection, &aside, now, out),
+            Request::StreamReport(aside) => {
+                self.handle_blocked_streams(connection, &aside, now, out)
+            }
             Request::Recall(id) => self.recall_tunneled(connection, id, now, out),
             Request::StreamLost(ids) => self.stream_lost(connection, &ids, now, out),
         }
@@ -187,7 +189,7 @@ impl Engine {
         let Some((_, session)) = self.clients.session_of(key) else {
             return;
         };
-        session.outbound.put_aside(id);
+        session.outbound.mark_blocked(id);
         if !session.outbound.recall(id) {
             // The client's stream would stay blocked forever.
             self.disconnect(key, ReasonCode::UnspecifiedError, now, out);

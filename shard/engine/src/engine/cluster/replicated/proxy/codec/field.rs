@@ -4,7 +4,7 @@ use core::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use shard_replication::{MalformedFrame, PartitionId};
-use shard_session::{Aside, AsideLimits};
+use shard_session::{BlockedLimits, StreamReport};
 use wire_mqtt::{PacketId, Version};
 
 use super::{ListenerIdentity, Open};
@@ -65,8 +65,8 @@ structs! {
     Certificate { common_name, subject, alternative_names, fingerprint }
     PeerProcess { pid, uid, gid }
     StreamInfo { version, topic_alias_max, packet_bytes_max, aside }
-    AsideLimits { window, unsent_bytes_max, messages_max, bytes_max, drops_oldest }
-    Aside { put, dropped, dropped_once, recalled }
+    BlockedLimits { window, unsent_bytes_max, messages_max, bytes_max, drops_oldest }
+    StreamReport { blocked, dropped, dropped_qos0, recalled }
 }
 
 field! { bool, |it, frame| frame.push(u8::from(*it)), |rest| u8::parse(rest).map(|byte| byte != 0) }

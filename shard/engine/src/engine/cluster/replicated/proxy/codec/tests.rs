@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_session::AsideLimits;
+use shard_session::BlockedLimits;
 use wire_mqtt::Version;
 
 use super::*;
@@ -48,7 +48,7 @@ fn delimited_frames() -> impl Iterator<Item = Frame<'static>> {
         version: Version::V5,
         topic_alias_max: 1,
         packet_bytes_max: 2,
-        aside: AsideLimits {
+        aside: BlockedLimits {
             window: 3,
             unsent_bytes_max: 4,
             messages_max: 5,
@@ -63,10 +63,10 @@ fn delimited_frames() -> impl Iterator<Item = Frame<'static>> {
         Request::Activity,
         Request::Sent(70_000),
         Request::Moved("[2001:db8::7]:1".parse().unwrap()),
-        Request::Aside(Box::new(Aside {
-            put: vec![PacketId::MIN],
+        Request::StreamReport(Box::new(StreamReport {
+            blocked: vec![PacketId::MIN],
             dropped: Vec::new(),
-            dropped_once: 9,
+            dropped_qos0: 9,
             recalled: true,
         })),
         Request::Recall(PacketId::MAX),

@@ -6,20 +6,20 @@ use super::Outbound;
 
 /// The outcome for deliveries that a multi-stream transport could not send.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Aside {
-    /// Deliveries blocked on their stream: see [`Outbound::put_aside`].
-    pub put: Vec<PacketId>,
+pub struct StreamReport {
+    /// Deliveries blocked on their stream: see [`Outbound::mark_blocked`].
+    pub blocked: Vec<PacketId>,
     /// Deliveries dropped for lack of space, which count as delivered.
     pub dropped: Vec<PacketId>,
     /// Number of QoS 0 messages dropped for lack of space.
-    pub dropped_once: u32,
+    pub dropped_qos0: u32,
     /// Whether any deliveries were unblocked.
     pub recalled: bool,
 }
 
 /// Limits on deliveries blocked on streams that the client does not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AsideLimits {
+pub struct BlockedLimits {
     /// Deliveries that may be sent and not acknowledged on all streams together.
     pub window: u16,
     /// Encoded bytes that may wait for one stream.
@@ -35,9 +35,9 @@ pub struct AsideLimits {
 impl Outbound {
     /// Frees the window slot of a pushed delivery whose stream is blocked. It keeps its packet ID and waits for
     /// [`Outbound::recall`] or [`Outbound::resume`]. Returns false if the window has no such kept delivery.
-    pub fn put_aside(&mut self, id: PacketId) -> bool {
+    pub fn mark_blocked(&mut self, id: PacketId) -> bool {
         let flight = self.flight.as_mut();
-        flight.is_some_and(|flight| flight.put_aside(id))
+        flight.is_some_and(|flight| flight.mark_blocked(id))
     }
 
     /// Queues a blocked delivery for [`Outbound::next_resend`]; false if it was not blocked.
