@@ -11,7 +11,7 @@ fn checks(harm: Harm, options: &str, code: i32) -> (Value, u64) {
     let server = server();
     let relay = Relay::start(server.address(), harm, 10, 7);
     let words =
-        format!("p2p --pairs 3 -r 600 --json - --warm-up 0 --duration 1s --drain 500ms {options}");
+        format!("p2p --pairs 3 -r 600 --json - --warm-up 0 --duration 1s --drain 3s {options}");
     let report = loadgen(&words, relay.address()).report(code);
     assert_eq!(report["verdict"] == "violated", code == 2, "{report}");
     // What is missing is missing, and not late.

@@ -7,6 +7,7 @@
 )]
 
 mod broker_in_memory;
+mod observe;
 mod program;
 mod quic_broker;
 mod real_broker;
@@ -14,7 +15,8 @@ mod relay;
 mod serving_thread;
 
 pub use broker_in_memory::{Identity, ServerTransport};
-pub use program::{Program, loadgen, scratch};
+pub use observe::{free_address, scrape_until, stage, until, wait_for_stage};
+pub use program::{Program, SHORT, loadgen, scratch, signal};
 pub use relay::{Harm, Relay};
 
 use std::net::SocketAddr;

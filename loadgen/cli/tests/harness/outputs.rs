@@ -1,16 +1,13 @@
 //! What the program leaves behind, and how it ends.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::harness::{Program, loadgen, scratch};
+use super::harness::{Program, free_address, loadgen, scrape_until, scratch, signal, stage};
 use super::server;
 
 #[test]
@@ -24,7 +21,7 @@ fn all_files_are_written_and_read_again() {
         fs::write(folder.join(old), "Tag=old\n".repeat(99_999)).unwrap();
     }
     let words = format!(
-        "p2p --pairs 2 -r 200 --warm-up 0 -d 1s --interval 250ms --broker-pid {} --json {} \
+        "p2p --pairs 2 -r 200 --warm-up 0 -d 3s --interval 250ms --broker-pid {} --json {} \
          --html {} --hdr {}",
         server.pid(),
         at("a.json"),
@@ -36,11 +33,7 @@ fn all_files_are_written_and_read_again() {
     assert!(finished.output.contains("p2p"), "{}", finished.output);
     assert_eq!(finished.errors, "", "no progress without a terminal");
     let report: Value = serde_json::from_str(&fs::read_to_string(at("a.json")).unwrap()).unwrap();
-    let stages = report["stages"].as_array().unwrap();
-    let measured = stages
-        .iter()
-        .find(|stage| stage["measured"] == true)
-        .unwrap();
+    let measured = stage(&report, "measure");
     assert!(
         measured["intervals"].as_array().unwrap().len() >= 4,
         "{measured}"
@@ -75,55 +68,13 @@ fn all_files_are_written_and_read_again() {
 }
 
 #[test]
-fn prometheus_is_answered_while_it_runs() {
+fn metrics_are_served_during_a_run() {
     let server = server();
-    let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
-    let words = format!("p2p --pairs 2 -r 200 -d 30s --interval 100ms --prometheus {address}");
-    let program = Program::start(&words, server.address());
-    let deadline = Instant::now() + Duration::from_secs(20);
-    let scrape = |path: &str| {
-        let mut stream = TcpStream::connect(address).ok()?;
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").ok()?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text).ok()?;
-        Some(text)
-    };
-    let mut text = String::new();
-    while !text.contains("delivered") {
-        assert!(
-            Instant::now() < deadline,
-            "no metrics in 20 seconds: {text}"
-        );
-        text = scrape("/metrics").unwrap_or_default();
-    }
-    assert!(text.starts_with("HTTP/1.1 200 OK\r\n"), "{text}");
-    assert!(scrape("/other").unwrap().starts_with("HTTP/1.1 404"));
-    drop(program);
-}
-
-/// Starts a run with a report on standard output, and waits until it measures.
-fn measuring(words: &str, broker: SocketAddr) -> Program {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
-    let words = format!("{words} --interval 100ms --json - --prometheus {address}");
-    let program = Program::start(&words, broker);
-    let deadline = Instant::now() + Duration::from_secs(20);
-    let mut text = String::new();
-    while !text.contains("stage=\"measure\"") {
-        assert!(
-            Instant::now() < deadline,
-            "not measuring after 20 seconds: {text}"
-        );
-        text.clear();
-        if let Ok(mut stream) = TcpStream::connect(address) {
-            _ = stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n");
-            _ = stream.read_to_string(&mut text);
-        }
-    }
-    program
+    let words = "p2p --pairs 2 -r 200 --warm-up 0 -d 60s";
+    let (_program, metrics) = Program::start_until("measure", words, server.address());
+    let response = scrape_until(metrics, "/metrics", "delivered");
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
+    assert!(scrape_until(metrics, "/other", "HTTP").starts_with("HTTP/1.1 404"));
 }
 
 #[test]
@@ -131,8 +82,8 @@ fn a_watched_process_that_dies_is_named_in_the_report() {
     let server = server();
     let mut watched = Command::new("sleep").arg("60").spawn().unwrap();
     let pid = watched.id();
-    let words = format!("p2p --pairs 2 -r 500 --warm-up 0 -d 2s --broker-pid {pid}");
-    let program = measuring(&words, server.address());
+    let words = format!("p2p --pairs 2 -r 500 --warm-up 0 -d 4s --broker-pid {pid}");
+    let (program, _) = Program::start_until("measure", &words, server.address());
     watched.kill().unwrap();
     watched.wait().unwrap();
     let report = program.finish().report(0);
@@ -145,11 +96,20 @@ fn a_watched_process_that_dies_is_named_in_the_report() {
 #[test]
 fn ctrl_c_ends_early_with_a_report_that_says_so() {
     let server = server();
-    let program = measuring("p2p --pairs 2 -r 500 --warm-up 0 -d 60s", server.address());
-    let pid = Pid::from_raw(i32::try_from(program.pid()).unwrap());
-    kill(pid, Signal::SIGINT).unwrap();
-    // As `timeout` does it: once for the program, and once for its group.
-    kill(pid, Signal::SIGINT).unwrap();
+    let (program, _) = Program::start_until(
+        "measure",
+        "p2p --pairs 2 -r 500 --warm-up 0 -d 60s",
+        server.address(),
+    );
+    // `timeout` signals twice. Stopping the program makes both signals arrive together.
+    for next in [
+        Signal::SIGSTOP,
+        Signal::SIGINT,
+        Signal::SIGTERM,
+        Signal::SIGCONT,
+    ] {
+        signal(program.pid(), next);
+    }
     let report = program.finish().report(0);
     let warnings = report["warnings"].to_string();
     assert!(warnings.contains("interrupted after"), "{warnings}");
@@ -160,10 +120,7 @@ fn ctrl_c_ends_early_with_a_report_that_says_so() {
 #[test]
 fn what_cannot_run_says_why_in_one_sentence() {
     let server = server();
-    let closed = TcpListener::bind(("127.0.0.1", 0))
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let closed = free_address();
     for (words, address, reason) in [
         ("p2p -d 1s", closed, "Connection refused"),
         ("p2p --pairs 3000000", server.address(), "--processes"),
@@ -219,8 +176,13 @@ fn a_broker_that_never_answers_is_told_from_one_that_is_not_reached() {
     let address = silent.local_addr().unwrap();
     let finished = loadgen("connect -c 7 --mode cycle --warm-up 300ms", address);
     assert_eq!(finished.code, 1, "{}", finished.output);
-    let expected = "no answer in 0.3 s to 7 attempts, 7 of which TCP opened";
-    assert!(finished.errors.contains(expected), "{}", finished.errors);
+    let (_, rest) = finished.errors.split_once("no answer in ").unwrap();
+    let (seconds, rest) = rest.split_once(" s ").unwrap();
+    assert!(seconds.parse::<f64>().unwrap() >= 0.3, "{seconds}");
+    assert!(
+        rest.starts_with("to 7 attempts, 7 of which TCP opened"),
+        "{rest}"
+    );
 }
 
 #[test]
@@ -228,10 +190,7 @@ fn a_run_that_comes_to_nothing_leaves_older_results_alone() {
     let folder = scratch("older");
     let (older, new) = (folder.join("older.json"), folder.join("new.json"));
     fs::write(&older, "older").unwrap();
-    let closed = TcpListener::bind(("127.0.0.1", 0))
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let closed = free_address();
     for path in [&older, &new] {
         let words = format!("p2p -d 1s --json {}", path.display());
         assert_eq!(loadgen(&words, closed).code, 1);

@@ -1,16 +1,14 @@
 //! Child processes end with their parent, and take it with them when they die.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 
-use super::harness::{Program, Server};
+use super::harness::{Program, Server, signal, until};
 use super::server;
 
 /// A run of two processes that would go on for minutes, and its children.
-fn start(server: &Server) -> (Program, Vec<i32>) {
+fn start(server: &Server) -> (Program, Vec<u32>) {
     let words = "idle -c 10 --hold 300s --processes 2";
     let program = Program::start(words, server.address());
     let pid = program.pid();
@@ -28,26 +26,18 @@ fn start(server: &Server) -> (Program, Vec<i32>) {
     (program, children)
 }
 
-fn threads(pid: i32) -> usize {
+fn threads(pid: u32) -> usize {
     fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count)
 }
 
 /// Whether the process is there, and no mere entry that nobody has asked for.
-fn lives(pid: i32) -> bool {
+fn lives(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let state = stat
         .rsplit(") ")
         .next()
         .and_then(|rest| rest.chars().next());
     !matches!(state, None | Some('X' | 'Z'))
-}
-
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !condition() {
-        assert!(Instant::now() < deadline, "not within 20 seconds: {what}");
-        std::thread::yield_now();
-    }
 }
 
 #[test]
@@ -65,7 +55,7 @@ fn children_end_when_their_parent_is_killed() {
 fn a_child_that_dies_ends_the_run_with_a_reason() {
     let server = server();
     let (program, children) = start(&server);
-    kill(Pid::from_raw(children[1]), Signal::SIGKILL).unwrap();
+    signal(children[1], Signal::SIGKILL);
     let finished = program.finish();
     assert_eq!(finished.code, 1, "{}", finished.output);
     let reason = "loadgen: a process of the run failed: process 1: it ended before its time\n";

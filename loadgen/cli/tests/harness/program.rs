@@ -6,7 +6,14 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
+
+use super::{free_address, wait_for_stage};
+
+/// Arguments for a short run with a JSON report.
+pub const SHORT: &str = "--json - --warm-up 200ms --duration 1s --drain 5s";
 
 /// The program while it runs; killed when this is dropped.
 pub struct Program(Option<Child>);
@@ -36,11 +43,25 @@ pub fn scratch(name: &str) -> PathBuf {
     folder
 }
 
+/// Sends a signal to a process.
+pub fn signal(pid: u32, signal: Signal) {
+    kill(Pid::from_raw(pid.cast_signed()), signal).unwrap();
+}
+
 impl Program {
     /// Starts it against `broker`.
     pub fn start(words: &str, broker: SocketAddr) -> Self {
         let target = format!("{words} --host {broker}");
         Self::start_words(&target)
+    }
+
+    /// Starts a run with a JSON report, and waits for `stage`. Also returns the metrics address.
+    pub fn start_until(stage: &str, words: &str, broker: SocketAddr) -> (Self, SocketAddr) {
+        let metrics = free_address();
+        let words = format!("{words} --interval 250ms --json - --prometheus {metrics}");
+        let program = Self::start(&words, broker);
+        wait_for_stage(metrics, stage);
+        (program, metrics)
     }
 
     /// Starts it with nothing but these words: that of this build, unless `LOADGEN_BIN` names another.

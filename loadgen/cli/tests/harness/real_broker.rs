@@ -1,12 +1,12 @@
 //! The broker's binary, with a folder and ports of its own.
 
 use std::fs::{self, File};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::{Identity, scratch};
+use super::{Identity, free_address, scratch};
 
 /// A running broker; killed when this is dropped.
 pub struct RealBroker {
@@ -25,13 +25,13 @@ impl RealBroker {
         let folder = scratch("broker");
         // Somebody else may take the port in between; then the broker ends and another one is tried.
         for _ in 0..10 {
-            let (port, api) = (free_port(), free_port());
+            let (port, api) = (free_address().port(), free_address().port());
             let config = folder.join("skein.conf");
             let data = folder.join("data");
             let mut address = SocketAddr::from(([127, 0, 0, 1], port));
             let mut more = String::new();
             if let Some(identity) = quic {
-                address.set_port(free_port());
+                address.set_port(free_address().port());
                 more = format!(
                     "listeners.quic.default {{ bind = \"{address}\", ssl_options {{ certfile = \"{}\", \
                      keyfile = \"{}\" }} }}\n",
@@ -94,9 +94,4 @@ impl Drop for RealBroker {
         _ = self.child.wait();
         _ = fs::remove_dir_all(&self.folder);
     }
-}
-
-fn free_port() -> u16 {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-    listener.local_addr().unwrap().port()
 }

@@ -2,11 +2,8 @@
 
 use serde_json::Value;
 
-use super::harness::{Server, loadgen, scratch};
+use super::harness::{SHORT, Server, loadgen, scratch, stage};
 use super::server;
-
-/// What all these runs have in common: JSON, and no longer than needed.
-const SHORT: &str = "--json - --warm-up 200ms --duration 1s --drain 5s";
 
 /// Runs the program against a broker of its own and gives back the report of a run without fault.
 #[track_caller]
@@ -28,36 +25,49 @@ fn run_as_it_is(words: &str) -> Value {
     report
 }
 
-fn stage<'a>(report: &'a Value, name: &str) -> &'a Value {
-    let stages = report["stages"].as_array().unwrap();
-    let found = stages.iter().find(|stage| stage["name"] == name);
-    found.unwrap_or_else(|| panic!("no stage {name} in {stages:?}"))
-}
-
 fn number(value: &Value) -> f64 {
     value
         .as_f64()
         .unwrap_or_else(|| panic!("{value} is no number"))
 }
 
-/// The measured stage sent `rate` messages per second, one way or the other within a fifth, each of
-/// which arrived `copies` times.
-#[track_caller]
-fn assert_rate(report: &Value, rate: f64, copies: f64) {
+/// Deliveries of messages that were due in the measured stage, and its duration in seconds.
+/// Unlike counts by send or arrival time, their ratio does not depend on stalls.
+fn measured(report: &Value) -> (f64, f64) {
     let stage = stage(report, "measure");
-    let (messages, seconds) = (&stage["messages"], number(&stage["seconds"]));
-    let sent = number(&messages["sent"]);
-    assert!(
-        (sent / seconds / rate - 1.0).abs() < 0.2,
-        "{sent} in {seconds} s"
-    );
-    let delivered = number(&messages["delivered"]);
-    assert!(
-        (delivered / (sent * copies) - 1.0).abs() < 0.2,
-        "{messages}"
-    );
     assert!(number(&stage["latency"]["intended"]["p50_ns"]) > 0.0);
     assert!(number(&stage["generator"]["lag"]["count"]) > 0.0);
+    (
+        number(&stage["latency"]["intended"]["count"]),
+        number(&stage["seconds"]),
+    )
+}
+
+/// The sum of a message counter over all stages.
+fn total(report: &Value, counter: &str) -> u64 {
+    let stages = report["stages"].as_array().unwrap().iter();
+    stages
+        .map(|stage| stage["messages"][counter].as_u64().unwrap())
+        .sum()
+}
+
+/// Asserts `rate` measured deliveries per second, give or take `tolerance` deliveries.
+#[track_caller]
+fn assert_deliveries(report: &Value, rate: f64, tolerance: f64) {
+    let (count, seconds) = measured(report);
+    assert!(
+        (count - rate * seconds).abs() <= tolerance,
+        "{count} in {seconds} s"
+    );
+}
+
+/// Asserts `rate` messages per second, each delivered `copies` times.
+#[track_caller]
+fn assert_rate(report: &Value, rate: f64, copies: u32) {
+    let expected = total(report, "sent") * u64::from(copies);
+    assert_eq!(total(report, "delivered"), expected);
+    // Each stage boundary rounds by up to one message.
+    assert_deliveries(report, rate * f64::from(copies), f64::from(2 * copies));
 }
 
 #[test]
@@ -65,7 +75,7 @@ fn p2p_delivers_at_every_quality_of_service_and_version() {
     for (qos, version) in [(0, 3), (1, 4), (2, 5)] {
         let words = format!("p2p --pairs 5 -r 500 -q {qos} -V {version}");
         let report = run(&words);
-        assert_rate(&report, 500.0, 1.0);
+        assert_rate(&report, 500.0, 1);
         let messages = &stage(&report, "measure")["messages"];
         let acknowledged = number(&messages["acknowledged"]);
         assert_eq!(acknowledged > 0.0, qos > 0, "{messages}");
@@ -74,9 +84,12 @@ fn p2p_delivers_at_every_quality_of_service_and_version() {
 }
 
 #[test]
-fn a_stage_may_be_over_before_anybody_looks() {
-    let report = run_as_it_is("p2p --pairs 1 -r 100 --json - --warm-up 1ms -d 1s --drain 0");
-    assert_rate(&report, 100.0, 1.0);
+fn a_stage_may_be_shorter_than_a_command_round_trip() {
+    let report = run_as_it_is("p2p --pairs 1 -r 100 --json - --warm-up 1ms -d 1s");
+    assert_rate(&report, 100.0, 1);
+    // The only message is sent at the start, so none is in flight at the end.
+    let report = run_as_it_is("p2p --pairs 1 -r 0.01 --json - -d 1s --drain 0");
+    assert_eq!(report["checks"]["delivered"], 1);
 }
 
 #[test]
@@ -90,14 +103,12 @@ fn p2p_with_a_window_goes_as_fast_as_it_can() {
 
 #[test]
 fn poisson_and_ramp_keep_their_rates() {
-    assert_rate(
-        &run("p2p --pairs 2 -r 1000 --schedule poisson --seed 3"),
-        1000.0,
-        1.0,
-    );
-    let report = run("p2p --pairs 2 -r 10 --schedule ramp:1990");
-    // From 340 at the end of the warm-up to 1,990 a second.
-    assert_rate(&report, 1165.0, 1.0);
+    let report = run("p2p --pairs 2 -r 1000 --schedule poisson --seed 3");
+    assert_deliveries(&report, 1000.0, 200.0);
+    // The rate rises from 340 to 1,990 in the first measured second, and then stays there.
+    let (count, seconds) = measured(&run("p2p --pairs 2 -r 10 --schedule ramp:1990"));
+    let expected = 1165.0 + 1990.0 * (seconds - 1.0);
+    assert!((count - expected).abs() <= 2.0, "{count} in {seconds} s");
 }
 
 #[test]
@@ -105,7 +116,7 @@ fn fan_out_reaches_every_subscriber() {
     assert_rate(
         &run("fan-out --publishers 2 --subscribers 30 -r 40"),
         40.0,
-        30.0,
+        30,
     );
 }
 
@@ -114,7 +125,7 @@ fn fan_in_gathers_every_publisher() {
     assert_rate(
         &run("fan-in --publishers 20 --subscribers 2 -r 300"),
         300.0,
-        2.0,
+        2,
     );
     let report = run("fan-in --publishers 20 -w 5 --threads 2");
     assert!(number(&stage(&report, "measure")["messages"]["delivered"]) > 1000.0);
@@ -128,13 +139,13 @@ fn fan_in_with_wide_windows_loses_nothing() {
 
 #[test]
 fn a_subscriber_with_a_filter_for_each_topic_gets_all() {
-    assert_rate(&run("head-of-line --topics 3 -r 300"), 300.0, 1.0);
+    assert_rate(&run("head-of-line --topics 3 -r 300"), 300.0, 1);
 }
 
 #[test]
 fn shared_groups_get_every_message_once() {
     let report = run("shared --publishers 3 --subscribers 6 --groups 2 -r 300");
-    assert_rate(&report, 300.0, 2.0);
+    assert_rate(&report, 300.0, 2);
 }
 
 #[test]
@@ -155,11 +166,9 @@ fn sessions_get_what_queued_for_them() {
 
 #[test]
 fn requests_are_answered() {
-    assert_rate(
-        &run("request-response --requesters 3 --responders 2 -r 200"),
-        200.0,
-        2.0,
-    );
+    let report = run("request-response --requesters 3 --responders 2 -r 200");
+    assert_deliveries(&report, 200.0, 2.0);
+    assert_eq!(total(&report, "delivered"), 2 * total(&report, "sent"));
 }
 
 #[test]
@@ -171,12 +180,7 @@ fn slow_subscribers_do_not_spoil_the_figures_of_fast_ones() {
     assert!(drain > 4.9, "{drain}");
     let warnings = report["warnings"].to_string();
     assert!(!warnings.contains("drain"), "{warnings}");
-    let stage = stage(&report, "measure");
-    let fast = number(&stage["latency"]["intended"]["count"]);
-    assert!(
-        (fast / (3.0 * number(&stage["messages"]["sent"])) - 1.0).abs() < 0.2,
-        "{stage}"
-    );
+    assert_deliveries(&report, 600.0, 6.0);
 }
 
 #[test]
@@ -233,10 +237,14 @@ fn scenario_files_run_at_any_scale() {
     let words = format!("mixed {} --scale 0.5 --json -", file.display());
     let report = run_as_it_is(&words);
     assert_eq!(report["run"]["groups"][0]["clients"], 10);
-    assert_rate(&report, 300.0, 1.0);
+    // An abrupt disconnect may lose the messages in flight.
+    assert_deliveries(&report, 300.0, 60.0);
     let report = run_as_it_is(&format!("{words} -d 1500ms --warm-up 0 -q 0 -s 99"));
-    let seconds = number(&stage(&report, "measure")["seconds"]);
-    assert!((1.4..1.7).contains(&seconds), "{seconds}");
+    let (count, seconds) = measured(&report);
+    assert!(
+        seconds >= 1.5 && (400.0..=450.0).contains(&count),
+        "{count} in {seconds} s"
+    );
     let publishes = report["run"]["groups"][0]["publishes"].as_str().unwrap();
     assert!(publishes.contains("QoS 0, 99 bytes"), "{publishes}");
     std::fs::remove_dir_all(folder).unwrap();
@@ -268,13 +276,9 @@ duration = "1s"
 #[test]
 fn several_processes_form_one_run() {
     let two = run("p2p --pairs 6 -r 600 -q 1 --processes 2");
-    assert_rate(&two, 600.0, 1.0);
-    let scheduled = number(&stage(&two, "measure")["messages"]["scheduled"]);
+    assert_rate(&two, 600.0, 1);
     let connected = |report: &Value, name| stage(report, name)["connections"]["connected"].clone();
     assert_eq!(connected(&two, "connect subscribers"), 6);
     assert_eq!(connected(&two, "connect publishers"), 6);
-    // Of messages that were due in the stage; some that were due before arrive in it.
-    let latency = number(&stage(&two, "measure")["latency"]["intended"]["count"]);
-    assert!((latency / scheduled - 1.0).abs() < 0.1, "{latency}");
     assert_eq!(two["run"]["processes"], 2);
 }

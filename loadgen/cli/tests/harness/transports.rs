@@ -2,12 +2,9 @@
 
 use std::fs;
 
-use serde_json::Value;
 use wire_framing::WebSocketSettings;
 
-use super::harness::{Identity, Server, ServerTransport, loadgen, scratch};
-
-const SHORT: &str = "--json - --warm-up 200ms --duration 1s --drain 5s";
+use super::harness::{Identity, SHORT, Server, ServerTransport, loadgen, scratch, stage};
 
 /// A broker with a certificate for the address that tests connect to, and the words that name it.
 fn secure(web_socket: bool) -> (Server, String) {
@@ -27,12 +24,6 @@ fn quic() -> (Server, String) {
     let identity = Identity::new(&folder, "127.0.0.1");
     let words = format!("--cafile {}", identity.certificate.display());
     (Server::quic(identity.serve(None)), words)
-}
-
-#[track_caller]
-fn measured(report: &Value) -> &Value {
-    let mut stages = report["stages"].as_array().unwrap().iter();
-    stages.find(|stage| stage["name"] == "measure").unwrap()
 }
 
 #[test]
@@ -87,7 +78,7 @@ fn storm(server: &Server, trust: &str) {
         ("--tls-resumption false", "tls_full", "tls_resumed"),
     ] {
         let report = loadgen(&format!("{storm} {words}"), server.address()).report(0);
-        let stage = measured(&report);
+        let stage = stage(&report, "measure");
         let of = &stage["connections"];
         // A busy machine has no time for all hundred.
         assert!(of[kind].as_u64() > Some(10), "{of}");
@@ -152,7 +143,7 @@ fn over_a_bad_link_quic_loses_nothing() {
     assert!(checks["delivered"].as_u64() > Some(400), "{checks}");
     assert_eq!(checks["expected"], checks["delivered"], "{checks}");
     // Two ways to the broker and two back.
-    let sent = &measured(&report)["latency"]["sent"];
+    let sent = &stage(&report, "measure")["latency"]["sent"];
     assert!(sent["min_ns"].as_u64() >= Some(4_000_000), "{sent}");
 }
 
@@ -164,6 +155,6 @@ fn connections_outlive_their_addresses() {
     let checks = &report["checks"];
     assert_eq!(checks["expected"], checks["delivered"], "{checks}");
     assert_eq!(checks["disconnected"], 0, "{checks}");
-    let recovery = &measured(&report)["connections"]["recovery"];
+    let recovery = &stage(&report, "measure")["connections"]["recovery"];
     assert!(recovery["count"].as_u64() > Some(20), "{recovery}");
 }

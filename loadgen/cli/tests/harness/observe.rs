@@ -1,0 +1,48 @@
+//! Reads reports and live metrics, and waits for conditions.
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+/// A loopback address on which nothing listens.
+pub fn free_address() -> SocketAddr {
+    let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
+    listener.local_addr().unwrap()
+}
+
+/// Polls `condition` for up to a minute.
+pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// Requests `path` until the response contains `expected`, and returns that response.
+pub fn scrape_until(metrics: SocketAddr, path: &str, expected: &str) -> String {
+    let mut response = String::new();
+    until(expected, || {
+        response.clear();
+        if let Ok(mut stream) = TcpStream::connect(metrics) {
+            _ = stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes());
+            _ = stream.read_to_string(&mut response);
+        }
+        response.contains(expected)
+    });
+    response
+}
+
+/// Waits until the live metrics show the stage `name`.
+pub fn wait_for_stage(metrics: SocketAddr, name: &str) {
+    scrape_until(metrics, "/metrics", &format!("stage=\"{name}\""));
+}
+
+/// The stage `name` of a report.
+pub fn stage<'a>(report: &'a Value, name: &str) -> &'a Value {
+    let stages = report["stages"].as_array().unwrap();
+    let found = stages.iter().find(|stage| stage["name"] == name);
+    found.unwrap_or_else(|| panic!("no stage {name} in {stages:?}"))
+}
