@@ -43,7 +43,7 @@ impl<'c, 'a, T: Copy + Default> Buffer<'c, 'a, T> {
     /// # Errors
     ///
     /// The budget is used up.
-    #[inline]
+    #[inline(always)]
     pub fn extend(&mut self, items: &[T]) -> Result<()> {
         let end = self.len + items.len();
         if end > self.items.len() {

@@ -1,5 +1,7 @@
 //! Runs a plan.
 
+use core::cell::OnceCell;
+
 use crate::buffer::Buffer;
 use crate::context::Context;
 use crate::error::Result;
@@ -8,7 +10,7 @@ use crate::path::{Cursor, Place, put, slice};
 use crate::plan::{Expr, Field, Plan, Root, Step, Target, Variable};
 use crate::syntax::Literal;
 use crate::value::Entry;
-use crate::{EvalError, Value, input};
+use crate::{Budget, EvalError, Value, input};
 
 /// The outputs of `plan`, each of which is a map.
 ///
@@ -16,7 +18,9 @@ use crate::{EvalError, Value, input};
 /// even if the condition does not hold.
 pub(crate) fn evaluate<'a>(cx: &'a Context<'a>, plan: &'a Plan) -> Result<&'a [Value<'a>]> {
     let slots = cx.allocate(plan.slots)?;
-    let mut machine = Machine { cx, slots };
+    // The size of the statement bounds the cache.
+    let paths = cx.arena.alloc_slice_fill_default(plan.paths);
+    let mut machine = Machine { cx, slots, paths };
     let last = machine.select(&plan.fields)?;
     if !machine.passes(plan.condition.as_ref())? {
         return Ok(&[]);
@@ -43,6 +47,8 @@ pub(crate) fn evaluate<'a>(cx: &'a Context<'a>, plan: &'a Plan) -> Result<&'a [V
 struct Machine<'a> {
     cx: &'a Context<'a>,
     slots: &'a mut [Value<'a>],
+    /// The value of each cached path that has been read, and what reading it was charged.
+    paths: &'a [OnceCell<(Value<'a>, Budget)>],
 }
 
 impl<'a> Machine<'a> {
@@ -105,7 +111,9 @@ impl<'a> Machine<'a> {
             Expr::Literal(Literal::Integer(number)) => Ok(Value::Integer(*number)),
             Expr::Literal(Literal::Float(number)) => Ok(Value::Float(*number)),
             Expr::Literal(Literal::String(text)) => Ok(Value::text(text)),
+            Expr::Variable(variable) if let Some(root) = variable.as_root() => self.root(root),
             Expr::Variable(variable) => self.variable(variable),
+            Expr::Cached(index, variable) => self.cached(*index, variable),
             Expr::Array(items) => self.values(items).map(Value::Array),
             Expr::Range(first, last) => cx.array((*first..=*last).map(Value::from)),
             Expr::Call {
@@ -173,15 +181,33 @@ impl<'a> Machine<'a> {
         otherwise.map_or(Ok(Value::Undefined), |otherwise| self.value(otherwise))
     }
 
+    /// Each use is charged like the first, so the cache has no effect on which rules fail.
+    fn cached(&self, index: usize, variable: &'a Variable) -> Result<Value<'a>> {
+        let cx = self.cx;
+        let (steps, bytes) = (cx.steps_left.get(), cx.bytes_left.get());
+        if let Some((value, cost)) = self.paths[index].get()
+            && cost.steps <= steps
+            && cost.bytes <= bytes
+        {
+            cx.steps_left.set(steps - cost.steps);
+            cx.bytes_left.set(bytes - cost.bytes);
+            return Ok(*value);
+        }
+        let value = self.variable(variable)?;
+        let cost = Budget {
+            steps: steps - cx.steps_left.get(),
+            bytes: bytes - cx.bytes_left.get(),
+        };
+        _ = self.paths[index].set((value, cost));
+        Ok(value)
+    }
+
     fn variable(&self, variable: &'a Variable) -> Result<Value<'a>> {
         let cx = self.cx;
         let mut is_strict = variable.is_strict;
         let mut found = Value::Undefined;
         for root in &variable.roots {
-            let root = match *root {
-                Root::Slot(slot) => self.slots[slot],
-                Root::Column(column) => input::read(cx, column)?,
-            };
+            let root = self.root(*root)?;
             let mut cursor = if is_strict {
                 Cursor::strict(cx, root)?
             } else {
@@ -190,14 +216,14 @@ impl<'a> Machine<'a> {
             // Once an alias has replaced the payload, the original may be in any format.
             is_strict &= !root.is_defined();
             for step in &variable.steps {
-                cursor = match step {
+                match step {
                     Step::Key(key) => cursor.key(cx, key.as_bytes())?,
                     Step::Index(index) => cursor.index(cx, self.index(index)?)?,
-                    Step::End => Cursor::Value(Value::Undefined),
-                };
+                    Step::End => cursor = Cursor::Value(Value::Undefined),
+                }
             }
             if variable.range.is_some() {
-                cursor = cursor.open(cx)?;
+                cursor.open(cx)?;
             }
             found = cursor.value(cx)?;
             if found.is_defined() {
@@ -207,6 +233,14 @@ impl<'a> Machine<'a> {
         variable
             .range
             .map_or(Ok(found), |range| slice(found, range))
+    }
+
+    #[inline(always)]
+    fn root(&self, root: Root) -> Result<Value<'a>> {
+        match root {
+            Root::Slot(slot) => Ok(self.slots[slot]),
+            Root::Column(column) => input::read(self.cx, column),
+        }
     }
 
     fn index(&self, expr: &'a Expr) -> Result<i128> {

@@ -5,6 +5,7 @@
 
 mod document;
 mod scan;
+mod search;
 mod write;
 
 use core::cell::{OnceCell, RefCell};

@@ -29,12 +29,17 @@
 //! - One run of a rule, with the rendering of its outputs, stays within a [`Budget`]. Other
 //!   bounds are in [`limits`]. No input causes a panic.
 //! - A payload is validated and indexed as JSON at most once for all rules, and only if a rule
-//!   reads a path in it. Only the values that paths lead to are decoded.
+//!   reads a path in it. Only the values that paths lead to are decoded, and a path of keys that a
+//!   statement repeats is followed once.
 //! - Values live in an arena that is reused, so operators and paths do not call the allocator.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "an operation names the kinds of values or events it takes and treats the rest alike"
+)]
+#![expect(
+    clippy::inline_always,
+    reason = "for a JSON token or a step of a path, a call costs as much as the work"
 )]
 
 pub mod limits;
@@ -51,6 +56,7 @@ mod functions;
 mod hook;
 mod input;
 mod json;
+mod number;
 mod operators;
 mod path;
 mod plan;

@@ -139,6 +139,9 @@ impl Comparison {
                 };
             }
         };
+        if !matches!((left, right), (Value::String(_), _) | (_, Value::String(_))) {
+            return order(cx, &left, &right, false, 0).map(holds);
+        }
         let (x, y) = (self.coerce(cx, left, right)?, self.coerce(cx, right, left)?);
         Ok(holds(order(cx, &x, &y, false, 0)?))
     }

@@ -17,6 +17,7 @@ impl<'a> Cursor<'a> {
     const MISSING: Self = Self::Value(Value::Undefined);
 
     /// Starts at `value`, which must be JSON if it is a string.
+    #[inline(always)]
     pub(crate) fn strict(cx: &Context<'a>, value: Value<'a>) -> Result<Self> {
         match value {
             Value::String(text) => json::parse(cx, text).map(Self::Json),
@@ -25,18 +26,25 @@ impl<'a> Cursor<'a> {
     }
 
     /// Moves to the member `key`.
-    pub(crate) fn key(self, cx: &Context<'a>, key: &[u8]) -> Result<Self> {
+    #[inline(always)]
+    pub(crate) fn key(&mut self, cx: &Context<'a>, key: &[u8]) -> Result<()> {
         cx.step(1)?;
         cx.read(key.len())?;
-        Ok(match self.open(cx)? {
-            Self::Json(node) => node.member(cx, key)?.map_or(Self::MISSING, Self::Json),
-            Self::Value(value) => Self::Value(value.member(key)),
-        })
+        self.open(cx)?;
+        match self {
+            Self::Json(node) => match node.member(cx, key)? {
+                Some(member) => *node = member,
+                None => *self = Self::MISSING,
+            },
+            Self::Value(value) => *value = value.member(key),
+        }
+        Ok(())
     }
 
     /// Moves to the element `index`, counted from 1, or from the end if it is negative.
-    pub(crate) fn index(self, cx: &Context<'a>, index: i128) -> Result<Self> {
-        let found = match self.open(cx)? {
+    pub(crate) fn index(&mut self, cx: &Context<'a>, index: i128) -> Result<()> {
+        self.open(cx)?;
+        let found = match *self {
             Self::Json(node) => node
                 .element(cx, |length| position(index, length))?
                 .map(Self::Json),
@@ -45,27 +53,36 @@ impl<'a> Cursor<'a> {
             }
             Self::Value(_) => None,
         };
-        Ok(found.unwrap_or(Self::MISSING))
+        *self = found.unwrap_or(Self::MISSING);
+        Ok(())
     }
 
     /// The value at this position.
-    pub(crate) fn value(self, cx: &Context<'a>) -> Result<Value<'a>> {
+    #[inline(always)]
+    pub(crate) fn value(&self, cx: &Context<'a>) -> Result<Value<'a>> {
         match self {
-            Self::Value(value) => Ok(value),
+            Self::Value(value) => Ok(*value),
             Self::Json(node) => node.decode(cx),
         }
     }
 
     /// Enters a string that holds JSON. Any other string stays as it is, and has no members.
-    #[inline]
-    pub(crate) fn open(self, cx: &Context<'a>) -> Result<Self> {
-        if matches!(self, Self::Json(node) if node.is_container()) {
-            return Ok(self);
+    #[inline(always)]
+    pub(crate) fn open(&mut self, cx: &Context<'a>) -> Result<()> {
+        match self {
+            Self::Json(node) if node.is_container() => Ok(()),
+            Self::Json(_) | Self::Value(Value::String(_)) => self.open_scalar(cx),
+            Self::Value(_) => Ok(()),
         }
+    }
+
+    #[inline(never)]
+    fn open_scalar(&mut self, cx: &Context<'a>) -> Result<()> {
         match Self::strict(cx, self.value(cx)?) {
-            Err(EvalError::Json(JsonError::Syntax { .. })) => Ok(self),
-            opened => opened,
+            Err(EvalError::Json(JsonError::Syntax { .. })) => {}
+            opened => *self = opened?,
         }
+        Ok(())
     }
 }
 

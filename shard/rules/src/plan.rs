@@ -16,6 +16,8 @@ use crate::syntax::Literal;
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) slots: usize,
+    /// The number of distinct [`Expr::Cached`] paths.
+    pub(crate) paths: usize,
     /// The fields after `SELECT` or `FOREACH`.
     pub(crate) fields: Vec<Field>,
     /// `WHERE`
@@ -73,6 +75,8 @@ pub(crate) enum Target {
 pub(crate) enum Expr {
     Literal(Literal),
     Variable(Variable),
+    /// A path of keys below a column, which is constant during a run. Equal paths share the index.
+    Cached(usize, Variable),
     Array(Vec<Expr>),
     Range(i64, i64),
     Call {
@@ -104,6 +108,17 @@ pub(crate) struct Variable {
     pub(crate) is_strict: bool,
     pub(crate) steps: Vec<Step>,
     pub(crate) range: Option<(i64, i64)>,
+}
+
+impl Variable {
+    /// The slot or column that is its value, if it is a name with one meaning and no path.
+    #[inline]
+    pub(crate) fn as_root(&self) -> Option<Root> {
+        match (&self.roots[..], &self.steps[..], self.range) {
+            ([root], [], None) if !self.is_strict => Some(*root),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

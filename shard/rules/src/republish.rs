@@ -224,7 +224,9 @@ impl Republish {
         };
         let problem = "expected a map, or an array of maps with `key` and `value`";
         let invalid = || EvalError::invalid("user_properties", problem);
-        match Cursor::Value(given).open(cx)?.value(cx)? {
+        let mut given = Cursor::Value(given);
+        given.open(cx)?;
+        match given.value(cx)? {
             Value::Undefined | Value::Null | Value::String(b"") => Ok(()),
             Value::Map(entries) => entries
                 .iter()

@@ -62,6 +62,7 @@ impl Scratch {
     }
 
     /// Starts on `event`. All rules that run on the result share one index of the payload.
+    #[inline]
     pub fn begin<'a>(
         &'a mut self,
         event: &'a Event<'a>,
@@ -182,7 +183,7 @@ impl<'e> Evaluation<'e> {
         to_lossy_json(context, &Value::map(entries.finish()))
     }
 
-    #[inline]
+    #[inline(always)]
     fn context<'a>(&'a mut self, rule_id: &'a str) -> &'a Context<'a> {
         self.scratch.reset_arena();
         self.scratch.context(self.event, self.environment, rule_id)
@@ -199,6 +200,7 @@ pub struct Outputs<'a> {
 impl<'a> Iterator for Outputs<'a> {
     type Item = Output<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Output<'a>> {
         Some(Output {
             context: self.context,

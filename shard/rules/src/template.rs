@@ -72,6 +72,11 @@ impl Template {
         if let [part] = self.parts.as_slice() {
             return part.value(output);
         }
+        self.concatenate(output)
+    }
+
+    #[inline(never)]
+    fn concatenate<'a>(&'a self, output: &Output<'a>) -> Result<Value<'a>> {
         let mut text = Buffer::new(output.context);
         for part in &self.parts {
             write_text(&mut text, &part.value(output)?)?;
@@ -102,6 +107,7 @@ pub(crate) fn text_of<'a>(output: &Output<'a>, value: Value<'a>) -> Result<&'a [
 }
 
 impl Part {
+    #[inline(always)]
     fn value<'a>(&'a self, output: &Output<'a>) -> Result<Value<'a>> {
         let cx = output.context;
         cx.step(1)?;
@@ -111,10 +117,10 @@ impl Part {
         };
         let mut cursor = Cursor::Value(output.value());
         for step in steps {
-            cursor = match step {
+            match step {
                 Step::Key(key) => cursor.key(cx, key.as_bytes())?,
                 Step::Index(index) => cursor.index(cx, (*index).into())?,
-            };
+            }
         }
         cursor.value(cx)
     }

@@ -2,6 +2,11 @@
 
 use core::fmt;
 
+use crate::number::parse_short;
+
+/// Up to this many members, comparing the lengths of all keys is faster than a binary search.
+const LINEAR_SEARCH_MAX: usize = 16;
+
 /// A member of a map: its key and its value.
 pub(crate) type Entry<'a> = (&'a [u8], Value<'a>);
 
@@ -49,6 +54,10 @@ impl<'a> Value<'a> {
         let Self::Map(entries) = self else {
             return Self::Undefined;
         };
+        if entries.len() <= LINEAR_SEARCH_MAX {
+            let found = entries.iter().find(|entry| entry.0 == key);
+            return found.map_or(Self::Undefined, |entry| entry.1);
+        }
         let found = entries.binary_search_by_key(&key, |entry| entry.0);
         found.map_or(Self::Undefined, |at| entries[at].1)
     }
@@ -90,6 +99,9 @@ impl<'a> Value<'a> {
 
     /// The number that `text` spells: an integer if it is one and fits, otherwise a float.
     pub(crate) fn parse_number(text: &[u8]) -> Option<Self> {
+        if let Some(number) = parse_short(text) {
+            return Some(number);
+        }
         let text = str::from_utf8(text).ok()?;
         match text.parse() {
             Ok(number) => Some(Self::Integer(number)),

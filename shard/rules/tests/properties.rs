@@ -4,6 +4,7 @@ use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use serde_json::Value;
+use shard_rules::limits::JSON_DEPTH_MAX;
 use shard_rules::{Budget, Environment, EvalError, JsonError, Rule, Statement, function_names};
 
 use crate::corpus::{evaluate, parse};
@@ -234,6 +235,40 @@ proptest! {
         prop_assert_eq!(&lazy, &Ok(expected.cloned()));
         let decoded = format!("json_decode(payload) AS d, d{path}");
         prop_assert_eq!(select_json(&decoded, text.as_bytes()), lazy);
+    }
+
+    #[test]
+    fn long_strings_and_numbers_end_where_serde_json_ends_them(
+        text in r#"\[("([ !#a\]]{0,40}(\\n|\\"|\\u00e9|é|\x7f|\x1f|\\)?){1,3}"|-?[0-9]{1,40}(\.[0-9]{0,40})?[/:]?) {0,20}\]"#,
+    ) {
+        check_against_serde(text.as_bytes());
+    }
+
+    #[test]
+    fn the_last_duplicate_key_counts_as_in_serde_json(
+        keys in vec(select(&["a", "\\u0061", "b", "ab", "a\\u0062", "aa", ""][..]), 0..8),
+        space in "[ \t\r\n]{0,2}",
+        depth in 0..JSON_DEPTH_MAX,
+    ) {
+        let (open, close) = ("[".repeat(depth), "]".repeat(depth));
+        let member = |(at, key)| format!(r#" "{key}" : {open}{at}{close} "#).replace(' ', &space);
+        let members: Vec<_> = keys.iter().enumerate().map(member).collect();
+        let text = format!("{{{}}}", members.join(","));
+        let theirs: Value = serde_json::from_str(&text).unwrap();
+        for key in ["a", "ab", ""] {
+            let ours = select_json(&format!("payload.a AS x, payload.'{key}'"), text.as_bytes());
+            prop_assert_eq!(ours, Ok(theirs.get(key).cloned()));
+        }
+    }
+
+    #[test]
+    fn floats_are_read_and_written_as_the_standard_library_does(
+        texts in vec(r"-?(0|[1-9][0-9]{0,16})\.(0{0,6}[0-9]{1,9}|0|25|125)", 32),
+    ) {
+        let floats: Vec<f64> = texts.iter().map(|text| text.parse().unwrap()).collect();
+        let payload = format!("[{}]", texts.join(","));
+        let ours = on_payload("SELECT json_decode(payload) AS v FROM '#'", payload);
+        prop_assert_eq!(ours, Ok(format!(r#"{{"v":{floats:?}}}"#).replace(' ', "")));
     }
 
     #[test]

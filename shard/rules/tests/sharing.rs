@@ -93,6 +93,28 @@ fn only_the_value_at_the_end_of_a_path_is_decoded() {
 }
 
 #[test]
+fn a_repeated_path_is_charged_like_distinct_ones() {
+    let (message, environment) = (
+        message(br#"{"a":[1,2,3],"b":[1,2,3]}"#),
+        Environment::default(),
+    );
+    let (event, mut scratch) = (publish(&message), scratch());
+    let rules =
+        ["a", "b"].map(|key| rule(&format!("SELECT payload.a = payload.{key} AS v FROM '#'")));
+    let mut passed = 0;
+    for steps in 0..30 {
+        for bytes in (0..600).step_by(20) {
+            scratch.set_budget(Budget { steps, bytes });
+            let mut run = |rule| outputs(&mut scratch, rule, &event, &environment);
+            let result = run(&rules[0]);
+            assert_eq!(result, run(&rules[1]));
+            passed += usize::from(result.is_ok());
+        }
+    }
+    assert!((1..900).contains(&passed));
+}
+
+#[test]
 fn a_reused_buffer_is_not_mistaken_for_the_previous_payload() {
     let (rule, environment, mut scratch) = (rule(HOT), Environment::default(), scratch());
     let mut buffer = [0; 17];

@@ -103,7 +103,7 @@ fn lookup<'a>(call: &Call<'a>, path: &[Place<'a>]) -> Result<Value<'a>> {
     let mut cursor = Cursor::Value(call.value(1));
     for place in path {
         if let Place::Key(key) = place {
-            cursor = cursor.key(call.cx, key)?;
+            cursor.key(call.cx, key)?;
         }
     }
     let found = Some(cursor.value(call.cx)?).filter(Value::is_defined);

@@ -97,7 +97,7 @@ fn payload<'a>(call: &Call<'a>) -> Result<Value<'a>> {
     let mut cursor = Cursor::Value(read(call.cx, Column::Payload)?);
     if call.has(0) {
         for key in call.bytes(0)?.split(|&byte| byte == b'.') {
-            cursor = cursor.key(call.cx, key)?;
+            cursor.key(call.cx, key)?;
         }
     }
     cursor.value(call.cx)

@@ -238,6 +238,7 @@ impl<'a> Event<'a> {
     }
 
     /// The payload of its message.
+    #[inline]
     pub(crate) fn payload(&self) -> Option<&'a [u8]> {
         match *self {
             Self::Recorded { columns } => {
@@ -261,6 +262,7 @@ impl<'a> Event<'a> {
 
     /// Its message, if it is about one.
     #[must_use]
+    #[inline]
     pub fn message(&self) -> Option<&'a Message<'a>> {
         match *self {
             Self::Publish { message, .. }
@@ -273,6 +275,7 @@ impl<'a> Event<'a> {
 
     /// The client that it is about, if any. For a delivery, that is the subscriber.
     #[must_use]
+    #[inline]
     pub fn client(&self) -> Option<&'a Client<'a>> {
         match *self {
             Self::Publish { client, .. }

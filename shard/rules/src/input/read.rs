@@ -3,7 +3,7 @@
 use core::net::SocketAddr;
 
 use super::sample::sample;
-use super::{Column, Column as C, Connection, Event, Message, properties};
+use super::{Column, Column as C, Connection, Event, EventKind, Message, properties};
 use crate::context::Context;
 use crate::encoding::Record;
 use crate::error::Result;
@@ -14,20 +14,40 @@ pub(crate) fn read<'a>(cx: &Context<'a>, column: Column) -> Result<Value<'a>> {
     if !cx.event.kind().has(column) {
         return Ok(Value::Undefined);
     }
-    let (kind, columns) = match *cx.event {
-        Event::Simulated { kind, columns } => (kind, columns),
-        Event::Recorded { columns } if column != C::Metadata => {
-            return Record::read(cx, columns, column);
-        }
-        _ => return of_event(cx, cx.event, column),
-    };
+    match *cx.event {
+        Event::Simulated { kind, columns } => simulated(cx, kind, columns, column),
+        Event::Recorded { columns } if column != C::Metadata => Record::read(cx, columns, column),
+        _ => of_event(cx, cx.event, column),
+    }
+}
+
+#[cold]
+fn simulated<'a>(
+    cx: &Context<'a>,
+    kind: EventKind,
+    columns: &'a [u8],
+    column: Column,
+) -> Result<Value<'a>> {
     match json::parse(cx, columns)?.member(cx, column.name().as_bytes())? {
         Some(given) => given.decode(cx),
         None => of_event(cx, &sample(kind), column),
     }
 }
 
+#[inline(always)]
 fn of_event<'a>(cx: &Context<'a>, event: &Event<'a>, column: Column) -> Result<Value<'a>> {
+    Ok(match column {
+        C::Payload if let Some(message) = event.message() => message.payload.into(),
+        C::Topic if let Some(message) = event.message() => message.topic.into(),
+        C::Qos if let Some(message) = event.message() => message.qos.bits().into(),
+        C::Clientid if let Some(client) = event.client() => client.id.into(),
+        C::Username if let Some(client) = event.client() => client.username.into(),
+        _ => return derived(cx, event, column),
+    })
+}
+
+/// The columns that need a conversion or depend on the kind of event.
+fn derived<'a>(cx: &Context<'a>, event: &Event<'a>, column: Column) -> Result<Value<'a>> {
     let now_ns = cx.environment.now_ns;
     Ok(match (column, *event) {
         (C::Event, Event::Source { source, .. }) => cx.format(format_args!("$bridges/{source}"))?,
@@ -56,8 +76,6 @@ fn of_event<'a>(cx: &Context<'a>, event: &Event<'a>, column: Column) -> Result<V
             (C::MessageReceivedAt, None) => (now_ns / 1_000_000).into(),
             _ => Value::Undefined,
         },
-        (C::Clientid, _) => event.client().map(|client| client.id).into(),
-        (C::Username, _) => event.client().and_then(|client| client.username).into(),
         (C::Peername, _) => address(cx, event.client().and_then(|client| client.peer), true)?,
         (C::Peerhost, _) => address(cx, event.client().and_then(|client| client.peer), false)?,
         (C::ClientAttrs, _) => {
@@ -126,9 +144,6 @@ const fn text<'a>(event: &Event<'a>, column: Column) -> Option<&'a str> {
 
 fn of_message<'a>(cx: &Context<'a>, message: &Message<'a>, column: Column) -> Result<Value<'a>> {
     Ok(match column {
-        C::Payload => message.payload.into(),
-        C::Topic => message.topic.into(),
-        C::Qos => message.qos.bits().into(),
         C::Id => cx.format(format_args!("{:032X}", message.id))?,
         C::Flags => cx.map([
             ("dup", message.dup.into()),

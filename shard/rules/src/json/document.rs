@@ -41,20 +41,26 @@ impl<'a> Node<'a> {
         if self.shape() != Shape::Object {
             return Ok(None);
         }
-        let (mut at, mut found, mut cost) = (1, None, 0);
-        while let Some(name) = self.spans.get(at) {
+        let (mut rest, mut found, mut cost) = (&self.spans[1..], None, 0);
+        while let [name, value, ..] = rest {
             cost += SKIP_COST;
             let is_escaped = name.shape == Shape::EscapedString;
             if is_escaped || (name.end - name.start) as usize == key.len() {
                 cost += key.len() / 8;
-                if self.child(at).string(cx)? == key {
-                    found = Some(at + 1);
+                let name = Self {
+                    spans: rest,
+                    ..self
+                }
+                .string(cx)?;
+                // Most keys differ in the first byte, which saves the call of `memcmp`.
+                if name.first() == key.first() && name == key {
+                    found = Some(rest);
                 }
             }
-            at += 1 + self.spans[at + 1].size as usize;
+            rest = &rest[1 + value.size as usize..];
         }
         cx.read(cost)?;
-        Ok(found.map(|at| self.child(at)))
+        Ok(found.map(|spans| Self { spans, ..self }.child(1)))
     }
 
     /// The element at the position that `position` computes from the length, if this is an array.
@@ -72,6 +78,7 @@ impl<'a> Node<'a> {
     }
 
     /// The value with everything in it.
+    #[inline]
     pub(crate) fn decode(self, cx: &Context<'a>) -> Result<Value<'a>> {
         cx.step(self.spans.len() / 2)?;
         cx.read(self.source().len())?;
@@ -106,21 +113,12 @@ impl<'a> Node<'a> {
         })
     }
 
-    #[inline]
+    #[inline(always)]
     fn string(self, cx: &Context<'a>) -> Result<&'a [u8]> {
-        let mut rest = self.source();
-        if self.shape() == Shape::String {
-            return Ok(rest);
+        match self.shape() {
+            Shape::String => Ok(self.source()),
+            _ => unescaped(cx, self.source()),
         }
-        let mut text = Buffer::new(cx);
-        while let Some(at) = memchr::memchr(b'\\', rest) {
-            let (character, length) = unescape(&rest[at..]).expect("the scan checked each escape");
-            text.extend(&rest[..at])?;
-            text.push_char(character)?;
-            rest = &rest[at + length..];
-        }
-        text.extend(rest)?;
-        Ok(text.finish())
     }
 
     fn shape(self) -> Shape {
@@ -145,4 +143,17 @@ impl<'a> Node<'a> {
             Some(child)
         })
     }
+}
+
+#[cold]
+fn unescaped<'a>(cx: &Context<'a>, mut rest: &[u8]) -> Result<&'a [u8]> {
+    let mut text = Buffer::new(cx);
+    while let Some(at) = memchr::memchr(b'\\', rest) {
+        let (character, length) = unescape(&rest[at..]).expect("the scan checked each escape");
+        text.extend(&rest[..at])?;
+        text.push_char(character)?;
+        rest = &rest[at + length..];
+    }
+    text.extend(rest)?;
+    Ok(text.finish())
 }

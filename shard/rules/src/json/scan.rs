@@ -1,5 +1,8 @@
 //! Validates JSON text and records where each value is.
 
+use core::hint::cold_path;
+
+use super::search::{skip_digits, skip_unescaped};
 use crate::JsonError;
 use crate::limits::JSON_DEPTH_MAX;
 
@@ -15,6 +18,17 @@ pub(super) struct Span {
     pub(super) size: u32,
 }
 
+impl Span {
+    const fn new(shape: Shape, start: usize, end: usize) -> Self {
+        Self {
+            shape,
+            start: narrow(start),
+            end: narrow(end),
+            size: 1,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
     Null,
@@ -27,26 +41,15 @@ pub(super) enum Shape {
     Object,
 }
 
-/// The bytes that a string may contain without an escape.
-const UNESCAPED: [bool; 256] = {
-    let mut table = [true; 256];
-    let mut control = 0;
-    while control < 0x20 {
-        table[control] = false;
-        control += 1;
-    }
-    table[b'"' as usize] = false;
-    table[b'\\' as usize] = false;
-    table
-};
+/// The offset after a token, or why the text is not JSON.
+type Scanned = Result<usize, JsonError>;
 
 /// Replaces `spans` with those of `text`, which is within the size limit.
 pub(super) fn scan(text: &[u8], spans: &mut Vec<Span>) -> Result<(), JsonError> {
     spans.clear();
-    str::from_utf8(text).map_err(|error| syntax(error.valid_up_to()))?;
-    let mut scanner = Scanner { text, spans };
-    let end = scanner.value(scanner.skip_space(0), 0)?;
-    let end = scanner.skip_space(end);
+    simdutf8::compat::from_utf8(text).map_err(|error| syntax(error.valid_up_to()))?;
+    let scanner = Scanner { text };
+    let end = scanner.skip_space(scanner.value(0, 0, spans)?);
     // C programs send the terminator of their string.
     if text[end..].iter().all(|&byte| byte == 0) {
         Ok(())
@@ -56,143 +59,149 @@ pub(super) fn scan(text: &[u8], spans: &mut Vec<Span>) -> Result<(), JsonError> 
 }
 
 /// Each method takes the offset where its token starts and returns the one after it.
+///
+/// It is passed by value and only containers are calls, so the text stays in registers.
+#[derive(Clone, Copy)]
 struct Scanner<'a> {
     text: &'a [u8],
-    spans: &'a mut Vec<Span>,
 }
 
 impl Scanner<'_> {
     /// The byte at `at`. Past the end it is 0, which is valid nowhere.
-    #[inline]
-    fn byte(&self, at: usize) -> u8 {
+    #[inline(always)]
+    fn byte(self, at: usize) -> u8 {
         self.text.get(at).copied().unwrap_or(0)
     }
 
-    #[inline]
-    fn skip_space(&self, mut at: usize) -> usize {
+    #[inline(always)]
+    fn skip_space(self, mut at: usize) -> usize {
         while matches!(self.byte(at), b' ' | b'\n' | b'\r' | b'\t') {
             at += 1;
         }
         at
     }
 
-    #[inline]
-    fn record(&mut self, shape: Shape, start: usize, end: usize) {
-        self.spans.push(Span {
-            shape,
-            start: narrow(start),
-            end: narrow(end),
-            size: 1,
-        });
+    /// Optional white space, then `byte`.
+    #[inline(always)]
+    fn punctuation(self, mut at: usize, byte: u8) -> Scanned {
+        if self.byte(at) != byte {
+            cold_path();
+            at = self.skip_space(at);
+            if self.byte(at) != byte {
+                return Err(syntax(at));
+            }
+        }
+        Ok(at + 1)
     }
 
-    #[inline]
-    fn value(&mut self, at: usize, depth: usize) -> Result<usize, JsonError> {
-        match self.byte(at) {
-            b'"' => self.string(at),
-            b'{' => self.container(at, depth, Shape::Object, b'}'),
-            b'[' => self.container(at, depth, Shape::Array, b']'),
-            b't' => self.word(at, b"true", Shape::True),
-            b'f' => self.word(at, b"false", Shape::False),
-            b'n' if self.byte(at + 1) == b'u' => self.word(at, b"null", Shape::Null),
-            _ => self
-                .number(at)
-                .or_else(|error| self.not_finite(at).ok_or(error)),
+    /// Optional white space, then a value.
+    #[inline(always)]
+    fn value(self, mut at: usize, depth: usize, spans: &mut Vec<Span>) -> Scanned {
+        if self.byte(at) <= b' ' {
+            at = self.skip_space(at);
         }
+        let first = self.byte(at);
+        if first == b'"' {
+            return self.string(at + 1, spans);
+        }
+        let (shape, end) = match first {
+            b'0'..=b'9' => (Shape::Number, self.unsigned(at)?),
+            b'-' if self.byte(at + 1).is_ascii_digit() => (Shape::Number, self.unsigned(at + 1)?),
+            b'{' => return self.container::<b'}'>(at, depth, spans),
+            b'[' => return self.container::<b']'>(at, depth, spans),
+            b't' => (Shape::True, self.word(at, b"true")?),
+            b'f' => (Shape::False, self.word(at, b"false")?),
+            b'n' if self.byte(at + 1) == b'u' => (Shape::Null, self.word(at, b"null")?),
+            _ => (Shape::Null, self.not_finite(at)?),
+        };
+        spans.push(Span::new(shape, at, end));
+        Ok(end)
     }
 
     /// What `printf` and JavaScript write for a float that JSON cannot express. It reads as `null`.
     #[cold]
-    fn not_finite(&mut self, start: usize) -> Option<usize> {
+    fn not_finite(self, start: usize) -> Scanned {
         let at = start + usize::from(self.byte(start) == b'-');
         let is_next = |word: &&[u8]| {
             let next = self.text.get(at..at + word.len());
             next.is_some_and(|next| next.eq_ignore_ascii_case(word))
         };
         let words: [&[u8]; 3] = [b"nan", b"infinity", b"inf"];
-        let end = at + words.into_iter().find(is_next)?.len();
-        self.record(Shape::Null, start, end);
-        Some(end)
+        Ok(at + words.into_iter().find(is_next).ok_or(syntax(at))?.len())
     }
 
-    fn container(
-        &mut self,
+    /// The object or array that `CLOSE` ends.
+    #[inline(never)]
+    fn container<const CLOSE: u8>(
+        self,
         start: usize,
         depth: usize,
-        shape: Shape,
-        close: u8,
-    ) -> Result<usize, JsonError> {
+        spans: &mut Vec<Span>,
+    ) -> Scanned {
         if depth == JSON_DEPTH_MAX {
             return Err(JsonError::TooDeep);
         }
-        let own = self.spans.len();
-        self.record(shape, start, start);
-        let mut at = self.skip_space(start + 1);
-        let mut more = self.byte(at) != close;
-        while more {
-            if shape == Shape::Object {
-                self.require(at, b'"')?;
-                at = self.string(at)?;
-                at = self.skip_space(at);
-                self.require(at, b':')?;
-                at = self.skip_space(at + 1);
-            }
-            at = self.value(at, depth + 1)?;
-            at = self.skip_space(at);
-            more = self.byte(at) == b',';
-            if more {
-                at = self.skip_space(at + 1);
-            }
-        }
-        self.require(at, close)?;
-        self.spans[own].size = narrow(self.spans.len() - own);
-        self.spans[own].end = narrow(at + 1);
-        Ok(at + 1)
-    }
-
-    #[inline]
-    fn require(&self, at: usize, byte: u8) -> Result<(), JsonError> {
-        if self.byte(at) == byte {
-            Ok(())
+        let shape = if CLOSE == b'}' {
+            Shape::Object
         } else {
-            Err(syntax(at))
-        }
-    }
-
-    #[inline]
-    fn string(&mut self, quote: usize) -> Result<usize, JsonError> {
-        let mut shape = Shape::String;
-        let mut at = quote + 1;
-        loop {
-            while UNESCAPED[usize::from(self.byte(at))] {
-                at += 1;
-            }
-            if self.byte(at) == b'"' {
-                self.record(shape, quote + 1, at);
-                return Ok(at + 1);
-            }
-            let (_, length) = unescape(&self.text[at..]).ok_or(syntax(at))?;
-            shape = Shape::EscapedString;
-            at += length;
-        }
-    }
-
-    fn word(&mut self, at: usize, word: &[u8], shape: Shape) -> Result<usize, JsonError> {
-        if !self.text[at..].starts_with(word) {
-            return Err(syntax(at));
-        }
-        self.record(shape, at, at + word.len());
-        Ok(at + word.len())
-    }
-
-    #[inline]
-    fn number(&mut self, start: usize) -> Result<usize, JsonError> {
-        let mut at = start + usize::from(self.byte(start) == b'-');
-        at = if self.byte(at) == b'0' {
-            at + 1
-        } else {
-            self.digits(at)?
+            Shape::Array
         };
+        let own = spans.len();
+        spans.push(Span::new(shape, start, start));
+        let mut at = self.skip_space(start + 1);
+        if self.byte(at) != CLOSE {
+            loop {
+                if shape == Shape::Object {
+                    at = self.string(self.punctuation(at, b'"')?, spans)?;
+                    at = self.punctuation(at, b':')?;
+                }
+                at = self.value(at, depth + 1, spans)?;
+                let Ok(next) = self.punctuation(at, b',') else {
+                    break;
+                };
+                at = next;
+            }
+        }
+        let end = self.punctuation(at, CLOSE)?;
+        spans[own].size = narrow(spans.len() - own);
+        spans[own].end = narrow(end);
+        Ok(end)
+    }
+
+    /// The rest of a string after its opening quote.
+    #[inline(always)]
+    fn string(self, start: usize, spans: &mut Vec<Span>) -> Scanned {
+        let (mut shape, mut end) = (Shape::String, skip_unescaped(self.text, start));
+        if self.byte(end) != b'"' {
+            (shape, end) = (Shape::EscapedString, self.escaped(end)?);
+        }
+        spans.push(Span::new(shape, start, end));
+        Ok(end + 1)
+    }
+
+    /// The content of a string from its first escape on.
+    #[cold]
+    fn escaped(self, mut at: usize) -> Scanned {
+        while self.byte(at) != b'"' {
+            let (_, length) = unescape(&self.text[at..]).ok_or(syntax(at))?;
+            at = skip_unescaped(self.text, at + length);
+        }
+        Ok(at)
+    }
+
+    #[inline(always)]
+    fn word(self, at: usize, word: &[u8]) -> Scanned {
+        let is_next = self.text[at..].starts_with(word);
+        is_next.then_some(at + word.len()).ok_or(syntax(at))
+    }
+
+    /// A number from its first digit on.
+    #[inline(always)]
+    fn unsigned(self, start: usize) -> Scanned {
+        let mut at = start + 1;
+        if self.byte(start) != b'0' {
+            at = skip_digits(self.text, at);
+        }
         if self.byte(at) == b'.' {
             at = self.digits(at + 1)?;
         }
@@ -200,16 +209,12 @@ impl Scanner<'_> {
             let sign = matches!(self.byte(at + 1), b'+' | b'-');
             at = self.digits(at + 1 + usize::from(sign))?;
         }
-        self.record(Shape::Number, start, at);
         Ok(at)
     }
 
-    #[inline]
-    fn digits(&self, start: usize) -> Result<usize, JsonError> {
-        let mut at = start;
-        while self.byte(at).is_ascii_digit() {
-            at += 1;
-        }
+    #[inline(always)]
+    fn digits(self, start: usize) -> Scanned {
+        let at = skip_digits(self.text, start);
         if at == start { Err(syntax(at)) } else { Ok(at) }
     }
 }

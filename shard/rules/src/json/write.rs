@@ -1,9 +1,11 @@
 //! Writes values as JSON or as text.
 
+use super::search::{is_plain, skip_unescaped};
 use crate::buffer::Buffer;
 use crate::context::Context;
 use crate::error::Result;
 use crate::limits::VALUE_DEPTH_MAX;
+use crate::number::write_float;
 use crate::{EvalError, Value};
 
 /// What becomes of a string that is not UTF-8.
@@ -31,6 +33,7 @@ pub(crate) fn to_lossy_json<'a>(cx: &Context<'a>, value: &Value<'_>) -> Result<&
 }
 
 /// Appends a string unchanged, undefined as `undefined`, and any other value as JSON.
+#[inline]
 pub(crate) fn write_text(out: &mut Buffer<'_, '_, u8>, value: &Value<'_>) -> Result<()> {
     match value {
         Value::String(bytes) => out.extend(bytes),
@@ -53,13 +56,18 @@ fn write_nested(
         Value::Undefined | Value::Null => out.extend(b"null"),
         Value::Bool(true) => out.extend(b"true"),
         Value::Bool(false) => out.extend(b"false"),
-        Value::Integer(number) => write!(out, "{number}"),
-        Value::Float(number) => write!(out, "{number:?}"),
+        Value::Integer(number) => match i64::try_from(*number) {
+            Ok(number) => out.extend(itoa::Buffer::new().format(number).as_bytes()),
+            Err(_) => write!(out, "{number}"),
+        },
+        Value::Float(number) => write_float(out, *number),
         Value::String(bytes) => write_string(out, bytes, binary),
         Value::Array(items) => {
             out.push(b'[')?;
             for (at, item) in items.iter().enumerate() {
-                out.extend(if at == 0 { b"" } else { b"," })?;
+                if at > 0 {
+                    out.push(b',')?;
+                }
                 write_nested(out, item, depth + 1, binary)?;
             }
             out.push(b']')
@@ -69,7 +77,9 @@ fn write_nested(
             out.push(b'{')?;
             let defined = entries.iter().filter(|(_, value)| value.is_defined());
             for (at, (key, value)) in defined.enumerate() {
-                out.extend(if at == 0 { b"" } else { b"," })?;
+                if at > 0 {
+                    out.push(b',')?;
+                }
                 write_string(out, key, binary)?;
                 out.push(b':')?;
                 let inner = match binary {
@@ -84,23 +94,38 @@ fn write_nested(
 }
 
 fn write_string(out: &mut Buffer<'_, '_, u8>, bytes: &[u8], binary: Binary<'_>) -> Result<()> {
-    let needs_escape = |&byte: &u8| byte < 0x20 || byte == b'"' || byte == b'\\';
     out.context.read(bytes.len())?;
     out.push(b'"')?;
+    if is_plain(bytes) {
+        out.extend(bytes)?;
+    } else if simdutf8::basic::from_utf8(bytes).is_ok() {
+        write_escaped(out, bytes)?;
+    } else {
+        write_binary(out, bytes, binary)?;
+    }
+    out.push(b'"')
+}
+
+fn write_escaped(out: &mut Buffer<'_, '_, u8>, mut text: &[u8]) -> Result<()> {
+    loop {
+        let at = skip_unescaped(text, 0);
+        out.extend(&text[..at])?;
+        match text.get(at) {
+            None => return Ok(()),
+            Some(b'\n') => out.extend(b"\\n"),
+            Some(b'\r') => out.extend(b"\\r"),
+            Some(b'\t') => out.extend(b"\\t"),
+            Some(&byte @ (b'"' | b'\\')) => out.extend(&[b'\\', byte]),
+            Some(byte) => write!(out, "\\u{byte:04x}"),
+        }?;
+        text = &text[at + 1..];
+    }
+}
+
+#[cold]
+fn write_binary(out: &mut Buffer<'_, '_, u8>, bytes: &[u8], binary: Binary<'_>) -> Result<()> {
     for chunk in bytes.utf8_chunks() {
-        let mut rest = chunk.valid().as_bytes();
-        while let Some(at) = rest.iter().position(needs_escape) {
-            out.extend(&rest[..at])?;
-            match rest[at] {
-                b'\n' => out.extend(b"\\n"),
-                b'\r' => out.extend(b"\\r"),
-                b'\t' => out.extend(b"\\t"),
-                byte @ (b'"' | b'\\') => out.extend(&[b'\\', byte]),
-                byte => write!(out, "\\u{byte:04x}"),
-            }?;
-            rest = &rest[at + 1..];
-        }
-        out.extend(rest)?;
+        write_escaped(out, chunk.valid().as_bytes())?;
         if !chunk.invalid().is_empty() {
             if let Binary::Refuse(member) = binary {
                 return Err(not_text(member));
@@ -108,7 +133,7 @@ fn write_string(out: &mut Buffer<'_, '_, u8>, bytes: &[u8], binary: Binary<'_>) 
             out.push_char(char::REPLACEMENT_CHARACTER)?;
         }
     }
-    out.push(b'"')
+    Ok(())
 }
 
 #[cold]

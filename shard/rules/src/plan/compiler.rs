@@ -36,6 +36,7 @@ pub(crate) fn compile(
     let output = compiler.scope.into_iter();
     let plan = Plan {
         slots: compiler.slots,
+        paths: compiler.paths.len(),
         fields,
         condition,
         each,
@@ -59,6 +60,8 @@ pub(super) struct Compiler<'a> {
     /// How many constant regular expressions there are so far.
     pub(super) patterns: usize,
     pub(super) uses: Uses,
+    /// The index of each cached path, by its column and keys.
+    pub(super) paths: BTreeMap<Vec<String>, usize>,
     columns: Vec<Column>,
     /// The names that the current list of fields has defined.
     scope: BTreeMap<String, Binding>,

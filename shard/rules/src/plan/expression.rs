@@ -1,22 +1,17 @@
 //! Compiles expressions, and resolves their functions.
 
 use super::compiler::{Compiled, Compiler, PAYLOAD};
-use super::{Expr, Step, Variable};
+use super::{Expr, Root, Step, Variable};
 use crate::Diagnostic;
 use crate::functions::{self, Pattern};
 use crate::limits::PATTERNS_MAX;
-use crate::syntax::{self, Expr as Source, Literal, Name};
+use crate::syntax::{self, Expr as Source, Literal, Name, Path};
 
 impl Compiler<'_> {
     pub(super) fn expression(&mut self, source: &Source) -> Compiled<Expr> {
         Ok(match source {
             Source::Literal(literal) => Expr::Literal(literal.clone()),
-            Source::Path(path) => Expr::Variable(Variable {
-                roots: self.resolve(&path.root),
-                is_strict: path.root.text == PAYLOAD && !path.steps.is_empty(),
-                steps: self.steps(&path.steps)?,
-                range: path.range,
-            }),
+            Source::Path(path) => self.path(path)?,
             Source::Array(items) => Expr::Array(self.expressions(items)?),
             Source::Range(first, last) => Expr::Range(*first, *last),
             Source::Call(name, arguments) => self.call(name, arguments)?,
@@ -70,6 +65,31 @@ impl Compiler<'_> {
             syntax::Step::Index(index) => self.expression(index).map(Step::Index),
         };
         source.iter().map(step).collect()
+    }
+
+    fn path(&mut self, path: &Path) -> Compiled<Expr> {
+        let variable = Variable {
+            roots: self.resolve(&path.root),
+            is_strict: path.root.text == PAYLOAD && !path.steps.is_empty(),
+            steps: self.steps(&path.steps)?,
+            range: path.range,
+        };
+        let is_column = matches!(variable.roots[..], [Root::Column(_)]);
+        if !is_column || path.steps.is_empty() || path.range.is_some() {
+            return Ok(Expr::Variable(variable));
+        }
+        let mut names = vec![path.root.text.clone()];
+        for step in &path.steps {
+            match step {
+                syntax::Step::Key(key) => names.push(key.clone()),
+                syntax::Step::Index(_) => return Ok(Expr::Variable(variable)),
+            }
+        }
+        let next = self.paths.len();
+        Ok(Expr::Cached(
+            *self.paths.entry(names).or_insert(next),
+            variable,
+        ))
     }
 
     fn boxed(&mut self, source: &Source) -> Compiled<Box<Expr>> {
