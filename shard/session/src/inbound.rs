@@ -125,6 +125,12 @@ impl Inbound {
         self.open < limits.receive_max
     }
 
+    /// How many more publishes the client may have unacknowledged.
+    #[must_use]
+    pub const fn quota(&self, limits: &InboundLimits) -> u16 {
+        limits.receive_max.saturating_sub(self.open)
+    }
+
     /// Handles a QoS 2 PUBLISH, regardless of its DUP flag. A repeated call returns the same result, except after
     /// [`InboundOutcome::New`].
     ///

@@ -163,6 +163,14 @@ impl Outbound {
         })
     }
 
+    /// Whether `count` messages that are not kept fit into the window.
+    #[inline]
+    #[must_use]
+    pub fn has_room_for(&self, count: usize) -> bool {
+        let open = self.flight.as_ref().map_or(0, |flight| flight.open());
+        self.has_room() && open + count <= usize::from(self.window)
+    }
+
     /// Adds a QoS 1 or 2 delivery that is being sent, and returns its packet ID.
     ///
     /// `None` allocates no ID and indicates a caller error: a full window, or QoS 0.

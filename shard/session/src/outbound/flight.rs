@@ -310,8 +310,7 @@ impl Flight {
 
     /// The ring index of `id`, if it is in range.
     fn ring_index(&self, id: PacketId) -> Option<usize> {
-        let first = usize::from(self.first?.value());
-        let ring_index = (usize::from(id.value()) + IDS - first) % IDS;
+        let ring_index = distance(self.first?, id);
         (ring_index < self.ring.len()).then_some(ring_index)
     }
 
@@ -334,8 +333,8 @@ impl Flight {
 
     /// Whether `id` directly follows the ring's last slot.
     fn follows_ring(&self, id: PacketId) -> bool {
-        let first = self.first.map_or(1, |first| usize::from(first.value()));
-        (first - 1 + self.ring.len()) % IDS + 1 == usize::from(id.value())
+        let distance = distance(self.first.unwrap_or(FIRST), id);
+        distance == self.ring.len() || distance + IDS == self.ring.len()
     }
 
     /// Removes the first slot and moves its entry, if any, to `stragglers`.
@@ -349,6 +348,7 @@ impl Flight {
         self.drop_front();
     }
 
+    #[inline]
     fn drop_front(&mut self) {
         self.ring.pop_front();
         self.first = self.first.map(following);
@@ -361,6 +361,12 @@ pub(super) fn following(id: PacketId) -> PacketId {
         .checked_add(1)
         .and_then(PacketId::new)
         .unwrap_or(FIRST)
+}
+
+/// The number of steps from one packet ID to another. Wrapping skips the invalid ID 0.
+fn distance(from: PacketId, to: PacketId) -> usize {
+    let (steps, wraps) = to.value().overflowing_sub(from.value());
+    usize::from(steps) - usize::from(wraps)
 }
 
 fn ids_from(first: Option<PacketId>) -> impl Iterator<Item = PacketId> {
