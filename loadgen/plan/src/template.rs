@@ -111,8 +111,10 @@ impl Template {
         self.parts.iter().map(bytes).sum()
     }
 
-    /// Appends the expansion to `out`.
-    pub fn render(&self, place: &TemplateContext, out: &mut String) {
+    /// Expands the variables.
+    #[must_use]
+    pub fn text(&self, place: &TemplateContext) -> String {
+        let mut out = String::with_capacity(self.bytes_max());
         for (at, part) in (0..).zip(&self.parts) {
             let number = match part {
                 Part::Literal(text) => {
@@ -133,13 +135,6 @@ impl Template {
             };
             let _ = write!(out, "{number}");
         }
-    }
-
-    /// Returns the expansion.
-    #[must_use]
-    pub fn text(&self, place: &TemplateContext) -> String {
-        let mut out = String::new();
-        self.render(place, &mut out);
         out
     }
 }

@@ -121,14 +121,37 @@ impl Inflight {
         let done = *sent;
         sent.waits_for = WaitsFor::Nothing;
         self.open -= 1;
-        while self
-            .sent
-            .front()
-            .is_some_and(|sent| sent.waits_for == WaitsFor::Nothing)
-        {
-            self.sent.pop_front();
-        }
+        self.pop_finished();
         Some(done)
+    }
+
+    /// Completes the oldest QoS 1 messages while they match `packet_ids` and share their timestamps.
+    /// Returns the first of them and their number.
+    #[inline]
+    pub(crate) fn finish_batch(
+        &mut self,
+        packet_ids: impl Iterator<Item = u16>,
+    ) -> Option<(Sent, u16)> {
+        let first = *self.sent.front()?;
+        let mut count = 0;
+        for packet_id in packet_ids {
+            let matches = |sent: &mut Sent| {
+                (sent.packet_id, sent.waits_for) == (packet_id, WaitsFor::Puback)
+                    && (sent.intended, sent.at) == (first.intended, first.at)
+            };
+            if self.sent.pop_front_if(matches).is_none() {
+                break;
+            }
+            count += 1;
+        }
+        self.open -= count;
+        self.pop_finished();
+        (count > 0).then_some((first, count))
+    }
+
+    fn pop_finished(&mut self) {
+        let is_finished = |sent: &mut Sent| sent.waits_for == WaitsFor::Nothing;
+        while self.sent.pop_front_if(is_finished).is_some() {}
     }
 
     /// Completes the oldest message, for peers that do not echo packet ids.
@@ -212,5 +235,26 @@ mod tests {
         assert!(inflight.has_room(2));
         assert_eq!(inflight.finish_oldest().map(|sent| sent.sequence), Some(1));
         assert_eq!(inflight.finish_oldest(), None);
+    }
+
+    #[test]
+    fn a_batch_ends_at_a_gap_or_another_send_time() {
+        let mut inflight = Inflight::default();
+        for (sequence, second) in (0..).zip([1, 1, 1, 2, 2]) {
+            inflight.push(
+                sequence,
+                WaitsFor::Puback,
+                Instant::ZERO,
+                Instant::from_secs(second),
+            );
+        }
+        let mut finish = |ids: &[u16]| {
+            let batch = inflight.finish_batch(ids.iter().copied());
+            batch.map(|(first, count)| (first.sequence, count))
+        };
+        assert_eq!(finish(&[3, 2]), None);
+        assert_eq!(finish(&[2, 3, 5]), Some((0, 2)));
+        assert_eq!(finish(&[4, 5, 6]), Some((2, 1)));
+        assert_eq!(inflight.open(), 2);
     }
 }

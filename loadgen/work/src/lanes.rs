@@ -13,7 +13,7 @@ use loadgen_plan::Transport;
 use wire_mqtt::{Frame, PacketType, Publish, Side, Version, connect_version, frame};
 
 use crate::limits::PACKET_BYTES_MAX;
-use crate::stamp;
+use crate::stamp::Stamp;
 use deliveries::Deliveries;
 use subscribing::Subscribing;
 
@@ -215,9 +215,9 @@ impl Lanes {
 
     fn lane_of(&self, packet: &[u8]) -> usize {
         let publish = Publish::decode(packet, self.version, Side::Server).ok();
-        let sequence = publish.and_then(|publish| stamp::sequence(publish.payload));
+        let stamp = publish.and_then(|publish| Stamp::parse(publish.payload, 0));
         // A payload without a stamp clears a retained message.
-        sequence.map_or(0, |sequence| 1 + (sequence % self.own) as usize)
+        stamp.map_or(0, |stamp| 1 + (stamp.sequence % self.own) as usize)
     }
 
     /// Sends an acknowledgement on the lane of its PUBLISH, with the original packet id.

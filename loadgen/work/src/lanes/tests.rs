@@ -43,7 +43,7 @@ fn message(sequence: u32, qos: Qos, id: u16) -> Vec<u8> {
         sent: None,
     };
     let mut payload = Vec::new();
-    Filler::new(1, 64, &[]).append(20, &stamp, &mut payload);
+    Filler::new(1, 64).append(20, &stamp, &mut payload);
     let topic = TopicName::try_from("a/b").expect("it is a topic");
     bytes(&Packet::Publish(Publish {
         qos,

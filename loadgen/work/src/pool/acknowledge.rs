@@ -7,6 +7,9 @@ use super::ClientPool;
 use crate::Out;
 use crate::inflight::{Sent, WaitsFor};
 
+/// The first byte of a PUBACK.
+pub(super) const PUBACK: u8 = 0x40;
+
 impl ClientPool {
     /// Handles an acknowledgement packet from the broker.
     pub(super) fn acknowledged(
@@ -71,23 +74,57 @@ impl ClientPool {
         } else {
             inflight.finish(packet_id, waits_for)?
         };
-        self.counters.unacknowledged -= 1;
-        let backlog_len = publisher.backlog_len() > 0;
+        self.record_acknowledged(at, &sent, 1, reason, now);
+        Some(sent)
+    }
+
+    /// Handles the leading PUBACK packets of `bytes` that complete the oldest batch of messages.
+    /// Returns the bytes consumed.
+    #[inline]
+    pub(super) fn acknowledge_batch(
+        &mut self,
+        local: u32,
+        bytes: &[u8],
+        now: Instant,
+    ) -> Option<usize> {
+        let at = self.members[local as usize].publisher? as usize;
+        let ids = bytes
+            .as_chunks::<4>()
+            .0
+            .iter()
+            .map_while(|packet| match *packet {
+                [PUBACK, 2, high, low] => Some(u16::from_be_bytes([high, low])),
+                _ => None,
+            });
+        let (first, count) = self.publishers[at].inflight.as_mut()?.finish_batch(ids)?;
+        self.record_acknowledged(at, &first, count, ReasonCode::Success, now);
+        Some(4 * usize::from(count))
+    }
+
+    /// Accounts for `count` completed messages that start at `first` and share its timestamps.
+    fn record_acknowledged(
+        &mut self,
+        at: usize,
+        first: &Sent,
+        count: u16,
+        reason: ReasonCode,
+        now: Instant,
+    ) {
+        let sequences = first.sequence..first.sequence.saturating_add(count.into());
+        let (publisher, count) = (&mut self.publishers[at], u64::from(count));
+        self.counters.unacknowledged -= count;
         if reason.is_error() {
-            let next = sent.sequence.saturating_add(1);
-            publisher.uncertain.add(sent.sequence..next);
-            self.counters.tally.messages.refused += 1;
+            publisher.uncertain.add(sequences.clone());
+            self.counters.tally.messages.refused += count;
         } else {
-            self.counters.tally.messages.acknowledged += 1;
-            let waited = now.as_nanos().saturating_sub(sent.at.as_nanos());
-            let tally = self.counters.tally_of(sent.intended);
-            tally.acknowledged.saturating_record(waited);
+            self.counters.tally.messages.acknowledged += count;
+            let latency = now.as_nanos().saturating_sub(first.at.as_nanos());
+            let tally = self.counters.tally_of(first.intended);
+            tally.acknowledged.saturating_record_n(latency, count);
         }
-        let closed = publisher.window.is_some();
-        self.confirm(at, sent.sequence..sent.sequence.saturating_add(1), 1, now);
-        if backlog_len || closed {
+        if !publisher.backlog.is_empty() || publisher.window.is_some() {
             self.queue_send(at);
         }
-        Some(sent)
+        self.confirm(at, sequences, 1, now);
     }
 }

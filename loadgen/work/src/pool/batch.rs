@@ -3,9 +3,12 @@
 use wire_message::{Instant, Qos};
 
 use super::ClientPool;
+use super::acknowledge::PUBACK;
 use super::deliver::Delivery;
 use super::group::Source;
-use crate::stamp::{self, Stamp};
+use super::header::packet_id_at;
+use crate::Out;
+use crate::stamp::{Series, Stamp};
 
 /// The current batch within one read, if any.
 #[derive(Debug, Default)]
@@ -66,6 +69,26 @@ impl BatchState<'_> {
             && delivery.qos == self.qos
             && delivery.topic == self.topic
     }
+
+    /// Counts the leading packets of `bytes` that continue `series` and whose header is accepted.
+    #[inline]
+    fn count_successors(
+        &self,
+        series: &Series<'_>,
+        bytes: &[u8],
+        (header_bytes, packet_bytes): (usize, usize),
+        accepts: impl Fn(&[u8]) -> bool,
+    ) -> u32 {
+        let mut count = 0;
+        for packet in bytes.chunks_exact(packet_bytes) {
+            let (header, payload) = packet.split_at(header_bytes);
+            if !series.matches(payload, self.next.wrapping_add(count)) || !accepts(header) {
+                break;
+            }
+            count += 1;
+        }
+        count
+    }
 }
 
 /// Compares two headers of equal length, avoiding `memcmp` for typical lengths.
@@ -104,45 +127,45 @@ impl ClientPool {
         continues
     }
 
-    /// Extends the batch with the leading packets of `bytes` and returns the bytes consumed.
+    /// Extends the batch with the leading packets of `bytes`, acknowledges them, and returns the bytes
+    /// consumed.
     ///
-    /// `packet` is the last QoS 0 packet and ends with `payload`. Its successors are compared with
-    /// their expected bytes instead of being decoded.
+    /// `packet` was just delivered with QoS 0 or 1, and ends with `payload`. Its successors are
+    /// compared with their expected bytes instead of being decoded.
     #[inline]
     pub(super) fn extend_batch_from_bytes(
         &mut self,
         batch: &mut Batch<'_>,
         (packet, payload): (&[u8], &[u8]),
         bytes: &[u8],
+        out: &mut Out,
     ) -> usize {
-        let (size, front) = (packet.len(), packet.len() - payload.len());
-        let (Some(known), Some(next)) = (&mut batch.0, bytes.get(..size)) else {
+        let Some(known) = batch.0.as_mut().filter(|_| bytes.len() >= packet.len()) else {
             return 0;
         };
-        // Open-loop messages have distinct timestamps, so stop early.
-        if stamp::times(&next[front..]) != stamp::times(payload) {
+        let header = &packet[..packet.len() - payload.len()];
+        let sizes = (header.len(), packet.len());
+        let series = self.filler.series(payload.len(), &known.stamp);
+        let id_at = (known.qos != Qos::AtMostOnce).then(|| packet_id_at(packet, known.topic));
+        let messages = match id_at {
+            None => known.count_successors(&series, bytes, sizes, |next| are_same(next, header)),
+            Some(at) => known.count_successors(&series, bytes, sizes, |next| {
+                are_same(&next[..at], &header[..at])
+                    && next[at..at + 2] != [0, 0]
+                    && next[at + 2..].iter().eq(&header[at + 2..])
+            }),
+        };
+        let Origin { at, epoch, .. } = known.origin;
+        if !self.checker.try_advance_by(at, known.next, messages, epoch) {
             return 0;
         }
-        let Some(series) = self.filler.series(payload.len(), &known.stamp) else {
-            return 0;
-        };
-        let mut messages = 0;
-        for next in bytes.chunks_exact(size) {
-            let (own, payload) = next.split_at(front);
-            let sequence = known.next.wrapping_add(messages);
-            if !series.is(payload, sequence) || !are_same(own, &packet[..front]) {
-                break;
+        let taken = messages as usize * packet.len();
+        if let Some(at) = id_at.filter(|_| !self.plan.target.raw) {
+            for next in bytes[..taken].chunks_exact(packet.len()) {
+                out.bytes
+                    .extend_from_slice(&[PUBACK, 2, next[at], next[at + 1]]);
             }
-            messages += 1;
         }
-        let origin = &known.origin;
-        if !self
-            .checker
-            .try_advance_by(origin.at, known.next, messages, origin.epoch)
-        {
-            return 0;
-        }
-        let taken = messages as usize * size;
         known.next = known.next.wrapping_add(messages);
         known.messages += messages;
         known.bytes += taken as u64;

@@ -16,9 +16,6 @@ use super::{ClientPool, Counters};
 use crate::checker::Checker;
 use crate::stamp::Filler;
 
-/// Number of payload sizes with precomputed checksums; small because the lookup is linear.
-const SIZES_PREPARED: usize = 4;
-
 /// Bytes of the largest will.
 const WILL_BYTES_MAX: u32 = 65_535;
 
@@ -36,15 +33,7 @@ pub(super) fn pool(
     });
     let bitmap_bases = counts.collect();
     let sizes = plan.groups.iter().map(payload_bytes_max);
-    let publishing = plan
-        .groups
-        .iter()
-        .filter_map(|group| group.publish.as_ref());
-    let common = publishing
-        .map(|publishing| publishing.size.max())
-        .take(SIZES_PREPARED);
-    let common = common.collect::<Vec<_>>();
-    let filler = Filler::new(plan.seed, sizes.max().unwrap_or(0), &common);
+    let filler = Filler::new(plan.seed, sizes.max().unwrap_or(0));
     let scan = Scan::new(&plan);
     let mut pool = ClientPool {
         plan,

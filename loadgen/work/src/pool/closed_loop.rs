@@ -76,7 +76,7 @@ impl ClientPool {
             return;
         }
         let publisher = &mut self.publishers[at as usize];
-        let mut waits = publisher.backlog_len() > 0 || publisher.clears > 0;
+        let mut waits = !publisher.backlog.is_empty() || publisher.clears > 0;
         if let Some(window) = &mut publisher.window {
             // Without subscribers or acknowledgements, write completion is the only feedback.
             if left == 0 && window.needs_no_confirmation() {

@@ -1,9 +1,9 @@
 //! Counters and latency histograms of a pool.
 
 use core::ops::Range;
-use loadgen_plan::Until;
 use std::collections::BTreeMap;
 
+use loadgen_plan::Until;
 use loadgen_report::Tally;
 use wire_message::Instant;
 

@@ -86,26 +86,60 @@ impl PublishHeader {
                     .expect("header sizes are validated");
             packet.split_off(fixed as usize)
         };
-        let (mut bytes, ones) = (encode(&[0; 8]), encode(&[0xff; 8]));
+        let (bytes, ones) = (encode(&[0; 8]), encode(&[0xff; 8]));
         let differs = bytes.iter().zip(&ones).position(|(zero, one)| zero != one);
         let from_end = differs.map_or(0, |at| bytes.len() - at);
-        let mut topic_at = 0;
+        let topic_end = 2 + usize::from(u16::from_be_bytes([bytes[0], bytes[1]]));
+        Self::assemble(
+            publishing,
+            &bytes[2..topic_end],
+            &bytes[topic_end..],
+            from_end,
+        )
+    }
+
+    /// The same header with the topic expanded for `place`.
+    pub(super) fn with_topic(&self, publishing: &Publishing, place: &TemplateContext) -> Self {
+        let topic = publishing.topic.text(place);
+        let rest = &self.bytes[self.packet_id_at()..];
+        Self::assemble(
+            publishing,
+            topic.as_bytes(),
+            rest,
+            self.correlation_from_end.into(),
+        )
+    }
+
+    /// Joins a topic and the encoded packet id and properties in `rest`.
+    fn assemble(publishing: &Publishing, topic: &[u8], rest: &[u8], from_end: usize) -> Self {
+        let narrow = |bytes: usize| u16::try_from(bytes).expect("header sizes are validated");
+        let variable = 2 + topic.len() + rest.len();
+        let mut bytes = Vec::new();
         if let Size::Fixed(payload) = publishing.size {
-            let first = first_byte(publishing.qos, publishing.retain);
-            let mut fixed = Vec::new();
-            put_fixed_header(first, short(bytes.len()) + payload, &mut fixed);
-            topic_at = fixed.len();
-            fixed.append(&mut bytes);
-            bytes = fixed;
+            let remaining = short(variable) + payload;
+            bytes.reserve_exact(1 + varint_size(remaining) as usize + variable);
+            put_fixed_header(
+                first_byte(publishing.qos, publishing.retain),
+                remaining,
+                &mut bytes,
+            );
         }
-        let topic = u16::from_be_bytes([bytes[topic_at], bytes[topic_at + 1]]);
-        let narrow = |at: usize| u16::try_from(at).unwrap_or(0);
+        let topic_at = bytes.len();
+        bytes.reserve_exact(variable);
+        bytes.extend_from_slice(&narrow(topic.len()).to_be_bytes());
+        bytes.extend_from_slice(topic);
+        bytes.extend_from_slice(rest);
         Self {
-            packet_id_at: narrow(topic_at + 2 + usize::from(topic)),
-            topic_at: narrow(topic_at),
-            correlation_from_end: narrow(from_end),
             bytes: bytes.into_boxed_slice(),
+            topic_at: narrow(topic_at),
+            packet_id_at: narrow(topic_at + 2 + topic.len()),
+            correlation_from_end: narrow(from_end),
         }
+    }
+
+    /// Offset of the packet id in [`Self::bytes`].
+    pub(super) fn packet_id_at(&self) -> usize {
+        self.packet_id_at.into()
     }
 
     /// Bytes of a PUBLISH with a payload of `payload` bytes.
@@ -159,6 +193,12 @@ impl PublishHeader {
             out[packet] |= u8::from(message.dup) * DUP;
         }
     }
+}
+
+/// Offset of the packet id in an encoded PUBLISH with this topic.
+pub(super) fn packet_id_at(packet: &[u8], topic: &[u8]) -> usize {
+    let length_bytes = 1 + packet[1..].iter().take_while(|byte| **byte >= 0x80).count();
+    1 + length_bytes + 2 + topic.len()
 }
 
 /// The first byte of a PUBLISH without DUP.
@@ -216,5 +256,10 @@ impl Alias {
         } else {
             &self.introduce
         }
+    }
+
+    /// The header without a topic, once the broker knows the alias.
+    pub(super) fn established(&self) -> Option<&PublishHeader> {
+        self.is_known.then_some(&self.after)
     }
 }

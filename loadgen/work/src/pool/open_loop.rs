@@ -58,7 +58,7 @@ impl ClientPool {
             };
             let at = (state.publishers + place) as usize;
             let publisher = &self.publishers[at];
-            let backlog_len = u32::try_from(publisher.backlog_len()).unwrap_or(u32::MAX);
+            let backlog_len = u32::try_from(publisher.backlog.len()).unwrap_or(u32::MAX);
             let ready = self.members[publisher.member as usize].phase == Phase::Ready;
             if ready && publisher.sequence.saturating_add(backlog_len) < limit {
                 return Some(at);
@@ -68,10 +68,10 @@ impl ClientPool {
     }
 
     fn due(&mut self, at: usize, due: Instant, now: Instant, out: &mut Out) {
-        if self.publishers[at].backlog_len() == 0 && self.can_send(at) {
+        if self.publishers[at].backlog.is_empty() && self.can_send(at) {
             let lag = now.as_nanos().saturating_sub(due.as_nanos());
             self.counters.tally.lag.saturating_record(lag);
-            self.send(at, due, now, out);
+            self.send(at, 1, due, now, out);
             let local = self.publishers[at].member;
             self.assign(local, now, out);
         } else {

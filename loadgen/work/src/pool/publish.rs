@@ -4,18 +4,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use wire_message::{Instant, Qos};
-use wire_mqtt::{AckKind, PacketId, ReasonCode, encode_ack};
+use wire_mqtt::{AckKind, ReasonCode, encode_ack};
 
 use super::ClientPool;
-use super::header::{Alias, PublishHeader};
+use super::header::Alias;
 use super::member::Phase;
 use super::publisher::{Outgoing, PayloadContext};
 use crate::Out;
 use crate::inflight::WaitsFor;
 use crate::limits::QUEUED_BYTES_MAX;
-
-/// The raw relay acknowledges every message with this packet id.
-const RAW_PACKET_ID: Option<PacketId> = PacketId::new(1);
 
 /// Bytes written between checks of a publisher's queue limit.
 const ASSIGN_BYTES: usize = 64 * 1024;
@@ -33,18 +30,40 @@ impl ClientPool {
         inflight.is_none_or(|inflight| inflight.has_room(publisher.receive_maximum))
     }
 
-    /// Writes the next message of a publisher that can send; the caller assigns the bytes to it.
+    /// Writes as many of `count` messages as flow control allows, and returns their number. The caller
+    /// assigns the bytes to the publisher.
     #[inline]
-    pub(super) fn send(&mut self, at: usize, intended: Instant, now: Instant, out: &mut Out) {
-        let group = usize::from(self.publishers[at].group);
-        if self.groups[group]
-            .settings
-            .as_ref()
-            .is_some_and(|settings| settings.has_sequence)
-        {
-            self.rebuild_header(at, self.publishers[at].sequence);
+    pub(super) fn send(
+        &mut self,
+        at: usize,
+        count: u32,
+        intended: Instant,
+        now: Instant,
+        out: &mut Out,
+    ) -> u32 {
+        let mut sent = 0;
+        while sent < count && self.can_send(at) {
+            let publisher = &self.publishers[at];
+            let maximum = publisher.receive_maximum;
+            let inflight = publisher.inflight.as_ref();
+            let mut room = inflight.map_or(maximum.into(), |inflight| inflight.room(maximum));
+            if self.has_sequence_topic(at) {
+                self.rebuild_header(at, publisher.sequence);
+                room = 1;
+            }
+            match self.send_run(at, room.min(count - sent), intended, now, out) {
+                0 => break,
+                more => sent += more,
+            }
         }
-        self.send_run(at, 1, intended, now, out);
+        sent
+    }
+
+    /// Whether the topic of a publisher contains the sequence number.
+    #[inline]
+    fn has_sequence_topic(&self, at: usize) -> bool {
+        let group = &self.groups[usize::from(self.publishers[at].group)];
+        group.settings.as_ref().is_some_and(|of| of.has_sequence)
     }
 
     /// Writes up to `count` messages and returns how many, which is fewer if they are large. The
@@ -91,7 +110,7 @@ impl ClientPool {
             publisher.sequence += 1;
             if settings.qos != Qos::AtMostOnce {
                 let id = publisher.expect_acknowledgement(settings.qos, sequence, intended, now);
-                message.packet_id = Some(id).filter(|_| !self.plan.target.raw).or(RAW_PACKET_ID);
+                message.packet_id = Some(id);
             }
             message.sequence = sequence;
             publisher.write(settings, context, &message, &mut out.bytes);
@@ -133,14 +152,11 @@ impl ClientPool {
 
     /// Rebuilds the header for a topic that contains the sequence number.
     fn rebuild_header(&mut self, at: usize, sequence: u32) {
-        let plan = Arc::clone(&self.plan);
-        let publisher = &self.publishers[at];
-        let group = usize::from(publisher.group);
-        let mut place = self.place(publisher.member);
+        let mut place = self.place(self.publishers[at].member);
         place.sequence = sequence;
-        if let Some(publishing) = &plan.groups[group].publish {
-            let head = PublishHeader::new(publishing, &place, self.groups[group].version);
-            self.publishers[at].head = head;
+        let publisher = &mut self.publishers[at];
+        if let Some(publishing) = &self.plan.groups[usize::from(publisher.group)].publish {
+            publisher.head = publisher.head.with_topic(publishing, &place);
         }
     }
 
@@ -182,46 +198,29 @@ impl ClientPool {
         let Some(settings) = group.settings.as_ref().filter(|_| group.publishing) else {
             return;
         };
-        let (limit, alone) = (settings.limit, settings.has_sequence);
-        while self.can_send(at) {
-            let publisher = &self.publishers[at];
-            let window = publisher.window.as_ref().map_or(0, |window| window.room());
-            let left = limit.saturating_sub(publisher.sequence);
-            let inflight = publisher
-                .inflight
-                .as_ref()
-                .map_or(u32::from(publisher.receive_maximum), |inflight| {
-                    inflight.room(publisher.receive_maximum)
-                });
-            let room = window.min(left).min(inflight);
-            if room == 0 {
-                return;
-            }
-            let sent = if alone {
-                self.send(at, now, now, out);
-                1
-            } else {
-                self.send_run(at, room, now, now, out)
-            };
-            if sent == 0 {
-                return;
-            }
-            self.counters.tally.messages.scheduled += u64::from(sent);
-        }
+        let publisher = &self.publishers[at];
+        let window = publisher.window.as_ref().map_or(0, |window| window.room());
+        let left = settings.limit.saturating_sub(publisher.sequence);
+        let sent = self.send(at, window.min(left), now, now, out);
+        self.counters.tally.messages.scheduled += u64::from(sent);
     }
 
     fn send_backlog(&mut self, at: usize, now: Instant, out: &mut Out) {
-        while self.publishers[at].backlog_len() > 0 && self.can_send(at) {
-            let due = self.publishers[at].backlog.pop_front();
-            if let Some(due) = due {
-                self.counters.backlog -= 1;
-                self.send(at, due, now, out);
+        while let Some(&due) = self.publishers[at].backlog.front() {
+            let burst = self.publishers[at]
+                .backlog
+                .iter()
+                .take_while(|next| **next == due);
+            let count = u32::try_from(burst.count()).expect("the backlog is bounded");
+            let sent = self.send(at, count, due, now, out);
+            self.publishers[at].backlog.drain(..sent as usize);
+            self.counters.backlog -= u64::from(sent);
+            if sent < count {
+                return;
             }
         }
-        if self.publishers[at].backlog_len() == 0 {
-            // Free the allocation, because backlogs are rare.
-            self.publishers[at].backlog = VecDeque::new();
-        }
+        // Free the allocation, because backlogs are rare.
+        self.publishers[at].backlog = VecDeque::new();
     }
 
     /// Applies the limits from CONNACK to a publisher.
@@ -269,10 +268,7 @@ impl ClientPool {
                 packet_id: Some(packet_id),
                 dup: true,
             };
-            let settings = self.groups[usize::from(self.publishers[at].group)]
-                .settings
-                .as_ref();
-            if settings.is_some_and(|settings| settings.has_sequence) {
+            if self.has_sequence_topic(at) {
                 self.rebuild_header(at, sent.sequence);
             }
             self.write_retransmission(at, &message, out);
@@ -309,11 +305,7 @@ impl ClientPool {
             self.counters.clears -= 1;
             let group = &self.groups[usize::from(self.publishers[at].group)];
             let version = group.version;
-            if group
-                .settings
-                .as_ref()
-                .is_some_and(|settings| settings.has_sequence)
-            {
+            if self.has_sequence_topic(at) {
                 self.rebuild_header(at, sequence);
             }
             self.publishers[at]

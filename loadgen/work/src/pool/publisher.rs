@@ -128,33 +128,42 @@ impl Publisher {
         context.filler.append(payload, &stamp, out);
     }
 
-    /// Appends a batch of QoS 0 messages with the timestamps of `first`, stopping at `count` or
-    /// once `bytes_max` is exceeded. Returns the number written: zero if the messages would differ
-    /// in more than stamp and filler.
+    /// Appends a batch of messages with the timestamps of `first`, stopping at `count` or once
+    /// `bytes_max` is exceeded. Returns the number written: zero if their headers would differ in more
+    /// than the packet id.
     #[inline]
     pub(super) fn write_batch(
-        &self,
+        &mut self,
         (settings, context): (&MessageSettings, PayloadContext<'_>),
         (first, count): (&Outgoing, u32),
         bytes_max: usize,
         out: &mut Vec<u8>,
     ) -> u32 {
-        let (Size::Fixed(payload), Qos::AtMostOnce, None) =
-            (&settings.size, settings.qos, &self.alias)
+        let head = self
+            .alias
+            .as_deref()
+            .map_or(Some(&self.head), Alias::established);
+        let (&Size::Fixed(payload), Some(head), false) =
+            (&settings.size, head, settings.is_request)
         else {
             return 0;
         };
-        let series = context
-            .filler
-            .series(*payload as usize, &self.stamp(context, first));
-        let Some(series) = series.filter(|_| self.head.correlation_from_end().is_none()) else {
-            return 0;
-        };
-        let head = self.head.bytes();
-        let size = head.len() + *payload as usize;
+        let size = head.bytes().len() + payload as usize;
         let fitting = u32::try_from(bytes_max / size).unwrap_or(u32::MAX);
         let messages = count.min(fitting.saturating_add(1));
-        series.append(head, first.sequence..first.sequence + messages, out);
+        let sequences = first.sequence..first.sequence + messages;
+        let (start, id_at) = (out.len(), head.packet_id_at());
+        let series = context
+            .filler
+            .series(payload as usize, &self.stamp(context, first));
+        series.append_packets(head.bytes(), sequences.clone(), out);
+        if settings.qos != Qos::AtMostOnce {
+            for (sequence, packet) in sequences.zip(out[start..].chunks_exact_mut(size)) {
+                let id =
+                    self.expect_acknowledgement(settings.qos, sequence, first.intended, first.sent);
+                packet[id_at..id_at + 2].copy_from_slice(&id.value().to_be_bytes());
+            }
+        }
         messages
     }
 
@@ -170,6 +179,7 @@ impl Publisher {
     }
 
     /// Registers an in-flight message and allocates its packet id.
+    #[inline]
     pub(super) fn expect_acknowledgement(
         &mut self,
         qos: Qos,
@@ -203,12 +213,6 @@ impl Publisher {
         self.recent.mark = self.sequence;
         self.recent.earlier = self.sequence;
         recent
-    }
-
-    /// Number of messages that are due but not yet sent.
-    #[inline]
-    pub(super) fn backlog_len(&self) -> usize {
-        self.backlog.len()
     }
 }
 

@@ -2,8 +2,8 @@
 
 use wire_message::{Instant, Qos};
 use wire_mqtt::{
-    AckKind, Frame, PLAIN_ACK_BYTES, Packet, PacketId, PlainPublish, Publish, ReasonCode, Side,
-    Version, encode_ack, frame, plain_ack,
+    AckKind, DecodeError, Frame, PLAIN_ACK_BYTES, Packet, PacketId, PacketType, PlainPublish,
+    Publish, ReasonCode, Side, Version, encode_ack, frame, plain_ack,
 };
 
 use super::ClientPool;
@@ -18,6 +18,12 @@ use crate::limits::PACKET_BYTES_MAX;
 /// A protocol violation by the broker; the connection must be closed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ProtocolViolation;
+
+impl From<DecodeError> for ProtocolViolation {
+    fn from(_: DecodeError) -> Self {
+        Self
+    }
+}
 
 impl ClientPool {
     pub(super) fn receive(&mut self, local: u32, bytes: &[u8], now: Instant, out: &mut Out) {
@@ -51,21 +57,32 @@ impl ClientPool {
         self.assign(local, now, out);
     }
 
-    /// Appends `bytes` to a partial packet, processes the result and returns the remainder.
+    /// Completes a partial packet from `bytes`, processes the rest in place, and returns the remainder.
     fn handle_partial(
         &mut self,
         local: u32,
         mut pending: Vec<u8>,
-        bytes: &[u8],
+        mut bytes: &[u8],
         now: Instant,
         out: &mut Out,
     ) -> Result<Vec<u8>, ProtocolViolation> {
-        pending.extend_from_slice(bytes);
-        let taken = self.take(local, &pending, now, out)?;
-        if taken == pending.len() {
+        while let Frame::More { wanted } = frame(&pending, PACKET_BYTES_MAX)? {
+            if bytes.is_empty() {
+                return Ok(pending);
+            }
+            let missing = wanted as usize - pending.len();
+            let (part, rest) = bytes.split_at(missing.min(bytes.len()));
+            pending.reserve(missing);
+            pending.extend_from_slice(part);
+            bytes = rest;
+        }
+        self.take(local, &pending, now, out)?;
+        let taken = self.take(local, bytes, now, out)?;
+        if taken == bytes.len() {
             return Ok(Vec::new());
         }
-        pending.drain(..taken);
+        pending.clear();
+        pending.extend_from_slice(&bytes[taken..]);
         Ok(pending)
     }
 
@@ -105,10 +122,14 @@ impl ClientPool {
                         if is_first {
                             self.deliver(local, &Delivery::plain(&plain, size), batch, now);
                         }
-                        if plain.packet_id.is_none() {
+                        if plain.qos != Qos::ExactlyOnce {
                             let last = (packet, plain.payload);
-                            rest = &rest[self.extend_batch_from_bytes(batch, last, behind)..];
+                            rest = &rest[self.extend_batch_from_bytes(batch, last, behind, out)..];
                         }
+                        continue;
+                    }
+                    if let Some(taken) = self.acknowledge_batch(local, rest, now) {
+                        rest = &rest[taken..];
                         continue;
                     }
                     if let Some((kind, packet_id)) = plain_ack(rest) {
@@ -130,68 +151,54 @@ impl ClientPool {
                 // Discard input after the connection is closed.
                 Phase::Closing | Phase::Offline | Phase::Opening => return Ok(bytes.len()),
             }
-            let Frame::Whole { size } =
-                frame(rest, PACKET_BYTES_MAX).map_err(|_| ProtocolViolation)?
-            else {
+            let Frame::Whole { size } = frame(rest, PACKET_BYTES_MAX)? else {
                 break;
             };
             let (packet, behind) = rest.split_at(size as usize);
-            rest = behind;
-            self.handle_packet(local, packet, batch, now, out)?;
+            rest = &behind[self.handle_packet(local, (packet, behind), batch, now, out)?..];
         }
         Ok(bytes.len() - rest.len())
     }
 
+    /// Decodes and handles `packet`. Returns how many of the `following` bytes joined its batch.
     fn handle_packet<'a>(
         &mut self,
         local: u32,
-        packet: &'a [u8],
+        (packet, following): (&'a [u8], &[u8]),
         batch: &mut Batch<'a>,
         now: Instant,
         out: &mut Out,
-    ) -> Result<(), ProtocolViolation> {
+    ) -> Result<usize, ProtocolViolation> {
         let version = self.group_of(local).version;
-        if !self.members[local as usize].phase.is_connected() {
-            return if self.handle_control(local, packet, now, out) {
-                Ok(())
-            } else {
-                Err(ProtocolViolation)
-            };
-        }
-        if packet[0] >> 4 == 3 {
-            let publish =
-                Publish::decode(packet, version, Side::Client).map_err(|_| ProtocolViolation)?;
-            let size = u32::try_from(packet.len()).unwrap_or(u32::MAX);
-            return self.handle_publish(local, size, &publish, batch, now, out);
-        }
-        if matches!(packet[0] >> 4, 4..=7) {
-            let packet =
-                Packet::decode(packet, version, Side::Client).map_err(|_| ProtocolViolation)?;
-            let (kind, ack) = match packet {
-                Packet::Puback(ack) => (AckKind::Puback, ack),
-                Packet::Pubrec(ack) => (AckKind::Pubrec, ack),
-                Packet::Pubrel(ack) => (AckKind::Pubrel, ack),
-                Packet::Pubcomp(ack) => (AckKind::Pubcomp, ack),
-                Packet::Connect(_)
-                | Packet::Connack(_)
-                | Packet::Publish(_)
-                | Packet::Subscribe(_)
-                | Packet::Suback(_)
-                | Packet::Unsubscribe(_)
-                | Packet::Unsuback(_)
-                | Packet::Pingreq
-                | Packet::Pingresp
-                | Packet::Disconnect(_)
-                | Packet::Auth(_) => return Err(ProtocolViolation),
-            };
+        let is_connected = self.members[local as usize].phase.is_connected();
+        let kind = match PacketType::of(packet[0]).filter(|_| is_connected) {
+            Some(PacketType::Publish) => {
+                let publish = Publish::decode(packet, version, Side::Client)?;
+                let size = u32::try_from(packet.len()).unwrap_or(u32::MAX);
+                self.handle_publish(local, size, &publish, batch, now, out)?;
+                if publish.qos == Qos::ExactlyOnce || publish.properties.response_topic.is_some() {
+                    return Ok(0);
+                }
+                let last = (packet, publish.payload);
+                return Ok(self.extend_batch_from_bytes(batch, last, following, out));
+            }
+            Some(PacketType::Puback) => AckKind::Puback,
+            Some(PacketType::Pubrec) => AckKind::Pubrec,
+            Some(PacketType::Pubrel) => AckKind::Pubrel,
+            Some(PacketType::Pubcomp) => AckKind::Pubcomp,
+            _ => {
+                let is_valid = self.handle_control(local, packet, now, out);
+                return is_valid.then_some(0).ok_or(ProtocolViolation);
+            }
+        };
+        if let Packet::Puback(ack)
+        | Packet::Pubrec(ack)
+        | Packet::Pubrel(ack)
+        | Packet::Pubcomp(ack) = Packet::decode(packet, version, Side::Client)?
+        {
             self.acknowledged(local, kind, ack.packet_id, ack.reason, now, out);
-            return Ok(());
         }
-        if self.handle_control(local, packet, now, out) {
-            Ok(())
-        } else {
-            Err(ProtocolViolation)
-        }
+        Ok(0)
     }
 
     /// Acknowledges a QoS 1 or 2 message. Returns `false` for a QoS 2 retransmission.

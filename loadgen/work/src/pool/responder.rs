@@ -7,6 +7,7 @@ use wire_message::Qos;
 use wire_mqtt::{Packet, PacketId, Publish, PublishProperties, Version};
 
 use super::ClientPool;
+use super::header::packet_id_at;
 use crate::Out;
 use crate::limits::RESPONSES_MAX;
 
@@ -96,13 +97,7 @@ impl ClientPool {
         {
             return;
         }
-        let length_bytes = bytes
-            .iter()
-            .skip(1)
-            .take_while(|&&byte| byte >= 0x80)
-            .count()
-            + 1;
-        let packet_id_at = 1 + length_bytes + 2 + topic.as_str().len();
+        let packet_id_at = packet_id_at(&bytes, topic.as_str().as_bytes());
         responder.waiting.push_back(Waiting {
             packet: bytes.into_boxed_slice(),
             packet_id_at: u32::try_from(packet_id_at).expect("a topic is short"),

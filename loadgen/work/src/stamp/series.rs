@@ -1,98 +1,152 @@
-//! Payloads of consecutive messages of one stream that share their timestamps.
+//! Encodes and verifies the payloads of one stream that share their size and timestamps.
+#![expect(
+    clippy::inline_always,
+    reason = "passing the stamp through memory stalls store forwarding, which dominates the cost"
+)]
 
 use core::ops::Range;
 
-use super::{LONG, Stamp, bytes, finish, term, words};
+use super::{LONG, SHORT, Stamp};
+use crate::mix::mix;
 
-/// Largest header that takes the fixed-size copy.
-const SHORT_HEAD: usize = 48;
+/// Number of possible filler offsets in the table.
+pub(super) const OFFSETS: usize = 1024;
+/// Largest packet header that takes the fixed-size copy.
+const SHORT_HEADER: usize = 48;
+/// The largest prime of 16 bits. Flipping any single bit changes the remainder.
+const PRIME: u64 = 65_521;
 
 /// Precomputed state for payloads that differ only in sequence number, checksum and filler.
-#[derive(Clone, Copy, Debug)]
 pub(crate) struct Series<'a> {
-    /// The filler table; `sums` holds the CRC at each offset.
-    pub(super) table: &'a [u8],
-    pub(super) sums: &'a [u32],
-    /// Bytes of a filler.
-    pub(super) filler: usize,
-    /// The stamp without sequence number and checksum.
+    table: &'a [u8],
+    filler_bytes: usize,
+    is_long: bool,
+    /// The stamp without sequence number and checksum. The short form uses two words.
     words: [u64; 4],
-    /// Sum of the checksum terms of the constant words.
-    common: u64,
+    /// The constant part of the checksum.
+    salt: u64,
     stream: u32,
 }
 
 impl<'a> Series<'a> {
-    /// The payloads with the stamp's stream, run and times.
-    pub(super) fn new(stamp: &Stamp, table: &'a [u8], sums: &'a [u32], filler: usize) -> Self {
-        let words = words(&Stamp {
-            sequence: 0,
-            ..*stamp
-        });
-        let unchanging = [0, 2, 3].map(|at| term(at, words[at]));
+    #[inline(always)]
+    pub(super) fn new(stamp: &Stamp, table: &'a [u8], bytes: usize) -> Self {
+        let (stream, run) = (u64::from(stamp.stream), u64::from(stamp.run) << 32);
+        let intended = stamp.intended.as_nanos();
+        let is_long = bytes >= LONG;
+        let (words, salt, filler_bytes) = if is_long {
+            let sent = stamp.sent.unwrap_or(stamp.intended).as_nanos();
+            let salt = term(0, stream << 32 | bytes as u64)
+                .wrapping_add(term(2, intended))
+                .wrapping_add(term(3, sent));
+            ([stream << 32, run, intended, sent], salt, bytes - LONG)
+        } else {
+            let salt = mix(run | bytes as u64) >> 48;
+            ([stream << 16, intended << 8, 0, 0], salt, bytes - SHORT)
+        };
         Self {
             table,
-            sums,
-            filler,
+            filler_bytes,
+            is_long,
             words,
-            common: unchanging.into_iter().fold(0, u64::wrapping_add),
+            salt,
             stream: stamp.stream,
         }
     }
 
-    /// The stamp words and filler of message `sequence`.
-    #[expect(
-        clippy::inline_always,
-        reason = "returning the stamp through memory stalls store forwarding, which dominates the cost"
-    )]
+    /// Appends the payload of message `sequence`.
     #[inline(always)]
-    fn parts(&self, sequence: u32) -> ([u64; 4], &'a [u8]) {
-        let offset = super::filler::offset(self.stream, sequence);
-        let mut words = self.words;
-        words[1] |= u64::from(sequence);
-        let sum = self.common.wrapping_add(term(1, words[1]));
-        words[0] |= u64::from(finish(sum, self.sums[offset]));
-        (words, &self.table[offset..offset + self.filler])
+    pub(super) fn append(&self, sequence: u32, out: &mut Vec<u8>) {
+        if self.is_long {
+            out.extend_from_slice(self.long(sequence).map(u64::to_le_bytes).as_flattened());
+        } else {
+            out.extend_from_slice(self.short(sequence).map(u64::to_le_bytes).as_flattened());
+        }
+        out.extend_from_slice(self.filler(sequence).expect("the table fits the payload"));
     }
 
-    /// Appends the packets with these `sequences`, each a `head` and a payload.
+    /// Appends `header` and the payload for each of `sequences`.
     #[inline]
-    pub(crate) fn append(&self, head: &[u8], sequences: Range<u32>, out: &mut Vec<u8>) {
-        out.reserve(sequences.len() * (head.len() + LONG + self.filler) + SHORT_HEAD);
+    pub(crate) fn append_packets(&self, header: &[u8], sequences: Range<u32>, out: &mut Vec<u8>) {
+        out.reserve(sequences.len() * (header.len() + LONG + self.filler_bytes) + SHORT_HEADER);
         // A fixed-size copy avoids a call to `memcpy`.
-        let mut short = [0; SHORT_HEAD];
-        let spare = SHORT_HEAD.checked_sub(head.len());
-        if spare.is_some() {
-            short[..head.len()].copy_from_slice(head);
+        let mut padded = [0; SHORT_HEADER];
+        let padding = SHORT_HEADER.checked_sub(header.len());
+        if padding.is_some() {
+            padded[..header.len()].copy_from_slice(header);
         }
         for sequence in sequences {
-            let (words, filler) = self.parts(sequence);
-            if let Some(spare) = spare {
-                out.extend_from_slice(&short);
-                out.truncate(out.len() - spare);
+            if let Some(padding) = padding {
+                out.extend_from_slice(&padded);
+                out.truncate(out.len() - padding);
             } else {
-                out.extend_from_slice(head);
+                out.extend_from_slice(header);
             }
-            out.extend_from_slice(&bytes(&words));
-            out.extend_from_slice(filler);
+            self.append(sequence, out);
         }
     }
 
-    /// Whether `payload` is that of message `sequence`, to the last bit.
-    #[inline]
-    pub(crate) fn is(&self, payload: &[u8], sequence: u32) -> bool {
-        let (words, filler) = self.parts(sequence);
-        payload
-            .split_first_chunk::<LONG>()
-            .is_some_and(|(head, behind)| {
-                // Compare word by word: assembling the stamp in memory would stall store
-                // forwarding.
-                let given = head
-                    .as_chunks()
-                    .0
-                    .iter()
-                    .map(|word| u64::from_le_bytes(*word));
-                given.zip(words).all(|(given, word)| given == word) && behind == filler
-            })
+    /// Whether `payload` is exactly that of message `sequence`.
+    #[inline(always)]
+    pub(crate) fn matches(&self, payload: &[u8], sequence: u32) -> bool {
+        let filler = self.strip_stamp(payload, sequence);
+        filler.is_some() && filler == self.filler(sequence)
     }
+
+    /// The rest of `payload`, if it starts with the stamp of message `sequence`.
+    #[inline(always)]
+    pub(super) fn strip_stamp<'p>(&self, payload: &'p [u8], sequence: u32) -> Option<&'p [u8]> {
+        if self.is_long {
+            strip_words(payload, self.long(sequence))
+        } else {
+            strip_words(payload, self.short(sequence))
+        }
+    }
+
+    /// The filler of message `sequence`; `None` if the table is too small.
+    #[inline(always)]
+    pub(super) fn filler(&self, sequence: u32) -> Option<&'a [u8]> {
+        // Odd factors give adjacent streams and sequence numbers different offsets.
+        let mixed = self.stream.wrapping_mul(0x9e37_79b1) ^ sequence.wrapping_mul(0x85eb_ca6b);
+        let offset = (mixed >> 20) as usize % OFFSETS;
+        self.table.get(offset..offset + self.filler_bytes)
+    }
+
+    #[inline(always)]
+    fn long(&self, sequence: u32) -> [u64; 4] {
+        let mut words = self.words;
+        words[1] |= u64::from(sequence);
+        let sum = self.salt.wrapping_add(term(1, words[1]));
+        words[0] |= (sum ^ sum >> 32).wrapping_mul(0xe703_7ed1_a0b4_28db) >> 32;
+        words
+    }
+
+    #[inline(always)]
+    fn short(&self, sequence: u32) -> [u64; 2] {
+        let low = self.words[0] | u64::from(sequence) << 40;
+        let high = self.words[1] | u64::from(sequence) >> 24;
+        let remainder = ((high % PRIME) << 48 | low >> 16) % PRIME;
+        [low | (remainder ^ self.salt), high]
+    }
+}
+
+/// One word's term of the long checksum. With odd factors, changing one word changes the sum.
+#[inline(always)]
+const fn term(index: usize, word: u64) -> u64 {
+    const FACTORS: [u64; 4] = [
+        0x9e37_79b9_7f4a_7c15,
+        0xbf58_476d_1ce4_e5b9,
+        0x94d0_49bb_1331_11eb,
+        0xd6e8_feb8_6659_fd93,
+    ];
+    (word ^ word >> 29).wrapping_mul(FACTORS[index])
+}
+
+#[inline(always)]
+fn strip_words<const N: usize>(payload: &[u8], words: [u64; N]) -> Option<&[u8]> {
+    let (head, rest) = payload.split_at_checked(8 * N)?;
+    let mut pairs = head.as_chunks::<8>().0.iter().zip(words);
+    pairs
+        .all(|(bytes, word)| u64::from_le_bytes(*bytes) == word)
+        .then_some(rest)
 }

@@ -29,23 +29,20 @@ proptest! {
         size in prop_oneof![16..32_u32, 32..300_u32, Just(256)],
         seed in any::<u64>(),
     ) {
-        let filler = Filler::new(seed, 300, &[256]);
-        // Another process may know nothing of the size, or have another table.
-        let others = [Filler::new(seed, 300, &[]), Filler::new(!seed, 16, &[])];
+        let filler = Filler::new(seed, 300);
         let mut payload = Vec::new();
         filler.append(size, &stamp, &mut payload);
         prop_assert_eq!(payload.len(), size as usize);
         let sent = stamp.sent.filter(|_| size >= 32);
         let expected = Some(Stamp { sent, ..stamp });
         prop_assert_eq!(filler.read(&payload, stamp.run), expected);
-        prop_assert_eq!(sequence(&payload), Some(stamp.sequence));
-        for other in &others {
-            prop_assert_eq!(other.read(&payload, stamp.run), expected);
+        // A run with another table still recognises the long form.
+        if size >= 32 {
+            prop_assert_eq!(Filler::new(!seed, 16).read(&payload, !stamp.run), expected);
         }
         for bit in 0..payload.len() * 8 {
             payload[bit / 8] ^= 1 << (bit % 8);
             prop_assert_eq!(filler.read(&payload, stamp.run), None, "bit {}", bit);
-            prop_assert_eq!(others[bit % 2].read(&payload, stamp.run), None, "bit {}", bit);
             payload[bit / 8] ^= 1 << (bit % 8);
         }
         // Cut or grown; sixteen bits of a check let one in 65,536 of these pass.
@@ -61,21 +58,20 @@ proptest! {
     #[test]
     fn a_series_has_the_payloads_that_are_written_one_by_one_and_no_others(
         stamp in stamps(),
-        size in prop_oneof![Just(33_u32), Just(256)],
+        size in prop_oneof![16..34_u32, Just(256)],
         seed in any::<u64>(),
     ) {
-        let filler = Filler::new(seed, 300, &[33, 256]);
-        prop_assert!(filler.series(255, &stamp).is_none());
-        let series = filler.series(size as usize, &stamp).expect("the size is prepared");
+        let filler = Filler::new(seed, 300);
+        let series = filler.series(size as usize, &stamp);
         let later = Stamp { sequence: stamp.sequence.wrapping_add(9), ..stamp };
         let mut payload = Vec::new();
         filler.append(size, &later, &mut payload);
-        prop_assert!(series.is(&payload, later.sequence));
-        prop_assert!(!series.is(&payload, stamp.sequence));
-        prop_assert!(!series.is(&payload[..payload.len() - 1], later.sequence));
+        prop_assert!(series.matches(&payload, later.sequence));
+        prop_assert!(!series.matches(&payload, stamp.sequence));
+        prop_assert!(!series.matches(&payload[..payload.len() - 1], later.sequence));
         for bit in 0..payload.len() * 8 {
             payload[bit / 8] ^= 1 << (bit % 8);
-            prop_assert!(!series.is(&payload, later.sequence), "bit {}", bit);
+            prop_assert!(!series.matches(&payload, later.sequence), "bit {}", bit);
             payload[bit / 8] ^= 1 << (bit % 8);
         }
     }
@@ -90,7 +86,7 @@ fn another_run_shows() {
         intended: Instant::from_nanos(4),
         sent: Some(Instant::from_nanos(5)),
     };
-    let filler = Filler::new(0, 64, &[]);
+    let filler = Filler::new(0, 64);
     let (mut long, mut short) = (Vec::new(), Vec::new());
     filler.append(64, &stamp, &mut long);
     filler.append(16, &stamp, &mut short);
@@ -107,7 +103,7 @@ fn the_layout_is_what_the_documentation_says() {
         intended: Instant::from_nanos(0x0708),
         sent: Some(Instant::from_nanos(0x090a)),
     };
-    let filler = Filler::new(0, 64, &[33]);
+    let filler = Filler::new(0, 64);
     let mut payload = Vec::new();
     filler.append(33, &stamp, &mut payload);
     let expected = [
@@ -121,7 +117,7 @@ fn the_layout_is_what_the_documentation_says() {
 
 #[test]
 fn fillers_of_neighbours_differ() {
-    let filler = Filler::new(7, 256, &[256]);
+    let filler = Filler::new(7, 256);
     let fill = |stream, sequence| {
         let stamp = Stamp {
             stream,

@@ -240,9 +240,14 @@ impl World {
         }
     }
 
+    /// Sends the broker's output, coalescing the packets for each client as TCP does.
     fn collect(&mut self) {
-        let at = self.now + self.latency;
+        let mut coalesced = BTreeMap::<ClientNumber, Vec<u8>>::new();
         for (client, bytes) in self.broker.out.drain(..) {
+            coalesced.entry(client).or_default().extend(bytes);
+        }
+        let at = self.now + self.latency;
+        for (client, bytes) in coalesced {
             self.to_clients.push_back((at, client, bytes));
         }
     }
