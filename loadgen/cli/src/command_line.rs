@@ -164,6 +164,8 @@ mod tests {
         }
         for (refused, option) in [
             ("connect -q 1", "--qos"),
+            ("connect --burst 2", "--burst"),
+            ("idle --message-expiry 2", "--message-expiry"),
             ("idle --user-property a=b", "--user-property"),
             ("retained --warm-up 1 --retain", "--retain"),
             ("session --clean-start true", "--clean-start"),
@@ -183,6 +185,7 @@ mod tests {
             Cli::read(words).map(|_| ())
         };
         parse(&["-r", "5"]).unwrap();
+        parse(&["--burst", "5", "-w", "5"]).unwrap_err();
         parse(&["-w", "5", "-h", "a,b", "-p", "1884"]).unwrap();
         let error = parse(&["-r", "5", "-w", "5"]).unwrap_err();
         assert_eq!(error.kind(), clap::error::ErrorKind::ArgumentConflict);

@@ -103,6 +103,8 @@ fn options(of: &RunOptions) -> anyhow::Result<Options> {
         size: of.load.size.clone(),
         topic: of.load.topic.as_deref().map(template).transpose()?,
         load,
+        burst: of.load.burst.unwrap_or(1),
+        message_expiry_s: of.load.message_expiry,
         warm_up: of.time.warm_up,
         duration: of.time.duration,
         drain: of.time.drain,

@@ -9,7 +9,7 @@ use wire_message::{FilterError, Qos, TopicError};
 use wire_mqtt::Version;
 
 use crate::limits::{
-    CLIENTS_MAX, GROUPS_MAX, MESSAGES_MAX, RATE_MAX, RATE_MIN, STAGES_MAX, TIME_MAX,
+    BURST_MAX, CLIENTS_MAX, GROUPS_MAX, MESSAGES_MAX, RATE_MAX, RATE_MIN, STAGES_MAX, TIME_MAX,
     WILL_BYTES_MIN, WINDOW_MAX,
 };
 use crate::{Group, Load, Plan, Publishing, Reading, Schedule, SizeError, Transport};
@@ -55,6 +55,8 @@ pub enum PlanError {
     },
     #[error("group `{group}`: a window is 1 to {WINDOW_MAX} messages, not {window}")]
     Window { group: String, window: u32 },
+    #[error("group `{group}`: a burst must be 1 to {BURST_MAX} messages, and needs a rate")]
+    Burst { group: String },
     #[error("group `{group}`: {messages} messages are too many, {MESSAGES_MAX} are possible")]
     Messages { group: String, messages: u128 },
     #[error("group `{group}`: {what} may be {bytes} bytes long, {most} are possible")]
@@ -234,6 +236,12 @@ fn check_publishing(group: &Group, publishing: &Publishing) -> Result<(), PlanEr
         error,
     })?;
     check_load(group, publishing.load)?;
+    let is_open_loop = matches!(publishing.load, Load::Rate { .. });
+    let burst_max = if is_open_loop { BURST_MAX } else { 1 };
+    if !(1..=burst_max).contains(&publishing.burst) {
+        let group = group.name.clone();
+        return Err(PlanError::Burst { group });
+    }
     if let Some(limit) = publishing.limit {
         let messages = u128::from(limit) * u128::from(group.clients);
         if messages > MESSAGES_MAX.into() {

@@ -141,6 +141,8 @@ pub struct Publishing {
     pub size: Size,
     /// Open-loop or closed-loop pacing.
     pub load: Load,
+    /// Messages that a publisher sends at once in an open loop; at least 1.
+    pub burst: u32,
     /// Use a topic alias after the first message, if the broker allows it; MQTT 5.0 only.
     pub alias: bool,
     /// User properties of each message; MQTT 5.0 only.

@@ -50,6 +50,9 @@ pub(crate) const RATE_MAX: f64 = 100_000_000.0;
 /// Full: the plan is refused with [`PlanError::Window`](crate::PlanError::Window).
 pub(crate) const WINDOW_MAX: u32 = 65_535;
 
+/// Messages per burst. Full: the plan is refused.
+pub(crate) const BURST_MAX: u32 = 10_000;
+
 /// Messages of a group whose number is limited, over all its clients.
 ///
 /// Full: the plan is refused with [`PlanError::Messages`](crate::PlanError::Messages).

@@ -23,6 +23,10 @@ pub struct Options {
     pub topic: Option<Template>,
     /// Pacing of the publishers.
     pub load: Load,
+    /// Messages that a publisher sends at once in an open loop; at least 1.
+    pub burst: u32,
+    /// Message expiry interval in seconds; MQTT 5.0 only.
+    pub message_expiry_s: Option<u32>,
     /// Duration of the unmeasured load before the measured stage.
     pub warm_up: Duration,
     /// Time of the measured stage.
@@ -66,6 +70,8 @@ impl Default for Options {
                 per_s: 1000.0,
                 schedule: Schedule::Constant,
             },
+            burst: 1,
+            message_expiry_s: None,
             warm_up: Duration::from_secs(2),
             duration: Duration::from_secs(10),
             drain: Duration::from_secs(5),

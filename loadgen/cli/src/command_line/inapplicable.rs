@@ -6,34 +6,24 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command, Error};
 
+/// Options that apply only to scenarios that publish.
+const PUBLISHING: &[&str] = &[
+    "size",
+    "rate",
+    "schedule",
+    "burst",
+    "window",
+    "alias",
+    "user_property",
+    "retain",
+    "message_expiry",
+];
+
 /// Inapplicable options by scenario.
-const INAPPLICABLE: [(&str, &[&str]); 4] = [
-    (
-        "connect",
-        &[
-            "qos",
-            "size",
-            "topic",
-            "rate",
-            "schedule",
-            "window",
-            "alias",
-            "user_property",
-            "retain",
-        ],
-    ),
-    (
-        "idle",
-        &[
-            "size",
-            "rate",
-            "schedule",
-            "window",
-            "alias",
-            "user_property",
-            "retain",
-        ],
-    ),
+const INAPPLICABLE: [(&str, &[&str]); 5] = [
+    ("connect", &["qos", "topic"]),
+    ("connect", PUBLISHING),
+    ("idle", PUBLISHING),
     ("retained", &["topic", "alias", "retain"]),
     ("session", &["clean_start"]),
 ];
@@ -58,8 +48,8 @@ pub(super) fn refuse(command: &mut Command, matches: &ArgMatches) -> Result<(), 
     };
     let inapplicable = INAPPLICABLE
         .iter()
-        .find(|(scenario, _)| *scenario == chosen);
-    let mut inapplicable = inapplicable.into_iter().flat_map(|(_, options)| *options);
+        .filter(|(scenario, _)| *scenario == chosen);
+    let mut inapplicable = inapplicable.flat_map(|(_, options)| *options);
     let typed = |option: &&&str| given.value_source(option) == Some(ValueSource::CommandLine);
     match inapplicable.find(typed) {
         None => Ok(()),

@@ -139,6 +139,9 @@ pub(crate) struct LoadOptions {
         conflicts_with = "window"
     )]
     pub(crate) schedule: ScheduleText,
+    /// Open loop: messages that each publisher sends at once; the total rate stays the same
+    #[arg(long, value_name = "MESSAGES", conflicts_with = "window")]
+    pub(crate) burst: Option<u32>,
     /// Closed loop: messages in flight per publisher, sent as fast as the broker allows
     #[arg(short, long, value_name = "MESSAGES")]
     pub(crate) window: Option<u32>,
@@ -151,6 +154,9 @@ pub(crate) struct LoadOptions {
     /// Ask the broker to retain the messages
     #[arg(long)]
     pub(crate) retain: bool,
+    /// Message expiry interval in seconds (MQTT 5.0)
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) message_expiry: Option<u32>,
 }
 
 /// How long it takes. Times are numbers with ms, s, m or h; seconds without a unit.

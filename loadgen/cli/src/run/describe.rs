@@ -78,9 +78,16 @@ fn publishes(of: &Publishing) -> String {
             }
         }
     };
+    let burst = match of.burst {
+        1 => String::new(),
+        burst => format!(" in bursts of {burst}"),
+    };
+    let expiry = of
+        .expiry_s
+        .map_or_else(String::new, |seconds| format!(", expiry {seconds} s"));
     let retain = if of.retain { ", retained" } else { "" };
     let (topic, qos, size) = (of.topic.as_str(), of.qos.bits(), &of.size);
-    format!("{topic}, QoS {qos}, {size} bytes, {load}{retain}")
+    format!("{topic}, QoS {qos}, {size} bytes, {load}{burst}{retain}{expiry}")
 }
 
 fn subscribes(of: &[Subscription]) -> String {

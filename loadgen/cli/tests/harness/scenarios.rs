@@ -112,6 +112,18 @@ fn poisson_and_ramp_keep_their_rates() {
 }
 
 #[test]
+fn bursts_with_an_expiry_interval_keep_the_rate() {
+    let report = run("p2p --pairs 2 -r 1000 -q 1 --burst 50 --message-expiry 60");
+    assert_deliveries(&report, 1000.0, 50.0);
+    assert_eq!(total(&report, "delivered") % 50, 0);
+    let publishes = report["run"]["groups"][1]["publishes"].as_str().unwrap();
+    assert!(
+        publishes.ends_with("in bursts of 50, expiry 60 s"),
+        "{publishes}"
+    );
+}
+
+#[test]
 fn fan_out_reaches_every_subscriber() {
     assert_rate(
         &run("fan-out --publishers 2 --subscribers 30 -r 40"),

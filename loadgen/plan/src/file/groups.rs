@@ -89,6 +89,7 @@ impl written::Group {
             retain: publish.retain,
             size: publish.size.clone().unwrap_or_else(|| options.size.clone()),
             load: self.load(publish, scale)?,
+            burst: publish.burst.unwrap_or(1),
             alias: publish.alias,
             user_properties: pairs.collect(),
             expiry_s: publish.expiry_s,

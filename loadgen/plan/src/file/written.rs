@@ -94,6 +94,7 @@ pub(super) struct Publish {
     pub(super) qos: Qos,
     pub(super) size: Option<Size>,
     pub(super) rate: Option<f64>,
+    pub(super) burst: Option<u32>,
     pub(super) window: Option<u32>,
     pub(super) unacknowledged: Option<u32>,
     #[serde(default)]

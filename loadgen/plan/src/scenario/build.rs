@@ -68,9 +68,10 @@ pub(super) fn publishing(options: &Options, topic: &str) -> Publishing {
         retain: options.retain,
         size: options.size.clone(),
         load: options.load,
+        burst: options.burst,
         alias: options.alias,
         user_properties: options.user_properties.clone(),
-        expiry_s: None,
+        expiry_s: options.message_expiry_s,
         limit: None,
         response: None,
     }

@@ -87,7 +87,7 @@ impl ClientPool {
         }
         match publishing.load {
             Load::Rate { per_s, schedule } if share > 0 => {
-                let part = f64::from(share) / f64::from(planned.clients);
+                let part = f64::from(share) / f64::from(planned.clients) / f64::from(state.burst);
                 let phase = f64::from(worker.index) / f64::from(worker.count);
                 let seed = plan.seed ^ u64::from(group) << 32 ^ u64::from(worker.index) << 48;
                 let schedule = match schedule {

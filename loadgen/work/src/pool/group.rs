@@ -43,6 +43,8 @@ pub(super) struct GroupState {
     pub(super) cycling: bool,
     /// Open-loop send times.
     pub(super) pacer: Option<Pacer>,
+    /// Messages per send time.
+    pub(super) burst: u32,
     /// Churn times.
     pub(super) churn_pacer: Option<Pacer>,
     /// Round-robin cursor for publishing.
@@ -112,6 +114,7 @@ impl GroupState {
             publishing: false,
             cycling: false,
             pacer: None,
+            burst: group.publish.as_ref().map_or(1, |of| of.burst),
             churn_pacer: None,
             turn: 0,
             churn_cursor: 0,
@@ -120,9 +123,7 @@ impl GroupState {
             left: 0,
         }
     }
-}
 
-impl GroupState {
     /// Whether this pool is still publishing for the group.
     pub(super) fn is_sending(&self) -> bool {
         let limited = self

@@ -1,5 +1,7 @@
 //! Open-loop publishing: messages follow a fixed schedule, and are sent late rather than skipped.
 
+use core::iter::repeat_n;
+
 use wire_message::Instant;
 
 use super::ClientPool;
@@ -17,16 +19,14 @@ impl ClientPool {
                 && let Some(pacer) = &mut self.groups[at].pacer
                 && let Some(due) = pacer.take_due(now)
             {
-                left -= 1;
+                let burst = self.groups[at].burst;
+                left = left.saturating_sub(burst);
                 if self.groups[at].online == 0 {
-                    self.counters.tally.messages.scheduled += 1;
-                    self.counters.tally.messages.held += 1;
-                    if self.reserve_backlog() {
-                        self.groups[at].backlog.push_back(due);
-                    }
-                } else if let Some(publisher) = self.next_publisher(at) {
-                    self.counters.tally.messages.scheduled += 1;
-                    self.due(publisher, due, now, out);
+                    self.counters.tally.messages.scheduled += u64::from(burst);
+                    let held = self.reserve_backlog(burst);
+                    self.groups[at].backlog.extend(repeat_n(due, held));
+                } else if let Some((publisher, remaining)) = self.next_publisher(at) {
+                    self.send_burst(publisher, burst.min(remaining), due, now, out);
                 } else {
                     // Every publisher has reached its message limit.
                     self.groups[at].pacer = None;
@@ -38,15 +38,15 @@ impl ClientPool {
     /// Counts due messages that were never processed because the generator cannot sustain the rate.
     pub(super) fn count_overdue(&mut self, group: usize, now: Instant) {
         if let Some(pacer) = &self.groups[group].pacer {
-            let overdue = pacer.overdue(now);
+            let overdue = pacer.overdue(now) * u64::from(self.groups[group].burst);
             // They belong to the stage in which the first was due, which may have ended.
             let tally = self.counters.tally_of(pacer.next());
             tally.messages.scheduled += overdue;
         }
     }
 
-    /// The next ready publisher in round-robin order; `None` if all have reached their limit.
-    fn next_publisher(&mut self, group: usize) -> Option<usize> {
+    /// The next ready publisher in round-robin order, and the messages left until its limit.
+    fn next_publisher(&mut self, group: usize) -> Option<(usize, u32)> {
         let state = &mut self.groups[group];
         let limit = state.settings.as_ref()?.limit;
         for _ in 0..state.share {
@@ -60,36 +60,39 @@ impl ClientPool {
             let publisher = &self.publishers[at];
             let backlog_len = u32::try_from(publisher.backlog.len()).unwrap_or(u32::MAX);
             let ready = self.members[publisher.member as usize].phase == Phase::Ready;
-            if ready && publisher.sequence.saturating_add(backlog_len) < limit {
-                return Some(at);
+            let remaining = limit.saturating_sub(publisher.sequence.saturating_add(backlog_len));
+            if ready && remaining > 0 {
+                return Some((at, remaining));
             }
         }
         None
     }
 
-    fn due(&mut self, at: usize, due: Instant, now: Instant, out: &mut Out) {
+    /// Sends `count` messages in one write, and backlogs those that flow control blocks.
+    fn send_burst(&mut self, at: usize, count: u32, due: Instant, now: Instant, out: &mut Out) {
+        self.counters.tally.messages.scheduled += u64::from(count);
+        let mut sent = 0;
         if self.publishers[at].backlog.is_empty() && self.can_send(at) {
+            sent = self.send(at, count, due, now, out);
             let lag = now.as_nanos().saturating_sub(due.as_nanos());
-            self.counters.tally.lag.saturating_record(lag);
-            self.send(at, 1, due, now, out);
-            let local = self.publishers[at].member;
-            self.assign(local, now, out);
-        } else {
-            self.push_backlog(at, due);
+            self.counters
+                .tally
+                .lag
+                .saturating_record_n(lag, sent.into());
+            self.assign(self.publishers[at].member, now, out);
+        }
+        if sent < count {
+            let held = self.reserve_backlog(count - sent);
+            self.publishers[at].backlog.extend(repeat_n(due, held));
         }
     }
 
-    fn reserve_backlog(&mut self) -> bool {
-        let room = self.counters.backlog < BACKLOG_MAX as u64;
-        self.counters.backlog += u64::from(room);
-        room
-    }
-
-    fn push_backlog(&mut self, at: usize, due: Instant) {
-        self.counters.tally.messages.held += 1;
-        if self.reserve_backlog() {
-            self.publishers[at].backlog.push_back(due);
-        }
+    /// Counts `count` delayed messages, and returns how many of them fit in the backlog.
+    fn reserve_backlog(&mut self, count: u32) -> usize {
+        self.counters.tally.messages.held += u64::from(count);
+        let reserved = (BACKLOG_MAX as u64 - self.counters.backlog).min(count.into());
+        self.counters.backlog += reserved;
+        usize::try_from(reserved).expect("the backlog is bounded")
     }
 
     /// Moves the backlog that built up while the whole group was offline to this publisher.

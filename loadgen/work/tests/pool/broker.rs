@@ -37,6 +37,7 @@ pub(crate) struct Message {
     pub(crate) payload: Vec<u8>,
     pub(crate) qos: Qos,
     pub(crate) retain: bool,
+    pub(crate) expiry_s: Option<u32>,
     response: Option<String>,
     correlation: Option<Vec<u8>>,
     user: Vec<(String, String)>,
@@ -113,6 +114,10 @@ impl Broker {
 
     pub(crate) fn retained(&self) -> usize {
         self.retained.len()
+    }
+
+    pub(crate) fn unacknowledged(&self) -> usize {
+        self.sessions.values().map(|of| of.in_flight.len()).sum()
     }
 
     pub(crate) fn sessions(&self) -> usize {
@@ -271,6 +276,7 @@ impl Broker {
             payload: will.payload.to_vec(),
             qos: will.qos,
             retain: will.retain,
+            expiry_s: None,
             response: None,
             correlation: None,
             user: Vec::new(),
@@ -365,6 +371,7 @@ impl Broker {
             payload: publish.payload.to_vec(),
             qos: publish.qos,
             retain: publish.retain,
+            expiry_s: publish.properties.expiry_interval_s,
             response: publish
                 .properties
                 .response_topic
@@ -488,6 +495,7 @@ impl Broker {
             retain: message.retain,
             packet_id,
             properties: PublishProperties {
+                expiry_interval_s: message.expiry_s,
                 response_topic: message
                     .response
                     .as_deref()

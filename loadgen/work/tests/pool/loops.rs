@@ -111,10 +111,7 @@ fn a_late_stage_command_does_not_extend_the_previous_stage() {
     for stage in 0..4 {
         world.run_stage(stage);
     }
-    let late = world.now + Duration::from_millis(123);
-    while world.now < late {
-        world.step(late);
-    }
+    world.run_for(Duration::from_millis(123));
     world.run_stage(4);
     assert_eq!(world.by_stage["measure"].intended.len(), 1000);
     assert_eq!(world.by_stage["drain"].intended.len(), 124);

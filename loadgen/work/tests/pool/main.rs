@@ -1,6 +1,7 @@
 //! Whole pools against a small broker in memory, in virtual time.
 
 mod broker;
+mod bursts;
 mod faults;
 mod lanes;
 mod loops;

@@ -159,6 +159,14 @@ impl World {
         self.delivered.insert(stage.name, delivered);
     }
 
+    /// Advances the time without starting a stage.
+    pub(crate) fn run_for(&mut self, duration: Duration) {
+        let end = self.now + duration;
+        while self.now < end {
+            self.step(end);
+        }
+    }
+
     pub(crate) fn progress(&self) -> Progress {
         let mut sum = Progress::default();
         for pool in &self.pools {
@@ -168,7 +176,7 @@ impl World {
     }
 
     /// Moves to the next event, at the latest to `end`, and does what is due then.
-    pub(crate) fn step(&mut self, end: Instant) {
+    fn step(&mut self, end: Instant) {
         self.steps += 1;
         assert!(self.steps < STEPS_MAX, "the run does not end");
         let thaw = self
